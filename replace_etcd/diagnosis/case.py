@@ -13,7 +13,7 @@ from functools import cached_property
 
 from replace_etcd.cluster import Object
 from replace_etcd.diagnosis.etcd_log import LogFinding, is_etcd_log, last_error, last_lines, read_log
-from replace_etcd.diagnosis.etcd_messages import CURED_BY_REPLACEMENT, OF_PEERS
+from replace_etcd.diagnosis.etcd_messages import CURED_BY_REPLACEMENT, OF_PEERS, Trouble
 from replace_etcd.diagnosis.pod import (
     SIGNALS,
     STARTUP_SECONDS,
@@ -165,14 +165,14 @@ class Case:
     @cached_property
     def logged(self) -> LogFinding | None:
         """The known message that explains the failure. A warning about a peer counts only while it is repeated."""
-        whole = read_log(self.log)
+        whole = _failure_in(self.log)
         if self.stage is Stage.EXITED:
             has_other_end = self.error or self.ended.get("reason") in ("OOMKilled", *NOT_STARTED)
             # A probe that needs the quorum fails if the member cannot reach its peers. The log then has the cause.
             is_by_probe = failed_probe(self.member) and not has_other_end
             return whole if whole and (whole.fatal or is_by_probe) else None
         is_stuck_at_start = whole and whole.trouble not in OF_PEERS and SERVING not in self.log
-        found = read_log(self.member.logs.recent) or (whole if is_stuck_at_start else None)
+        found = _failure_in(self.member.logs.recent) or (whole if is_stuck_at_start else None)
         # A member that answers also logs another process's cluster ID.
         is_of_others = found and self.stage is Stage.OUTSIDE and found.trouble in CURED_BY_REPLACEMENT
         return None if is_of_others else found
@@ -186,3 +186,9 @@ class Case:
             return "runs, but does not answer"
         has_majority = self.etcd is None or self.etcd.has_majority
         return "runs, but is cut off from the other members" if has_majority else "follows no leader"
+
+
+def _failure_in(log: str) -> LogFinding | None:
+    """Raft does not use the time of day, and members that serve warn of a clock for as long as it differs."""
+    found = read_log(log)
+    return None if found and found.trouble is Trouble.CLOCK else found

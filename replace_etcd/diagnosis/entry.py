@@ -1,6 +1,6 @@
 """The form of an entry in the table of causes that is about one member. No I/O."""
 
-from collections.abc import Callable, Iterable, Iterator, Mapping, Sequence
+from collections.abc import Callable, Collection, Iterable, Iterator, Mapping, Sequence
 from dataclasses import dataclass, field
 from datetime import datetime
 
@@ -8,12 +8,14 @@ from replace_etcd.cluster import Object
 from replace_etcd.diagnosis.case import Case, Stage
 from replace_etcd.diagnosis.changes import Change, Templates
 from replace_etcd.diagnosis.etcd_messages import Trouble
-from replace_etcd.diagnosis.pod import Finding, failed_probe
+from replace_etcd.diagnosis.pod import Finding, Mark, failed_probe
 from replace_etcd.diagnosis.quoting import quoted
+from replace_etcd.kubernetes.shapes.data_directory import data_ends_with_pod
 from replace_etcd.models.commands import Command
 from replace_etcd.models.etcd_diagnosis import Cause
 from replace_etcd.models.failure import Failure, as_line
-from replace_etcd.observation.value import MemberEvidence
+from replace_etcd.models.way_out import WayOut
+from replace_etcd.observation.value import MemberEvidence, Observation
 
 
 @dataclass(frozen=True)
@@ -60,6 +62,11 @@ class Entry:
     is_waiting: bool = False
     revises: bool = False
     """Whether the sign needs the members' findings. Its finding then takes the place of the member's first finding."""
+    marks: Mark = Mark.NONE
+    conclusion: str = ""
+    """Says what a replacement would do, in place of the usual sentence for the kind's cure."""
+    decision: Callable[[Observation, Sequence[str], Collection[str]], WayOut] | None = None
+    """The one question about all pods with this cause, which comes before any repair. It also gets all failed pods."""
 
     def finding(self, case: Case) -> Finding | None:
         """Return the finding if the case has this cause's evidence."""
@@ -78,12 +85,19 @@ class Entry:
             self.is_waiting,
             self,
             names,
+            self.marks,
+            self.conclusion and self.conclusion.format(fate=_fate_of_data(case.member)),
         )
 
 
 def findings_in(entries: Iterable[Entry], case: Case) -> Iterator[Finding]:
     """Yield the finding of each entry whose evidence the case has. A member that follows the leader may have none."""
     return filter(None, (each.finding(case) for each in entries if not each.revises))
+
+
+def _fate_of_data(member: MemberEvidence) -> str:
+    is_lost = member.own_container and data_ends_with_pod(member.pod, member.container)
+    return "deleted with the pod" if is_lost else "kept until the new member is a voter"
 
 
 def _names_in(case: Case) -> dict[str, str]:

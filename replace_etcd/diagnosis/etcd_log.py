@@ -45,6 +45,12 @@ _FRAME = re.compile(
     r"\t|created by |main\.main\b|runtime\.\w|panic\(|[a-z0-9]{2,6} +0x[0-9a-f]+$|[a-z.]{3,40}/[\w./@-]{1,200}\.[\w(]"
 )
 _LOOKUP = re.compile(r"lookup ([\w.-]{1,253})(?: on \S+)?: (?:no such host|server misbehaving)")
+_SLOW_IN_3_4 = re.compile(
+    r' with result "(?:range_response_count:\d+ )?size:(\d+)" took too long \((\S+)\) to execute$'
+)
+_RESPONSE_SIZE = re.compile(r"(?:^|size:)(\d+)$")
+_DURATION = re.compile(r"(\d+(?:\.\d+)?)(ms|s|m|h)")
+_SECONDS = {"ms": 0.001, "s": 1, "m": 60, "h": 3600}
 _COLOUR = re.compile(r"\x1b\[[0-9;]{0,20}[A-Za-z]")
 _once_for_each_log = lru_cache(maxsize=32)
 """A diagnosis asks the same questions of each log many times, and no caller changes a result."""
@@ -61,6 +67,15 @@ class LogFinding:
     """Whether etcd exited because of the problem. If not, the problem may be a peer's rather than this member's."""
 
 
+@dataclass(frozen=True)
+class SlowRequest:
+    """A request that etcd has answered, with a warning about its duration."""
+
+    at: datetime
+    seconds: float
+    response_bytes: int
+
+
 @dataclass
 class _Entry:
     message: str
@@ -75,6 +90,7 @@ class _Entry:
     time: str = ""
     took: str = ""
     revision: int = 0
+    response_bytes: int = 0
     stack: list[str] = field(default_factory=list)
     """The frames of the goroutine that crashed."""
     crash: bool = False
@@ -121,6 +137,26 @@ def slow_syncs(text: str) -> list[str]:
     return [f"{each.message}, took {each.took}" if each.took else each.message for each in entries]
 
 
+@_once_for_each_log
+def slow_requests(text: str, message: str) -> list[SlowRequest]:
+    """Return the requests with this warning. A request without a response may only have waited for a quorum."""
+    requests = []
+    for entry in _parse(text):
+        took, size = (entry.took, entry.response_bytes) if entry.message == message else ("", 0)
+        if message == messages.SLOW_APPLY and (found := _SLOW_IN_3_4.search(entry.message)):
+            took, size = found[2], int(found[1])
+        if size and entry.level == "warn" and (at := _time_of(entry)):
+            seconds = sum(float(number) * _SECONDS[unit] for number, unit in _DURATION.findall(took))
+            requests.append(SlowRequest(at, seconds, size))
+    return requests
+
+
+def is_campaigning(text: str) -> bool:
+    """Whether the member has begun an election, and has found no leader since."""
+    entries = _entries_starting_with(_parse(text), (*messages.CAMPAIGNS, *messages.RECOVERIES))
+    return bool(entries) and _starts_with(entries[-1], messages.CAMPAIGNS)
+
+
 def warnings_in(text: str) -> list[str]:
     """Return the message of each warning and error of the log's last minutes. Their other fields may have keys."""
     entries = (each for each in _last_minutes(text) if each.level in ("warn", "error"))
@@ -129,7 +165,7 @@ def warnings_in(text: str) -> list[str]:
 
 def unfinished_defragmentation(text: str) -> datetime | None:
     """Return when the defragmentation began whose end is not logged; None if there is none, or without a time."""
-    entries = _entries_starting_with(_parse(text), (messages.DEFRAGMENTING, *messages.DEFRAGMENTED))
+    entries = _entries_starting_with(_parse(text), (*messages.DEFRAGMENTING, *messages.DEFRAGMENTED))
     return (
         _time_of(entries[-1]) if entries and entries[-1].message.startswith(messages.DEFRAGMENTING) else None
     )
@@ -256,8 +292,9 @@ def _running_trouble(entries: list[_Entry]) -> LogFinding | None:
     if finding := _match(messages.PEER_CAUSES, peers, fatal=False):
         return finding
     for message in messages.RUNNING:
-        # etcd also logs this line if the database is only slow to open, but then more lines follow.
-        candidates = current[-2:] if message.trouble is Trouble.DATA_LOCKED else current
+        # etcd also logs this line if the database is only slow to open, but then its start goes on.
+        is_lock = message.trouble is Trouble.DATA_LOCKED
+        candidates = _steps_of_start(current, message.phrase)[-2:] if is_lock else current
         if found := _entries_starting_with(candidates, [message.phrase]):
             return LogFinding(message.trouble, _shorten(found[-1].message), fatal=False)
     certificates = [cause for cause in messages.PEER_CAUSES if cause.trouble is Trouble.CERTIFICATE]
@@ -269,6 +306,10 @@ def _running_trouble(entries: list[_Entry]) -> LogFinding | None:
     if drifts := _entries_starting_with(current, messages.CLOCK_WARNINGS):
         return LogFinding(Trouble.CLOCK, _shorten(drifts[-1].text), fatal=False)
     return None
+
+
+def _steps_of_start(entries: list[_Entry], phrase: str) -> list[_Entry]:
+    return [entry for entry in entries if entry.level == "info" or _starts_with(entry, [phrase])]
 
 
 def _match(table: Iterable[Message], entries: Sequence[_Entry], *, fatal: bool) -> LogFinding | None:
@@ -374,6 +415,7 @@ def _zap_entry(fields: dict[str, str]) -> _Entry:
         fields.get(name) or fields.get(f"{change}-{name}", "")
         for name in ("remote-peer-id", "remote-peer-urls")
     )
+    size = _RESPONSE_SIZE.search(fields.get("response") or fields.get("response size", ""))
     return _Entry(
         fields["msg"],
         fields["level"],
@@ -384,8 +426,9 @@ def _zap_entry(fields: dict[str, str]) -> _Entry:
         peer_urls,
         fields.get("cluster-id", ""),
         fields.get("ts", ""),
-        fields.get("took", ""),
+        fields.get("took") or fields.get("time spent", ""),
         int(revision) if (revision := fields.get("current-rev", "")).isdecimal() else 0,
+        int(size[1]) if size else 0,
     )
 
 

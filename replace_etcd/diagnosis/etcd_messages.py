@@ -391,7 +391,7 @@ RUNNING = (
 PEER_CHANGES = ("added remote peer", "updated remote peer", "removed remote peer")
 """At its start, a member logs its member list with these messages."""
 
-UNHEALTHY_FOR_ALARM = ("serving /health false due to an alarm", "/health error due to an alarm")
+UNHEALTHY_FOR_ALARM = ("serving /health false due to an alarm", "/health error due to ")
 
 CLOCK_WARNINGS = ("prober found high clock drift", "the clock difference against peer")
 
@@ -407,7 +407,13 @@ SIGNALS = ("received signal; shutting down", "received %v signal, shutting down"
 RECOVERIES = ("ready to serve client requests", "published local member", "raft.node: %x elected leader")
 """After one of these messages, earlier warnings about peers are out of date."""
 
-DEFRAGMENTING = "defragmenting"
+CAMPAIGNS = ("%x is starting a new election",)
+"""A member campaigns only after it has loaded its data."""
+
+SLOW_APPLY, SLOW_CALL = "apply request took too long", "request stats"
+"""etcd warns of a request that takes 100 ms to execute, and of a call that takes 300 ms to answer."""
+
+DEFRAGMENTING = ("defragmenting", "starting to defragment")
 DEFRAGMENTED = ("finished defragment", "defragmented", "failed to defragment")
 
 HARMLESS = (

@@ -6,8 +6,9 @@ from functools import cached_property
 
 from replace_etcd.diagnosis.case import Case
 from replace_etcd.diagnosis.entry import Entry, findings_in
-from replace_etcd.diagnosis.pod import Finding
-from replace_etcd.models.etcd_diagnosis import Trait
+from replace_etcd.diagnosis.pod import Finding, Mark
+from replace_etcd.models.etcd_diagnosis import Cure, Trait
+from replace_etcd.models.way_out import WayOut
 from replace_etcd.observation.value import MemberEvidence, Observation
 
 
@@ -55,6 +56,34 @@ class Incident:
             return {}
         members = [each for each in observed.members if each.status and each.name not in observed.following]
         return {each.name: self._about(Case(each, observed.now, observed)) for each in members}
+
+    @property
+    def decisions(self) -> dict[str, WayOut]:
+        """By pod, the question that a person has to answer about its member."""
+        questions: dict[str, WayOut] = {}
+        for entry in self.entries:
+            if entry.decision and (pods := self._pods_with(entry)):
+                questions |= dict.fromkeys(pods, entry.decision(self.observed, pods, self.findings))
+        return questions
+
+    @property
+    def to_repair(self) -> dict[str, Finding]:
+        """The findings that need a remedy, also of the members that have answered under the same load."""
+        shared = {
+            member.name: finding
+            for entry in self.entries
+            if Mark.OF_LOAD in entry.marks and self._pods_with(entry)
+            for member in self.observed.members
+            if (finding := entry.finding(Case(member, self.observed.now)))
+        }
+        return shared | {
+            pod: finding
+            for pod, finding in self.findings.items()
+            if finding.cause.cure in (Cure.REPAIR, Cure.REPLACE) and not finding.is_waiting
+        }
+
+    def _pods_with(self, entry: Entry) -> list[str]:
+        return [pod for pod, finding in self.findings.items() if finding.entry is entry]
 
     def alone(self, member: MemberEvidence) -> Finding:
         """Return the finding that a member's own evidence gives, whatever the other members show."""

@@ -4,21 +4,20 @@ Only a majority that follows one leader is authoritative. A member outside the m
 as failed even if it reports itself as healthy.
 """
 
-from collections.abc import Hashable, Iterable, Mapping
+from collections.abc import Iterable, Mapping
 from datetime import timedelta
 
 from replace_etcd.cluster import Object
 from replace_etcd.diagnosis import unfinished
 from replace_etcd.diagnosis.account import account_of
-from replace_etcd.diagnosis.case import Case
 from replace_etcd.diagnosis.causes import table
 from replace_etcd.diagnosis.causes.etcd_entry import EtcdEntry, Explains
-from replace_etcd.diagnosis.causes.table import SLOW_DISK, incident_of
+from replace_etcd.diagnosis.causes.table import incident_of
 from replace_etcd.diagnosis.clues import clues_about, what_has_changed
-from replace_etcd.diagnosis.doubts import doubts_about, suspicions_about
+from replace_etcd.diagnosis.doubts import doubts_about, has_slow_disk, suspicions_about
 from replace_etcd.diagnosis.incident import Incident
 from replace_etcd.diagnosis.members import may_regain_quorum
-from replace_etcd.diagnosis.pod import Finding, seconds_running
+from replace_etcd.diagnosis.pod import Finding, Mark, seconds_running
 from replace_etcd.diagnosis.quoting import quoted, without_passwords
 from replace_etcd.diagnosis.repairs import (
     NO_CURE,
@@ -29,10 +28,9 @@ from replace_etcd.diagnosis.repairs import (
     way_out_of,
     way_to_repair,
 )
-from replace_etcd.diagnosis.whose_data import way_to_decide
-from replace_etcd.etcd.etcdctl import NOBODY
-from replace_etcd.kubernetes.shapes.data_directory import data_ends_with_pod
-from replace_etcd.models.etcd_diagnosis import Cause, Cure, EtcdDiagnosis, MemberDiagnosis, Trait
+from replace_etcd.diagnosis.slowness import slow_members
+from replace_etcd.kubernetes.placement.storage import KEPT_FOR
+from replace_etcd.models.etcd_diagnosis import Cure, Doubt, EtcdDiagnosis, MemberDiagnosis, Trait
 from replace_etcd.models.way_out import WayOut
 from replace_etcd.observation.value import MemberEvidence, Observation
 
@@ -50,12 +48,6 @@ IF_NOT_KNOWN = {
     Cure.REPLACE: "A replacement may cure this.",
     Cure.REPAIR: "A new member may fail in the same way.",
 }
-CONCLUSIONS_BY_CAUSE = {
-    Cause.NODE_DOWN: "A replacement cures this, once somebody confirms that the machine is off.",
-    Cause.UNKNOWN_ERROR: "A replacement may cure this; the old data is kept until the new member is a voter.",
-    Cause.NOT_PROMOTED: "A replacement continues with its promotion.",
-    Cause.NEWER_DATA: "Only a person can say whose data is right.",
-}
 
 
 def diagnose(observed: Observation) -> EtcdDiagnosis:
@@ -69,7 +61,7 @@ def diagnosis_of(incident: Incident) -> EtcdDiagnosis:
     found = _by_members(incident)
     found = _explained([each for each in of_etcd if each.explains is Explains.STATE], incident, found)
     found = _explained([each for each in of_etcd if each.explains is not Explains.STATE], incident, found)
-    if found.clues or any(each.cause is Cause.CERTIFICATE for each in found.failed):
+    if found.clues or any(Mark.OF_INPUT in finding.marks for finding in incident.findings.values()):
         found = found.model_copy(update={"changes": what_has_changed(incident.observed)})
     if not (first := first_step(incident, found)):
         return found
@@ -90,12 +82,14 @@ def _accounted(
         for each in findings.values()
     )
     is_unknown |= not has_cause and any(each.is_symptom for each in findings.values())
-    suspicions = {
-        pod: each
-        for pod, each in suspicions_about(observed).items()
-        if pod not in findings and observed.has_majority
+    slow = {
+        pod: found for pod, found in slow_members(observed).items() if not has_slow_disk(observed.member(pod))
     }
-    account = account_of(*[NOT_KNOWN] * is_unknown, {**findings, **suspicions}, state=state)
+    suspicions, slowness = (
+        {pod: found for pod, found in by_pod.items() if pod not in findings and observed.has_majority}
+        for by_pod in (suspicions_about(observed), slow)
+    )
+    account = account_of(*[NOT_KNOWN] * is_unknown, {**findings, **suspicions}, slowness, state=state)
     return account | {"clues": clues_about(observed) if is_unknown else None}
 
 
@@ -104,21 +98,11 @@ def _by_members(incident: Incident) -> EtcdDiagnosis:
     observed, findings = incident.observed, incident.findings
     if not observed.has_majority:
         return _without_majority(incident)
-    failed = _with_choices(observed, _diagnoses(incident))
-    diagnosis = _with_majority(observed, findings, failed)
-    if (
-        any(each.cause is Cause.NEWER_DATA for each in failed)
-        or observed.unfinished_replacement
-        or observed.held
-    ):
+    diagnosis = _with_majority(observed, findings, _diagnoses(incident))
+    if incident.decisions or observed.unfinished_replacement or observed.held:
         return diagnosis
-    repairs = {
-        pod: each for pod, each in findings.items() if each.is_own_cause or each.cause is Cause.NETWORK
-    }
-    if any(each.entry is SLOW_DISK for each in repairs.values()):  # a slow member answers at times
-        slow = {each.name: SLOW_DISK.finding(Case(each, observed.now)) for each in observed.members}
-        repairs = {pod: each for pod, each in slow.items() if each} | repairs
-    return diagnosis.model_copy(update={"way_out": way_to_repair(incident, repairs) or diagnosis.way_out})
+    way_out = way_to_repair(incident, incident.to_repair) or diagnosis.way_out
+    return diagnosis.model_copy(update={"way_out": way_out})
 
 
 def diagnose_member(finding: Finding, member: MemberEvidence, stateful_set: Object) -> MemberDiagnosis:
@@ -148,6 +132,8 @@ def _diagnoses(incident: Incident) -> list[MemberDiagnosis]:
 def _remedy_in(incident: Incident, finding: Finding, member: MemberEvidence) -> WayOut | None:
     """The usual remedy does not apply to a pod that a replacement has stopped, holds back, or has just started."""
     observed, record = incident.observed, incident.observed.unfinished_replacement
+    if decision := incident.decisions.get(member.name):
+        return decision
     way_out = way_to_repair(incident, {member.name: finding})
     if way_out and unfinished.has_stopped(observed, member):
         return unfinished.continuation(observed)
@@ -161,32 +147,28 @@ def _with_majority(
 ) -> EtcdDiagnosis:
     healthy = len(observed.members) - len(failed)
     doubts = [each for each in doubts_about(observed) if each.pod not in {member.pod for member in failed}]
+    slow = [Doubt(pod=pod, finding=slowness.text) for pod, slowness in slow_members(observed).items()]
     sampled = ""
     if (sample := observed.majority.sample) and not sample.difference and healthy > 1:
         sampled = f" Their data is {sample.agreement}."
     if not failed:
         unknown = observed.majority.why_no_hashes
         caveat = f" Their data could not be compared ({quoted(unknown)})." if unknown else sampled
-        if doubts:
+        if doubts or slow:
             no_cure = "" if observed.learner_pods else ", and a replacement does not cure this"
             account = _accounted(observed, {}, f"Every member answers{no_cure}.{caveat}")
-            return EtcdDiagnosis(cure=Cure.NONE_NEEDED, doubts=doubts, **account)
+            return EtcdDiagnosis(cure=Cure.NONE_NEEDED, doubts=doubts, slow=slow, **account)
         who = "The only member is" if healthy == 1 else f"All {_number(healthy)} members are"
         return EtcdDiagnosis(cure=Cure.NONE_NEEDED, summary=f"{who} healthy.{caveat}")
     worst = max(failed, key=lambda member: list(CONCLUSIONS).index(member.cause.cure))
     cure = worst.cause.cure
-    conclusion = CONCLUSIONS_BY_CAUSE.get(worst.cause) or (
-        IF_NOT_KNOWN[cure] if worst.is_symptom else CONCLUSIONS[cure]
-    )
-    evidence = observed.member(worst.pod)
-    if worst.cause is Cause.UNKNOWN_ERROR and data_ends_with_pod(evidence.pod, evidence.container):
-        conclusion = "A replacement may cure this; the old data is deleted with the pod."
+    conclusion = findings[worst.pod].conclusion or (IF_NOT_KNOWN if worst.is_symptom else CONCLUSIONS)[cure]
     if len(failed) > 1 and cure is Cure.REPLACE:
         conclusion = "They form a quorum, so new members cure this."
-    one, several = ("answers", "answer") if doubts else ("is healthy", "are healthy")
+    one, several = ("answers", "answer") if doubts or slow else ("is healthy", "are healthy")
     others = f"The other {_number(healthy)} {one if healthy == 1 else several}.{sampled}"
     account = _accounted(observed, findings, others, conclusion)
-    return EtcdDiagnosis(cure=cure, failed=failed, way_out=worst.way_out, doubts=doubts, **account)
+    return EtcdDiagnosis(cure=cure, failed=failed, way_out=worst.way_out, doubts=doubts, slow=slow, **account)
 
 
 def _without_majority(incident: Incident) -> EtcdDiagnosis:
@@ -209,6 +191,8 @@ def _without_majority(incident: Incident) -> EtcdDiagnosis:
     released = [
         f"PersistentVolume {each['metadata']['name']} may have the data of {each['spec']['claimRef']['name']}."
         for each in observed.released_volumes
+        if KEPT_FOR
+        not in (each["metadata"].get("annotations") or {})  # a run has given its member newer data
     ]
     only_wait = all(each.is_waiting for each in explaining.values()) and not _seconds_to_form(observed)
     account = _accounted(observed, explaining, lost, *released, is_unknown=only_wait)
@@ -269,7 +253,9 @@ def way_to_regain_quorum(incident: Incident, findings: Mapping[str, Finding]) ->
 
 def _may_need_recovery(observed: Observation, findings: Mapping[str, Finding]) -> bool:
     """A recovery gives members other data and other volumes. It cures nothing that the pods or their nodes share."""
-    if any(each.cause.has(Trait.OUTLASTS_RESTORE) or each.entry is SLOW_DISK for each in findings.values()):
+    if any(
+        each.cause.has(Trait.OUTLASTS_RESTORE) or Mark.OF_LOAD in each.marks for each in findings.values()
+    ):
         return False
     return bool(observed.held) or any(
         each.is_symptom
@@ -281,25 +267,3 @@ def _may_need_recovery(observed: Observation, findings: Mapping[str, Finding]) -
 
 def _number(count: int) -> str:
     return NUMBERS[count] if count < len(NUMBERS) else str(count)
-
-
-def _with_choices(observed: Observation, failed: list[MemberDiagnosis]) -> list[MemberDiagnosis]:
-    """Give the members that may have the only copy of their data one remedy, with a command for each side."""
-    undecided = [observed.member(each.pod) for each in failed if each.cause is Cause.NEWER_DATA]
-    if not undecided:
-        return failed
-    by_cluster: dict[Hashable, MemberEvidence] = {}
-    for member in undecided:
-        status = observed.statuses[member.name]
-        leader = member.name if status.leader_id == NOBODY else status.leader_id
-        by_cluster.setdefault((status.cluster_id, leader), member)
-    compared = [each.compared for each in by_cluster.values() if each.compared and each.compared.own]
-    described = [*(each.own for each in compared), *(each.majority for each in compared[:1])]
-    failed_pods = {each.pod for each in failed}
-    survivor = min(observed.following, key=lambda pod: (pod in failed_pods, pod))
-    outsiders = [each.name for each in by_cluster.values()]
-    way_out = way_to_decide(observed.namespace, observed.name, outsiders, survivor, described=described)
-    return [
-        each.model_copy(update={"way_out": way_out}) if each.cause is Cause.NEWER_DATA else each
-        for each in failed
-    ]

@@ -3,7 +3,7 @@
 from collections.abc import Mapping
 
 from replace_etcd.diagnosis.doubts import has_slow_disk
-from replace_etcd.kubernetes.placement.scheduling import untolerated_taints
+from replace_etcd.diagnosis.pod import blocking_taints
 from replace_etcd.kubernetes.pods.member_pods import claim_names
 from replace_etcd.models.commands import ours
 from replace_etcd.models.etcd_diagnosis import Cause, Cure, EtcdDiagnosis, Trait
@@ -40,7 +40,7 @@ def with_offer(
         alternative = (
             "but its volume needs that node, so the run waits for the node. If the node is gone for good,"
         )
-    elif failed and failed.cause.cure is Cure.REPLACE and (taints := _blocking_taints(member)):
+    elif failed and failed.cause.cure is Cure.REPLACE and (taints := blocking_taints(member)):
         alternative = (
             f"but no new pod can start on its node, which has the taint {taints}: remove the taint first, or"
         )
@@ -50,17 +50,3 @@ def with_offer(
     before = [*way_out.afterwards_parts, "; "] if way_out.afterwards else []
     offer = [*before, f"{alternative} move {member.name} to a new volume, and keep the old one: ", command]
     return WayOut.of(way_out.sentence_parts, *way_out.typed_commands, afterwards=offer)
-
-
-def _blocking_taints(member: MemberEvidence) -> str:
-    """Return the taints of the member's Ready node for whose keys its pod has no toleration."""
-    if member.pod is None or member.node is None or not member.node.is_ready:
-        return ""
-    values = {each.get("key"): each.get("value") for each in member.pod["spec"].get("tolerations") or []}
-    pairs = [taint.rsplit(":", 1) for taint in member.node.taints]
-    node = {
-        "spec": {
-            "taints": [{"key": key, "effect": effect, "value": values.get(key)} for key, effect in pairs]
-        }
-    }
-    return ", ".join(f"{each['key']}:{each['effect']}" for each in untolerated_taints(member.pod, node))

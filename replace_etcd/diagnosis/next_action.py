@@ -17,9 +17,10 @@ from replace_etcd.diagnosis.membership import (
     way_to_remove,
     way_to_scale_back,
 )
+from replace_etcd.diagnosis.missing_evidence import what_to_look_at
 from replace_etcd.diagnosis.move import with_offer
 from replace_etcd.diagnosis.password import untried_password
-from replace_etcd.diagnosis.remedies import NEEDS_ROOT, way_to_ask, way_to_create
+from replace_etcd.diagnosis.remedies import ASKS_AS_ROOT, NEEDS_ROOT, way_to_ask, way_to_create
 from replace_etcd.diagnosis.repairs import (
     first_step,
     way_to_free_space,
@@ -27,6 +28,9 @@ from replace_etcd.diagnosis.repairs import (
     way_to_repair,
     way_to_run_repair,
 )
+from replace_etcd.diagnosis.restarts import is_outdated
+from replace_etcd.diagnosis.slowness import slow_members
+from replace_etcd.diagnosis.template_proof import proof_of_template
 from replace_etcd.diagnosis.unfinished import continuation, held_back_by_replacement, voters_to_hand_over
 from replace_etcd.etcd.command_results import denial_in
 from replace_etcd.etcd.etcdctl import belongs_to
@@ -52,7 +56,7 @@ from replace_etcd.models.etcd_diagnosis import (
 from replace_etcd.models.in_words import enumerated
 from replace_etcd.models.plan import NOTHING_TO_REPLACE, Member
 from replace_etcd.models.procedures import InPlace, ReplacementProcedure, Runbook
-from replace_etcd.models.way_out import Sentence, WayOut
+from replace_etcd.models.way_out import Parts, Sentence, WayOut
 from replace_etcd.observation.value import STATUS, Observation
 from replace_etcd.runs.situations import way_to_let_go
 
@@ -89,7 +93,22 @@ def assess(
     if etcd and etcd.own_way and not observed.unfinished_recovery:
         kind = ActionKind.DECIDE
         way_out = advise(f"{etcd.recognised_as} manages it; its own way: {etcd.own_way}")
-    return diagnosis.model_copy(update={"next": NextAction(kind=kind, way_out=way_out)})
+    action = NextAction(kind=kind, way_out=way_out)
+    if not has_other_advice and (look := _look_before(action, incident)):
+        return diagnosis.model_copy(update={"next": look, "postponed": action})
+    return diagnosis.model_copy(update={"next": action})
+
+
+def _look_before(action: NextAction, incident: Incident) -> NextAction | None:
+    """Less evidence must not lead to a more drastic step."""
+    look = what_to_look_at(incident) if action.kind in (ActionKind.REPLACE, ActionKind.RESTORE) else None
+    if look is None:
+        return None
+    afterwards: Sentence = [
+        "only if that shows no cause outside the data, continue with ",
+        *action.way_out.typed_commands,
+    ]
+    return NextAction(kind=ActionKind.REPAIR, way_out=advise(*look).with_afterwards(afterwards))
 
 
 def _suggested_procedure(observed: Observation) -> ReplacementProcedure:
@@ -143,8 +162,8 @@ def next_action(  # noqa: PLR0911
         return ActionKind.ADD_MEMBERS, way_out if way_out.commands else by_plan
     if way_out:
         return _remedy(observed, diagnosis, way_out)
-    if diagnosis.cure is Cure.NONE_NEEDED and diagnosis.doubts:
-        return ActionKind.REPAIR, _after_doubts(incident, [each.pod for each in diagnosis.doubts])
+    if diagnosis.cure is Cure.NONE_NEEDED and (doubts := diagnosis.doubts or diagnosis.slow):
+        return ActionKind.REPAIR, _after_doubts(incident, [doubt.pod for doubt in doubts])
     return _without_failure(observed, diagnosis, which)
 
 
@@ -159,8 +178,13 @@ def _without_failure(observed: Observation, diagnosis: EtcdDiagnosis, which: Map
         return ActionKind.REPAIR, untried
     way_out = way_to_ask(said)
     if way_out is NEEDS_ROOT:
-        return ActionKind.REPAIR, advise(way_out.sentence_parts, ours("start", **which))
+        return ActionKind.REPAIR, _as_root(observed, ASKS_AS_ROOT, which)
     return ActionKind.REPAIR, _then_diagnose_again(way_out, observed)
+
+
+def _as_root(observed: Observation, sentence: str, which: Mapping[str, str]) -> WayOut:
+    """A run can ask as root only with a Secret."""
+    return NEEDS_ROOT if observed.lacks_root_secret else advise(sentence, ours("start", **which))
 
 
 def _after_lost_quorum(incident: Incident, diagnosis: EtcdDiagnosis, way_out: WayOut) -> Advice:
@@ -184,12 +208,19 @@ def _after_doubts(incident: Incident, pods: list[str]) -> WayOut:
         return repair
     sentence = f"replace nothing; check the disk, the node and the limits of {enumerated(pods)}"
     first = incident.observed.member(pods[0])
-    if (probe := failing_probe(first)) and not has_slow_disk(first):
+    if (slowness := slow_members(incident.observed).get(first.name)) and not has_slow_disk(first):
+        sentence = f"replace nothing; {slowness.remedy}"
+    elif (probe := failing_probe(first)) and not has_slow_disk(first):
         sentence = (
             f"replace nothing; compare the {probe} of container {first.container} with etcd's ports, TLS and login."
             " The kubelet has no client certificate, so its requests need a plain URL of --listen-metrics-urls"
         )
-    return advise(sentence, kubectl(incident.observed.namespace, "describe", "pod", pods[0]))
+    return _with_description([sentence], incident.observed, pods[0])
+
+
+def _with_description(sentence: Parts, observed: Observation, pod: str) -> WayOut:
+    command = kubectl(observed.namespace, "describe", "pod", pod)
+    return advise([*sentence, ". To see the pod's settings and Events"], command)
 
 
 def _remedy(observed: Observation, diagnosis: EtcdDiagnosis, way_out: WayOut) -> Advice:
@@ -202,7 +233,7 @@ def _remedy(observed: Observation, diagnosis: EtcdDiagnosis, way_out: WayOut) ->
     if way_out.commands:
         return kind, way_out
     if pods and kind is not ActionKind.WAIT:
-        return kind, advise(way_out.sentence_parts, kubectl(observed.namespace, "describe", "pod", pods[0]))
+        return kind, _with_description(way_out.sentence_parts, observed, pods[0])
     return kind, _then_diagnose_again(way_out, observed)
 
 
@@ -228,12 +259,28 @@ def _replacement(
     stated = {name for name, _ in initial_cluster_of(observed, pod)}
     if listed and stated and not by_learner and len(stated) != len(staying) + 1:
         obstacle = obstacle or f"--initial-cluster does not name the members that {pod} would join"
+    if _has_unproved_template(incident, pod):
+        obstacle = obstacle or "no member has run with the pod template"
     if obstacle or (not listed and len(failed) > 1):
         why = obstacle or f"{len(failed)} members have failed"
         by_plan = advise(f"{why}; the plan has the details", ours("plan", **which))
         needs_root = _is_denied(observed) and not obstacle
-        return ActionKind.REPAIR, advise(NO_MEMBER_LIST, ours("start", **which)) if needs_root else by_plan
+        return ActionKind.REPAIR, _as_root(observed, NO_MEMBER_LIST, which) if needs_root else by_plan
     return ActionKind.REPLACE, advise(f"replace {pod}", ours("start", **which))
+
+
+def _has_unproved_template(incident: Incident, pod: str) -> bool:
+    """Without the revisions there is no rollback, but a replacement is refused all the same."""
+    observed = incident.observed
+    if observed.revisions or not all(member.own_container for member in observed.members):
+        return False
+    survivors = {name: observed.pods[name] for name in observed.following if name not in incident.findings}
+    are_behind = survivors and all(
+        is_outdated(survivor, observed.stateful_set) for survivor in survivors.values()
+    )
+    return bool(are_behind) and not proof_of_template(
+        observed.stateful_set, survivors, observed.pods[pod], incident.findings[pod].cause
+    )
 
 
 def _is_denied(observed: Observation) -> bool:

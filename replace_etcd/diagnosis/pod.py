@@ -4,10 +4,12 @@ import re
 from collections.abc import Callable, Mapping
 from dataclasses import dataclass, field
 from datetime import datetime
+from enum import Flag, auto
 from typing import Any, Protocol
 
 from replace_etcd.cluster import Object
 from replace_etcd.diagnosis.etcd_messages import OF_PEERS, Trouble
+from replace_etcd.kubernetes.placement.scheduling import untolerated_taints
 from replace_etcd.kubernetes.shapes.pod_template import is_ready
 from replace_etcd.kubernetes.shapes.probes import seconds_until_ready
 from replace_etcd.models.etcd_diagnosis import Cause, Cure
@@ -25,6 +27,16 @@ SIGNALS = (137, 143)
 STARTUP_SECONDS = 30.0
 """For this long after its start, a container that does not answer may still be opening its data."""
 _FAILED_PROBE = re.compile(r"failed (liveness|startup) probe")
+
+
+class Mark(Flag):
+    """What an entry of the table of causes means for the diagnosis of the whole etcd."""
+
+    NONE = 0
+    OF_LOAD = auto()
+    """The member answers at times, so members that have answered may have the cause, too. No restore cures it."""
+    OF_INPUT = auto()
+    """The cause may lie in a Secret or a ConfigMap, so the diagnosis says what has changed."""
 
 
 class Explanation(Protocol):
@@ -68,6 +80,9 @@ class Finding:
     """The entry of the table of causes, which has the cure."""
     names: Mapping[str, str] = field(default_factory=dict, compare=False)
     """What the entry's remedy refers to."""
+    marks: Mark = field(default=Mark.NONE, compare=False)
+    conclusion: str = field(default="", compare=False)
+    """What a replacement would do, if the kind of the cause does not say enough."""
 
     @property
     def is_own_cause(self) -> bool:
@@ -133,3 +148,14 @@ def seconds_running(member: MemberEvidence, now: datetime) -> float:
     """Return how long the etcd container has been running; infinity if the kubelet reports no start time."""
     started = ((member.container_status.get("state") or {}).get("running") or {}).get("startedAt")
     return (now - datetime.fromisoformat(started)).total_seconds() if started else float("inf")
+
+
+def blocking_taints(member: MemberEvidence) -> str:
+    """Return the taints of the member's Ready node for whose keys its pod has no toleration."""
+    if member.pod is None or member.node is None or not member.node.is_ready:
+        return ""
+    values = {rule.get("key"): rule.get("value") for rule in member.pod["spec"].get("tolerations") or []}
+    pairs = [taint.rsplit(":", 1) for taint in member.node.taints]
+    taints = [{"key": key, "effect": effect, "value": values.get(key)} for key, effect in pairs]
+    blocking = untolerated_taints(member.pod, {"spec": {"taints": taints}})
+    return ", ".join(f"{taint['key']}:{taint['effect']}" for taint in blocking)

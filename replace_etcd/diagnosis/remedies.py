@@ -27,15 +27,12 @@ LOGIN_FAILED = "authentication failed"
 SET_PASSWORD = WayOut.of(
     ["etcd rejects the password for root; ", ours("recover"), " sets root's password from the Secret"]
 )
-NEEDS_ROOT = WayOut.of(
-    [
-        "the members run, and this says nothing about their quorum: authentication is on, and the etcd pods lack"
-        " credentials that etcd accepts. ",
-        ours("start"),
-        " asks as root from a client Pod, which must be able to reach the members; REPLACE_ETCD_CLIENT_SECRET names"
-        " root's Secret",
-    ]
+DENIED = (
+    "the members run, and this says nothing about their quorum: authentication is on in etcd's data, and the pods lack"
+    " credentials that etcd accepts"
 )
+ASKS_AS_ROOT = f"{DENIED}. A run asks as root from a client Pod, which must be able to reach the members"
+NEEDS_ROOT = WayOut.of(f"{DENIED}. Give any probe that logs in such credentials, and {ASK_FOR_SECRET}")
 FIXED_VARIABLES = (
     "this image has neither env nor sh to unset the ETCDCTL_* variables, so etcdctl has to use them. That is not"
     " possible with ETCDCTL_WRITE_OUT, ETCDCTL_HEX, ETCDCTL_CLUSTER or ETCDCTL_DISCOVERY_SRV, with a timeout above"

@@ -9,6 +9,8 @@ and a trial with another result refutes the log.
 
 import math
 import re
+from dataclasses import replace
+from enum import Enum, auto
 
 from replace_etcd.diagnosis.case import Case, Stage
 from replace_etcd.diagnosis.entry import Evidence, Sign
@@ -23,11 +25,70 @@ from replace_etcd.observation.value import NOT_ROUTED, MemberEvidence, PeerTrial
 _WORDS = re.compile(r"[\w.-]+")
 _NOT_DELIVERED = re.compile(rf"dial tcp (?!lookup).*(timeout|{'|'.join(NOT_ROUTED)})")
 _ADDRESS = re.compile(r"dial tcp \[?([\d.]+|[\da-f:]+)\]?:\d+")
+_DOMAIN = re.compile(r"\.svc\.([\w.-]*\w)\.?(?::| on )")
+_ANSWERS_OF_DNS = ("no such host", "server misbehaving", "no suitable address")
+_WITHOUT_ROUTE = ("network is unreachable", "network is down")
 _CAUSE = re.compile(r"dial tcp.*|x509: .*|remote error: .*|tls: .*")
 
 
-def unresolved_name(case: Case) -> Evidence | None:
-    """The name of a peer that runs does not resolve."""
+class Lookup(Enum):
+    """Why the name of a peer that runs does not resolve."""
+
+    POD_IS_CUT_OFF = auto()
+    RESOLVER_OF_NODE = auto()
+    OTHER_DOMAIN = auto()
+    UNKNOWN_NAME = auto()
+    NO_ANSWER = auto()
+
+
+def failed_lookup(why: Lookup) -> Sign:
+    """Return the sign that a lookup fails for this reason."""
+
+    def sign(case: Case) -> Evidence | None:
+        evidence = _unresolved_name(case)
+        if evidence is None or _why_unresolved(case, evidence.said) is not why:
+            return None
+        names = {"domain": _domain_in(evidence.said), "cluster_domain": _cluster_domain(case)}
+        return replace(evidence, names=names)
+
+    return sign
+
+
+def _why_unresolved(case: Case, error: str) -> Lookup:
+    spec = (case.member.pod or {}).get("spec", {})
+    policy = spec.get("dnsPolicy", "ClusterFirst")
+    is_answered = any(words in error for words in _ANSWERS_OF_DNS)
+    domain, cluster_domain = _domain_in(error), _cluster_domain(case)
+    if any(words in error for words in _WITHOUT_ROUTE):
+        return Lookup.POD_IS_CUT_OFF
+    if ".svc" in error and (policy == "Default" or (policy == "ClusterFirst" and spec.get("hostNetwork"))):
+        return Lookup.RESOLVER_OF_NODE
+    if domain and cluster_domain and domain != cluster_domain and not _resolves_in_peer(case):
+        return Lookup.OTHER_DOMAIN
+    if not is_answered and _resolves_in_peer(case) and policy != "None":
+        return Lookup.POD_IS_CUT_OFF
+    return Lookup.UNKNOWN_NAME if "no such host" in error else Lookup.NO_ANSWER
+
+
+def _resolves_in_peer(case: Case) -> bool:
+    """Whether the DNS answers another pod now. Members that serve prove nothing: they keep their connections."""
+    trials = case.etcd.peer_trials if case.etcd else []
+    return any(
+        trial.source != case.member.name and trial.reach not in (Reach.NO_NAME, Reach.NO_ANSWER)
+        for trial in trials
+    )
+
+
+def _domain_in(error: str) -> str:
+    found = _DOMAIN.search(error)
+    return found[1] if found else ""
+
+
+def _cluster_domain(case: Case) -> str:
+    return next(filter(None, (member.cluster_domain for member in (case.member, *_peers(case)))), "")
+
+
+def _unresolved_name(case: Case) -> Evidence | None:
     if trials := _trials(case, Reach.NO_NAME):
         return _of_trial(trials[0], Trouble.NAME_RESOLUTION)
     if _is_refuted(case, Reach.NO_NAME):
@@ -91,7 +152,7 @@ def nobody_to_join(case: Case) -> Evidence | None:
     found, etcd = case.logged, case.etcd
     if not (found and found.fatal and found.trouble in OF_PEERS and etcd) or etcd.has_majority:
         return None
-    is_explained = _misses_own_name(case) or unresolved_name(case) or undelivered_packets(case)
+    is_explained = _misses_own_name(case) or _unresolved_name(case) or undelivered_packets(case)
     return None if is_explained else Evidence(found.quote)
 
 
@@ -203,4 +264,4 @@ def _is_settled(member: MemberEvidence, case: Case) -> bool:
 def _addresses_in(error: str) -> set[str]:
     """Return the IP addresses in an error, and the first label of each host name."""
     words = _WORDS.findall(error)
-    return {*words, *(word.partition(".")[0] for word in words)}
+    return {*words, *_ADDRESS.findall(error), *(word.partition(".")[0] for word in words)}

@@ -9,7 +9,13 @@ from replace_etcd.cluster import Object
 from replace_etcd.diagnosis.case import Case
 from replace_etcd.diagnosis.entry import Evidence, Sign
 from replace_etcd.diagnosis.etcd_log import last_lines
-from replace_etcd.diagnosis.pod import BEING_CREATED, IMAGE_REASONS, describe_exit, has_failed_probes
+from replace_etcd.diagnosis.pod import (
+    BEING_CREATED,
+    IMAGE_REASONS,
+    blocking_taints,
+    describe_exit,
+    has_failed_probes,
+)
 from replace_etcd.diagnosis.quoting import quoted
 from replace_etcd.kubernetes.held_back_pods import held_back
 from replace_etcd.kubernetes.placement.scheduling import CORDON
@@ -33,6 +39,14 @@ OBSTACLES = ("FailedAttachVolume", *OF_MOUNTS, *OF_SANDBOX, *OF_KUBELET)
 Any controller may warn about a pod, and the kubelet continues after its other warnings."""
 ONLY_A_TIMEOUT = re.compile(r"Unable to attach or mount volumes.*(timed out waiting|deadline exceeded)")
 """The kubelet repeats this beside the Event that has the volume's error."""
+INSUFFICIENT = re.compile(r"Insufficient ([\w/-]+(?:\.[\w/-]+)*)")
+NO_FREE_VOLUME = "didn't find available persistent volumes"
+APART = "anti-affinity rules|topology spread"
+NO_FREE_PORT = "didn't have free ports"
+OF_OTHER_FILTERS = re.compile(
+    f"{NO_FREE_VOLUME}|{APART}|{NO_FREE_PORT}|pod affinity rules|max volume count|ReadWriteOncePod|enough free storage"
+)
+ONLY_THE_SELECTOR = r"0/(\d+) nodes are available: \1 node\(s\) didn't match Pod's node affinity"
 
 
 def always(_: Case) -> Evidence:
@@ -100,7 +114,29 @@ def scheduler(case: Case) -> Evidence | None:
         else []
     )
     said = found.get("message") or found.get("reason") or "no reason"
-    return Evidence(said.partition(" preemption: ")[0], taints)
+    said = said.partition(" preemption: ")[0]
+    full = INSUFFICIENT.search(said)
+    room = f". A node that lacks {full[1]} may also fit, once it has room" if full else ""
+    return Evidence(said, taints, names={"resource": full[1] if full else "", "room": room})
+
+
+def lost_volume(case: Case) -> Evidence | None:
+    """No Ready node can use the pod's volume, whatever else the scheduler has against the nodes."""
+    return scheduler(case) if case.member.is_volume_lost else None
+
+
+def missing_labels(case: Case) -> Evidence | None:
+    """A selector is meant to exclude nodes, so it is the cause only if it excludes all that can use the volume."""
+    is_excluded = case.member.node and case.member.node.lacks_labels
+    return scheduler(case) if is_excluded else saying(scheduler, ONLY_THE_SELECTOR)(case)
+
+
+def full_nodes(case: Case) -> Evidence | None:
+    """Each node reports only its first failed filter, so a full node may be of no use to the pod in any case."""
+    evidence = scheduler(case)
+    if not (evidence and evidence.names["resource"]) or OF_OTHER_FILTERS.search(evidence.said):
+        return None
+    return None if any_of(lost_volume, missing_labels, cordon, taint)(case) else evidence
 
 
 def cordon(case: Case) -> Evidence | None:
@@ -110,11 +146,11 @@ def cordon(case: Case) -> Evidence | None:
 
 
 def taint(case: Case) -> Evidence | None:
-    """The only node that can use the pod's volume has a taint, and is not cordoned."""
-    node, evidence = case.member.node, scheduler(case)
-    if not (node and node.taints and evidence) or cordon(case):
+    """The only node that can use the pod's volume has a taint without a toleration, and is not cordoned."""
+    taints, evidence = blocking_taints(case.member), scheduler(case)
+    if not (taints and evidence) or cordon(case):
         return None
-    return replace(evidence, names={"taints": ", ".join(node.taints)})
+    return replace(evidence, names={"taints": taints})
 
 
 def no_verdict(case: Case) -> Evidence | None:

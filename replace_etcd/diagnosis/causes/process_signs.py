@@ -4,13 +4,16 @@ import math
 import re
 from dataclasses import replace
 from datetime import datetime, timedelta
+from pathlib import PurePosixPath
 
 from replace_etcd.cluster import Object
 from replace_etcd.diagnosis.case import NOT_STARTED, OPENS_DATA, SERVING, STARTS_SERVER, Case, Stage
+from replace_etcd.diagnosis.changes import SLOWEST_START
 from replace_etcd.diagnosis.doubts import SLOW_SYNCS
 from replace_etcd.diagnosis.entry import Evidence, Sign
 from replace_etcd.diagnosis.etcd_log import (
     client_rejections,
+    is_campaigning,
     is_etcd_log,
     last_lines,
     slow_syncs,
@@ -20,8 +23,10 @@ from replace_etcd.diagnosis.etcd_messages import OF_PEERS, Trouble
 from replace_etcd.diagnosis.pod import SIGNALS, STARTUP_SECONDS, describe_exit, failed_probe, output_of_probe
 from replace_etcd.diagnosis.quoting import quoted
 from replace_etcd.diagnosis.safe_start import has_option, pods_with_option
+from replace_etcd.diagnosis.slowness import slowness_of
 from replace_etcd.kubernetes.shapes.known_shapes import BEFORE_HIDDEN_START, has_start_scripts
 from replace_etcd.models.large_database import LARGE_DATABASE
+from replace_etcd.observation.value import MemberEvidence
 from replace_etcd.runtime.read_time import seconds_to_read
 
 CRASH_LOOP_SECONDS = 600.0
@@ -32,6 +37,9 @@ BACK_OFF, DEFRAGMENTATION = timedelta(minutes=6), timedelta(minutes=15)
 UNKNOWN_SIZE_SECONDS = 600.0
 """For the opening of a database whose size no member reports."""
 KILLS = 5
+_DENIED_PATH = re.compile(r"(/\S+): (?:permission denied|operation not permitted)")
+_WITHOUT_FS_GROUP = ("hostPath", "nfs", "cephfs", "glusterfs", "azureFile")
+"""The kinds of volumes whose files the kubelet does not give to the pod's fsGroup."""
 _CERTIFICATE_ERROR = re.compile(r"x509:|remote error: tls:")
 _OF_KUBELETS_REQUEST = re.compile(
     r"tls: (certificate required|bad certificate|client didn't provide a certificate)"
@@ -47,6 +55,45 @@ def logs(trouble: Trouble) -> Sign:
         return Evidence(found.quote, trouble=trouble) if found and found.trouble is trouble else None
 
     return sign
+
+
+def denied_access(*, by_owner: bool) -> Sign:
+    """Return the sign that etcd may not access a file. On some volumes, only a change of the owner helps."""
+
+    def sign(case: Case) -> Evidence | None:
+        if (evidence := logs(Trouble.PERMISSION)(case)) is None:
+            return None
+        member = case.member
+        source = _volume_with(evidence.said, member)
+        kind = next((kind for kind in _WITHOUT_FS_GROUP if kind in source), "")
+        of_pod = (member.pod or {})["spec"].get("securityContext") or {}
+        user = (of_pod | (member.own_container.get("securityContext") or {})).get("runAsUser")
+        names = {
+            "user": "the image's user" if user is None else f"user {user}",
+            "kind": kind,
+            "directory": source.get(kind, {}).get("path", "the volume"),
+        }
+        return replace(evidence, names=names) if bool(kind) == by_owner else None
+
+    return sign
+
+
+def _volume_with(error: str, member: MemberEvidence) -> Object:
+    """Return the source of the volume with the path that the error names; empty if that volume is not known."""
+    path = _DENIED_PATH.search(error)
+    mounts = [
+        mount
+        for mount in member.own_container.get("volumeMounts") or []
+        if path and PurePosixPath(path[1]).is_relative_to(mount["mountPath"])
+    ]
+    if not mounts:
+        return {}
+    name = max(mounts, key=lambda mount: len(mount["mountPath"]))["name"]
+    volume: Object = next(
+        (volume for volume in (member.pod or {})["spec"]["volumes"] if volume["name"] == name), {}
+    )
+    claim = volume.get("persistentVolumeClaim", {}).get("claimName")
+    return member.volumes[claim]["spec"] if claim in member.volumes else volume
 
 
 def rejected_certificate(case: Case) -> Evidence | None:
@@ -91,6 +138,12 @@ def slow_disk(case: Case) -> Evidence | None:
     earlier = case.member.logs.previous if case.seconds_running < CRASH_LOOP_SECONDS else ""
     lines = [*slow_syncs("" if earlier == case.log else earlier), *slow_syncs(case.log)]
     return Evidence(lines[-1], [f"{len(lines)} such warnings"]) if len(lines) >= SLOW_SYNCS else None
+
+
+def slow_answers(case: Case) -> Evidence | None:
+    """The member has given no status in time, but still answers its clients."""
+    slowness = slowness_of(case.member, case.now) if case.member.logs.recent else None
+    return Evidence(facts=slowness.parts.findings, names={"remedy": slowness.remedy}) if slowness else None
 
 
 def defragmentation(case: Case) -> Evidence | None:
@@ -256,6 +309,17 @@ def young_process(case: Case) -> Evidence | None:
     """etcd may still be opening its data."""
     is_opening = SERVING not in case.log and not case.member.logs.unread
     return Evidence(until=_after_start(case, STARTUP_SECONDS)) if is_opening else None
+
+
+def unfinished_start(case: Case) -> Evidence | None:
+    """etcd has not begun to serve. It logs nothing while it indexes its keys, however long that takes."""
+    member, logs = case.member, case.member.logs
+    has_loaded = SERVING in logs.beginning + case.log or is_campaigning(case.log)
+    may_serve = member.could_not_be_asked and not OPENS_DATA.search(case.log)
+    if case.etcd is None or logs.unread or has_loaded or may_serve:
+        return None
+    limit = [f"its CPU limit is {member.cpu_limit}"] if member.cpu_limit else []
+    return Evidence("".join(last_lines(case.log, 1)), limit, until=_after_start(case, SLOWEST_START))
 
 
 def failed_exec(case: Case) -> Evidence | None:

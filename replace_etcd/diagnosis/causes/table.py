@@ -17,6 +17,7 @@ from replace_etcd.diagnosis.causes import pod_signs as pod
 from replace_etcd.diagnosis.causes import process_signs as process
 from replace_etcd.diagnosis.causes.etcd_entry import EtcdEntry, Explains
 from replace_etcd.diagnosis.causes.etcd_signs import shown_by
+from replace_etcd.diagnosis.causes.peer_signs import Lookup, failed_lookup
 from replace_etcd.diagnosis.causes.pod_signs import always, any_of, saying
 from replace_etcd.diagnosis.causes.process_signs import logs
 from replace_etcd.diagnosis.entry import Entry, findings_in
@@ -24,7 +25,8 @@ from replace_etcd.diagnosis.etcd_messages import Trouble
 from replace_etcd.diagnosis.incident import Incident
 from replace_etcd.diagnosis.never_formed import NEVER_FORMED
 from replace_etcd.diagnosis.password import wrong_password
-from replace_etcd.diagnosis.pod import Finding
+from replace_etcd.diagnosis.pod import Finding, Mark
+from replace_etcd.diagnosis.whose_data import choice_of_data
 from replace_etcd.kubernetes.edits.held_pod import FINALIZER
 from replace_etcd.kubernetes.shapes.known_shapes import AFTER_DELETION, UNKNOWN_MEMBER_ID, WITHOUT_MEMBER_ID
 from replace_etcd.models.etcd_diagnosis import Cause, Problem, RootCause
@@ -38,14 +40,12 @@ READ_THE_LOG = "read the log of {pod}, and compare it with what has changed"
 TO_METRICS_PORT = "let the {probe} of container {container} ask a plain HTTP URL of --listen-metrics-urls"
 FINISH = "finish the replacement"
 THEN_RETRY: dict[str, Any] = {"commands": remedies.retry, "about_commands": remedies.THEN_RETRY}
-ONLY_THE_SELECTOR = r"0/(\d+) nodes are available: \1 node\(s\) didn't match Pod's node affinity"
-"""A selector is meant to exclude nodes, so it is the cause only if it excludes them all."""
+MAY_CURE = "A replacement may cure this; the old data is {fate}."
+UNRESOLVED = "{symptom}: a host name cannot be resolved"
+NO_PERMISSION = "{symptom}: etcd lacks the permission to access its files"
 OF_A_SOURCE = r'(?P<kind>secret|configmap) "(?P<name>[\w.-]+)" not found'
 
 # fmt: off
-SLOW_DISK = Entry("slow disk", Stage.STARTED | Stage.LOCKED, process.slow_disk, Cause.VOLUME, "has a slow disk",
-                  "take other load off the disk of {claim}, or give that disk more IOPS; etcd needs a sync to take"
-                  " about 10 ms")
 TABLE: list[EtcdEntry | Entry] = [
     # The whole etcd. The first two come first, because any other remedy could change that other cluster.
     EtcdEntry("template of another etcd", Explains.SYMPTOMS, shown_by(peer_urls.template_of_other_etcd),
@@ -75,9 +75,10 @@ TABLE: list[EtcdEntry | Entry] = [
           "has other data than the majority ({difference})"),
     Entry("corrupt alarm", Stage.FOLLOWING, member.corrupt_alarm, Cause.DIFFERENT_DATA,
           "has a CORRUPT alarm, which makes etcd refuse reads and writes"),
-    Entry("learner", Stage.FOLLOWING, member.learner, Cause.NOT_PROMOTED, "is a learner{where} that was not promoted"),
+    Entry("learner", Stage.FOLLOWING, member.learner, Cause.NOT_PROMOTED, "is a learner{where} that was not promoted",
+          conclusion="A replacement continues with its promotion."),
     Entry("data to decide on", Stage.OUTSIDE, member.own_history(needs_decision=True), Cause.NEWER_DATA,
-          "{how}{verdict}"),
+          "{how}{verdict}", decision=choice_of_data, conclusion="Only a person can say whose data is right."),
     Entry("own history", Stage.OUTSIDE, member.own_history(needs_decision=False), Cause.OTHER_CLUSTER,
           "{how}{verdict}"),
     Entry("denial", Stage.NO_ANSWER, member.denial, Cause.NOT_ASKED, "runs, but denies its status to etcdctl"),
@@ -92,7 +93,8 @@ TABLE: list[EtcdEntry | Entry] = [
           FINISH),
 
     Entry("lost node", Stage.LOST_NODE, pod.lost_node, Cause.NODE_DOWN,
-          "is unavailable because its node is down: {node} {state}"),
+          "is unavailable because its node is down: {node} {state}",
+          conclusion="A replacement cures this, once somebody confirms that the machine is off."),
 
     # The StatefulSet has not created the pod.
     Entry("held back", Stage.NO_POD, pod.order, Cause.NO_POD,
@@ -145,21 +147,24 @@ TABLE: list[EtcdEntry | Entry] = [
           "the node {node} is cordoned: if its maintenance is over, uncordon it", commands=remedies.uncordon),
     Entry("taint", Stage.UNSCHEDULED, pod.taint, Cause.UNSCHEDULABLE, "cannot be scheduled",
           "remove what gives the node {node} the taints {taints}", change=changes.toleration),
-    Entry("no free volume", Stage.UNSCHEDULED, saying(pod.scheduler, "didn't find available persistent volumes"),
+    Entry("lost volume", Stage.UNSCHEDULED, pod.lost_volume, Cause.UNSCHEDULABLE,
+          "cannot be scheduled: no Ready node can use its volume",
+          "bring back or add a node that matches the nodeAffinity of the PersistentVolume of {claim}"),
+    Entry("no free volume", Stage.UNSCHEDULED, saying(pod.scheduler, pod.NO_FREE_VOLUME),
           Cause.UNSCHEDULABLE, "cannot be scheduled: no free PersistentVolume fits its claim",
-          "create a PersistentVolume with the storageClassName, size and accessModes of {claim}"),
-    Entry("full nodes", Stage.UNSCHEDULED, saying(pod.scheduler, r"Insufficient (?P<resource>[\w/-]+(\.[\w/-]+)*)"),
+          "create a PersistentVolume with the storageClassName, size and accessModes of {claim}{room}"),
+    Entry("full nodes", Stage.UNSCHEDULED, pod.full_nodes,
           Cause.UNSCHEDULABLE, "cannot be scheduled: no node that fits has enough {resource}",
           "free or add {resource} on such a node, or lower resources.requests.{resource} in the pod template",
           change=changes.rollback),
-    Entry("anti-affinity", Stage.UNSCHEDULED, saying(pod.scheduler, "anti-affinity rules|topology spread"),
+    Entry("anti-affinity", Stage.UNSCHEDULED, saying(pod.scheduler, pod.APART),
           Cause.UNSCHEDULABLE, "cannot be scheduled: the pods have to stay apart, and no further node fits",
-          "add a node, or relax affinity.podAntiAffinity or topologySpreadConstraints in the pod template",
+          "add a node, or relax affinity.podAntiAffinity or topologySpreadConstraints in the pod template{room}",
           change=changes.rollback),
-    Entry("host port", Stage.UNSCHEDULED, saying(pod.scheduler, "didn't have free ports"),
+    Entry("host port", Stage.UNSCHEDULED, saying(pod.scheduler, pod.NO_FREE_PORT),
           Cause.UNSCHEDULABLE, "cannot be scheduled: another pod has its port on the node",
-          "move that other pod, or change hostPort or hostNetwork in the pod template", change=changes.rollback),
-    Entry("node selector", Stage.UNSCHEDULED, saying(pod.scheduler, ONLY_THE_SELECTOR),
+          "move that other pod, or change hostPort or hostNetwork in the pod template{room}", change=changes.rollback),
+    Entry("node selector", Stage.UNSCHEDULED, pod.missing_labels,
           Cause.UNSCHEDULABLE, "cannot be scheduled: a node lacks the labels that the pod wants",
           "label a node that can use its volume, or correct nodeSelector and affinity.nodeAffinity in the pod template",
           change=changes.rollback),
@@ -269,11 +274,14 @@ TABLE: list[EtcdEntry | Entry] = [
                  peers.untrusted_peer, process.certificate_of_probe),
           Cause.CERTIFICATE, "{symptom}: a certificate is not usable",
           "issue the certificate in the Secret that the pod mounts for the pod's names, by the authority that the"
-          " other members trust; etcd reloads it for each connection", change=changes.rollback_of_spec),
-    Entry("permission", Stage.STARTED, logs(Trouble.PERMISSION), Cause.VOLUME,
-          "{symptom}: etcd lacks the permission to access its files",
-          "correct the ownership of the files on {claim}, or securityContext.runAsUser and fsGroup in the pod template"
-          + RETRIES, change=changes.access_to_files),
+          " other members trust; etcd reloads it for each connection", change=changes.rollback_of_spec,
+          marks=Mark.OF_INPUT),
+    Entry("owner of the volume", Stage.STARTED, process.denied_access(by_owner=True), Cause.VOLUME, NO_PERMISSION,
+          "the kubelet leaves the owner of {kind} volumes as it is: make {user} the owner of {directory} for {node},"
+          " as with chown -R" + RETRIES, change=changes.rollback_of_spec),
+    Entry("permission", Stage.STARTED, process.denied_access(by_owner=False), Cause.VOLUME, NO_PERMISSION,
+          "correct the ownership and the mode of the quoted path in {pod}, so that {user} has access" + RETRIES,
+          change=changes.access_to_files),
     Entry("read-only volume", Stage.STARTED, logs(Trouble.READ_ONLY_VOLUME), Cause.VOLUME,
           "{symptom}: its volume is read-only",
           "check readOnly in volumeMounts of container {container}, and the kernel's log on {node} for errors of"
@@ -292,21 +300,32 @@ TABLE: list[EtcdEntry | Entry] = [
           " lock on the file server; etcd then goes on"),
     Entry("allocation", Stage.STARTED, logs(Trouble.OUT_OF_MEMORY), Cause.OUT_OF_MEMORY,
           "{symptom}: it runs out of memory", "free memory on {node}" + RETRIES, change=changes.more_memory),
-    SLOW_DISK,
+    Entry("slow disk", Stage.STARTED | Stage.LOCKED, process.slow_disk, Cause.VOLUME, "has a slow disk",
+          "take other load off the disk of {claim}, or give that disk more IOPS; etcd needs a sync to take about 10 ms",
+          marks=Mark.OF_LOAD),
 
     # The connections between the members.
-    Entry("name", Stage.STARTED, peers.unresolved_name, Cause.NETWORK, "{symptom}: a host name cannot be resolved",
-          "check the cluster's DNS, that the pod may reach it, and the domain in the peer URLs",
-          commands=remedies.dns_pods),
+    Entry("resolver of the node", Stage.STARTED, failed_lookup(Lookup.RESOLVER_OF_NODE), Cause.NETWORK,
+          UNRESOLVED + ", because the pod asks the DNS of its node",
+          "set dnsPolicy to ClusterFirstWithHostNet in the pod template, without restarting a member that serves"),
+    Entry("cluster domain", Stage.STARTED, failed_lookup(Lookup.OTHER_DOMAIN), Cause.NETWORK,
+          UNRESOLVED + ", because the cluster's domain is {cluster_domain}",
+          "replace svc.{domain} by svc.{cluster_domain} in the URLs of the pod template (clusterDomain in most charts),"
+          " without restarting a member that serves"),
+    Entry("unknown name", Stage.STARTED, failed_lookup(Lookup.UNKNOWN_NAME), Cause.NETWORK, UNRESOLVED,
+          "the DNS answers, but lacks the quoted name: compare that name with POD.SERVICE.NAMESPACE.svc and the"
+          " cluster's domain"),
+    Entry("DNS", Stage.STARTED, failed_lookup(Lookup.NO_ANSWER), Cause.NETWORK, UNRESOLVED,
+          "check that the cluster's DNS works, and that the pod may reach it on port 53",
+          commands=remedies.dns_pods, about_commands=". To see the pods of the DNS"),
     Entry("closed port", Stage.RUNNING, peers.closed_port, Cause.NETWORK, "{symptom}: a peer port refuses connections",
           "let --listen-peer-urls include the pod's address and the port of the peer URL, and remove any"
           " NetworkPolicy or firewall that rejects that port"),
-    Entry("network", Stage.STARTED, peers.undelivered_packets, Cause.NETWORK, "{symptom}: its peers cannot be reached",
-          "repair the network of {pod}: the NetworkPolicies for the peer port, and the network plug-in on {node}",
-          commands=remedies.new_pod, about_commands="; a new pod gets a new network interface"),
-    Entry("clock", Stage.STARTED, logs(Trouble.CLOCK), Cause.NETWORK,
-          "{symptom}: its clock differs from that of its peers",
-          "synchronize the clock of {node} with those of the other nodes"),
+    Entry("network", Stage.STARTED, any_of(failed_lookup(Lookup.POD_IS_CUT_OFF), peers.undelivered_packets),
+          Cause.NETWORK, "{symptom}: its peers cannot be reached",
+          "repair the network of {pod}: the NetworkPolicies for its peers and the DNS, and the network plug-in on"
+          " {node}", commands=remedies.new_pod,
+          about_commands="; but first delete the pod, because a new pod gets a new network interface"),
     Entry("nobody to join", Stage.EXITED, peers.nobody_to_join, Cause.LOST_DATA,
           "crashes: it has no data, and no peer answers from which it could get the data"),
     Symptom("lost connection", Stage.STARTED, peers.lost_connection, Cause.NETWORK,
@@ -323,7 +342,7 @@ TABLE: list[EtcdEntry | Entry] = [
     Entry("memory", Stage.EXITED | Stage.SILENT, process.killed_for_memory, Cause.OUT_OF_MEMORY,
           "is killed because it runs out of memory", "free memory on {node}" + RETRIES, change=changes.more_memory),
     Symptom("hidden start", Stage.EXITED | Stage.SILENT, process.hidden_start, Cause.UNKNOWN_ERROR,
-            "hangs in a script that hides etcd's log"),
+            "hangs in a script that hides etcd's log", conclusion=MAY_CURE),
     Entry("probe against TLS", Stage.EXITED | Stage.SILENT, process.probe_against_tls, Cause.PROBE,
           "is restarted by its {probe}, whose request fails in the TLS handshake",
           "the kubelet has no client certificate: " + TO_METRICS_PORT, change=changes.rollback_of_spec),
@@ -341,7 +360,7 @@ TABLE: list[EtcdEntry | Entry] = [
             "look in the logs of the kubelet and the kernel on {node} for what kills {pod}"),
     # A script keeps the member's ID in the data directory, so a new member cures these two errors.
     Entry("lost ID", Stage.EXITED, process.script_error(WITHOUT_MEMBER_ID), Cause.UNKNOWN_ERROR,
-          "exits before etcd starts: its start script has lost the member's ID"),
+          "exits before etcd starts: its start script has lost the member's ID", conclusion=MAY_CURE),
     Entry("former ID", Stage.EXITED, process.script_error(UNKNOWN_MEMBER_ID), Cause.REMOVED,
           "exits before etcd starts: its start script has the ID of a member that was removed"),
     Entry("failed restore", Stage.EXITED, process.script_error(AFTER_DELETION), Cause.LOST_DATA,
@@ -349,12 +368,15 @@ TABLE: list[EtcdEntry | Entry] = [
     Symptom("early exit", Stage.EXITED, process.without_etcd, Cause.CONTAINER, "exits before etcd starts",
             "fix the quoted error in the command or the start script of container {container}" + RETRIES,
             change=changes.rollback_of_start),
-    Symptom("crash", Stage.EXITED, process.last_line, Cause.UNKNOWN_ERROR, "crashes with an unrecognized error"),
+    Symptom("crash", Stage.EXITED, process.last_line, Cause.UNKNOWN_ERROR, "crashes with an unrecognized error",
+            conclusion=MAY_CURE),
 
     # The container runs.
     Entry("defragmentation", Stage.LOCKED, process.defragmentation, Cause.BUSY,
           "gives no status: its database is locked, as during a defragmentation",
           "wait until the defragmentation has finished, at most until {deadline}"),
+    Entry("slow answers", Stage.LOCKED | Stage.SILENT, process.slow_answers, Cause.CONTAINER, "answers slowly",
+          "{remedy}", marks=Mark.OF_LOAD),
     Symptom("locked database", Stage.LOCKED, always, Cause.CONTAINER, "lists the members, but gives no status",
             READ_THE_LOG),
     Entry("no quorum", Stage.SILENT, peers.missing_quorum, Cause.STARTING, "runs, and waits for a quorum{down}",
@@ -368,6 +390,9 @@ TABLE: list[EtcdEntry | Entry] = [
             "runs, but its start script has not started etcd", READ_THE_LOG, change=changes.rollback_of_start),
     Entry("start", Stage.SILENT, process.young_process, Cause.STARTING, "has just started, and does not answer yet",
           "wait until the member answers, at most until {deadline}"),
+    Entry("loading", Stage.SILENT, process.unfinished_start, Cause.STARTING,
+          "has not begun to serve, and may still be loading its data",
+          "wait until the member answers, at most until {deadline}"),
     Entry("failed exec", Stage.SILENT, process.failed_exec, Cause.NOT_ASKED, "could not be asked"),
     Symptom("hang", Stage.SILENT, always, Cause.HANGS, "hangs: its process runs, but does not answer"),
     Symptom("no leader", Stage.OUTSIDE, always, Cause.NETWORK, "{symptom}", READ_THE_LOG),
@@ -375,7 +400,7 @@ TABLE: list[EtcdEntry | Entry] = [
 
     # The member list, or the other members' findings, change what a member's finding means.
     Revision("still listed", Stage.NO_ANSWER, member.still_listed, Cause.UNKNOWN_ERROR,
-             "{finding}, although it is still in the majority's member list"),
+             "{finding}, although it is still in the majority's member list", conclusion=MAY_CURE),
     Revision("not listed", Stage.NO_ANSWER, member.not_listed, Cause.REMOVED,
              "has no member: it was removed from the cluster{held}"),
     Revision("probe without a quorum", Stage.STARTED, peers.probe_without_quorum, Cause.STARTING,

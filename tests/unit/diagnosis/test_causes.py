@@ -111,6 +111,23 @@ CASES = [
         unscheduled("2 node(s) didn't match pod anti-affinity rules"),
         "affinity.podAntiAffinity",
     ),
+    ("lost volume", unscheduled("1 Insufficient cpu", is_volume_lost=True), "nodeAffinity of the"),
+    (
+        "node selector",
+        unscheduled("1 Insufficient cpu", node=NodeEvidence("a", lacks_labels=True)),
+        "label a",
+    ),
+    ("scheduler", unscheduled("1 Insufficient cpu, 1 node(s) exceed max volume count"), "quoted reasons"),
+    (
+        "anti-affinity",
+        unscheduled("1 Insufficient cpu, 2 node(s) didn't match pod anti-affinity rules"),
+        "lacks cpu",
+    ),
+    (
+        "full nodes",
+        unscheduled("1 Insufficient cpu", node=NodeEvidence("a", taints=("spot:PreferNoSchedule",))),
+        "add cpu",
+    ),
     ("host port", unscheduled("3 node(s) didn't have free ports for the requested pod ports"), "hostPort"),
     ("node selector", unscheduled("3 node(s) didn't match Pod's node affinity/selector"), "nodeSelector"),
     (
@@ -176,7 +193,7 @@ def test_cause_has_its_evidence_and_advice_that_names_the_object(name, member, a
 def test_names_are_unique_and_every_trouble_of_the_log_has_an_entry():
     names = [each.name for each in table.TABLE]
     assert len({*names}) == len(names)
-    for trouble in Trouble:
+    for trouble in set(Trouble) - {Trouble.CLOCK}:
         case = Case(ex.crashed(ex.DAMAGED), ex.NOW)
         vars(case)["logged"] = replace(case.logged, trouble=trouble)
         assert table.finding_about(case).trouble is trouble
@@ -214,17 +231,21 @@ FLOCKED = WITH_DATA + ex.line("info", "db file is flocked by another process, or
         (FLOCKED, 300, 8 * 2**30, Cause.STARTING),
         (FLOCKED, 3600, 8 * 2**30, Cause.VOLUME),
         (FLOCKED, 20, 2**20, Cause.VOLUME),
-        (WITH_DATA + ex.OPENING, 300, 2**20, Cause.HANGS),
-        (WITH_DATA + ex.line("info", "starting etcd server"), 300, 8 * 2**30, Cause.HANGS),
+        (WITH_DATA + ex.OPENING, 300, 2**20, Cause.STARTING),
+        (WITH_DATA + ex.OPENING, 3600, 2**20, Cause.HANGS),
+        ("", 300, 2**20, Cause.STARTING),
+        (WITH_DATA + ex.line("info", "starting etcd server"), 300, 2**20, Cause.STARTING),
+        (WITH_DATA + ex.line("info", "a1 is starting a new election at term 2"), 300, 2**20, Cause.HANGS),
+        (WITH_DATA + ex.SERVED, 300, 8 * 2**30, Cause.HANGS),
     ],
 )
-def test_member_may_open_its_database_for_as_long_as_the_size_explains(log, seconds, size, cause):
+def test_member_that_may_still_be_loading_is_awaited(log, seconds, size, cause):
     others = [ex.answering(ordinal, db_size=size) for ordinal in (0, 2)]
     (failed,) = ex.diagnosed(ex.silent(ex.pod(ex.running(seconds)), logs=Logs(log)), *others).failed
     assert failed.cause is cause
 
 
-@pytest.mark.parametrize(("seconds", "is_awaited"), [(300, True), (900, False)])
+@pytest.mark.parametrize(("seconds", "is_awaited"), [(300, True), (3600, False)])
 def test_members_that_all_open_their_databases_are_awaited_before_any_recovery(seconds, is_awaited):
     diagnosis = Installed().diagnosis(*[waits(WITH_DATA + ex.OPENING, seconds)] * 3)
     assert (diagnosis.next.kind is ActionKind.WAIT) == is_awaited

@@ -1,0 +1,82 @@
+"""Says what a person has to look at before a replacement or a restore that rests on a symptom alone. No I/O.
+
+Evidence that was not read may show a cause that a new member would have, too. And the survivors prove only the Secrets
+and ConfigMaps with which they have started.
+"""
+
+import math
+from datetime import datetime, timedelta
+
+from replace_etcd.diagnosis.incident import Incident
+from replace_etcd.diagnosis.pod import seconds_running
+from replace_etcd.diagnosis.quoting import quoted
+from replace_etcd.kubernetes.kubectl_commands import kubectl
+from replace_etcd.models.commands import Command
+from replace_etcd.models.etcd_diagnosis import Cause, Cure
+from replace_etcd.models.in_words import enumerated
+from replace_etcd.observation.replica import EVENTS
+from replace_etcd.observation.value import MemberEvidence, Observation
+
+INSTALLATION = timedelta(minutes=1)
+"""The objects of one installation are written within this time."""
+Look = tuple[str, Command]
+"""What to look at, and the command that shows it."""
+
+
+def what_to_look_at(incident: Incident) -> Look | None:
+    """Return the first open question; None if there is none, or if known causes have cost the quorum anyway."""
+    observed = incident.observed
+    to_replace = {
+        pod: finding for pod, finding in incident.findings.items() if finding.cause.cure is Cure.REPLACE
+    }
+    unexplained = {pod: finding for pod, finding in to_replace.items() if finding.is_symptom}
+    lost = len(to_replace) - len(unexplained)
+    if not observed.has_majority and observed.voters - lost < observed.quorum:
+        return None
+    for pod, finding in unexplained.items():
+        if look := _unread(observed.member(pod), observed.namespace):
+            return look
+        if finding.cause is Cause.UNKNOWN_ERROR and (look := _unproved_input(observed, pod)):
+            return look
+    return None
+
+
+def _unread(member: MemberEvidence, namespace: str) -> Look | None:
+    if why := member.logs.unread or member.logs.part_unread:
+        sentence = f"the log of {member.name} may show the cause, but was not read ({quoted(why)})"
+        return f"{sentence}. Read that log", kubectl(
+            namespace, "logs", member.runs_in, "-c", member.container
+        )
+    if member.container_status.get("restartCount") and any(fact.what == EVENTS for fact in member.unread):
+        sentence = f"only the Events of {member.name} show whether a probe restarts it. Read those Events"
+        return sentence, kubectl(namespace, "describe", "pod", member.name)
+    return None
+
+
+def _unproved_input(observed: Observation, pod: str) -> Look | None:
+    if not observed.changed_at:
+        return None
+    times = {source: at for source, at in observed.changed_at.items() if isinstance(at, datetime)}
+    proved_until, event = _last_proof(observed)
+    if sources := [source for source, at in times.items() if at > proved_until]:
+        change = f"changed after {event}"
+    elif sources := [source for source in observed.changed_at if source not in times]:
+        change = f"may have changed after {event}"
+    else:
+        return None
+    sentence = (
+        f"{enumerated(sources)} {change}, so a new member may fail as {pod} does. Compare the content with the quoted"
+        " error, and correct it. To see the keys"
+    )
+    return sentence, kubectl(
+        observed.namespace, "describe", *(source.lower().replace(" ", "/") for source in sources)
+    )
+
+
+def _last_proof(observed: Observation) -> tuple[datetime, str]:
+    """Return until when the inputs are known to have let etcd start, and that moment in words."""
+    ages = [seconds_running(observed.member(pod), observed.now) for pod in observed.statuses]
+    if known := [*filter(math.isfinite, ages)]:
+        return observed.now - timedelta(seconds=min(known)), f"the start of {enumerated(observed.statuses)}"
+    created = datetime.fromisoformat(observed.stateful_set["metadata"]["creationTimestamp"])
+    return created + INSTALLATION, "the installation"

@@ -1,0 +1,151 @@
+"""A finding says no more than its evidence shows, and its advice fits what was observed."""
+
+from dataclasses import replace
+from datetime import timedelta
+from types import SimpleNamespace
+
+import pytest
+
+from replace_etcd.cluster import CommandResult
+from replace_etcd.diagnosis.causes.table import incident_of
+from replace_etcd.diagnosis.etcd_log import has_failed_for_alarm, unfinished_defragmentation
+from replace_etcd.diagnosis.next_action import assess
+from replace_etcd.kubernetes.placement.storage import KEPT_FOR
+from replace_etcd.models.etcd_diagnosis import ActionKind
+from replace_etcd.observation.container import with_container_files
+from replace_etcd.observation.peers import reach_of
+from replace_etcd.observation.value import PeerTrial, Reach
+from tests.unit.diagnosis import examples as ex
+from tests.unit.diagnosis.installed import Installed, crashes, serves, unreachable, waits
+
+UNKNOWN = ex.line("fatal", "the moon is full")
+
+
+def with_last(state, **evidence):
+    observed = Installed(resources={"limits": {"cpu": "1"}}).observation(serves(), serves(), state)
+    return replace(observed, members=[*observed.members[:2], replace(observed.members[2], **evidence)])
+
+
+def entry_of_last(observed):
+    return incident_of(observed).findings["etcd-2"].entry.name
+
+
+@pytest.mark.parametrize(
+    ("error", "of_peer", "domain", "spec", "entry"),
+    [
+        ("connect: network is unreachable", None, "", {}, "network"),
+        ("i/o timeout", Reach.REACHED, "", {}, "network"),
+        ("i/o timeout", Reach.NO_ANSWER, "", {}, "DNS"),
+        ("read: connection refused", None, "cluster.local", {}, "DNS"),
+        ("no such host", None, "corp.example", {}, "cluster domain"),
+        ("server misbehaving", None, "corp.example", {}, "cluster domain"),
+        ("no such host", None, "cluster.local", {}, "unknown name"),
+        ("no such host", None, "", {}, "unknown name"),
+        ("no such host", None, "", {"hostNetwork": True}, "resolver of the node"),
+        ("no such host", None, "", {"dnsPolicy": "Default"}, "resolver of the node"),
+    ],
+)
+def test_failed_lookup_is_compared_with_the_peers_and_the_resolver(error, of_peer, domain, spec, entry):
+    log = unreachable(f"dial tcp: lookup etcd-0.etcd.tenant.svc.cluster.local on 10.96.0.10:53: {error}")
+    observed = with_last(waits(log), cluster_domain=domain)
+    observed.pods["etcd-2"]["spec"] |= spec
+    trials = [PeerTrial("etcd-0", "etcd-2", "http://etcd-2.etcd:2380", of_peer)] if of_peer else []
+    assert entry_of_last(replace(observed, peer_trials=trials)) == entry
+
+
+@pytest.mark.parametrize(
+    ("log", "text", "expected"),
+    [
+        (
+            "lookup a",
+            "search my-svc.svc.corp.example svc.corp.example. corp.example\n",
+            ("corp.example", None),
+        ),
+        ("took too long" * 20, "usage_usec 5\nnr_periods 200\nnr_throttled 150\n", ("", 0.75)),
+        ("took too long" * 20, "nr_periods 0\nnr_throttled 0\n", ("", None)),
+        ("took too long", "search svc.a\nnr_periods 200\nnr_throttled 150\n", ("", None)),
+    ],
+)
+async def test_files_of_a_container_are_read_if_its_log_gives_a_reason(log, text, expected):
+    async def execute(*_, **__):
+        return CommandResult(text, "", 0)
+
+    member = await with_container_files(
+        SimpleNamespace(execute=execute), "tenant", with_last(waits(log)).members[2]
+    )
+    assert (member.cluster_domain, member.throttled) == expected
+
+
+@pytest.mark.parametrize("error", ["write: broken pipe", "EOF", "use of closed network connection"])
+def test_peer_that_closes_a_connection_has_been_reached(error):
+    assert reach_of(f"context deadline exceeded: {error}") is Reach.REACHED
+
+
+@pytest.mark.parametrize(("address", "entry"), [("fd00::a", "network"), ("fd00::b", "lost connection")])
+def test_timeout_counts_for_the_present_ipv6_address_of_a_peer(address, entry):
+    observed = with_last(waits(unreachable("dial tcp [fd00::a]:2380: i/o timeout")))
+    observed.pods["etcd-0"]["status"]["podIP"] = address
+    assert entry_of_last(observed) == entry
+
+
+def test_clock_is_only_a_clue_about_a_member_that_hangs():
+    diagnosis = assess(with_last(waits(ex.SERVED + ex.line("warn", "prober found high clock drift"))))
+    assert (diagnosis.next.kind, "clock drift" in diagnosis.clues.warnings[0]) == (ActionKind.REPLACE, True)
+
+
+def test_default_logger_of_3_4_is_understood():
+    at = "2026-01-01 03:00:00.000000"
+    begun = f"{at} N | etcdserver/api/v3rpc: starting to defragment the storage backend...\n"
+    finished = f"{at} N | etcdserver/api/v3rpc: finished defragmenting the storage backend\n"
+    assert (unfinished_defragmentation(begun), unfinished_defragmentation(begun + finished)) == (ex.NOW, None)
+    assert has_failed_for_alarm(
+        f"{at} W | etcdserver/api/etcdhttp: /health error due to memberID:1 alarm:NOSPACE\n"
+    )
+
+
+@pytest.mark.parametrize(
+    ("states", "kind"),
+    [
+        ([serves(), serves(), crashes(UNKNOWN)], ActionKind.REPAIR),
+        ([crashes(UNKNOWN)], ActionKind.REPAIR),
+        ([serves(), serves() | {"state": ex.running(60)}, crashes(UNKNOWN)], ActionKind.REPLACE),
+        ([serves(), serves(), crashes(ex.DAMAGED)], ActionKind.REPLACE),
+        ([crashes(ex.DAMAGED), crashes(ex.DAMAGED), crashes(UNKNOWN)], ActionKind.RESTORE),
+    ],
+)
+def test_input_with_which_no_member_has_started_comes_first_after_an_unknown_crash(states, kind):
+    etcd = Installed()
+    etcd.stateful_set["metadata"]["creationTimestamp"] = "2025-01-01T00:00:00Z"
+    changed_at = {"ConfigMap options": ex.NOW - timedelta(minutes=5)}
+    action = assess(replace(etcd.observation(*states), changed_at=changed_at)).next
+    assert (action.kind, "ConfigMap options" in action.way_out.sentence) == (kind, kind is ActionKind.REPAIR)
+
+
+@pytest.mark.parametrize(
+    ("kind", "path", "of_pod", "helps"),
+    [
+        ("local", "/data/etcd", {}, True),
+        ("local", "/data/etcd", {"securityContext": {"fsGroup": 1001}}, False),
+        ("hostPath", "/data/etcd", {}, False),
+        ("nfs", "/data/etcd", {}, False),
+        ("hostPath", "/token/key", {}, True),
+    ],
+)
+def test_fs_group_is_advised_only_where_it_can_help(kind, path, of_pod, helps):
+    etcd = Installed(securityContext={"runAsUser": 1001})
+    etcd.spec |= of_pod
+    observed = etcd.observation(
+        serves(), serves(), crashes(ex.line("fatal", f"open {path}: permission denied"))
+    )
+    observed.members[2].volumes["data-etcd-2"] = {"spec": {kind: {"path": "/srv"}}}
+    assert ("fsGroup" in str(assess(observed).next.way_out)) == helps
+
+
+@pytest.mark.parametrize("annotations", [{}, {KEPT_FOR: "tenant/data-etcd-0"}])
+def test_volume_that_a_run_has_left_is_not_offered_as_data(annotations):
+    volume = {
+        "metadata": {"name": "old", "annotations": annotations},
+        "spec": {"claimRef": {"name": "data-etcd-0"}},
+    }
+    observed = replace(Installed().observation(crashes(ex.DAMAGED)), released_volumes=[volume])
+    assert ("PersistentVolume old" in assess(observed).summary) == (not annotations)
