@@ -8,10 +8,13 @@ import math
 from datetime import datetime, timedelta
 
 from replace_etcd.diagnosis.incident import Incident
+from replace_etcd.diagnosis.never_formed import has_no_history
 from replace_etcd.diagnosis.pod import seconds_running
 from replace_etcd.diagnosis.quoting import quoted
+from replace_etcd.diagnosis.remedies import way_to_ask
 from replace_etcd.kubernetes.kubectl_commands import kubectl
-from replace_etcd.models.commands import Command
+from replace_etcd.kubernetes.shapes.pod_template import is_ready
+from replace_etcd.models.commands import Command, ours
 from replace_etcd.models.etcd_diagnosis import Cause, Cure
 from replace_etcd.models.in_words import enumerated
 from replace_etcd.observation.replica import EVENTS
@@ -26,6 +29,8 @@ Look = tuple[str, Command]
 def what_to_look_at(incident: Incident) -> Look | None:
     """Return the first open question; None if there is none, or if known causes have cost the quorum anyway."""
     observed = incident.observed
+    if not observed.has_majority and (look := _unasked(observed) or _unknown_past(observed)):
+        return look
     to_replace = {
         pod: finding for pod, finding in incident.findings.items() if finding.cause.cure is Cure.REPLACE
     }
@@ -39,6 +44,34 @@ def what_to_look_at(incident: Incident) -> Look | None:
         if finding.cause is Cause.UNKNOWN_ERROR and (look := _unproved_input(observed, pod)):
             return look
     return None
+
+
+def _unasked(observed: Observation) -> Look | None:
+    """Without any status the member list is not known, and may be shorter than the list of pods."""
+    said = [
+        member.answer.words
+        for member in observed.members
+        if member.answer and member.could_not_be_asked and is_ready(member.pod)
+        if not member.denies_status and (member.node is None or member.node.is_ready)
+    ]
+    if observed.statuses or not said:
+        return None
+    sentence = (
+        f"a Ready member could not be asked, and may serve: {way_to_ask(said).sentence}; then diagnose again"
+    )
+    return sentence, ours("diagnose", user_cluster=observed.namespace)
+
+
+def _unknown_past(observed: Observation) -> Look | None:
+    """If the members whose logs were not read have no data either, there is nothing to restore."""
+    others = [member for member in observed.members if not has_no_history(member)]
+    has_lost_node = any(member.node and not member.node.is_ready for member in others)
+    are_unread = (
+        others
+        and not has_lost_node
+        and all(member.logs.unread or member.logs.part_unread for member in others)
+    )
+    return _unread(others[0], observed.namespace) if are_unread and not observed.statuses else None
 
 
 def _unread(member: MemberEvidence, namespace: str) -> Look | None:

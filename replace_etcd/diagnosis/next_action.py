@@ -105,7 +105,7 @@ def _look_before(action: NextAction, incident: Incident) -> NextAction | None:
     if look is None:
         return None
     afterwards: Sentence = [
-        "only if that shows no cause outside the data, continue with ",
+        "only if you find no cause outside the data, continue with ",
         *action.way_out.typed_commands,
     ]
     return NextAction(kind=ActionKind.REPAIR, way_out=advise(*look).with_afterwards(afterwards))
@@ -270,9 +270,9 @@ def _replacement(
 
 
 def _has_unproved_template(incident: Incident, pod: str) -> bool:
-    """Without the revisions there is no rollback, but a replacement is refused all the same."""
+    """A replacement is refused for this even if too little is known for a rollback."""
     observed = incident.observed
-    if observed.revisions or not all(member.own_container for member in observed.members):
+    if not all(member.own_container for member in observed.members):
         return False
     survivors = {name: observed.pods[name] for name in observed.following if name not in incident.findings}
     are_behind = survivors and all(

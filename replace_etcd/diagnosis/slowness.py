@@ -62,13 +62,13 @@ def slowness_of(member: MemberEvidence, now: datetime) -> Slowness | None:
             f"its CPU limit of {member.cpu_limit} has throttled it in {member.throttled:.0%} of the periods"
         )
         remedies.append(
-            f"raise resources.limits.cpu of container {member.container} once every member answers"
+            f"raise resources.limits.cpu of container {member.container}, but start no rollout while a member is down"
         )
     if (size := int(median(request.response_bytes for request in requests))) >= LARGE_RESPONSE:
         facts.append(f"their median response has {size_in_words(size)}")
         remedies.append("let the clients read fewer keys in one request")
     unknown = "the cause of the slowness is not known: compare etcd's metrics of CPU, disk syncs and peer round trips"
-    return Slowness(Failure(cause="answers slowly", findings=facts), ", or ".join(remedies) or unknown)
+    return Slowness(Failure(cause="answers slowly", findings=facts), "; or ".join(remedies) or unknown)
 
 
 def _lasting(member: MemberEvidence, warning: str, now: datetime) -> Sequence[SlowRequest]:

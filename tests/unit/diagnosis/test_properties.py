@@ -17,6 +17,14 @@ from tests.unit.diagnosis import examples as ex
 from tests.unit.diagnosis import recording
 
 each_incident = pytest.mark.parametrize("name", recording.names())
+IN_CI = (
+    "bad-option",
+    "empty-member-id",
+    "hasty-probe",
+    "new-but-told-existing",
+    "new-pod-asks-for-a-bare-name",
+    "token-key-is-invalid",
+)
 FORBIDDEN = FailedRead("the object", "forbidden", Forbidden(403, "Forbidden", "forbidden"))
 EVENTS = [
     ex.event("PolicyViolation", "policy require-labels fail: the label team is required"),
@@ -74,6 +82,7 @@ def causes_in(observed):
     )
 
 
+@pytest.mark.tier("ci")
 @each_incident
 def test_harmless_noise_changes_no_cause(name):
     for observed in recording.load(name):
@@ -144,13 +153,19 @@ def severity(observed):
     return of_kind.get(action.kind, int(changes))
 
 
-@each_incident
+@pytest.mark.parametrize(
+    "name",
+    [
+        pytest.param(name, marks=pytest.mark.tier("ci" if name in IN_CI else "all"))
+        for name in recording.names()
+    ],
+)
 def test_less_evidence_never_gives_a_more_drastic_step(name):
     for observed in recording.load(name):
         true = severity(observed)
         worse = {
             source: assess(without(observed)).next.way_out.sentence
             for source, without in WITHOUT.items()
-            if severity(without(observed)) > true
+            if without(observed) != observed and severity(without(observed)) > true
         }
         assert not worse, str(worse)
