@@ -314,7 +314,8 @@ TABLE: list[EtcdEntry | Entry] = [
           " without restarting a member that serves"),
     Entry("unknown name", Stage.STARTED, failed_lookup(Lookup.UNKNOWN_NAME), Cause.NETWORK, UNRESOLVED,
           "the DNS answers, but lacks the quoted name: compare that name with POD.SERVICE.NAMESPACE.svc and the"
-          " cluster's domain"),
+          " cluster's domain. If the name is right, check the cluster's DNS",
+          commands=remedies.dns_pods, about_commands=". To see the pods of the DNS"),
     Entry("DNS", Stage.STARTED, failed_lookup(Lookup.NO_ANSWER), Cause.NETWORK, UNRESOLVED,
           "check that the cluster's DNS works, and that the pod may reach it on port 53",
           commands=remedies.dns_pods, about_commands=". To see the pods of the DNS"),
