@@ -1,12 +1,10 @@
 """The commands by which a person chooses whose data is right, before a replacement or after it. No I/O."""
 
-from collections.abc import Collection, Mapping, Sequence
+from collections.abc import Mapping, Sequence
 
-from replace_etcd.etcd.etcdctl import NOBODY
 from replace_etcd.models.commands import ours
 from replace_etcd.models.kept_data import KeptDirectory
 from replace_etcd.models.way_out import WayOut
-from replace_etcd.observation.value import MemberEvidence, Observation
 
 
 def way_to_decide(
@@ -33,20 +31,6 @@ def way_to_decide(
         " each sets the other data aside"
     )
     return WayOut.of(sentence, *recoveries, replacement)
-
-
-def choice_of_data(observed: Observation, undecided: Sequence[str], failed: Collection[str]) -> WayOut:
-    """Return one remedy for the members that may have the only copy of their data, with a command for each side."""
-    by_cluster: dict[tuple[str, str], MemberEvidence] = {}
-    for pod in undecided:
-        status = observed.statuses[pod]
-        leader = pod if status.leader_id == NOBODY else status.leader_id
-        by_cluster.setdefault((status.cluster_id, leader), observed.member(pod))
-    compared = [member.compared for member in by_cluster.values() if member.compared and member.compared.own]
-    described = [*(sides.own for sides in compared), *(sides.majority for sides in compared[:1])]
-    survivor = min(observed.following, key=lambda pod: (pod in failed, pod))
-    outsiders = [member.name for member in by_cluster.values()]
-    return way_to_decide(observed.namespace, observed.name, outsiders, survivor, described=described)
 
 
 def way_to_bring_back(namespace: str, stateful_set: str, kept: KeptDirectory) -> WayOut:

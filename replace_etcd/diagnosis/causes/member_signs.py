@@ -1,13 +1,15 @@
 """The evidence from comparing one member with the majority, the member list, or a replacement's record. No I/O."""
 
 from collections import Counter
-from collections.abc import Hashable, Mapping
+from collections.abc import Collection, Hashable, Mapping, Sequence
 
 from replace_etcd.diagnosis import unfinished
 from replace_etcd.diagnosis.case import Case
 from replace_etcd.diagnosis.entry import Evidence, Sign
-from replace_etcd.etcd.etcdctl import CORRUPT, MemberStatus, belongs_to
+from replace_etcd.diagnosis.whose_data import way_to_decide
+from replace_etcd.etcd.etcdctl import CORRUPT, NOBODY, MemberStatus, belongs_to
 from replace_etcd.models.etcd_diagnosis import Cause, Cure, Trait
+from replace_etcd.models.way_out import WayOut
 from replace_etcd.observation.value import MemberEvidence, Observation
 
 
@@ -159,3 +161,17 @@ def _is_removed(member: MemberEvidence, etcd: Observation) -> bool:
         return False
     answering = {status.member_id for status in etcd.following.values()}
     return not any(belongs_to(each, member.name) for each in listed if each.id not in answering)
+
+
+def choice_of_data(observed: Observation, undecided: Sequence[str], failed: Collection[str]) -> WayOut:
+    """Return one remedy for the members that may have the only copy of their data, with a command for each side."""
+    by_cluster: dict[tuple[str, str], MemberEvidence] = {}
+    for pod in undecided:
+        status = observed.statuses[pod]
+        leader = pod if status.leader_id == NOBODY else status.leader_id
+        by_cluster.setdefault((status.cluster_id, leader), observed.member(pod))
+    compared = [member.compared for member in by_cluster.values() if member.compared and member.compared.own]
+    described = [*(sides.own for sides in compared), *(sides.majority for sides in compared[:1])]
+    survivor = min(observed.following, key=lambda pod: (pod in failed, pod))
+    outsiders = [member.name for member in by_cluster.values()]
+    return way_to_decide(observed.namespace, observed.name, outsiders, survivor, described=described)

@@ -26,7 +26,6 @@ from replace_etcd.diagnosis.incident import Incident
 from replace_etcd.diagnosis.never_formed import NEVER_FORMED
 from replace_etcd.diagnosis.password import wrong_password
 from replace_etcd.diagnosis.pod import Finding, Mark
-from replace_etcd.diagnosis.whose_data import choice_of_data
 from replace_etcd.kubernetes.edits.held_pod import FINALIZER
 from replace_etcd.kubernetes.shapes.known_shapes import AFTER_DELETION, UNKNOWN_MEMBER_ID, WITHOUT_MEMBER_ID
 from replace_etcd.models.etcd_diagnosis import Cause, Problem, RootCause
@@ -78,7 +77,7 @@ TABLE: list[EtcdEntry | Entry] = [
     Entry("learner", Stage.FOLLOWING, member.learner, Cause.NOT_PROMOTED, "is a learner{where} that was not promoted",
           conclusion="A replacement continues with its promotion."),
     Entry("data to decide on", Stage.OUTSIDE, member.own_history(needs_decision=True), Cause.NEWER_DATA,
-          "{how}{verdict}", decision=choice_of_data, conclusion="Only a person can say whose data is right."),
+          "{how}{verdict}", decision=member.choice_of_data, conclusion="Only a person can say whose data is right."),
     Entry("own history", Stage.OUTSIDE, member.own_history(needs_decision=False), Cause.OTHER_CLUSTER,
           "{how}{verdict}"),
     Entry("denial", Stage.NO_ANSWER, member.denial, Cause.NOT_ASKED, "runs, but denies its status to etcdctl"),
