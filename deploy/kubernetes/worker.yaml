@@ -36,8 +36,8 @@ spec:
             - configMapRef: {name: replace-etcd-settings}
             - secretRef: {name: replace-etcd-worker, optional: true}
           env:
-            - {name: REPLACE_ETCD_PROBE_ADDRESS, value: "0.0.0.0:8080"}
-            - {name: REPLACE_ETCD_METRICS_ADDRESS, value: "0.0.0.0:9090"}
+            - {name: REPLACE_ETCD_PROBE_ADDRESS, value: "[::]:8080"}
+            - {name: REPLACE_ETCD_METRICS_ADDRESS, value: "[::]:9090"}
           ports:
             - {name: probes, containerPort: 8080}
             - {name: metrics, containerPort: 9090}

@@ -19,7 +19,7 @@ from replace_etcd.api.services import Services
 from replace_etcd.api.settings import ApiSettings
 from replace_etcd.api.tokens import TokenFile
 from replace_etcd.audit.keeper import AuditKeeper
-from replace_etcd.runtime import logs
+from replace_etcd.runtime import listening, logs
 from replace_etcd.settings import Settings, task_queue_of
 from replace_etcd.temporal import service
 
@@ -39,7 +39,7 @@ async def serve(settings: ApiSettings, shared: Settings) -> None:
         pagerduty.read_secrets(settings.pagerduty_secrets_file)
     tokens = TokenFile(settings.tokens_file)
     config = _config(settings)
-    listener = _listen(settings)
+    listeners = _listen(settings)
     keeper = AuditKeeper(shared.audit)
     try:
         services = Services(
@@ -57,9 +57,10 @@ async def serve(settings: ApiSettings, shared: Settings) -> None:
         config.app = ConnectionLimit(application.build(services), services, server.is_full)
         for number in (signal.SIGTERM, signal.SIGINT):
             asyncio.get_running_loop().add_signal_handler(number, server.handle_exit, number, None)
-        await server.serve(sockets=[listener])
+        await server.serve(sockets=listeners)
     finally:
-        listener.close()
+        for listener in listeners:
+            listener.close()
         await keeper.close()
 
 
@@ -151,10 +152,9 @@ def _no_passphrase() -> str:
     )
 
 
-def _listen(settings: ApiSettings) -> socket.socket:
+def _listen(settings: ApiSettings) -> list[socket.socket]:
     try:
-        family = socket.AF_INET6 if ":" in settings.host else socket.AF_INET
-        return socket.create_server((settings.host, settings.port), family=family, backlog=256)
+        return listening.listen(settings.host, settings.port)
     except OSError as error:
         raise CannotServe(
             f"cannot listen on {settings.listen}: {error.strerror or error}; set REPLACE_ETCD_API_LISTEN"

@@ -11,6 +11,7 @@ from temporalio.common import MetricGaugeFloat, MetricMeter
 from temporalio.runtime import PrometheusConfig, Runtime, TelemetryConfig
 
 from replace_etcd.errors import ReplacementError
+from replace_etcd.runtime.listening import for_one_socket
 from replace_etcd.runtime.logs import SDK_LOGGING
 
 STEP_SECONDS = (0.1, 0.5, 1.0, 2.5, 5.0, 10.0, 30.0, 60.0, 300.0, 1800.0, 7200.0)
@@ -36,7 +37,7 @@ Reading = Mapping[Gauge, Mapping[str, float]]
 def serve_metrics(address: str) -> Runtime:
     """Return a runtime for Temporal's client that serves `/metrics` at `IP:PORT`."""
     prometheus = PrometheusConfig(
-        bind_address=address,
+        bind_address=for_one_socket(address),
         counters_total_suffix=True,
         unit_suffix=True,
         durations_as_seconds=True,

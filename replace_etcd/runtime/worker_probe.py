@@ -14,6 +14,7 @@ from aiohttp import web
 from temporalio.service import RPCError
 
 from replace_etcd.errors import ReplacementError
+from replace_etcd.runtime.listening import ANY_IPV6, hosts_of
 
 OK = "ok"
 ANSWER_SECONDS = 5.0
@@ -71,7 +72,8 @@ class WorkerProbe:
 async def _listen(runner: web.AppRunner, address: str) -> None:
     try:
         target = urlsplit(f"//{address}")
-        await web.TCPSite(runner, target.hostname, target.port).start()
+        for host in hosts_of(target.hostname or ANY_IPV6):
+            await web.TCPSite(runner, host, target.port).start()
     except (OSError, ValueError) as error:
         raise ReplacementError(f"REPLACE_ETCD_PROBE_ADDRESS={address} cannot be used: {error}") from error
 

@@ -32,7 +32,7 @@ spec:
             - configMapRef: {name: replace-etcd-settings}
             - secretRef: {name: replace-etcd-api, optional: true}
           env:
-            - {name: REPLACE_ETCD_API_LISTEN, value: "0.0.0.0:8080"}
+            - {name: REPLACE_ETCD_API_LISTEN, value: "[::]:8080"}
             - {name: REPLACE_ETCD_API_BEHIND_PROXY, value: "true"}
           ports:
             - {name: http, containerPort: 8080}

@@ -63,7 +63,7 @@ def test_the_processes_accept_their_settings(monkeypatch: pytest.MonkeyPatch) ->
             monkeypatch.setenv(name, value)
         worker = [Settings().probe_address, Settings().metrics_address]
         listens = worker if file == "worker.yaml" else [ApiSettings().listen]
-        assert listens == [f"0.0.0.0:{port['containerPort']}" for port in container["ports"]]
+        assert listens == [f"[::]:{port['containerPort']}" for port in container["ports"]]
 
 
 def test_the_termination_grace_period_exceeds_the_worker_s_shutdown_time() -> None:
