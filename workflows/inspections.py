@@ -48,7 +48,14 @@ class SurveyEtcd:
         request = accept(SurveyRequest, submitted or {})
         summary = f"health of etcd in {request.user_cluster or 'the cluster'}"
         found = await start(SurveyActivities.survey_etcd, request, summary)
-        return Survey(etcds=found.etcds, seen=found.seen, not_seen=found.not_seen, made_at=found.finished_at)
+        return Survey(
+            etcds=found.etcds,
+            seen=found.seen,
+            healthy=found.healthy,
+            not_examined=found.not_examined,
+            not_seen=found.not_seen,
+            made_at=found.finished_at,
+        )
 
 
 @workflow.defn(name=doctor.WORKFLOW_TYPE)

@@ -18,13 +18,14 @@ from replace_etcd.models.target import IfSet
 
 WORKFLOW_TYPE = "SurveyEtcd"
 ID_PREFIX = "survey-etcd."
+ONLY_READY = "Ready, not examined"
 
 
 class Health(StrEnum):
     """The health of a member, as far as the survey could determine it."""
 
     READY = "ready"
-    """Its pod is Ready; etcd was not asked."""
+    """Its pod is Ready, and nothing is known against the member, which may not have been asked."""
     ANSWERS = "answers"
     """Its pod is not Ready, but etcd answers in it as a healthy voter."""
     FAILED = "failed"
@@ -55,8 +56,8 @@ class SurveyedMember(Message):
 
     pod: str
     health: Health = Field(
-        description="ready: the pod is Ready, and etcd was not asked; answers: the pod is not Ready, but etcd answers"
-        " as a healthy voter"
+        description="ready: the pod is Ready, and etcd may not have been asked; answers: the pod is not Ready, but etcd"
+        " answers as a healthy voter"
     )
     node: str = ""
     """Empty if there is no pod, or if it is not scheduled."""
@@ -89,6 +90,32 @@ class SurveyedEtcd(Message):
     diagnosis: IfSet[EtcdDiagnosis | None] = Field(
         default=None, description="why members have failed, and what cures that; absent if none has"
     )
+    examined: IfSet[bool] = Field(
+        default=False,
+        description="whether a member has reported its status; absent if only the pods are known",
+    )
+
+    @property
+    def has_failure(self) -> bool:
+        """Whether a member is not healthy, or the whole etcd, as with a full database."""
+        return bool(self.not_healthy) or self.replacement is not Replacement.NOT_NEEDED
+
+    @property
+    def is_only_ready(self) -> bool:
+        """Whether only Ready pods speak for this etcd, which may still refuse every write."""
+        return bool(self.members) and not (self.examined or self.has_failure)
+
+    @property
+    def instead_of_count(self) -> str:
+        """The state in words where "3 of 3 healthy" would mislead; otherwise empty."""
+        if self.is_only_ready:
+            return ONLY_READY
+        return "not healthy" if self.has_failure and not self.not_healthy else ""
+
+    @property
+    def cause_of_whole(self) -> str:
+        """What is wrong although no member has failed; otherwise empty."""
+        return self.diagnosis.paragraphs[0].text if self.diagnosis and not self.not_healthy else ""
 
     @property
     def not_healthy(self) -> list[SurveyedMember]:
@@ -108,7 +135,7 @@ class SurveyRequest(Input):
     node: NodeName | None = Field(
         default=None, description="only those with a member on this node; with `failed`, a failed one"
     )
-    failed: bool = Field(default=False, description="only those with a member that is not healthy")
+    failed: bool = Field(default=False, description="only those that are not healthy")
 
 
 class SurveyResult(StepResult):
@@ -118,6 +145,8 @@ class SurveyResult(StepResult):
     """The most endangered first."""
     seen: int = 0
     """The number of etcd clusters before the filters `node` and `failed`."""
+    healthy: IfSet[int] = 0
+    not_examined: IfSet[int] = 0
     not_seen: list[str] = []
     """A message, with a remedy, for everything that the worker may not read or did not list."""
     cluster: IfSet[ClusterIdentity | None] = None
@@ -128,6 +157,10 @@ class Survey(Shown):
 
     etcds: list[SurveyedEtcd] = []
     seen: int = Field(default=0, description="how many there are without the filters `node` and `failed`")
+    healthy: IfSet[int] = Field(
+        default=0, description="how many of `seen` were examined, and have no failure"
+    )
+    not_examined: IfSet[int] = Field(default=0, description="how many of `seen` only have Ready pods")
     not_seen: list[str] = Field(
         default=[], description="what the worker may not read or did not list, and what to do about it"
     )

@@ -1,6 +1,6 @@
 """The state of runs, as the worker's own Temporal cluster describes it."""
 
-from datetime import timedelta
+from datetime import UTC, datetime, timedelta
 
 from temporalio import activity
 from temporalio.api.common.v1 import WorkflowExecution
@@ -19,8 +19,10 @@ from replace_etcd.models.result import Outcome
 from replace_etcd.temporal import any_id, replacements
 from replace_etcd.temporal.resets import read_reset
 from replace_etcd.temporal.runs import Chain, Origin, UnrecordedEnd
+from replace_etcd.temporal.search_attributes import USER_CLUSTER
 
 TIMEOUT = timedelta(seconds=10)
+RECENT = timedelta(days=7)
 ENDED: tuple[int, ...] = (
     Status.COMPLETED,
     Status.FAILED,
@@ -120,6 +122,16 @@ class TemporalRuns:
         except RPCError:
             return False
         return run is not None
+
+    async def recent_namespaces(self, task_queue: str) -> set[str]:
+        """The namespaces of the newest runs and plans, which include those of alerts; none if that is unknown."""
+        recent = f"StartTime > '{datetime.now(UTC) - RECENT:%Y-%m-%dT%H:%M:%SZ}'"
+        return {
+            namespace
+            for kind in kinds.OF_ONE_ETCD
+            for run in await any_id.search(self._client, task_queue, kind, recent)
+            if (namespace := run.typed_search_attributes.get(USER_CLUSTER))
+        }
 
     async def is_restored(self, user_cluster: str, run_id: str) -> bool:
         """Whether the janitor is running for the user cluster or has handled this run; true if that is unknown.

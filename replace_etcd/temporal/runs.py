@@ -65,6 +65,9 @@ class ReplacementRuns(Protocol):
     async def is_being_replaced(self, task_queue: str, user_cluster: str) -> bool:
         """Whether a replacement of the user cluster is running on this task queue; false if that is unknown."""
 
+    async def recent_namespaces(self, task_queue: str) -> set[str]:
+        """The namespaces of the newest runs and plans, which include those of alerts; none if that is unknown."""
+
     async def is_restored(self, user_cluster: str, run_id: str) -> bool:
         """Whether the janitor is running for the user cluster or has handled this run, and so records the run's end.
 

@@ -65,6 +65,7 @@ class ScriptedRuns:
         self.newest: dict[str, bool] = {}
         self.ends: dict[str, UnrecordedEnd] = {}
         self.restored: set[str] = set()
+        self.recent: set[str] = set()
 
     async def state_of(self, record: Record) -> Chain:
         return self.states.get(record.first_run_id, Chain.UNKNOWN)
@@ -78,6 +79,9 @@ class ScriptedRuns:
     async def is_being_replaced(self, task_queue: str, user_cluster: str) -> bool:
         """No replacement is running."""
         return False
+
+    async def recent_namespaces(self, task_queue: str) -> set[str]:
+        return self.recent
 
     async def is_restored(self, user_cluster: str, run_id: str) -> bool:
         return run_id in self.restored

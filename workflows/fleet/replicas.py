@@ -83,7 +83,11 @@ class FailedReplicas:
         survey = SurveyRequest(node=self.request.node, failed=True)
         try:
             found = await start(SurveyActivities.survey_etcd, survey, f"failed replicas {self.request.where}")
-            etcds = [each for each in found.etcds if each.replacement is not Replacement.NOT_NEEDED]
+            etcds = [
+                etcd
+                for etcd in found.etcds
+                if etcd.not_healthy and etcd.replacement is not Replacement.NOT_NEEDED
+            ]
             query = RunningQuery(user_clusters=[each.namespace for each in etcds])
             running = await start(Runs.find_running_replacements, query, "replacements that run already")
         except ActivityError as error:

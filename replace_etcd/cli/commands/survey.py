@@ -38,7 +38,7 @@ async def survey(
     *,
     user_cluster: options.UserCluster = None,
     node: Annotated[Text, "Only etcd clusters with a member on this node."] = None,
-    failed: Annotated[bool, "Only etcd clusters with a member that is not healthy."] = False,
+    failed: Annotated[bool, "Only etcd clusters that are not healthy."] = False,
     wide: Annotated[bool, "Show every member with its node."] = False,
     as_json: options.AsJson = False,
 ) -> int:

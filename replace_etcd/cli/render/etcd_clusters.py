@@ -80,7 +80,13 @@ def _advice(etcd: SurveyedEtcd) -> list[Line]:
 def _survey_row(etcd: SurveyedEtcd, *, wide: bool) -> list[str]:
     others = "; ".join(member.in_words for member in etcd.not_healthy)
     answer = etcd.replacement.in_words + (f": {in_short(shown_values.why_of(etcd))}" if etcd.why else "")
-    row = [etcd.namespace, etcd.name, etcd.healthy, others, answer]
+    row = [
+        etcd.namespace,
+        etcd.name,
+        etcd.instead_of_count or etcd.healthy,
+        others or etcd.cause_of_whole,
+        answer,
+    ]
     return [*row, ", ".join(map(_describe_member, etcd.members))] if wide else row
 
 

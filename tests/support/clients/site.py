@@ -35,7 +35,7 @@ class AuditedScript(Script):
     def __init__(self, store: AuditStore) -> None:
         super().__init__()
         self.store = store
-        self.answers["survey_etcd"] = SurveyResult(seen=9)
+        self.answers["survey_etcd"] = SurveyResult(seen=9, healthy=9)
         self.plans()
 
     def plans(self, *, diagnosis: str = DIAGNOSIS, checks=(WARNING, *PASSED), **target) -> None:

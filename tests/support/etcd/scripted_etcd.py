@@ -191,6 +191,9 @@ class _NoRuns:
         """No replacement is running."""
         return False
 
+    async def recent_namespaces(self, task_queue: str) -> set[str]:
+        return set()
+
     async def is_restored(self, user_cluster: str, run_id: str) -> bool:
         return False
 
