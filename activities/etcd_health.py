@@ -17,11 +17,22 @@ class SurveyActivities(Activities):
     @step(attempt=45, total=70, priority=FIRST, only_reads=True)
     async def survey_etcd(self, request: SurveyRequest) -> SurveyResult:
         """List the etcd clusters that match the request's filters, with their health, the most endangered first."""
-        found = await examine_all(self._tools, request.user_cluster, describe)
+        tools = self._tools
+        suspects = (
+            () if request.user_cluster else await tools.runs.recent_namespaces(tools.settings.task_queue)
+        )
+        found = await examine_all(tools, request.user_cluster, describe, suspects=suspects)
         etcds, not_seen = [each.surveyed for each in found.etcds], [*found.not_seen, *found.not_read]
         wanted = sorted((each for each in etcds if matches_filters(each, request)), key=urgency_key)
         listed = truncate_to_payload(wanted)
         if left_out := len(wanted) - len(listed):
             not_seen.append(f"{left_out} more not listed, the least endangered: {NARROW}")
-        cluster = await identify_for_plan(self._tools.cluster, self._tools.settings.admin_cluster)
-        return SurveyResult(etcds=listed, seen=len(etcds), not_seen=not_seen, cluster=cluster)
+        cluster = await identify_for_plan(tools.cluster, tools.settings.admin_cluster)
+        return SurveyResult(
+            etcds=listed,
+            seen=len(etcds),
+            healthy=sum(etcd.examined and not etcd.has_failure for etcd in etcds),
+            not_examined=sum(etcd.is_only_ready for etcd in etcds),
+            not_seen=not_seen,
+            cluster=cluster,
+        )

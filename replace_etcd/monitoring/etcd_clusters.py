@@ -38,7 +38,7 @@ class EtcdClusterMetrics:
 
 
 def states(survey: Survey) -> Counter[str]:
-    """The number of etcd clusters in each state; the survey lists only those with an unhealthy member."""
+    """The number of etcd clusters in each state; the survey lists only those with a failure."""
     return Counter(map(state, survey.etcds)) + Counter({HEALTHY: survey.seen - len(survey.etcds)})
 
 
@@ -53,4 +53,6 @@ def state(etcd: SurveyedEtcd) -> str:
     if failed and spare == 0:
         return NO_TOLERANCE
     is_unknown = health[Health.UNKNOWN] or not all(map(is_known, health))
-    return UNKNOWN if is_unknown else DEGRADED if failed else HEALTHY
+    if is_unknown:
+        return UNKNOWN
+    return DEGRADED if failed or etcd.cause_of_whole else HEALTHY

@@ -55,10 +55,12 @@ async def examine_all(
     *,
     trusts_ready: bool = True,
     failed: Container[str] = (),
+    suspects: Container[str] = (),
 ) -> AllEtcds:
     """Diagnose the clusters of a namespace, or of all. Without `trusts_ready`, Ready pods do not prove health.
 
     `failed` has the resources that a `forgiving` client could not read, for which no permission is missing.
+    In the namespaces of `suspects`, the members are asked even if all pods are Ready.
     """
     found, not_seen = await find_etcds(tools, namespace, describe)
     members = [(etcd, stateful_set, pod) for etcd, stateful_set in found for pod in pod_names(stateful_set)]
@@ -81,6 +83,7 @@ async def examine_all(
         nodes,
         tools,
         seconds=seconds,
+        suspects=suspects,
         has_deadline=trusts_ready or not thoroughly,
     )
     examine = partial(survey.examine, thoroughly=thoroughly, trusts_ready=trusts_ready)

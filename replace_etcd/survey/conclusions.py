@@ -102,10 +102,10 @@ def unfinished_rollout(stateful_set: Object, pods: dict[str, MemberPod]) -> str:
 
 def matches_filters(etcd: SurveyedEtcd, request: SurveyRequest) -> bool:
     """Whether the etcd cluster matches the `failed` and `node` filters of the request."""
-    if not request.failed and request.node is None:
-        return True
+    if request.node is None:
+        return etcd.has_failure or not request.failed
     members = etcd.not_healthy if request.failed else etcd.members
-    return any(request.node in (None, each.node) for each in members)
+    return any(member.node == request.node for member in members)
 
 
 def urgency_key(etcd: SurveyedEtcd) -> tuple[bool, int, str, str]:

@@ -4,10 +4,12 @@ An exec takes CPU from the member, and hashing reads the whole database. So the 
 pod that is not Ready: the running members among those, and one Ready member. It reads logs and Events only for failed
 members. A cluster is examined as in the preflight, with alarms and hashes, if the survey covers only its namespace, if
 a member reports an alarm or answers outside the majority, or if the Ready member is no healthy voter.
+
+Pods stay Ready while etcd refuses writes, so every member is asked in a namespace that has had an alert or a run.
 """
 
 import asyncio
-from collections.abc import Sequence
+from collections.abc import Container, Sequence
 from dataclasses import dataclass, replace
 
 from replace_etcd.cluster import Object
@@ -82,11 +84,13 @@ class EtcdSurvey:
         *,
         seconds: float | None = None,
         has_deadline: bool = True,
+        suspects: Container[str] = (),
     ) -> None:
         """Without a deadline, each read still has its own time limit."""
         self._tools = replace(tools or etcd.tools, settings=settings)
         self._pods = pods
         self._nodes = nodes
+        self._suspects = suspects
         self._at_once = asyncio.Semaphore(ASKED_AT_ONCE)
         deadline = asyncio.get_running_loop().time() + (seconds or ALL_ANSWERS_SECONDS)
         self._deadline = deadline if has_deadline else None
@@ -154,6 +158,7 @@ class EtcdSurvey:
             why=str(why),
             typed_failure=why if str(why) else None,
             diagnosis=diagnosis if has_trouble and not recovery else None,
+            examined=bool(observed and observed.statuses),
         )
         refusals = [fact.why for fact in observed.unread if fact.what == STATUS] if observed else []
         return ExaminedEtcd(etcd, surveyed, observed, diagnosis, refusals, recovery)
@@ -165,9 +170,12 @@ class EtcdSurvey:
         members = [self._listed(etcd, name) for name in pod_names(stateful_set)]
         observed = listed = Observation(stateful_set, members, now_of(self._tools.cluster))
         all_ready = all(member.is_only_ready for member in members)
-        if not members or (all_ready and trusts_ready and not thoroughly):
+        is_suspect = etcd.namespace in self._suspects
+        if not members or (all_ready and trusts_ready and not (thoroughly or is_suspect)):
             return listed
-        if not thoroughly and all_ready:
+        if not thoroughly and all_ready and is_suspect:
+            observed = await self._asking(listed, [member.name for member in members])
+        elif not thoroughly and all_ready:
             # One status shows all alarms, a lost quorum, and an expired certificate.
             observed = await self._asking(listed, [members[0].name])
             if members[0].name in observed.health.healthy_voters:

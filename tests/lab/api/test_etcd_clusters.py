@@ -15,6 +15,7 @@ from lab.kube_client import KubeClient
 from lab.pki import AdminPki
 from replace_etcd.kubernetes.client.admin_cluster import connect
 from replace_etcd.settings import Settings
+from replace_etcd.temporal.described_runs import TemporalRuns
 from replace_etcd.toolbox import TemporalIdentity, Toolbox
 from tests.support.clients import terminal as cli
 from tests.support.clients.api import Apis
@@ -50,7 +51,7 @@ async def test_cli_and_api_list_each_etcd_with_its_failed_members(
 ) -> None:
     await fill(kubeconfig)
     cluster = await connect(str(kubeconfig), None)
-    runs: Any = None
+    runs = TemporalRuns(client, "")
     tools = Toolbox(cluster, Settings(), TemporalIdentity("temporal", "default"), runs)
     step = SurveyActivities(tools).survey_etcd
     try:
@@ -73,12 +74,14 @@ async def test_cli_and_api_list_each_etcd_with_its_failed_members(
     assert "no quorum: 2 of 3 members have failed" in lost
     assert "2 of 3 kube-etcd-1 on dead: its node is not Ready" in hit
     assert "possible" in hit
+    assert healthy.startswith("healthy kube-etcd Ready, not examined")
     assert "kube-etcd-0 ready on n0, kube-etcd-1 ready on n1, kube-etcd-2 ready on n2" in healthy
     assert [one["namespace"] for one in of_one.json["etcds"]] == ["lost"]
     assert answer.status_code == 200, answer.text
     found = answer.json()
     assert [(one["namespace"], one["replacement"]) for one in found["etcds"]] == [("hit", "possible")]
     assert (found["seen"], found["not_seen"]) == (3, [])
+    assert (found["not_examined"], "healthy" in found) == (1, False)
     assert invalid.status_code == 422
     assert page.status_code == 200, page.text
     assert "2 of 3 etcd listed; replacement: 1 no quorum, 1 possible" in page.text

@@ -100,8 +100,10 @@ class FakeAdminCluster:
         return answer
 
 
-async def surveyed(cluster: FakeAdminCluster, **wanted: Any) -> SurveyResult:
-    tools = Toolbox(cast("Any", cluster), Settings(), TemporalIdentity("temporal", "default"), ScriptedRuns())
+async def surveyed(cluster: FakeAdminCluster, *recent: str, **wanted: Any) -> SurveyResult:
+    runs = ScriptedRuns()
+    runs.recent = {*recent}
+    tools = Toolbox(cast("Any", cluster), Settings(), TemporalIdentity("temporal", "default"), runs)
     found: SurveyResult = await ActivityEnvironment().run(
         SurveyActivities(tools).survey_etcd, SurveyRequest(**wanted)
     )
@@ -270,3 +272,24 @@ async def test_a_large_collection_is_read_in_pages() -> None:
     assert [page async for page in cluster.pages(POD, labels="app=kube-etcd")] == [[1], [2]]
     first = {"limit": "500", "labelSelector": "app=kube-etcd"}
     assert asked == [first, {**first, "continue": "next"}]
+
+
+@pytest.mark.parametrize(("recent", "asked", "counts"), [("other", 0, (0, 1)), ("tenant", 3, (1, 0))])
+async def test_ready_pods_are_healthy_only_if_they_were_asked_after_an_alert_or_a_run(
+    recent, asked, counts
+) -> None:
+    cluster = FakeAdminCluster(CommandResult(STATUS, "", 0))
+    cluster.last = pod(2, "True")
+    found = await surveyed(cluster, recent)
+    assert (len(cluster.asked), (found.healthy, found.not_examined)) == (asked, counts)
+    assert found.etcds[0].instead_of_count == ("" if asked else "Ready, not examined")
+
+
+async def test_ready_pods_that_cannot_be_asked_are_not_examined() -> None:
+    def refuse(*_: Any) -> CommandResult:
+        raise Forbidden(403, "Forbidden", "pods/exec")
+
+    cluster = FakeAdminCluster(refuse)
+    cluster.last = pod(2, "True")
+    found = await surveyed(cluster, "tenant")
+    assert (found.healthy, found.not_examined) == (0, 1)
