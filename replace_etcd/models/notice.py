@@ -79,6 +79,11 @@ def subject_in_words(action: str, replica: str | None) -> str:
     return recovery_in_words(action) if action else replica or ""
 
 
+def unnamed_subject(event: WaitReason | Outcome | None) -> str:
+    """Name what a replacement without a known replica is about. If it is refused, perhaps no replica has failed."""
+    return "the etcd" if event is Outcome.REFUSED else "the failed replica"
+
+
 def event_in_words(event: WaitReason | Outcome, action: str = "") -> str:
     """Name an event for people. Every action of a recovery ends as `recovered`, but only a restore recovers etcd."""
     return names_of(action).success if event is Outcome.RECOVERED else event.value.replace("_", " ")
@@ -88,7 +93,7 @@ def _statements(notice: Notice, state: Sequence[str]) -> list[str]:
     """How etcd is, and what has happened. A notice of release 0.3.0 or older has only a reason."""
     told = notice.situation or Situation(cause=notice.reason)
     action = notice.procedure or notice.action
-    what = subject_in_words(action, notice.replica) or "the failed replica"
+    what = subject_in_words(action, notice.replica) or unnamed_subject(notice.event)
     event = PLAN_IN_WORDS[notice.event] if notice.dry_run else event_in_words(notice.event, action)
     incident = f" ({notice.incident})" if notice.incident else ""
     cause = f": {one_line(told.what_happened)}" if told.cause else ""

@@ -189,6 +189,8 @@ class Progress(Shown):
     drained: list[DrainedPod] = []
     needs_token: IfSet[list[str]] = []
     """The choices that the run accepts only through the HTTP API or its pages."""
+    confirm: IfSet[str] = ""
+    """The name that the approval of a recovery has to repeat."""
     rejected_signal: IfSet[str] = ""
     """Why the last answer that came as a signal was not accepted."""
     overview: IfSet[Overview | None] = None

@@ -31,7 +31,7 @@ with workflow.unsafe.imports_passed_through():
     from replace_etcd.models.result import EtcdNow, Outcome, ReplacementResult, Step
     from replace_etcd.models.situation import Situation
     from replace_etcd.models.steps import PreflightResult, StepResult, Undelivered
-    from replace_etcd.runs import situations
+    from replace_etcd.runs import advice, situations
     from replace_etcd.version import __version__
 
 # The fields of a result that the audit gets as events of their own.
@@ -168,11 +168,15 @@ class AuditTrail:
         """Note the outcome. Its notification is sent with the last delivery."""
         details = result.model_dump(mode="json", exclude=SEPARATE_EVENTS)
         self.note(EventKind.FINISHED, outcome=result.outcome, reason=result.reason, result=details)
-        self._last_notice = None if self._dry_run else self._notice(result.outcome, result.reason)
+        self._last_notice = None if self._dry_run else self._notice_of_end(result)
 
     def announce(self, result: ReplacementResult, commands: list[str]) -> None:
         """Notify people of a dry run's result after all, with the commands that come next."""
-        self._last_notice = self._notice(result.outcome, result.reason, dry_run=True, commands=commands)
+        self._last_notice = self._notice_of_end(result, dry_run=True, commands=commands)
+
+    def _notice_of_end(self, result: ReplacementResult, **fields: Any) -> Notice:
+        notice = self._notice(result.outcome, result.reason, **fields)
+        return advice.with_next_action(notice, result.plan)
 
     def note(self, kind: EventKind, *, outcome: Outcome | None = None, **data: Any) -> None:
         """Note an event. Its key is its number in the run, so that the database ignores a repeated delivery."""

@@ -124,6 +124,7 @@ class RunReport(Generic[RequestT]):
             actions=self.plan.actions if self.plan else [],
             drained=self.plan.drained if self.plan else [],
             overview=Overview(changes=changes_of(self.plan)) if self.plan else None,
+            confirm=self.plan.recovery.stateful_set if self.plan and self.plan.recovery else "",
             rejected_signal=self.rejections.last,
             etcd=steps.etcd,
             situation=self.situation(),
