@@ -15,13 +15,16 @@ from replace_etcd.audit.views import ReplacementDetails, ReplacementView
 from replace_etcd.audit.year import state_of
 from replace_etcd.models import kinds
 from replace_etcd.models.audit import ANSWERS, AuditEvent, EventKind
+from replace_etcd.models.etcd_diagnosis import NextAction
 from replace_etcd.models.kinds import phases_of
+from replace_etcd.models.notice import unnamed_subject
 from replace_etcd.models.overview import changes_of
 from replace_etcd.models.phase import IRREVERSIBLE, Phase
 from replace_etcd.models.plan import Check, Plan, Verdict
 from replace_etcd.models.result import Outcome, Overview, Progress, ReplacementResult
 from replace_etcd.models.situation import Situation
 from replace_etcd.runs import situations
+from replace_etcd.runs.advice import NEEDS, instead_of_replacement
 from replace_etcd.runs.answers import needing_token, question_of
 from replace_etcd.temporal import any_id, replacements, search_attributes
 from replace_etcd.temporal.replacements import AttemptStatus
@@ -103,6 +106,8 @@ class RunView:
     @property
     def state(self) -> tuple[str, str]:
         """The state in a few words, and its CSS class."""
+        if self.advice:
+            return NEEDS[self.advice.kind], "bad"
         if self.view.outcome:
             return self.view.state, state_of(self.view)
         if self.progress.waiting_for:
@@ -167,6 +172,19 @@ class RunView:
         return self.view.outcome is Outcome.REFUSED and bool(self.plan and self.plan.refusals)
 
     @property
+    def advice(self) -> NextAction | None:
+        """What etcd needs instead, if this run is a replacement that was refused."""
+        return (
+            instead_of_replacement(self.view.outcome, self.plan) if self.found.kind.replaces_members else None
+        )
+
+    @property
+    def name_to_confirm(self) -> str:
+        """The name that the approver of a recovery has to type. A worker up to release 0.6.0 does not report it."""
+        planned = self.plan.recovery if self.plan else None
+        return self.progress.confirm or (planned.stateful_set if planned else "")
+
+    @property
     def can_taint_node(self) -> bool:
         """Whether the out-of-service taint would move the member's volume sooner; it may, if the plan is not known."""
         target = self.plan.target if self.plan else None
@@ -187,7 +205,7 @@ def stored_phase(run: WorkflowExecution) -> str | None:
 
 def title_of(view: ReplacementView) -> str:
     """What a run is about, such as "kube-etcd-1 of user-cluster-1"."""
-    return f"{view.subject or 'the failed replica'} of {view.where}"
+    return f"{view.subject or unnamed_subject(view.outcome)} of {view.where}"
 
 
 async def read_run(

@@ -17,14 +17,17 @@ from replace_etcd.api.site import open_runs
 from replace_etcd.api.site.forms import SessionForm, validated
 from replace_etcd.api.site.render import page, redirect
 from replace_etcd.audit.views import ReplacementView
+from replace_etcd.models.in_words import counted
+from replace_etcd.models.recovery import RecoveryRequest
 from replace_etcd.models.request import ReplacementRequest
-from replace_etcd.models.survey import Survey
+from replace_etcd.models.survey import ONLY_READY, Survey
 from replace_etcd.temporal import worker_queries
 
 REUSE_SECONDS = 60.0
 REUSE_ERROR_SECONDS = 5.0
 OUTDATED_SECONDS = 300.0
 WAIT_SECONDS = 2.0
+NAMES_OF_ETCD = ("user_cluster", "stateful_set")
 router = APIRouter()
 
 
@@ -54,11 +57,26 @@ async def make_plan(
     request: Request, services: InjectedServices, caller: Starter, form: SessionForm
 ) -> Response:
     """Make a plan for an etcd that no alert has reported, and lead to the plan's page."""
-    named = {name: form.get(name) for name in ("user_cluster", "stateful_set")}
+    named = {name: form.get(name) for name in NAMES_OF_ETCD}
     may_move = services.settings.alert_new_volume
     fields = named | {"dry_run": True, "new_volume": may_move, "only_if_failed": may_move}
     plan = validated(ReplacementRequest, **fields)
     started = await idempotent_start.start(services.of(form.get("admin_cluster")), plan, caller, None)
+    return redirect(request, f"/replacements/{started.run_id}")
+
+
+@router.post("/etcd-clusters/repair")
+async def plan_repair(
+    request: Request, services: InjectedServices, caller: Starter, form: SessionForm
+) -> Response:
+    """Start a repair, which waits for the approval of its plan. Everybody who presses the button gets the same run."""
+    repair = validated(RecoveryRequest, **{name: form.get(name) for name in NAMES_OF_ETCD})
+    try:
+        started = await idempotent_start.start(services.of(form.get("admin_cluster")), repair, caller, None)
+    except idempotent_start.AlreadyRunningProblem as problem:
+        if not (running := problem.more["replacement"]):
+            raise
+        return redirect(request, f"/replacements/{running}")
     return redirect(request, f"/replacements/{started.run_id}")
 
 
@@ -73,6 +91,21 @@ class Health:
     """The ids of the runs that had ended when the survey began."""
     outdated: frozenset[str] = frozenset()
     """The namespaces in which a run has ended since then."""
+
+    @property
+    def counts(self) -> str:
+        """How many etcds are in each state, such as "Not healthy: 1 of 9 etcd clusters. Healthy: 8"."""
+        if self.survey is None:
+            return ""
+        numbers = {
+            "Not healthy": len(self.survey.etcds),
+            "Healthy": self.survey.healthy,
+            ONLY_READY: self.survey.not_examined,
+        }
+        first, *others = [f"{state}: {number}" for state, number in numbers.items() if number] or [
+            "Failed: 0"
+        ]
+        return ". ".join([f"{first} of {counted(self.survey.seen, 'etcd cluster')}", *others])
 
 
 class RecentSurveys:

@@ -27,6 +27,7 @@ from replace_etcd.models.phase import Phase
 from replace_etcd.models.recovered import needs_no_replacement
 from replace_etcd.models.result import Outcome, one_line
 from replace_etcd.models.situation import Situation
+from replace_etcd.runs.advice import NEEDS, instead_of_replacement
 from replace_etcd.runs.answers import APPROVAL, question_of
 from replace_etcd.runs.view import title_of
 from replace_etcd.temporal import replacements, search_attributes
@@ -66,6 +67,8 @@ class Runs:
     running: dict[str, str] = field(default_factory=dict)
     """The state of each running run, by its id."""
     recent: list[ReplacementView] | None = None
+    with_plans: list[ReplacementView] = field(default_factory=list)
+    """The recent runs and plans. The plan of an alert outdates a survey, too."""
     problems: list[str] = field(default_factory=list)
     open: dict[open_runs.Etcd, open_runs.OpenRun] = field(default_factory=dict)
 
@@ -79,7 +82,8 @@ async def home(request: Request, services: InjectedServices, _caller: Reader) ->
         _noting_problems(runs, "Temporal", asyncio.gather(*(_add_running(runs, each) for each in served))),
         _noting_problems(runs, "the audit database", _add_ended(runs, services)),
     )
-    health = await asyncio.gather(*(request.app.state.surveys.of(each, runs.recent or ()) for each in served))
+    recent = [*(runs.recent or ()), *runs.with_plans]
+    health = await asyncio.gather(*(request.app.state.surveys.of(cluster, recent) for cluster in served))
     runs.needs = [need for need in runs.needs if need.offered_for not in runs.open]
     runs.needs.sort(key=lambda need: (need.tone != "bad", need.since or render.now()))
     return render.page(request, "home.html", runs=runs, health=health)
@@ -166,17 +170,22 @@ async def _add_ended(runs: Runs, services: Services) -> None:
     """Add the recent runs, and the ended runs that still need a person."""
     runs.needs.extend(await services.audit.ask(_left_to_a_person))
     runs.recent = (await services.audit.ask(lambda store: store.list(Filters(), limit=MOST_RECENT))).items
+    with_plans = await services.audit.ask(lambda store: store.list(Filters(plans=True), limit=MOST_RECENT))
+    runs.with_plans = with_plans.items
 
 
 def _left_to_a_person(store: AuditStore) -> list[Need]:
-    """For each user cluster: an incomplete run that none has continued, and an alert's plan that no run follows."""
+    """For each user cluster: an incomplete run that none has continued, and an alert's plan that no run follows.
+
+    A refused run has changed nothing, so it counts as a plan.
+    """
     now = render.now()
     needs: list[Need] = []
     has_newer = set()
     is_continued = set()
     for view in store.list(Filters(plans=True, since=now - LONGEST_RUN), limit=MOST_ENDED).items:
         is_open = view.finished_at is not None and now - view.finished_at < STILL_OPEN
-        if not view.dry_run:
+        if not view.dry_run and view.outcome is not Outcome.REFUSED:
             if is_open and view.outcome in BAD and view.where not in is_continued:
                 needs.append(
                     Need(view.run_id, title_of(view), view.state, "bad", view.finished_at, view.reason)
@@ -189,12 +198,19 @@ def _left_to_a_person(store: AuditStore) -> list[Need]:
             if _is_of_an_alert(events):
                 has_newer.add(view.where)
                 needs += _of_plan(events)
+            elif not view.dry_run and _has_found_health(events):
+                has_newer.add(view.where)
     return needs
 
 
 def _is_of_an_alert(events: Sequence[AuditEvent]) -> bool:
     keys = (event.data.get("key") or "" for event in events if event.kind is EventKind.REQUESTED)
     return any("alert/incident/" in key for key in keys)
+
+
+def _has_found_health(events: Sequence[AuditEvent]) -> bool:
+    plan = details_of(events).plan
+    return bool(plan and (needs_no_replacement(plan) or (plan.diagnosis and plan.diagnosis.is_healthy)))
 
 
 def _of_plan(events: Sequence[AuditEvent]) -> list[Need]:
@@ -205,6 +221,8 @@ def _of_plan(events: Sequence[AuditEvent]) -> list[Need]:
     if any(map(incidents.ends_incident, events)) or (plan and needs_no_replacement(plan)):
         return []
     state, tone = ("ready to start", "open") if view.outcome is Outcome.PLANNED else ("plan refused", "bad")
+    if action := instead_of_replacement(view.outcome, plan):
+        state = NEEDS[action.kind]
     why = plan.diagnosis.summary if plan and plan.diagnosis else view.reason
     return [
         Need(

@@ -21,6 +21,8 @@ from replace_etcd.api.problems import Problem
 from replace_etcd.api.services import services
 from replace_etcd.api.settings import ApiSettings
 from replace_etcd.audit.page import environment
+from replace_etcd.runs.advice import repair_command
+from replace_etcd.runs.view import title_of
 
 SCRIPT = (files(__package__) / "templates" / "refresh.js").read_text(encoding="utf-8")
 HEADERS = {
@@ -87,6 +89,8 @@ def _page(
         "viewer": scope.get("state", {}).get("caller"),
         "now": now(),
         "script": SCRIPT,
+        "title_of": title_of,
+        "repair_command": repair_command,
     }
     text = _templates().get_template(template).render(**common, **variables)
     return HTMLResponse(text.encode(errors="replace"), status, HEADERS)

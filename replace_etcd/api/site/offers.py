@@ -1,0 +1,83 @@
+"""The run that a person can start from the page of another: a plan's replacement, or the repair that etcd needs."""
+
+from dataclasses import dataclass
+
+from pydantic import ValidationError
+
+from replace_etcd.api.services import Services
+from replace_etcd.audit.store import AuditStore, AuditUnavailable
+from replace_etcd.audit.views import Filters, ReplacementView
+from replace_etcd.models.commands import OurCommand
+from replace_etcd.models.recovery import RecoveryRequest
+from replace_etcd.models.request import ReplacementRequest
+from replace_etcd.models.result import Outcome
+from replace_etcd.runs.advice import STATEFUL_SET, repair_command
+from replace_etcd.runs.view import RunView
+from replace_etcd.temporal.announcements import start_command
+
+INHERITED_BY_REPAIR = ("user_cluster", "incident", "reason", "client_secret")
+
+
+@dataclass(frozen=True)
+class Offer:
+    """What a plan's page offers. `latest` is the newest run of the user cluster since the plan was made."""
+
+    label: str
+    latest: ReplacementView | None
+    command: OurCommand | None = None
+    """None if the page already shows the command, as the next action."""
+
+    @property
+    def is_open(self) -> bool:
+        """Whether the run can be started: no run has followed the plan, or that run has ended without a cure."""
+        return self.latest is None or self.latest.outcome not in (None, Outcome.REPLACED, Outcome.RECOVERED)
+
+
+async def offer_of(services: Services, plan: RunView) -> Offer | None:
+    """The offer on the page of a run; None if nothing can be started there."""
+    if request := _replacement_of(plan):
+        command = start_command(request, request.failed_replica, plan.view.admin_cluster)
+        return Offer("Start the replacement", await _run_after(services, plan.view), command)
+    if _repair_after(plan):
+        return Offer("Plan the repair", await _run_after(services, plan.view))
+    return None
+
+
+def request_of(plan: RunView) -> ReplacementRequest | RecoveryRequest | None:
+    """The request that the page's button sends. Its run always waits for approval."""
+    return _replacement_of(plan) or _repair_after(plan)
+
+
+def _replacement_of(plan: RunView) -> ReplacementRequest | None:
+    target = plan.plan.target if plan.plan else None
+    if plan.view.outcome is not Outcome.PLANNED or target is None or not plan.request:
+        return None
+    # Not the node: a run may move the pod away from a dead node, and would then refuse its own result.
+    shown = {"failed_replica": target.replica, "require_approval": True}
+    asked = {name: value for name, value in plan.request.items() if name != "dry_run"}
+    if asked.get("new_volume") and not asked.get("only_if_failed"):
+        del shown["failed_replica"]  # with its name, the member would move even if it has recovered
+    try:
+        return ReplacementRequest.model_validate(asked | shown)
+    except ValidationError:  # the plan has an option of a newer release, which this one cannot pass on
+        return None
+
+
+def _repair_after(refused: RunView) -> RecoveryRequest | None:
+    command = repair_command(refused.advice)
+    if command is None or not refused.request:
+        return None
+    inherited = {name: value for name in INHERITED_BY_REPAIR if (value := refused.request.get(name))}
+    return RecoveryRequest.model_validate(inherited | {"stateful_set": command.options[STATEFUL_SET]})
+
+
+async def _run_after(services: Services, plan: ReplacementView) -> ReplacementView | None:
+    since = Filters(admin_cluster=plan.admin_cluster, user_cluster=plan.user_cluster, since=plan.started_at)
+
+    def latest(store: AuditStore) -> ReplacementView | None:
+        return next((run for run in store.each(since) if not run.dry_run and run.run_id != plan.run_id), None)
+
+    try:
+        return await services.audit.ask(latest)
+    except AuditUnavailable:  # a start must not wait for the audit; Temporal refuses a second run
+        return None
