@@ -3,9 +3,10 @@
 from collections.abc import Mapping, Sequence
 from typing import Any, Protocol
 
-from replace_etcd.models.etcd_diagnosis import Statement
+from replace_etcd.models.etcd_diagnosis import EtcdDiagnosis, Statement
 from replace_etcd.models.failure import Failure
 from replace_etcd.models.in_words import enumerated
+from replace_etcd.observation.value import Unread
 
 
 class Described(Protocol):
@@ -32,6 +33,17 @@ def account_of(*causes: str | Mapping[str, Described], state: Sequence[str]) -> 
             statements += _shared(cause)
     rest = " ".join(filter(None, state))
     return {"summary": " ".join([*sentences, rest]).strip(), "causes": statements, "state": rest}
+
+
+def with_unread(diagnosis: EtcdDiagnosis, fact: Unread) -> EtcdDiagnosis:
+    """Return the diagnosis with a last sentence about evidence that could have changed its advice."""
+    sentence = f"Not read: {fact.what}, because {fact.why}."
+    return diagnosis.model_copy(
+        update={
+            "summary": f"{diagnosis.summary} {sentence}",
+            "state": f"{diagnosis.state} {sentence}".strip(),
+        }
+    )
 
 
 def _shared(findings: Mapping[str, Described]) -> list[Statement]:

@@ -5,6 +5,7 @@ The command that is advised accepts the same observation, and every other comman
 
 from collections.abc import Mapping
 
+from replace_etcd.diagnosis.account import with_unread
 from replace_etcd.diagnosis.causes.table import incident_of
 from replace_etcd.diagnosis.doubts import failing_probe, has_slow_disk
 from replace_etcd.diagnosis.incident import Incident
@@ -57,7 +58,7 @@ from replace_etcd.models.in_words import enumerated
 from replace_etcd.models.plan import NOTHING_TO_REPLACE, Member
 from replace_etcd.models.procedures import InPlace, ReplacementProcedure, Runbook
 from replace_etcd.models.way_out import Parts, Sentence, WayOut
-from replace_etcd.observation.value import STATUS, Observation
+from replace_etcd.observation.value import NO_TEMPLATES, STATUS, Observation
 from replace_etcd.runs.situations import way_to_let_go
 
 Advice = tuple[ActionKind, WayOut]
@@ -93,6 +94,8 @@ def assess(
     if etcd and etcd.own_way and not observed.unfinished_recovery:
         kind = ActionKind.DECIDE
         way_out = advise(f"{etcd.recognised_as} manages it; its own way: {etcd.own_way}")
+    if NO_TEMPLATES in observed.unread and not diagnosis.is_healthy:
+        diagnosis = with_unread(diagnosis, NO_TEMPLATES)
     action = NextAction(kind=kind, way_out=way_out)
     if not has_other_advice and (look := _look_before(action, incident)):
         return diagnosis.model_copy(update={"next": look, "postponed": action})

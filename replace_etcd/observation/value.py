@@ -44,6 +44,7 @@ class Unread:
     why: str
 
 
+NO_TEMPLATES = Unread("the earlier pod templates", "this identity may not list controllerrevisions")
 NOT_NEEDED = Unread("the headless Service", "it is read only if the members cannot find each other")
 
 

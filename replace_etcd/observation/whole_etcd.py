@@ -9,7 +9,14 @@ from replace_etcd.errors import Forbidden
 from replace_etcd.kubernetes.edits.stateful_set import has_other_revision
 from replace_etcd.kubernetes.held_back_pods import REVISION
 from replace_etcd.observation.reading import or_unread
-from replace_etcd.observation.value import CLOSED_BY_PEER, NOT_NEEDED, FailedRead, MemberEvidence, Observation
+from replace_etcd.observation.value import (
+    CLOSED_BY_PEER,
+    NO_TEMPLATES,
+    NOT_NEEDED,
+    FailedRead,
+    MemberEvidence,
+    Observation,
+)
 from replace_etcd.runtime.gather import gather
 
 NOT_RESOLVED = "no such host"
@@ -30,15 +37,16 @@ async def with_service_and_templates(cluster: AdminCluster, observed: Observatio
         return observed
     if not (failed or any(has_other_revision(pod, found) for pod in observed.pods.values())):
         return observed
-    return replace(observed, revisions=await read_revisions(cluster, found))
+    revisions = await read_revisions(cluster, found)
+    return _without_templates(observed) if revisions is None else replace(observed, revisions=revisions)
 
 
-async def read_revisions(cluster: AdminCluster, stateful_set: Object) -> list[Object]:
-    """Return the ControllerRevisions, the newest first; none if they may not be listed."""
+async def read_revisions(cluster: AdminCluster, stateful_set: Object) -> list[Object] | None:
+    """Return the ControllerRevisions, the newest first; None if they may not be listed."""
     metadata = stateful_set["metadata"]
     # Check the permission first, so that no forbidden request appears in the API server's audit log.
     if not await cluster.permitted("list", "apps", REVISION.plural, metadata["namespace"]):
-        return []
+        return None
     found = await cluster.find(REVISION, metadata["namespace"])
     own = [
         each
@@ -46,6 +54,15 @@ async def read_revisions(cluster: AdminCluster, stateful_set: Object) -> list[Ob
         if any(owner["uid"] == metadata["uid"] for owner in each["metadata"].get("ownerReferences") or [])
     ]
     return sorted(own, key=lambda each: each["revision"], reverse=True)
+
+
+def _without_templates(observed: Observation) -> Observation:
+    """The earlier templates are missed, unless every pod has the present template and a majority serves with it."""
+    if observed.has_majority and not any(
+        has_other_revision(pod, observed.stateful_set) for pod in observed.pods.values()
+    ):
+        return observed
+    return replace(observed, unread=(*observed.unread, NO_TEMPLATES))
 
 
 def _may_lack_a_name(member: MemberEvidence) -> bool:

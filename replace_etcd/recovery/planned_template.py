@@ -66,7 +66,8 @@ async def for_stopped_members(
     if is_as_planned(stateful_set, target):
         return stateful_set, ""
     is_first_start = is_stopped_by_recovery(stateful_set)
-    for revision in await read_revisions(tools.cluster, stateful_set) if is_first_start else []:
+    revisions = await read_revisions(tools.cluster, stateful_set) if is_first_start else None
+    for revision in revisions or []:
         earlier = stateful_set | {
             "spec": stateful_set["spec"] | {"template": template_of(revision)},
             "status": {"updateRevision": revision["metadata"]["name"]},

@@ -173,7 +173,10 @@ async def check_rights(tools: Toolbox, target: RecoveryTarget) -> Check:
 def refuse_rights(namespace: str, stateful_set: str, missing: list[str]) -> Check:
     """Return the refusal for a worker, with the command that runs with the person's own permissions."""
     local = ours("recover", local=True, user_cluster=namespace, stateful_set=stateful_set)
-    sentence = "grant the permissions for a recovery, or run it locally with the role admin of the namespace"
+    sentence = (
+        "grant the permissions for a recovery (with Helm, recovery=true), or run it locally with the role admin of the"
+        " namespace"
+    )
     return Check.refuse(
         "permissions", f"this identity may not {', '.join(missing)}", WayOut.of(sentence, local)
     )

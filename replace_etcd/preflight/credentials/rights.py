@@ -146,6 +146,11 @@ def template_rights(user_cluster: str) -> list[Right]:
     return [Right("get", "", resource, namespace=user_cluster) for resource in ("services", "configmaps")]
 
 
+def revision_rights(user_cluster: str) -> list[Right]:
+    """Return the optional permissions to read the earlier pod templates."""
+    return [Right(verb, "apps", "controllerrevisions", namespace=user_cluster) for verb in ("get", "list")]
+
+
 def name_rights(user_cluster: str) -> list[Right]:
     """Return the permissions to list StatefulSets and PDBs, and to patch Services."""
     return [
