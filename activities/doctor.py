@@ -6,6 +6,7 @@ from collections.abc import AsyncIterator
 from contextlib import suppress
 
 from activities import Activities
+from activities.doctor_runs import check_kinds_of_run
 from replace_etcd.cluster import STATEFUL_SET, Object
 from replace_etcd.diagnosis.next_action import assess
 from replace_etcd.errors import Forbidden, ReplacementError
@@ -60,6 +61,7 @@ class DoctorActivities(Activities):
         examinations = {
             "admin cluster": self._admin_cluster(),
             "rights": self._rights(user_cluster),
+            "kinds of run": self._kinds_of_run(user_cluster),
             "janitor": self._janitor(),
             "stop": self._stop(),
             "node lock": self._node_lock(),
@@ -82,7 +84,7 @@ class DoctorActivities(Activities):
         is_vendors = await self._may_be_vendors(user_cluster)
         wanted = common_rights(settings, whole_node=is_vendors)
         missing = await missing_rights(self._tools, wanted)
-        yield Check.require("permissions, everywhere", not missing, evidence_of(missing, len(wanted)), GRANT)
+        yield _check_of_replacement("permissions, everywhere", missing, len(wanted))
         if not user_cluster:
             return
         named = [await self._with_names(one) for one in await self._stateful_sets(user_cluster)] or [settings]
@@ -94,9 +96,17 @@ class DoctorActivities(Activities):
         ]
         here = list(dict.fromkeys(here))
         missing = await missing_rights(self._tools, here)
-        yield Check.require(
-            f"permissions, {user_cluster}", not missing, evidence_of(missing, len(here)), GRANT
-        )
+        yield _check_of_replacement(f"permissions, {user_cluster}", missing, len(here))
+
+    async def _kinds_of_run(self, user_cluster: str) -> AsyncIterator[Check]:
+        """Without a namespace in the request, the first namespace of the settings stands for the others."""
+        settings = self._tools.settings
+        namespace = user_cluster or next(iter(settings.namespaces), "")
+        found = await self._stateful_sets(namespace) if namespace else []
+        named = [await self._with_names(stateful_set) for stateful_set in found] or [settings]
+        is_vendors = any(is_of_runbook(stateful_set, settings.stateful_set) for stateful_set in found)
+        for check in await check_kinds_of_run(self._tools, named, namespace, is_vendors=is_vendors):
+            yield check
 
     async def _with_names(self, stateful_set: Object) -> Settings:
         settings = self._tools.settings
@@ -205,6 +215,11 @@ class DoctorActivities(Activities):
         if not objects.is_fatal:
             checks += (await examine_budget(tools, objects.manifest, objects.procedure, Unfinished())).checks
         return checks
+
+
+def _check_of_replacement(name: str, missing: list[str], asked: int) -> Check:
+    evidence = evidence_of(missing, asked)
+    return Check.require(name, not missing, evidence if missing else f"for a replacement, {evidence}", GRANT)
 
 
 async def _until_error(name: str, checks: AsyncIterator[Check]) -> AsyncIterator[Check]:

@@ -32,7 +32,8 @@ readLogs: null        # read pod logs
 patchPods: null       # patch pods
 createClaims: null    # create claims
 readNamespaces: null  # read Namespace objects
-# The permissions for `replace-etcd recover`: scale every workload in these namespaces, and list those of all others.
+# The permissions for `replace-etcd recover`, which every repair needs, such as that of a full database: patch every
+# workload and ConfigMap in these namespaces, and list the workloads of all others.
 recovery: false
 
 # Settings of the worker and the API, by name (docs/settings.md, docs/api.md). Secret values belong in the Secrets

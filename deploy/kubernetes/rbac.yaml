@@ -7,6 +7,7 @@
 #   kubectl apply -f rbac.yaml -l '!replace-etcd/new-volume'         # without --new-volume, which deletes claims
 #
 # For every other product, namespace/ has the permissions in the namespace of its etcd (docs/install.md).
+# A repair or a recovery also needs the two files in recovery/.
 #
 # Set REPLACE_ETCD_NAMESPACES to these user clusters, separated by commas, so that the worker does not need to list
 # ConfigMaps cluster-wide. The names of objects are the defaults of the settings; if a REPLACE_ETCD_ setting changes one,
@@ -253,6 +254,9 @@ rules:
   - apiGroups: [""]
     resources: [services, configmaps]
     verbs: [get]
+  - apiGroups: [apps]
+    resources: [controllerrevisions]
+    verbs: [get, list]  # optional: without them, the diagnosis cannot advise a rollback of the pod template
   # Not needed for GKE on-prem: you can delete these three rules. They let the worker find a StatefulSet and a PDB whose
   # names are not configured, and make a headless Service publish the new member before it is Ready. You can restrict
   # the rule for the Service with resourceNames.

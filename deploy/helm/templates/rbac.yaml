@@ -58,7 +58,8 @@
 {{- if not .Values.patchPods }}{{ $off = append $off "patch-pods" }}{{ end }}
 {{- if not .Values.createClaims }}{{ $off = append $off "create-claims" }}{{ end }}
 {{- if not .Values.readLogs }}{{ $off = append $off "read-logs" }}{{ end }}
-{{- $rulesOff := list }}
+{{- /* For these namespaces, recovery=true grants the earlier pod templates. */}}
+{{- $rulesOff := list (dict "apiGroups" (list "apps") "resources" (list "controllerrevisions") "verbs" (list "get" "list")) }}
 {{- range $optional }}
   {{- $object := fromYaml . }}
   {{- if has (index $object.metadata.labels $label) $off }}{{ $rulesOff = concat $rulesOff ($object.rules | default list) }}{{ end }}
@@ -81,7 +82,7 @@
   {{- end }}
 {{- end }}
 
-{{- /* The recovery from a lost quorum, which has to be asked for. */}}
+{{- /* Repairs and the recovery from a lost quorum, which have to be asked for. */}}
 {{- if .Values.recovery }}
   {{- range ternary (splitList "\n---\n" (.Files.Get "kubernetes/recovery/cluster/rbac.yaml")) list $isClusterWide }}
     {{- include "replace-etcd.granted" (list $ (fromYaml .)) }}

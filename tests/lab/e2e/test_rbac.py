@@ -28,6 +28,7 @@ from replace_etcd.preflight.credentials.rights import (
     name_rights,
     new_volume_rights,
     pod_volume_rights,
+    revision_rights,
     rights,
     template_rights,
     volume_trial_rights,
@@ -172,7 +173,7 @@ async def test_preflight_names_each_missing_right(
     granted = {right for role in roles(whole_node=whole_node) for right in rights_of(role)}
     optional = [*event_rights(NAMESPACE), *template_rights(NAMESPACE), *name_rights(NAMESPACE)]
     optional += [*log_rights(NAMESPACE), *lock_rights(), *pod_volume_rights(NAMESPACE)]
-    optional += volume_trial_rights(NAMESPACE)
+    optional += [*volume_trial_rights(NAMESPACE), *revision_rights(NAMESPACE)]
     optional += [*new_volume_rights(NAMESPACE), *([] if shapes else copy_rights(Settings(), NAMESPACE))]
     async with identity("real", tmp_path, whole_node=whole_node, shapes=shapes) as who:
         await who.lab.destroy("kube-etcd-1", "corrupt-wal")

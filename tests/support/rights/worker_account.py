@@ -1,4 +1,4 @@
-"""Runs the product with the service account of deploy/kubernetes/rbac.yaml and no other rights."""
+"""Runs the product with the service account of deploy/kubernetes/rbac.yaml, or of the chart, and no other rights."""
 
 from __future__ import annotations
 
@@ -41,10 +41,14 @@ class Identity:
         self.audit_log = directory / "audit.log"
         self._directory = directory
 
-    async def grant(self, *, whole_node: bool) -> None:
-        """Apply the RBAC file as its header describes, and write a kubeconfig with a token for the account."""
+    async def grant(self, *, whole_node: bool, manifests: str = "") -> None:
+        """Apply the manifests, or else the RBAC file as its header describes, and write the account's kubeconfig."""
         kubectl = Kubectl(self.lab.kubeconfig, "", self._directory)
-        await kubectl("apply", "-f", str(FILE), *(() if whole_node else ("-l", ONLY_REPLICA)))
+        if manifests:
+            await kubectl("create", "namespace", ACCOUNT)
+            await kubectl("apply", "-f", "-", feed=manifests)
+        else:
+            await kubectl("apply", "-f", str(FILE), *(() if whole_node else ("-l", ONLY_REPLICA)))
         token = await kubectl("create", "token", ACCOUNT, "--namespace", ACCOUNT)
         config = yaml.safe_load(self.lab.kubeconfig.read_text())
         config["users"][0]["user"] = {"token": token.strip()}
@@ -105,14 +109,14 @@ def _covers(right: Right, verb: str, wanted: Json) -> bool:
 
 @asynccontextmanager
 async def identity(
-    kubernetes: str, directory: Path, *, whole_node: bool, **options: Any
+    kubernetes: str, directory: Path, *, whole_node: bool, manifests: str = "", **options: Any
 ) -> AsyncIterator[Identity]:
     """Start a lab, and create the account with its rights and its token."""
     own = {"kubernetes": kubernetes, "audit_log": directory / "audit.log"}
     chosen = LabOptions.model_validate(own | options)
     async with running_lab(chosen) as lab, KubeClient.from_kubeconfig(lab.kubeconfig) as admin:
         made = Identity(lab, directory, admin)
-        await made.grant(whole_node=whole_node)
+        await made.grant(whole_node=whole_node, manifests=manifests)
         yield made
 
 

@@ -43,11 +43,7 @@ def switches(namespace: str) -> dict[str, set[Right]]:
         "newVolumes": set(needed.new_volume_rights(namespace)),
         "readLogs": set(needed.log_rights(namespace)),
         "events": set(needed.event_rights(namespace)),
-        "readTemplate": {
-            *needed.template_rights(namespace),
-            Right("get", "apps", "controllerrevisions", namespace=namespace),
-            Right("list", "apps", "controllerrevisions", namespace=namespace),
-        },
+        "readTemplate": {*needed.template_rights(namespace), *needed.revision_rights(namespace)},
         "findNames": {*lists, Right("list", "networking.k8s.io", "networkpolicies", namespace=namespace)},
         "patchServices": {patch},
         "copyConfigMaps": set(needed.copy_rights(Settings(), namespace)),
@@ -155,7 +151,7 @@ def test_the_switches_apply_to_gke_on_prem(off: list[str]) -> None:
     unused = {Right("list", "networking.k8s.io", "networkpolicies", namespace="123")}
     kept = [rights - unused for name, rights in switches("123").items() if name not in off]
     wanted = set(needed.rights(Settings(), "123", whole_node=False)).union(*kept)
-    # Only the procedure in place reads revisions, and GKE on-prem has the runbook by default.
+    # For GKE on-prem, the revisions come with `recovery`, so that earlier values grant no more than they did.
     assert granted(objects_of(helm(values))) == {
         each for each in wanted if each.resource != "controllerrevisions"
     }
@@ -238,7 +234,9 @@ def test_an_overlay_of_release_0_2_0_grants_what_it_granted(tmp_path: Path) -> N
 def test_rbac_yaml_has_gained_only_what_the_upgrade_page_names() -> None:
     now = list(yaml.safe_load_all((DEPLOY / "kubernetes/rbac.yaml").read_text()))
     gained = granted(now) - granted(released("user-cluster-1"))
-    assert gained == set().union(*(switches("user-cluster-1")[name] for name in SINCE_0_2_0))
+    assert gained == set(needed.revision_rights("user-cluster-1")).union(
+        *(switches("user-cluster-1")[name] for name in SINCE_0_2_0)
+    )
     new, _ = section((ROOT / "CHANGELOG.md").read_text(), "New permissions").split("| you installed")
     assert [quoted(row[1]) for row in rows(new)] == [[name] for name in SINCE_0_2_0]
 
@@ -251,8 +249,12 @@ def recovery_rights(namespace: str, record: str = Settings().record) -> set[Righ
         *recovery.NEW_VOLUME_RIGHTS,
         ("get", "", "configmaps"),
         ("list", "", "services"),
+        ("create", "", "services"),
+        ("list", "", "resourcequotas"),
     ]
     return {
+        *needed.revision_rights(namespace),
+        Right("patch", "", "configmaps", namespace=namespace),
         *(
             Right(
                 verb,

@@ -11,6 +11,7 @@ from replace_etcd.preflight.credentials.rights import (
     name_rights,
     new_volume_rights,
     pod_volume_rights,
+    revision_rights,
     rights,
     template_rights,
     volume_trial_rights,
@@ -25,7 +26,7 @@ SETTINGS = Settings()
 def all_rights(*, whole_node: bool) -> list[Right]:
     optional = [*event_rights(USER_CLUSTER), *template_rights(USER_CLUSTER), *name_rights(USER_CLUSTER)]
     optional += [*log_rights(USER_CLUSTER), *lock_rights(), *pod_volume_rights(USER_CLUSTER)]
-    optional += volume_trial_rights(USER_CLUSTER)
+    optional += [*volume_trial_rights(USER_CLUSTER), *revision_rights(USER_CLUSTER)]
     new_volume = [*new_volume_rights(USER_CLUSTER), *copy_rights(SETTINGS, USER_CLUSTER)]
     return [*rights(SETTINGS, USER_CLUSTER, whole_node=whole_node), *optional, *new_volume]
 

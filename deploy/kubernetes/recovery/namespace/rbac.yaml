@@ -1,4 +1,4 @@
-# What a recovery needs in the namespace of an etcd, beyond the permissions of a replacement.
+# What a repair or a recovery needs in the namespace of an etcd, beyond the permissions of a replacement.
 apiVersion: rbac.authorization.k8s.io/v1
 kind: Role
 metadata:
@@ -28,6 +28,21 @@ rules:
   - apiGroups: [""]
     resources: [pods]
     verbs: [patch]
+  # A repair rolls back to an earlier pod template, and checks that a ResourceQuota admits the changed pods.
+  - apiGroups: [apps]
+    resources: [controllerrevisions]
+    verbs: [get, list]
+  - apiGroups: [""]
+    resources: [resourcequotas]
+    verbs: [list]
+  # Only to repair an option that etcd takes from a ConfigMap. You can restrict this rule with resourceNames.
+  - apiGroups: [""]
+    resources: [configmaps]
+    verbs: [patch]
+  # Only to create the headless Service again if it was deleted.
+  - apiGroups: [""]
+    resources: [services]
+    verbs: [create]
   # A new claim for a member whose node or claim is lost. That also needs the permissions of the switch new-volumes.
   - apiGroups: [""]
     resources: [persistentvolumeclaims]
