@@ -17,6 +17,7 @@ from replace_etcd.cluster import AdminCluster
 from replace_etcd.kubernetes.client.admin_cluster import connect
 from tests.support.backends import Backend, proxy_kubeconfig
 from tests.support.faults.proxy import Proxy
+from tests.support.rights.requests import note_request
 
 
 class LabBackend(Backend):
@@ -61,5 +62,6 @@ async def proxied_lab_backend(
         lab_backend(options, **kube_options) as backend,
         Proxy(read_kubeconfig(backend.lab.kubeconfig)) as proxy,
     ):
+        proxy.watchers.append(note_request)
         backend.proxy, backend.worker_kubeconfig = proxy, proxy_kubeconfig(proxy, directory)
         yield backend

@@ -3,9 +3,12 @@
 In every run, a test with the mark `carries_out` must run a command of each remedy that the mark names. With
 `--require-every-step`, as in CI, every changing step and every compensation must have been executed on real etcd and a
 real control plane. The commands of every remedy must have run, too, unless `not_in_ci.py` gives a reason.
+
+In every run, each installation must grant the requests that workers have sent through a lab's proxy.
 """
 
 import os
+import shutil
 import sys
 from pathlib import Path
 from tempfile import NamedTemporaryFile
@@ -13,6 +16,7 @@ from tempfile import NamedTemporaryFile
 import pytest
 
 from replace_etcd.models.way_out import WayOut
+from tests.support.rights import requests
 from tests.support.suite import ledger
 from tests.support.suite.ledger import not_in_ci, steps, ways_out
 from tests.support.suite.ledger.on_path import sitecustomize
@@ -77,6 +81,11 @@ def pytest_sessionfinish(session):
     missing = [f"{test} ran no command of {way_out}" for way_out, test, has_run in tried if not has_run]
     carried_out = {way_out for way_out, _, has_run in tried if has_run}
     counts = [f"Remedies whose commands ran: {len(carried_out)}."] if tried else []
+    if (used := requests.used_rights()) and shutil.which("helm"):
+        counts.append(f"Permissions that workers used, held against each installation: {len(used)}.")
+        missing += requests.not_granted(used)
+    elif used:
+        counts.append("The workers' requests were not held against the installations: there is no helm.")
     if config.getoption(REQUIRE):
         builders = ways_out.builders()
         required, completed = steps.required(), _all("steps")
