@@ -37,11 +37,11 @@ class Incident:
     alertmanager: str = ""
     notices: list[dict] = field(default_factory=list)
 
-    async def fire(self, user_cluster: str) -> None:
+    async def fire(self, user_cluster: str, summary: str = "Pod is crash looping.", **labels: str) -> None:
         """Send Alertmanager an alert of kube-prometheus-stack, older than `group_wait` to save that wait."""
         alert = {
-            "labels": {"alertname": "KubePodCrashLooping", "namespace": user_cluster, "pod": FAILED},
-            "annotations": {"summary": "Pod is crash looping."},
+            "labels": {"alertname": "KubePodCrashLooping", "namespace": user_cluster, "pod": FAILED} | labels,
+            "annotations": {"summary": summary},
             "startsAt": (datetime.now(UTC) - timedelta(minutes=1)).isoformat(),
         }
         async with httpx.AsyncClient(trust_env=False, timeout=60) as http:
