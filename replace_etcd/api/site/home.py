@@ -5,7 +5,7 @@ Temporal, a worker and the audit each supply one part, so that an outage of one 
 
 import asyncio
 from collections.abc import Awaitable, Sequence
-from dataclasses import dataclass, field
+from dataclasses import dataclass, field, replace
 from datetime import datetime, timedelta
 
 from fastapi import APIRouter, Request, Response
@@ -85,8 +85,15 @@ async def home(request: Request, services: InjectedServices, _caller: Reader) ->
     recent = [*(runs.recent or ()), *runs.with_plans]
     health = await asyncio.gather(*(request.app.state.surveys.of(cluster, recent) for cluster in served))
     runs.needs = [need for need in runs.needs if need.offered_for not in runs.open]
+    _name_by_audit(runs)
     runs.needs.sort(key=lambda need: (need.tone != "bad", need.since or render.now()))
     return render.page(request, "home.html", runs=runs, health=health)
+
+
+def _name_by_audit(runs: Runs) -> None:
+    """Temporal's list does not tell a repair from a restore, but the audit does."""
+    titles = {view.run_id: title_of(view) for view in runs.recent or () if view.action}
+    runs.needs = [replace(need, title=titles.get(need.run_id, need.title)) for need in runs.needs]
 
 
 async def _noting_problems(runs: Runs, source: str, reading: Awaitable[object]) -> None:
