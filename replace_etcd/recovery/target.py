@@ -55,7 +55,7 @@ RIGHTS = (
     *((verb, "", "configmaps") for verb in ("update", "delete")),
 )
 NEW_VOLUME_RIGHTS = (
-    *((verb, "", "persistentvolumeclaims") for verb in ("create", "delete")),
+    *((verb, "", "persistentvolumeclaims") for verb in ("create", "delete", "list", "watch")),
     ("patch", "", "persistentvolumes"),
 )
 

@@ -38,7 +38,8 @@ CORE, APPS = (f"{prefix}/v1/namespaces/{NAMESPACE}" for prefix in ("/api", "/api
         ("GET", f"{APPS}/statefulsets?watch=1", {GKE_CHART, PROCESS}),
         ("PUT", f"{CORE}/configmaps/options", ALL),
         ("PATCH", f"{CORE}/pods/a/status", ALL),
-        ("GET", f"{CORE}/persistentvolumeclaims", ALL),
+        ("GET", f"{CORE}/persistentvolumeclaims?watch=1&fieldSelector=metadata.name%3Da", set()),
+        ("PATCH", f"{CORE}/persistentvolumeclaims/a", ALL),
         ("DELETE", "/api/v1/nodes/a", ALL - {TENANT}),
     ],
 )

@@ -46,7 +46,7 @@ rules:
   # A new claim for a member whose node or claim is lost. That also needs the permissions of the switch new-volumes.
   - apiGroups: [""]
     resources: [persistentvolumeclaims]
-    verbs: [create]
+    verbs: [create, list, watch]
 ---
 apiVersion: rbac.authorization.k8s.io/v1
 kind: RoleBinding
