@@ -144,7 +144,7 @@ async def _obstacle_to(tools: Toolbox, facts: StopFacts) -> Failure | None:
         failure = await why_successors_cannot_start(tools, target, [facts.replica], start=start)
     else:
         failure = await why_own_pod_cannot_start(tools, target, facts.replica)
-    if isinstance(target, RecoveryTarget) and facts.stateful_set and stop is not Stop.SAME_POD:
+    if facts.stateful_set and stop is not Stop.SAME_POD:
         failure = failure or (None if is_as_planned(facts.stateful_set, target) else NOT_APPROVED)
     return failure or stop_rules.why_harmful(facts, await _read_scripts(tools, facts))
 

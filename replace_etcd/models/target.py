@@ -374,6 +374,10 @@ class ReplacementTarget(
         return [self.replica] if self.procedure.runs_learner_pod else []
 
     @property
+    def template(self) -> None:
+        """A replacement has no planned template: the guard tries the template that the new member would get."""
+
+    @property
     def restarts_old_pods(self) -> bool:
         """Never: a replacement restarts only pods that have started during the run."""
         return False

@@ -18,7 +18,7 @@ from replace_etcd.models.failure import Failure
 from replace_etcd.models.in_words import enumerated
 from replace_etcd.models.plan import Check, Impact, Judged, introduced
 from replace_etcd.models.planned_template import PendingChange, PlannedTemplate
-from replace_etcd.models.recovery import RecoveryTarget
+from replace_etcd.models.recovery import RecoveryTarget, Target
 from replace_etcd.models.repair import Edit
 from replace_etcd.models.way_out import WayOut
 from replace_etcd.observation.value import Observation
@@ -44,9 +44,11 @@ def with_planned_template(target: RecoveryTarget, observed: Observation) -> Judg
     return Judged(target.model_copy(update={"template": planned}), checks)
 
 
-def is_as_planned(stateful_set: Object, target: RecoveryTarget) -> bool:
+def is_as_planned(stateful_set: Object, target: Target) -> bool:
     """Whether only the run has edited the template. The plan of a release up to 0.6.0 accepts any template."""
-    return not target.template or target.template.digest == _digest(stateful_set["spec"]["template"], target)
+    if target.template is None:
+        return True
+    return target.template.digest == _digest(stateful_set["spec"]["template"], target)
 
 
 def must_be_as_planned(stateful_set: Object, target: RecoveryTarget) -> Object:

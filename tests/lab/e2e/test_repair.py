@@ -100,7 +100,7 @@ async def test_no_member_is_restarted_that_is_needed_or_could_not_start(tmp_path
         for obstacle, words in (
             (cordoned(product, node_of(SECOND)), "is cordoned"),
             (tainted(product, node_of(SECOND)), "maintenance"),
-            (frozen(product, LAST), f"{LAST} does not answer"),
+            (frozen(product, LAST), "has changed since the plan was approved"),
         ):
             await diagnosed_when(product.lab.kubeconfig, NAMESPACE, is_healthy)
             handle = await start_recovery(product)
@@ -108,7 +108,7 @@ async def test_no_member_is_restarted_that_is_needed_or_could_not_start(tmp_path
             async with obstacle, keeps_running(product, SECOND, writes_to=FIRST):
                 await approve(handle, STATEFUL_SET)
                 result = await product.result(handle)
-            assert (result.outcome, words in result.reason) == ("rolled_back", True), result.reason
+            assert (result.outcome, words in result.reason) == ("refused", True), result.reason
         await diagnosed_when(product.lab.kubeconfig, NAMESPACE, is_healthy)
         assert (await recover(product, STATEFUL_SET)).outcome == "recovered"
         assert ((await product.stateful_set())["spec"]["updateStrategy"], await troubles.notes()) == (
