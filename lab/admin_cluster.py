@@ -94,24 +94,23 @@ class AdminCluster:
             fixture.apply_cluster_wide(self.client, without_controller),
         )
         await self._start_user_cluster(objects)
-        if isinstance(self.nodes, Nodes):
-            self.nodes.pace.like_a_cluster()
 
     async def stop(self) -> None:
         """Stop the parts that need an explicit shutdown; all other processes end with the lab's namespaces."""
         await self._stack.aclose()
 
     async def reset(self, wanted: Reset) -> None:
-        """Replace the user cluster with a new, healthy one on the same real nodes, and discard the judge's history."""
-        real_nodes = self.real_nodes
+        """Replace the user cluster with a new, healthy one on the same nodes, and discard the judge's history."""
+        if not isinstance(self.control_plane, RealControlPlane):
+            raise LookupError("a reset needs the real control plane")  # noqa: TRY004
         options = LabOptions.model_validate({**self._first_options.model_dump(), **wanted.options})
         self.options, self.shape = options, fixture.facts_of(options)
         self.replicas = self.shape.replicas(options.members)
         self.failed = self.fault = None
         await self._of_user_cluster.aclose()
-        await real_nodes.clear(self.client, node_labels(options))
+        await self.nodes.clear(self.client, node_labels(options))
         if wanted.provisioner:
-            await real_nodes.start_provisioner(self.client)
+            await self.real_nodes.start_provisioner(self.client)
         self._etcd_pki = etcd_pki(options, self._certificates)
         objects = await self._objects(wanted)
         if not wanted.empty:
@@ -145,6 +144,8 @@ class AdminCluster:
         self._before = await observe.objects(self.client, self.shape)
         self.history.start()
         stack.push_async_callback(self.history.stop)
+        if isinstance(self.nodes, Nodes):
+            self.nodes.pace.like_a_cluster()
 
     async def _populate(self, objects: Objects, *, has_neighbours: bool) -> None:
         for replica in self.replicas:

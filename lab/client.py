@@ -11,7 +11,7 @@ from typing import Any, Literal, Self
 import aiohttp
 
 from lab.layout import Layout
-from lab.models import Evidence, Fault, LabReport, LabStatus, Member, ObjectsView, TrafficReport
+from lab.models import Evidence, Fault, LabReport, LabStatus, Member, ObjectsView, Probe, TrafficReport
 from lab.real_nodes.models import Image, Reset
 
 TIMEOUT = aiohttp.ClientTimeout(total=120)
@@ -39,7 +39,7 @@ class LabClient:
     - `await control_plane("kill" | "pause" | "resume" | "start")`: the API server
     - `await evidence()`: the raw observations, for a caller that judges them itself
 
-    With real nodes also `reset`, `publish_image`, `withdraw_image`, `set_image` and `run_on_node`.
+    With the real control plane also `reset`, and with real nodes `set_image` and `run_on_node`.
     """
 
     def __init__(self, directory: Path) -> None:
@@ -88,6 +88,10 @@ class LabClient:
     async def members(self) -> list[Member]:
         """The member list as it is now; empty while there is no quorum. It needs no API server."""
         return [Member.model_validate(item) for item in (await self._call("GET", "members"))["members"]]
+
+    async def probe(self) -> Probe:
+        """Read through every member, and try one write."""
+        return Probe.model_validate(await self._call("POST", "probe", {}))
 
     async def files(self) -> dict[str, int]:
         """Return the inode of each file on the nodes' disks, by `NODE/PATH`."""

@@ -1,8 +1,8 @@
 """The lab's control socket: a small HTTP API over a Unix socket to inspect a running lab and to inject faults.
 
-GET /status, /report, /evidence, /members; POST /faults, /traffic/start, /traffic/stop, /nodes/NAME/agent,
+GET /status, /report, /evidence, /members; POST /probe, /faults, /traffic/start, /traffic/stop, /nodes/NAME/agent,
 /pods/NAMESPACE/NAME/link, /pods/NAMESPACE/NAME/fault, /partition, /members/NAME/signal, /members/NAME/etcd/PATH,
-/components/NAME. With real nodes also POST /reset, /images/publish, /images/withdraw, /nodes/NAME/image,
+/components/NAME, /reset, /images/publish, /images/withdraw. With real nodes also POST /nodes/NAME/image,
 /nodes/NAME/command. Every body and answer is JSON; an error is `{"error": "one sentence"}`.
 """
 
@@ -140,6 +140,7 @@ class ControlApi:
                 web.get("/evidence", self._evidence),
                 web.get("/members", self._members),
                 web.get("/files", self._files),
+                web.post("/probe", self._probe),
                 web.post("/faults", self._fault),
                 web.post("/traffic/start", self._start_traffic),
                 web.post("/traffic/stop", self._stop_traffic),
@@ -181,6 +182,9 @@ class ControlApi:
     async def _members(self, _: web.Request) -> web.Response:
         members = await self._cluster.members()
         return web.json_response({"members": [member.model_dump() for member in members]})
+
+    async def _probe(self, _: web.Request) -> web.Response:
+        return _answer(await observe.probe(self._cluster.gateway, self._cluster.replicas))
 
     async def _files(self, _: web.Request) -> web.Response:
         return web.json_response(self._cluster.faults.files())
@@ -268,13 +272,11 @@ class ControlApi:
         return web.json_response({})
 
     async def _publish_image(self, request: web.Request) -> web.Response:
-        await self._cluster.real_nodes.registry.publish(Image.model_validate_json(await request.text()))
+        await self._cluster.nodes.publish_image(Image.model_validate_json(await request.text()))
         return web.json_response({})
 
     async def _withdraw_image(self, request: web.Request) -> web.Response:
-        self._cluster.real_nodes.registry.withdraw(
-            ImageRequest.model_validate_json(await request.text()).name
-        )
+        self._cluster.nodes.withdraw_image(ImageRequest.model_validate_json(await request.text()).name)
         return web.json_response({})
 
     async def _node_image(self, request: web.Request) -> web.Response:

@@ -66,6 +66,16 @@ class TrafficReport(Model):
     """How long each write since the last start has waited; measured only by writers that stay with one member."""
 
 
+class Probe(Model):
+    """What a client gets from etcd at one moment."""
+
+    reading: frozenset[str] = frozenset()
+    """The members that answer a linearizable read."""
+    stopped: frozenset[str] = frozenset()
+    """The members that accept no connection. A member that is only slow is in neither set."""
+    accepts_writes: bool = False
+
+
 class ClientHarm(Model):
     """What the survivors' clients have lost, apart from writes."""
 

@@ -11,18 +11,19 @@ from contextlib import suppress
 from dataclasses import dataclass
 from functools import partial
 
-from lab.etcd_gateway import EtcdGateway, NotSent, Refused, Unreachable
+from lab.etcd_gateway import EtcdGateway, NotSent, Refused, Unreachable, encode
 from lab.fixture.names import NAMESPACE
 from lab.fixture.shapes import Facts
 from lab.history import restart_count
 from lab.kube_client import Json, KubeClient
-from lab.models import Member, ObjectsView, PodView
+from lab.models import Member, ObjectsView, PodView, Probe
 from lab.nodes.tasks import cancelled
 
 ANSWER_WITHIN, CATCH_UP_WITHIN = 2.0, 15.0
 FLAG = re.compile(r"initial-cluster-state(?:=|\s+)(new|existing)")
 VARIABLES = ("ETCD_INITIAL_CLUSTER_STATE", "STATE")
 POLL = 0.05
+PROBED_KEY = "lab/probe"
 API_SERVERS, OTHERS = 3, 1
 """The number of API server pods plus the other user cluster's pod; etcd and the DaemonSet add one pod per member."""
 NO_ANSWER = (NotSent, Refused, Unreachable)
@@ -125,6 +126,26 @@ async def members_now(gateway: EtcdGateway, names: Sequence[str]) -> list[Member
     finally:
         await cancelled(*asked)
     return []
+
+
+async def probe(gateway: EtcdGateway, replicas: Sequence[str]) -> Probe:
+    """Read through every member, and write through the first member that has answered."""
+    reading, stopped, accepts_writes = [], [], False
+
+    async def read(replica: str) -> None:
+        with suppress(Refused, Unreachable):
+            try:
+                await gateway.call(replica, "kv/range", {"key": encode(PROBED_KEY)})
+                reading.append(replica)
+            except NotSent:
+                stopped.append(replica)
+
+    await asyncio.gather(*map(read, replicas))
+    if reading:
+        with suppress(*NO_ANSWER):
+            await gateway.put(reading[0], PROBED_KEY, "", timeout=ANSWER_WITHIN)
+            accepts_writes = True
+    return Probe(reading=frozenset(reading), stopped=frozenset(stopped), accepts_writes=accepts_writes)
 
 
 async def pods(client: KubeClient) -> list[PodView]:

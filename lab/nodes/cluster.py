@@ -4,6 +4,8 @@ from __future__ import annotations
 
 import asyncio
 import itertools
+import shutil
+import signal
 from collections.abc import Iterable
 
 from lab.kube_client import KubeClient
@@ -17,7 +19,10 @@ from lab.nodes.records import Json, PodRecord
 from lab.nodes.runtime import Folders, Runtime
 from lab.nodes.tasks import cancelled
 from lab.nodes.volumes import Volumes
+from lab.observe import until
 from lab.pki import AdminPki
+from lab.real_nodes import cleanup
+from lab.real_nodes.models import Image
 
 
 class UnknownPod(Exception):
@@ -77,6 +82,41 @@ class Nodes:
         await asyncio.gather(*(agent.stop() for agent in self.agents.values()))
         await self._launcher.stop()
         self._dns.close()
+
+    async def clear(self, client: KubeClient, labels: dict[str, str]) -> None:
+        """Remove every workload with its volumes; each node then runs, with these labels and no taints."""
+        self.pace.without_delays()
+        await asyncio.gather(*(agent.start() for agent in self.agents.values()))
+        await cleanup.delete_workloads(client)
+        await until(self._kill_workloads)
+        root = self._folders.root
+        for disk in (*root.glob("nodes/*/mnt/disks/*"), *root.glob("network-disks/*")):
+            shutil.rmtree(disk)
+        for name, agent in self.agents.items():
+            agent.runtime.withdrawn_images.clear()
+            own_labels = {key: value.format(node=name) for key, value in labels.items()}
+            metadata = {"labels": own_labels, "annotations": None}
+            await client.patch(
+                "nodes", name, {"metadata": metadata, "spec": {"taints": None, "unschedulable": None}}
+            )
+
+    async def _kill_workloads(self) -> bool:
+        """Kill the containers of deleted pods, which need no grace period; return whether no such pod was left."""
+        left = [record for record in self.records if record.namespace not in cleanup.KEPT_NAMESPACES]
+        for record in left:
+            for process in record.processes:
+                process.signal(signal.SIGKILL)
+        return not left
+
+    async def publish_image(self, image: Image) -> None:
+        """Let the nodes pull an image again. Only its name decides what a simulated image contains."""
+        for agent in self.agents.values():
+            agent.runtime.withdrawn_images.discard(image.name)
+
+    def withdraw_image(self, name: str) -> None:
+        """Let every pull of an image fail."""
+        for agent in self.agents.values():
+            agent.runtime.withdrawn_images.add(name)
 
     @property
     def records(self) -> list[PodRecord]:

@@ -61,7 +61,6 @@ class ContainerWorker:
     async def run(self, policy: str, directories: dict[str, Path]) -> int:
         """Run the container, restarting it as the restart policy requires; return its final exit code."""
         container = self._container
-        await self._pull()
         while True:
             if container.process is None:
                 if container.finished and not _restarts(policy, container.finished.exit_code):
@@ -70,6 +69,7 @@ class ContainerWorker:
                 if self._has_invalid_image:
                     self._wait("InvalidImageName", "invalid reference format")
                     await self._until_image(is_invalid=False)
+                await self._pull()
                 variables = await self._variables()
                 mounted = mounts(self._spec, directories, variables)
                 await uninterrupted(self._runtime.start(self._spec, self._record, variables, mounted))
@@ -85,11 +85,11 @@ class ContainerWorker:
             await self._execute(hook["exec"]["command"])
 
     async def _pull(self) -> None:
-        """Simulate an image pull: every pull succeeds, except that the tag `missing` always fails."""
-        if self._spec.get("image", "").endswith(MISSING_IMAGE):
-            message = f'Back-off pulling image "{self._spec["image"]}": not found'
-            self._wait("ImagePullBackOff", message)
-            await asyncio.Event().wait()
+        """Simulate an image pull: the tag `missing` fails, and so does a withdrawn image that is always pulled."""
+        image, is_pulled = self._spec.get("image", ""), self._spec.get("imagePullPolicy") == "Always"
+        while image.endswith(MISSING_IMAGE) or (is_pulled and image in self._runtime.withdrawn_images):
+            self._wait("ImagePullBackOff", f'Back-off pulling image "{image}": not found')
+            await asyncio.sleep(RETRY_CONFIG)
 
     @property
     def _has_invalid_image(self) -> bool:

@@ -24,6 +24,10 @@ class Pace:
     tear_down: float = 0.0
     """The time from the exit of a pod's containers to the deletion of the Pod, spent on volumes and cgroups."""
 
+    def without_delays(self) -> None:
+        """Turn the delays off again, while a new user cluster starts."""
+        self.dns = self.notice = self.restart = self.initial_delay = self.tear_down = 0.0
+
     def like_a_cluster(self) -> None:
         """Set the delays to about the values measured on three nodes with kubelet and containerd."""
         self.dns, self.notice, self.restart, self.tear_down = 1.4, 0.5, 1.4, 0.5

@@ -37,6 +37,8 @@ class Runtime:
     def __init__(self, network: PodNetwork, folders: Folders, launcher: Launcher, pace: Pace) -> None:
         self.records: dict[str, PodRecord] = {}
         self.pace = pace
+        self.withdrawn_images: set[str] = set()
+        """The images that this node cannot pull. It has a copy of each."""
         self._network = network
         self._folders = folders
         self._launcher = launcher

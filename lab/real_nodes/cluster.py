@@ -144,6 +144,14 @@ class RealNodes:
             line = f"route replace blackhole {self.address(namespace, peer)}"
             await network.ip([line if cut else "route flush type blackhole"], self._sandbox(namespace, pod))
 
+    async def publish_image(self, image: Image) -> None:
+        """Build an image, and let the nodes pull it."""
+        await self.registry.publish(image)
+
+    def withdraw_image(self, name: str) -> None:
+        """Let every pull of an image fail."""
+        self.registry.withdraw(name)
+
     async def set_image(self, node: str, name: str, *, present: bool) -> None:
         """Pull an image to a node, or remove the node's copy."""
         words = ("pull", f"--hosts-dir={REGISTRY_HOSTS}") if present else ("remove",)

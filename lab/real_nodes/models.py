@@ -1,4 +1,4 @@
-"""The control socket requests that only a lab with real nodes accepts."""
+"""The control socket requests for an image, and for a new user cluster."""
 
 from __future__ import annotations
 
