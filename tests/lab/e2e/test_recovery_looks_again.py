@@ -1,6 +1,5 @@
 """The cluster changes while a recovery holds or waits, and the recovery acts on what is true by then; on real etcd."""
 
-import itertools
 from contextlib import asynccontextmanager
 
 import pytest
@@ -11,7 +10,7 @@ from tests.support.backends.lab import proxied_lab_backend
 from tests.support.faults.proxy import Rule, on
 from tests.support.faults.workers import instrumented_worker
 from tests.support.product import running_product
-from tests.support.recoveries.members_left import ask
+from tests.support.recoveries.members_left import partition
 from tests.support.recoveries.recovery import (
     KEPT,
     approve,
@@ -29,17 +28,6 @@ from tests.support.waiting import until
 
 pytestmark = [pytest.mark.tier("ci"), pytest.mark.needs("namespaces"), pytest.mark.timeout(600)]
 SOURCE = REPLICAS[0]
-
-
-async def partition(product):
-    """Cut every member off from the others; a new pod is connected again."""
-    for one, other in itertools.combinations(REPLICAS, 2):
-        await product.lab.set_partition(one, other, cut=True)
-
-    async def has_no_leader():
-        return all(["leader" not in await ask(product, pod, "maintenance/status") for pod in REPLICAS])
-
-    await until(has_no_leader)
 
 
 async def all_serve(product, key):

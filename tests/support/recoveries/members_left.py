@@ -1,8 +1,10 @@
 """Lets members leave the lab's cluster, and checks a recovery that adds them again."""
 
+import itertools
 from contextlib import suppress
 
 from lab.client import LabError
+from lab.fixture.names import REPLICAS
 from tests.support.product import NAMESPACE, until
 from tests.support.recoveries.recovery import workloads
 
@@ -34,6 +36,17 @@ async def leave(product, voter, *pods):
             return not found
 
         await until(has_left)
+
+
+async def partition(product):
+    """Cut every member off from the others; a new pod is connected again."""
+    for one, other in itertools.combinations(REPLICAS, 2):
+        await product.lab.set_partition(one, other, cut=True)
+
+    async def has_no_leader():
+        return all(["leader" not in await ask(product, pod, "maintenance/status") for pod in REPLICAS])
+
+    await until(has_no_leader)
 
 
 async def undisturbed(product, *voters):

@@ -3,6 +3,7 @@
 The tests on real nodes run one after another, and mostly wait. So a shard has other tests beside them.
 """
 
+ROW = "lab/disturbances/test_table.py::test_row["
 SHARDS = {
     1: (
         "nodes/test_recovery.py",
@@ -58,6 +59,10 @@ SHARDS = {
         "lab/matrix/recovery/test_matrix.py::test_every_cell_is_clean[sound",
     ),
     12: ("nodes/on_call/",),
+    13: tuple(f"{ROW}{name}" for name in ("in place", "runbook", "restore")),
+    14: tuple(f"{ROW}{name}" for name in ("undo", "delete old data", "add members")),
+    15: tuple(f"{ROW}{name}" for name in ("start pods", "update peer urls", "set password")),
+    16: ("lab/disturbances/",),
 }
 """The beginnings of test ids, without `tests/`. A test belongs to the shard with the longest beginning that fits."""
 

@@ -54,6 +54,10 @@ class LabCluster:
         await self._edit_and_restart(REPLICAS, returning=[FIRST], probe="/health")
         self.serving = 0
 
+    async def relax_probe(self):
+        """End the trouble of `restart_in_order` by hand: the first pod gets a probe that needs no quorum."""
+        await self._edit_and_restart([FIRST], returning=REPLICAS, probe="/metrics")
+
     async def change_peer_port(self, *, of_all):
         """Restart one pod, or all, with the next peer port and a preStop hook."""
         pods = REPLICAS if of_all else [SECOND]

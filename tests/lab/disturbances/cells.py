@@ -1,0 +1,69 @@
+"""The cells: each procedure of the product's two tables, times each disturbance, times each moment."""
+
+import itertools
+from dataclasses import dataclass
+from enum import Enum, StrEnum
+
+from tests.lab.disturbances.disturbances import DISTURBANCES, Disturbance
+from tests.lab.disturbances.troubles import TROUBLES
+from workflows.recovery.procedures import PROCEDURES as OF_A_RECOVERY
+from workflows.replacement.procedures import PROCEDURES as OF_A_REPLACEMENT
+
+PROCEDURES = (*OF_A_REPLACEMENT, *OF_A_RECOVERY)
+
+
+class Moment(StrEnum):
+    BEFORE_THE_PLAN = "before"
+    DURING_THE_APPROVAL = "approval"
+    IN_MID_RUN = "mid-run"
+
+
+def name_of(procedure):
+    return procedure.name.lower().replace("_", " ")
+
+
+@dataclass(frozen=True)
+class Cell:
+    procedure: Enum
+    disturbance: type[Disturbance]
+    moment: Moment
+
+    @property
+    def name(self):
+        return f"{name_of(self.procedure)}/{self.disturbance.name}/{self.moment}"
+
+    @property
+    def is_replacement(self):
+        return self.procedure in OF_A_REPLACEMENT
+
+    @property
+    def trouble(self):
+        """The procedure's first trouble to which the disturbance applies, or else its first trouble."""
+        return min(TROUBLES[self.procedure], key=lambda trouble: bool(self.disturbance.why_not(trouble)))
+
+    @property
+    def why_not(self):
+        """Why the cell does not apply; empty if it applies."""
+        return self.disturbance.why_not(self.trouble)
+
+    @property
+    def step(self):
+        """The step before which a disturbance in mid-run comes."""
+        return (self.disturbance.is_cure and self.trouble.step_for_cure) or self.trouble.step
+
+
+CELLS = list(itertools.starmap(Cell, itertools.product(PROCEDURES, DISTURBANCES, Moment)))
+IN_CI = (
+    "in place/cordon/before",
+    "runbook/quota/before",
+    "restore/ends by itself/approval",
+    "undo/admission/approval",
+    "delete old data/member fails/approval",
+    "add members/image/before",
+    "start pods/mount/approval",
+    "update peer urls/cured by hand/mid-run",
+    "set password/template/approval",
+    "free space/cordon/mid-run",
+    "change template/staged template/mid-run",
+)
+"""Each procedure, each disturbance and each moment at least once."""
