@@ -39,12 +39,13 @@ pytest.register_assert_rewrite("tests.support.product")
 
 ON_A_REAL_CONTROL_PLANE = re.compile(r"\[(.*-)?real(-.*)?\]")
 ON_REAL_NODES = "tests/nodes/"
-END_TO_END = {"e2e", "attacks"}
+END_TO_END = {"e2e", "attacks", "disturbances"}
 TAKE_MINUTES = tuple(
     f"tests/{name}"
     for name in (
         "lab/matrix/recovery/test_pairs",
         "lab/activities/test_recovery_guards",
+        "lab/disturbances/test_table.py::test_each",
         "lab/matrix/test_with_model",
     )
 )
