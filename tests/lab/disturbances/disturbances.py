@@ -103,8 +103,6 @@ class Rejection(Disturbance):
 
 
 class Admission(Rejection):
-    """The policy admits a Pod without probes, so the run's own Pods do not reveal it."""
-
     name = "admission"
 
     async def begin(self):

@@ -142,6 +142,7 @@ class UnwantedRestore(Trouble):
 
     async def begin(self):
         self._old_cluster = await self._cluster()
+        await partition(self.product)
         restored = await recover(self.product, STATEFUL_SET, source=FIRST)
         assert restored.outcome == "recovered", restored.reason
 
@@ -152,19 +153,23 @@ class UnwantedRestore(Trouble):
         return (await ask(self.product, SECOND, "maintenance/status"))["header"]["cluster_id"]
 
 
-class KeptData(UnwantedRestore):
+class KeptData(Trouble):
     step = "delete_kept_data"
     request = MappingProxyType({"action": "delete_old_data"})
     end_by_itself = "kept data does not expire"
+
+    async def begin(self):
+        await leave(self.product, FIRST, LAST)
+        addition = await recover(self.product, STATEFUL_SET)
+        assert addition.outcome == "recovered", addition.reason
 
     async def remains(self):
         return any(KEPT in path for path in await self.lab.files())
 
     async def cure_by_hand(self):
         command = ["sh", "-c", f"rm -r {DATA_DIRECTORY}{KEPT}*"]
-        for pod in REPLICAS:
-            deleted = await self.product.cluster.execute(NAMESPACE, pod, CONTAINER, command, seconds=30)
-            assert deleted.exit_code == 0, deleted.stderr
+        deleted = await self.product.cluster.execute(NAMESPACE, LAST, CONTAINER, command, seconds=30)
+        assert deleted.exit_code == 0, deleted.stderr
 
 
 class DepartedMember(Trouble):
