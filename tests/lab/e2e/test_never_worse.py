@@ -33,7 +33,7 @@ async def product(tmp_path_factory):
 
 @pytest.mark.asyncio(loop_scope="class")
 class TestOnOneLab:
-    @pytest.mark.tier("ci")
+    @pytest.mark.tier("all")
     async def test_a_drain_that_is_blocked_is_rolled_back(self, product: ProductHarness) -> None:
         await with_failed_member(product)
         result = await product.result(await product.start(limits={"drain": "PT8S"}))

@@ -35,7 +35,7 @@ async def refusal(product: ProductHarness, **fields: object) -> dict[str, str]:
     return {check.name: check.evidence for check in result.plan.refusals}
 
 
-@pytest.mark.tier("ci")
+@pytest.mark.tier("all")
 async def test_preflight_changes_nothing_and_refusals_name_their_evidence(tmp_path: Path) -> None:
     async with product_in_lab(LabOptions(), tmp_path) as product:
         before = await versions(product)
