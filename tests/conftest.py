@@ -27,6 +27,7 @@ from tests.support.audit import postgres
 from tests.support.audit.own_audit import AUDIT
 from tests.support.suite import durations, hangs, loopback
 from tests.support.suite.command_server import PYTHON, program
+from tests.support.suite.frugal import FRUGAL
 from tests.support.suite.ledger import plugin as ledger
 from tests.support.suite.needs import NEEDS
 from tests.support.suite.shards import shard_of
@@ -50,8 +51,6 @@ TAKE_MINUTES = tuple(
     )
 )
 UNIT = "tests/unit/"
-FRUGAL = {"LAB_WRITE_SECONDS": "0.15", "GOGC": "400", "GOMAXPROCS": "1"}
-"""Several labs share two cores, so what a lab consumes while its test waits decides how long the suite takes."""
 LEFT_OUT: pytest.StashKey[Counter[str]] = pytest.StashKey()
 SUMMARY_LINES: pytest.StashKey[list[str]] = pytest.StashKey()
 

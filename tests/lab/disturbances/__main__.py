@@ -12,9 +12,9 @@ import tempfile
 from contextlib import suppress
 from pathlib import Path
 
-from tests.conftest import FRUGAL
 from tests.lab.disturbances.cells import CELLS
 from tests.lab.disturbances.table import Table
+from tests.support.suite.frugal import FRUGAL
 
 
 def main():
