@@ -66,7 +66,6 @@ async def in_lab(directory):
             await worker.kill()
 
 
-@pytest.mark.tier("all")
 async def test_quorum_that_returns_during_the_hold_keeps_its_writes(tmp_path):
     async def scale_up(passage):
         await product.kube.patch("statefulsets", STATEFUL_SET, {"spec": {"replicas": 3}}, NAMESPACE)

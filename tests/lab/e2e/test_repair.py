@@ -34,7 +34,7 @@ async def full_of_live_data(product):
     return troubles
 
 
-@pytest.mark.tier("all")
+@pytest.mark.tier("ci")
 async def test_a_reverted_change_stops_no_further_member_and_holds(tmp_path):
     async with product_behind_proxy(tmp_path, OPTIONS, REPLACE_ETCD_SNAPSHOT_DIR=str(tmp_path)) as product:
         troubles = await full_of_live_data(product)
