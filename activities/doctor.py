@@ -6,10 +6,10 @@ from collections.abc import AsyncIterator
 from contextlib import suppress
 
 from activities import Activities
-from activities.doctor_runs import check_kinds_of_run
 from replace_etcd.cluster import STATEFUL_SET, Object
 from replace_etcd.diagnosis.next_action import assess
 from replace_etcd.errors import Forbidden, ReplacementError
+from replace_etcd.kinds_of_run import check_kinds_of_run
 from replace_etcd.kubernetes.fleet_stop import stop_reason
 from replace_etcd.kubernetes.shapes.flag_in_config_map import is_in_config_map
 from replace_etcd.kubernetes.shapes.hosted_etcd import is_of_runbook

@@ -4,8 +4,8 @@ from types import SimpleNamespace
 
 import pytest
 
-from activities.doctor_runs import check_kinds_of_run
 from lab.fixture.names import NAMESPACE
+from replace_etcd.kinds_of_run import check_kinds_of_run
 from replace_etcd.observation.permissions import Right
 from replace_etcd.settings import Settings
 from tests.support.rights.installations import (
