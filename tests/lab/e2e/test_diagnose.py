@@ -231,7 +231,7 @@ class TestOnOneLab:
     @carries_out("diagnosis.rollout.way_to_undo")
     async def test_pending_change_is_taken_back_before_the_quota_is_raised(self, backend, tmp_path):
         own = OwnEtcd(backend, "pending", tmp_path)
-        own.set_flag("quota-backend-bytes", 3 * QUOTA)
+        own.set_flag("quota-backend-bytes", 8 * QUOTA)
         own.stateful_set["spec"]["updateStrategy"] = {"type": "OnDelete"}
         await own.create()
         await own.when(is_healthy)
@@ -248,7 +248,7 @@ class TestOnOneLab:
     async def test_compaction_by_hand_shows_that_a_defragmentation_is_safe(self, backend, tmp_path):
         """Simulated nodes enforce no memory limit."""
         own = OwnEtcd(backend, "limited", tmp_path)
-        own.set_flag("quota-backend-bytes", QUOTA)
+        own.set_flag("quota-backend-bytes", 3 * QUOTA)
         own.container["resources"] = {"limits": {"memory": "16Mi"}}
         own.stateful_set["spec"]["volumeClaimTemplates"][0]["spec"]["resources"]["requests"]["storage"] = (
             "10Mi"
