@@ -60,7 +60,9 @@ def _of_repair(repair: Repair) -> Iterator[str]:
     if repair.together:
         yield "restart all members at once"
     else:  # a member in a crash loop moves between these lists
-        affected = sorted({*repair.failed, *repair.down, *repair.restarted})
+        # The restarts for a higher quota are approved before the compaction shows that they are needed.
+        restarted = [] if repair.space else repair.restarted
+        affected = sorted({*repair.failed, *repair.down, *restarted})
         yield from (f"count {pod} among the affected members" for pod in affected)
     if space := repair.space:
         yield from (f"change {line}, if live data fills the database" for line in diff_of(space.edits))
