@@ -101,6 +101,7 @@ async def read_result(page, incident, folder):
     await expect(page.locator("dt:text-is('approved') + dd")).to_contain_text("bob (on the web page")
     await expect(page.locator("main")).to_contain_text(f"--quota-backend-bytes={2 * QUOTA}")
     await expect(page.locator("main")).to_contain_text(str(folder))  # the snapshot
+    await expect(page.get_by_role("heading", level=1)).to_have_text(f"the repair of {NAMESPACE}")
     await shows(page, ALERT["alertname"], folder / "6-audit")
     await page.get_by_role("link", name="Now", exact=True).click()
     await shows(page, "Nothing waits for a person", folder / "7-after")
