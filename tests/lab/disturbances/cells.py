@@ -60,7 +60,7 @@ IN_CI = (
     "undo/admission/approval",
     "delete old data/member fails/approval",
     "add members/image/before",
-    "start pods/mount/approval",
+    "start pods/mount/before",
     "update peer urls/cured by hand/mid-run",
     "set password/template/approval",
     "free space/cordon/mid-run",
