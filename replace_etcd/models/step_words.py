@@ -55,7 +55,6 @@ STEP_WORDS = {
     "release_failed_pod": "letting the failed pod start again",
     "note_hold": "recording why the run holds",
     "close_replacement_record": "recording what is left to do",
-    "examine_reset": "examining the reset of the workflow",
     "confirm_recovery_plan": "checking that the plan still applies",
     "plan_recovery": "checking etcd and its surroundings",
     "claim_recovery_record": "locking etcd against other recoveries",

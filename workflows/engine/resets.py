@@ -16,6 +16,7 @@ with workflow.unsafe.imports_passed_through():
     from replace_etcd.models.result import Step
 
 SUMMARY = "the workflow was reset"
+WORDS = "examining the reset of the workflow"
 
 
 class Resets:
@@ -46,7 +47,13 @@ class Resets:
             self.begin()
             self.latest = found = await _examine(user_cluster)
             times = found.model_dump(include={"started_at", "finished_at", "attempts"})
-            step = Step(name=RunActivities.examine_reset.__name__, summary=SUMMARY, note=found.note, **times)
+            step = Step(
+                name=RunActivities.examine_reset.__name__,
+                summary=SUMMARY,
+                typed_words=WORDS,
+                note=found.note,
+                **times,
+            )
             self._audit.step(step, phase, found)
             self._audit.deliver()
         return found

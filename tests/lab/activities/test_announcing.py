@@ -51,13 +51,20 @@ async def test_each_phase_leaves_one_event_on_the_stateful_set(harness: Activity
     assert all(event["involvedObject"]["uid"] == harness.target.stateful_set_uid == uid for event in events)
 
 
-async def test_final_event_is_written_when_the_record_is_deleted(harness: ActivityHarness) -> None:
+@pytest.mark.parametrize(
+    ("has_survivors", "reason"), [(False, "ReplacementRolledBack"), (True, "ReplacementLeftIncomplete")]
+)
+async def test_final_event_is_written_when_the_record_is_deleted(harness, monkeypatch, has_survivors, reason):
+    """No etcd runs in these pods, so every survivor is missing."""
+    monkeypatch.setattr("activities.record.ELECTION_SECONDS", 0)
+    if not has_survivors:
+        harness.target = harness.target.model_copy(update={"survivors": []})
     await harness.claim()
     await harness.run(
         RecordActivities(harness.tools).delete_replacement_record,
         harness.input(StepInput, Phase.ROLLING_BACK),
     )
-    assert {event["reason"] for event in await told(harness, 2)} >= {"ReplacementRolledBack"}
+    assert {event["reason"] for event in await told(harness, 2)} >= {reason}
 
 
 class WithoutEvents:

@@ -10,7 +10,7 @@ from replace_etcd.membership.restarts import Restarts, first_to_restart, look_at
 from replace_etcd.models.repair import Repair, Space
 from tests.support.doubles.three_pods import FakeAttempt
 from tests.unit.membership.cluster import PODS, Cluster, target_with
-from tests.unit.membership.test_stop_rules import serving_of
+from tests.unit.membership.serving import serving_of
 
 STALE = {pod: f"uid-of-{pod}" for pod in PODS}
 FULL = Repair(sentence="", space=Space(quota=1))

@@ -5,27 +5,21 @@ from datetime import UTC, datetime, timedelta
 
 import pytest
 
-from replace_etcd.errors import CommandFailed
-from replace_etcd.etcd.command_results import CommandOutcome
-from replace_etcd.etcd.etcdctl import NOBODY, MemberStatus
-from replace_etcd.etcd.health import ClusterHealth
-from replace_etcd.etcd.serving import Serving
 from replace_etcd.kubernetes.shapes.disaster_recovery import DELETES, VARIABLE
 from replace_etcd.kubernetes.shapes.known_shapes import FINAL_START, RECOVERY_MARKER
 from replace_etcd.membership import stop_rules
 from replace_etcd.membership.stop_rules import Scripts, Stop, StopFacts, why_harmful, why_to_wait
 from replace_etcd.models.data_volume import Claim
-from replace_etcd.models.plan import Member
 from replace_etcd.models.recovery import PasswordChange, RecoveryMember, RecoveryTarget
 from replace_etcd.models.repair import Repair
 from replace_etcd.models.target import Survivor
 from replace_etcd.recovery.volumes.root_password import Login
 from replace_etcd.runs.situations import way_to_diagnose
 from tests.support.doubles.recheck import TARGET
+from tests.unit.membership.serving import serving_of
 
 NOW = datetime(2027, 1, 1, tzinfo=UTC)
 ETCD_LOG = '{"level":"info","ts":"2027-01-01T00:00:00Z","caller":"etcdserver/server.go:1","msg":"starting"}'
-DENIALS = {"denies": "etcdserver: permission denied", "rejects": "etcdserver: authentication failed"}
 WITH_NEW_POD = (Stop.NEW_POD, Stop.NEW_MEMBER)
 
 
@@ -45,41 +39,6 @@ def pod_with(traits):
             "conditions": [{"type": "Ready", "status": str("unready" not in traits)}],
         },
     }
-
-
-def serving_of(members):
-    statuses = {
-        name: MemberStatus(
-            member_id=f"id-of-{name}",
-            cluster_id="c",
-            version="3.6.0",
-            leader_id=NOBODY if "leaderless" in traits else "id-of-etcd-0",
-            raft_index=9,
-            raft_applied_index=1 if "lagging" in traits else 9,
-            learner="learner" in traits,
-            errors=["memberID:1 alarm:NOSPACE"] if "alarm" in traits else [],
-        )
-        for name, traits in members.items()
-        if traits.isdisjoint({"silent", "down", *DENIALS})
-    }
-    denied = {
-        name: CommandOutcome(error=CommandFailed("etcdctl", 1, DENIALS[trait]))
-        for name, traits in members.items()
-        for trait in traits & DENIALS.keys()
-    }
-    following = {name: status for name, status in statuses.items() if status.leader_id != NOBODY}
-    listed = [
-        Member(
-            id=f"id-of-{name}",
-            name="other" if "renamed" in traits else name,
-            peer_urls=[],
-            client_urls=[],
-            learner=False,
-        )
-        for name, traits in members.items()
-        if following and traits.isdisjoint({"learner", "removed"})
-    ]
-    return Serving(ClusterHealth(statuses, denied), following, listed)
 
 
 def facts_of(etcd, stop=Stop.NEW_POD, *, option="no", **of_target):

@@ -3,7 +3,7 @@
 import ast
 import re
 
-from tests.unit.repository.test_ways_out import PRODUCT, sources
+from tests.support.repository.sources import PRODUCT, sources
 
 STOPS = re.compile(
     r"guarded_delete\((?![^()]*\bCLAIM\b)|cluster\.delete\(POD|cluster\.evict\b|lifecycle\.delete\(|in_place\.stop\("

@@ -2,13 +2,11 @@
 
 import ast
 import re
-from functools import cache
-from pathlib import Path
 
 import pytest
 
-ROOT = Path(__file__).parents[3]
-PRODUCT = ("replace_etcd", "activities", "workflows")
+from tests.support.repository.sources import PRODUCT, sources
+
 COMMAND = re.compile(
     r"\bkubectl (-|(annotate|apply|cordon|create|delete|describe|drain|edit|exec|get|label|logs|patch|rollout|scale|set"
     r"|taint|uncordon)\b)|\btemporal workflow \w+"
@@ -20,12 +18,6 @@ BUILDERS = (
     "replace_etcd/cli/commands/lab.py",  # how to inspect a lab
     "replace_etcd/audit/history_import.py",  # about a file, and not about a cluster
 )
-
-
-@cache
-def sources(*folders):
-    paths = sorted(path for folder in folders for path in (ROOT / folder).rglob("*.py"))
-    return {str(path.relative_to(ROOT)): path.read_text() for path in paths}
 
 
 def sentences_with_commands(text):
