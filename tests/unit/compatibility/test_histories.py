@@ -29,7 +29,7 @@ from tests.support.releases.kept import (
 )
 from tests.support.releases.names import changes
 
-pytestmark = pytest.mark.tier("ci")
+pytestmark = [pytest.mark.tier("ci"), pytest.mark.timeout(600)]
 
 WORKFLOWS = {
     "ReplaceEtcdReplica": "workflows.replace_etcd_replica",
