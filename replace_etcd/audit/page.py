@@ -70,15 +70,20 @@ def member_rows(before: list[Member], after: list[Member]) -> list[MemberRow]:
             name,
             [member for member in before if _name(member) == name],
             [member for member in after if _name(member) == name],
-            known=bool(after),
+            knows_before=bool(before),
+            knows_after=bool(after),
         )
         for name in sorted(names)
     ]
 
 
-def _member_row(name: str, before: list[Member], after: list[Member], *, known: bool) -> MemberRow:
+def _member_row(
+    name: str, before: list[Member], after: list[Member], *, knows_before: bool, knows_after: bool
+) -> MemberRow:
     old, new = ", ".join(map(_described, before)), ", ".join(map(_described, after))
-    if not known:
+    if not knows_before:
+        old, change = "not recorded", ""
+    elif not knows_after:
         new, change = "not recorded", ""
     elif [member.id for member in before] == [member.id for member in after]:
         change = ""

@@ -149,6 +149,7 @@ def test_the_new_member_is_shown_in_the_row_of_the_old_one() -> None:
         ("kube-etcd-1", "replaced"),
     ]
     assert member_rows(before, [])[0].after == "not recorded"
+    assert {(row.before, row.change) for row in member_rows([], after)} == {("not recorded", "")}
 
 
 @pytest.mark.parametrize(
