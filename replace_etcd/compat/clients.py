@@ -117,7 +117,7 @@ NAMES = OldNames(
         "replace_etcd.api.reading": "replace_etcd.api.state replace_etcd.api.lookup",
         "replace_etcd.api.recovery_routes": "replace_etcd.api.replacement_routes",
         "replace_etcd.api.serve": "replace_etcd.api.server",
-        "replace_etcd.api.site.plan_start": "replace_etcd.api.site.run_pages",
+        "replace_etcd.api.site.plan_start": "replace_etcd.api.site.offers replace_etcd.api.site.run_pages",
         "replace_etcd.api.site.shown_run": "replace_etcd.runs.view",
         "replace_etcd.api.starting": "replace_etcd.api.idempotent_start",
         "replace_etcd.audit.importing": "replace_etcd.audit.history_import",

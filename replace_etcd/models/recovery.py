@@ -148,7 +148,7 @@ class Action(StrEnum):
     DELETE_OLD_DATA = "delete_old_data"
 
 
-class Procedure(StrEnum):
+class RecoveryProcedure(StrEnum):
     """How a recovery carries out its action.
 
     `recovery/procedures/selection.py` chooses a procedure, and `workflows/recovery/procedures.py` defines each.
@@ -173,6 +173,10 @@ class Procedure(StrEnum):
     def touches_data(self) -> bool:
         """Whether data is switched or deleted."""
         return self.switches_data or self is Procedure.DELETE_OLD_DATA
+
+
+Procedure = RecoveryProcedure
+"""The class has the longer name because the OpenAPI description calls the procedure of a replacement `Procedure`."""
 
 
 def procedure_of_repair(repair: Repair) -> Procedure:
@@ -521,7 +525,7 @@ class RecoveryTarget(UtilityPodPart, CredentialsPart):
     )
     """The least that helps, as far as the plan has found. The default needs the fields above.
 
-    The schema has a string, because the HTTP API's `Procedure` is that of a replacement."""
+    The schema has a string, because a later release may add a procedure."""
 
     @property
     def pods_to_block(self) -> list[str]:

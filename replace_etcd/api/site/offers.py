@@ -22,10 +22,10 @@ INHERITED_BY_REPAIR = ("user_cluster", "incident", "reason", "client_secret")
 class Offer:
     """What a plan's page offers. `latest` is the newest run of the user cluster since the plan was made."""
 
-    label: str
-    latest: ReplacementView | None
-    command: OurCommand | None = None
+    command: OurCommand | None
     """None if the page already shows the command, as the next action."""
+    latest: ReplacementView | None = None
+    label: str = "Start the replacement"
 
     @property
     def is_open(self) -> bool:
@@ -37,9 +37,9 @@ async def offer_of(services: Services, plan: RunView) -> Offer | None:
     """The offer on the page of a run; None if nothing can be started there."""
     if request := _replacement_of(plan):
         command = start_command(request, request.failed_replica, plan.view.admin_cluster)
-        return Offer("Start the replacement", await _run_after(services, plan.view), command)
+        return Offer(command, await _run_after(services, plan.view))
     if _repair_after(plan):
-        return Offer("Plan the repair", await _run_after(services, plan.view))
+        return Offer(None, await _run_after(services, plan.view), "Plan the repair")
     return None
 
 
