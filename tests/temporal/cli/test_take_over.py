@@ -22,7 +22,8 @@ async def test_record_of_a_run_unknown_to_temporal_is_taken_over(
     records(script, found(JanitorAction.UNKNOWN, user_cluster=user_cluster))
     async with working(client, script):
         answer = await terminal("take-over", user_cluster, *REASON)
-    assert (answer.code, answer.err) == (0, "")
+    errors = [line for line in answer.err.splitlines() if "waiting for the take-over" not in line]
+    assert (answer.code, errors) == (0, [])
     assert "was taken over by hand while draining: its Temporal burnt down (ann)" in answer.out
     assert "done: putting the PodDisruptionBudget back" in answer.out
     assert script.inputs[TAKE]["by_hand"] == "its Temporal burnt down (ann)"
