@@ -364,7 +364,7 @@ class RecoveryConfirmationActivities(RecoveryActivities):
         deadline = time.monotonic() + (RESTART_SECONDS if input.has_begun else SETTLE_SECONDS)
         while refusals := await self._refusals(input):
             if time.monotonic() > deadline:
-                return PlanConfirmed(refusals=refusals, note="the plan differs")
+                return PlanConfirmed(refusals=refusals, note=refusals[0].evidence)
             report_progress(f"observing again: {refusals[0].evidence}")
             await asyncio.sleep(PAUSE_SECONDS)
         etcd = await self._survivors.health_now(input.target)

@@ -5,6 +5,8 @@ from dataclasses import replace
 from replace_etcd.cluster import CONFIG_MAP
 from replace_etcd.etcd.serving import learner_pod_of
 from replace_etcd.kubernetes.edits.held_pod import is_held
+from replace_etcd.models.phase import Phase
+from replace_etcd.models.record import Record
 from replace_etcd.models.recovery import RECORD_SUFFIX
 from replace_etcd.observation.reading import if_permitted
 from replace_etcd.observation.value import MemberEvidence, Observation
@@ -27,6 +29,10 @@ async def with_learner_pods(tools: Toolbox, observed: Observation) -> Observatio
 
 
 async def _has_recovery(tools: Toolbox, observed: Observation) -> bool:
-    """A recovery holds pods, too, and keeps track of their members itself."""
+    """A recovery holds pods, too, and keeps track of their members itself; but only once it is past its plan."""
     name = tools.settings.record.removesuffix(RECORD_SUFFIX) + RECORD_SUFFIX
-    return await if_permitted(tools.cluster.get(CONFIG_MAP, name, observed.namespace)) is not None
+    record = await if_permitted(tools.cluster.get(CONFIG_MAP, name, observed.namespace))
+    try:
+        return record is not None and Record.to_show(record["data"]).phase is not Phase.EXAMINING
+    except (KeyError, ValueError):  # the plan reports a malformed record
+        return True
