@@ -69,7 +69,7 @@ async def test_the_run_that_continues_an_interrupted_switch_rolls_back_too(scrip
     _, result = await scripted.failure(await approved(scripted))
     assert (result.outcome, script.calls) == (
         Outcome.ROLLED_BACK,
-        ["claim_recovery_record", *LOOK, *ROLLBACK],
+        ["confirm_recovery_plan", "claim_recovery_record", *LOOK, *ROLLBACK],
     )
 
 
@@ -115,7 +115,13 @@ async def test_a_lost_node_may_return_once_a_volume_is_switched(scripted, script
 async def test_the_undo_of_an_unfinished_restore_stops_the_clients_first(scripted, script):
     script_recovery(script, Action.UNDO, resume=Phase.SWITCHING)
     await (await approved(scripted, action="undo")).result()
-    assert script.calls[:5] == ["claim_recovery_record", "observe_members", "stop_clients", *SWITCH]
+    assert script.calls[:6] == [
+        "confirm_recovery_plan",
+        "claim_recovery_record",
+        "observe_members",
+        "stop_clients",
+        *SWITCH,
+    ]
 
 
 def observes(script, lost=None, **fields):

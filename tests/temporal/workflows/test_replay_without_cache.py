@@ -187,7 +187,7 @@ async def test_a_hold_that_is_reset_to_its_last_task_still_takes_an_answer(
         with pytest.raises(WorkflowFailureError, match="Workflow execution failed"):
             await asyncio.wait_for(again.result(), WITHIN)
     assert script.inputs[GUARD]["fence"]["furthest"] == "restoring"
-    assert script.calls[-1] == "close_replacement_record"
+    assert script.calls[-2:] == ["close_replacement_record", "examine_reset"]
 
 
 async def test_reset_run_does_not_claim_that_nothing_was_changed(client: Client, script: Script) -> None:
