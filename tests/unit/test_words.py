@@ -21,13 +21,18 @@ ONLY_WITH_A_SHARED_WORKER = {"doctor.py", "drain.py", "choice.py"}
 FILE_OF_OURS = re.compile(r"\b(docs|deploy)/")
 
 
-def messages():
+def _string_literals():
     for path in (path for package in OF_EVERY_RUN for path in (ROOT / package).rglob("*.py")):
         nodes = list(ast.walk(ast.parse(path.read_text())))
         docstrings = {node.value for node in nodes if isinstance(node, ast.Expr)}
         for node in nodes:
             if isinstance(node, ast.Constant) and isinstance(node.value, str) and node not in docstrings:
                 yield path.name, node.value
+
+
+@pytest.fixture(scope="module")
+def messages():
+    return [*_string_literals()]
 
 
 @pytest.mark.parametrize(
@@ -39,8 +44,8 @@ def messages():
     ],
     ids=["vendor", "worker", "repository"],
 )
-def test_no_message_names_what_the_person_does_not_have(words, allowed):
-    assert [(name, text) for name, text in messages() if words.search(text) and name not in allowed] == []
+def test_no_message_names_what_the_person_does_not_have(messages, words, allowed):
+    assert [(name, text) for name, text in messages if words.search(text) and name not in allowed] == []
 
 
 def test_noun_agrees_with_its_number():
