@@ -22,7 +22,7 @@ from replace_etcd.kubernetes.pods.gated_pod import containers_with_snapshot
 from replace_etcd.kubernetes.pods.learner_pod import learner_pod_name
 from replace_etcd.kubernetes.pods.utility_pod import SCRATCH
 from replace_etcd.membership.planned_repair import with_planned_repair
-from replace_etcd.membership.planned_stops import check_successors
+from replace_etcd.membership.planned_stops import check_successors, check_untried_changes
 from replace_etcd.models.commands import OtherProgram, ours
 from replace_etcd.models.etcd_diagnosis import Cure, EtcdDiagnosis
 from replace_etcd.models.phase import IRREVERSIBLE, Phase
@@ -173,7 +173,7 @@ class RecoveryPlanActivities:
             checks += choice.postponed
         if target:
             target, of_template = with_planned_template(with_choice(target, choice), observed)
-            checks += of_template
+            checks += [*of_template, *check_untried_changes(observed, target)]
         if target and request.action is not Action.RESTORE:
             checks += _check_mountable(target)
         if target and request.source and request.source_pod not in [member.pod for member in target.members]:

@@ -25,7 +25,7 @@ from replace_etcd.recovery.procedures.addition import plan_addition
 from replace_etcd.recovery.procedures.repair import (
     repair_in,
 )
-from replace_etcd.recovery.procedures.repair_verdict import refuses_writes, trouble_left
+from replace_etcd.recovery.procedures.repair_verdict import trouble_left, why_writes_fail
 from replace_etcd.recovery.target import new_token
 from replace_etcd.step import MONTH, step
 
@@ -129,10 +129,10 @@ class RepairRestartActivities(RecoveryActivities):
             await Restarts(tools, attempt, target).until_ready(READY_SECONDS)
             observed = await self._observe(target)
         diagnosis, repair = assess(observed), repair_in(target)
-        is_full = repair.space is not None and await refuses_writes(self._survivors, target, observed)
+        write_error = await why_writes_fail(self._survivors, target, observed) if repair.space else ""
         return QuorumReached(
             diagnosis=diagnosis,
-            uncured=trouble_left(repair, diagnosis, is_full=is_full),
+            uncured=trouble_left(repair, diagnosis, write_error=write_error),
             members=observed.majority.members or [],
             note=diagnosis.summary,
         )

@@ -38,7 +38,7 @@ from replace_etcd.kubernetes.shapes.template_edits import applied, diff_of, is_a
 from replace_etcd.kubernetes.waits import until_observed, wait_for
 from replace_etcd.membership.planned_repair import why_not_admitted
 from replace_etcd.membership.recovery_marker import remove_marker
-from replace_etcd.membership.restarts import Look, Restarts, look_at, reverted
+from replace_etcd.membership.restarts import Look, Restarts, look_at, pods_with_change, reverted
 from replace_etcd.models.failure import Failure
 from replace_etcd.models.recovery import RecoveryTarget
 from replace_etcd.models.recovery_steps import RecoveryInput
@@ -291,7 +291,7 @@ def _has_helped(look: Look, repair: Repair) -> bool:
     """Whether a member serves with the change, and every member that served before the run does; or a majority does."""
     template = look.stateful_set["spec"]["template"]
     is_made = all(is_applied(template, each) for each in repair.edits if not each.config_map)
-    changed = [name for name, pod in look.pods.items() if not has_other_revision(pod, look.stateful_set)]
+    changed = pods_with_change(look, repair)
     working = [name for name in changed if _works(look, repair, name)]
     has_broken_none = bool(working) and {*changed} <= {*working, *repair.failed, *repair.down}
     return is_made and (has_broken_none or len(working) >= quorum(look.stateful_set["spec"]["replicas"]))

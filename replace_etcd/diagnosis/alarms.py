@@ -120,7 +120,7 @@ def _instead_of_raising(
     if change.is_by_hand:
         yield "raise --quota-backend-bytes where it is set"
     if why := _pending_obstacle(observed):
-        yield f"take the pending change back, so that the quota can be raised: {why}"
+        yield f"finish or revert the pending change, so that the quota can be raised: {why}"
 
 
 def _pending_obstacle(observed: Observation) -> str:

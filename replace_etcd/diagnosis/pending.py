@@ -13,6 +13,7 @@ from typing import Any
 from replace_etcd.cluster import Object
 from replace_etcd.diagnosis.changes import template_of
 from replace_etcd.diagnosis.images import exact_release
+from replace_etcd.diagnosis.pod import seconds_running
 from replace_etcd.diagnosis.quoting import has_password
 from replace_etcd.kubernetes.edits.stateful_set import revision_of
 from replace_etcd.kubernetes.shapes.charts import Image
@@ -68,6 +69,24 @@ def running_template(observed: Observation, member: MemberEvidence) -> Object:
         origin = _without_admission(member.pod, template)
         origin["spec"]["volumes"] = _volumes_of(origin, observed.stateful_set)
     return applied(origin, _changed_in_place(origin, member))
+
+
+def config_maps_written_since_start(observed: Observation, member: MemberEvidence) -> list[str]:
+    """Return the ConfigMaps whose present options the member's etcd may not have read."""
+    return [
+        name
+        for name, config_map in observed.config_maps.found.items()
+        if any(
+            has_run_since_before(member, datetime.fromisoformat(write["time"]))
+            for write in value_at(config_map, ["metadata", "managedFields"]) or []
+            if "time" in write
+        )
+    ]
+
+
+def has_run_since_before(member: MemberEvidence, moment: datetime) -> bool:
+    """Whether etcd's container runs, and has started before that moment."""
+    return member.is_running and seconds_running(member, moment) > 0
 
 
 def shown(edit: Edit) -> PendingChange:
@@ -131,11 +150,8 @@ def _outside_template(observed: Observation, member: MemberEvidence) -> Iterator
     image = observed.container.get("image", "")
     if observed.container.get("imagePullPolicy") == "Always" and not ("@" in image or exact_release(image)):
         yield PendingChange(field=f"whichever etcd release the registry has for {image} by now")
-    started = datetime.fromisoformat(member.container_status["state"]["running"]["startedAt"])
-    for name, config_map in observed.config_maps.found.items():
-        writes = value_at(config_map, ["metadata", "managedFields"]) or []
-        if any(datetime.fromisoformat(write["time"]) > started for write in writes if "time" in write):
-            yield PendingChange(field=f"ConfigMap {name}, which was written after etcd's start")
+    for name in config_maps_written_since_start(observed, member):
+        yield PendingChange(field=f"ConfigMap {name}, which was written after etcd's start")
 
 
 def _text(edit: Edit, value: Any) -> str:

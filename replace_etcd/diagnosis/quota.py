@@ -77,6 +77,12 @@ def higher_quota(observed: Observation, quota: int) -> int:
     return higher if higher >= needed / FULL else 0
 
 
+def is_lowered_below_size(observed: Observation) -> bool:
+    """Whether the template has a quota with which a restarted member would raise the alarm."""
+    written = _written_in(observed.container, observed)
+    return bool(written and any(status.db_size > written for status in observed.following.values()))
+
+
 def _written_in(container: Object, observed: Observation) -> int | None:
     """Return the option's value; 0 if nothing that was read sets it, and None if it is computed or ambiguous."""
     words = [without_comments(word) for word in arguments(container)]

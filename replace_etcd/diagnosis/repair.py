@@ -29,8 +29,17 @@ from replace_etcd.diagnosis.owners import what_makes_it_last, what_to_pause
 from replace_etcd.diagnosis.password import wrong_password
 from replace_etcd.diagnosis.pending import edited_template
 from replace_etcd.diagnosis.pod import Finding, last_termination
+from replace_etcd.diagnosis.quota import is_lowered_below_size
 from replace_etcd.diagnosis.restarts import in_pod, is_outdated, why_not_deleted
-from replace_etcd.diagnosis.rollout import other_release, untried_change, way_to_undo, working_members
+from replace_etcd.diagnosis.rollout import (
+    other_release,
+    started_members,
+    untried_change,
+    untried_input,
+    way_to_undo,
+    working_members,
+    would_leave_data,
+)
 from replace_etcd.diagnosis.safe_start import has_healthy_peers, has_option, pods_to_renew, turning_off
 from replace_etcd.diagnosis.template_proof import repair_of_unproved_template
 from replace_etcd.etcd.quorum import quorum
@@ -107,7 +116,9 @@ def _judged(incident: Incident) -> tuple[Repair | None, WayOut | None]:
     if why_kept and _has_to_restart(repair, working):
         return repair, way_to_undo(observed, working).introduced(f"{why_kept}. First ")
     obstacles = chain(
-        _dangers_of_defragmentation(observed, repair), map(WayOut.of, _obstacles_to(observed, repair))
+        _dangers_of_defragmentation(observed, repair),
+        map(WayOut.of, _obstacles_to(observed, repair)),
+        map(WayOut.of, _harms_of_pending_change(observed, repair, findings)),
     )
     return repair, next(obstacles, None)
 
@@ -126,7 +137,18 @@ def _why_pods_are_kept(observed: Observation, repair: Repair, working: Sequence[
     is_tried_by_failed = repair.failed and not (repair.restarted or repair.space)
     if resumes_rollout or is_tried_by_failed or repair_of_listener(observed):
         return ""
-    return untried_change(observed, working, repair.edits)
+    of_template = untried_change(observed, working, repair.edits, others=started_members(observed))
+    return of_template or ("" if repair.together else untried_input(observed, working))
+
+
+def _harms_of_pending_change(observed: Observation, repair: Repair, findings: Findings) -> Iterator[str]:
+    """Yield the changes with which a member would start and serve, so that no trial shows their harm."""
+    for pod in repair.failed:
+        has_run_with_data = pod in findings and findings[pod].cause in (Cause.OUT_OF_MEMORY, Cause.PROBE)
+        if has_run_with_data and would_leave_data(observed, observed.member(pod), repair.edits):
+            yield f"first revert the pod template's data directory or its mount, or {pod} starts without its data"
+    if not repair.space and is_lowered_below_size(as_changed(observed, repair)):
+        yield "first revert the pod template's quota, which is below the database's size"
 
 
 def _has_to_restart(repair: Repair, working: Sequence[MemberEvidence]) -> bool:

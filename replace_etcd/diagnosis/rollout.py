@@ -10,13 +10,29 @@ from collections.abc import Collection, Sequence
 from replace_etcd.cluster import Object
 from replace_etcd.diagnosis.etcd_log import is_etcd_log
 from replace_etcd.diagnosis.images import is_downgrade, is_same_release
-from replace_etcd.diagnosis.pending import edited_template, foreign_edits, running_template, shown
+from replace_etcd.diagnosis.pending import (
+    config_maps_written_since_start,
+    edited_template,
+    foreign_edits,
+    has_run_since_before,
+    running_template,
+    shown,
+)
 from replace_etcd.diagnosis.quota import variable_of_quota
+from replace_etcd.etcd.quorum import quorum
 from replace_etcd.kubernetes.edits.halted_rollout import is_halted
 from replace_etcd.kubernetes.edits.stateful_set import revision_of
 from replace_etcd.kubernetes.kubectl_commands import kubectl
 from replace_etcd.kubernetes.shapes import probes
-from replace_etcd.kubernetes.shapes.pod_template import arguments, container_in, memory_limit
+from replace_etcd.kubernetes.shapes.config_maps import spec_as_started
+from replace_etcd.kubernetes.shapes.known_shapes import data_directory
+from replace_etcd.kubernetes.shapes.pod_template import (
+    arguments,
+    container_in,
+    is_ready,
+    memory_limit,
+    mount_of_file,
+)
 from replace_etcd.kubernetes.shapes.template_edits import applied, value_at
 from replace_etcd.models.repair import Edit
 from replace_etcd.models.way_out import WayOut
@@ -24,7 +40,7 @@ from replace_etcd.observation.value import MemberEvidence, Observation
 
 _TRIED_BY_GUARD = {
     *("affinity", "nodeSelector", "tolerations", "topologySpreadConstraints", "priorityClassName"),
-    *("imagePullSecrets", "imagePullPolicy", "terminationGracePeriodSeconds", probes.READINESS),
+    *("imagePullSecrets", "imagePullPolicy", "terminationGracePeriodSeconds"),
 }
 """The fields that do not affect etcd's process once its container has started."""
 _ACCEPTED = re.compile(
@@ -64,34 +80,81 @@ def other_release(
     return ""
 
 
-def untried_change(
-    observed: Observation, members: Sequence[MemberEvidence], edits: Sequence[Edit] = ()
-) -> str:
-    """Return the pending change that could keep etcd from starting; empty if etcd has started with the template."""
-    started = [
+def started_members(observed: Observation) -> list[MemberEvidence]:
+    """Return the members whose etcd has started at the first try, whether or not they have joined."""
+    return [
         member
         for member in observed.members
         if member.is_running
         and not member.container_status.get("restartCount")
         and is_etcd_log(member.logs.current)
     ]
-    if not (members and all(_risky_edits(observed, member, edits) for member in (*members, *started))):
+
+
+def untried_change(
+    observed: Observation,
+    members: Sequence[MemberEvidence],
+    edits: Sequence[Edit] = (),
+    *,
+    others: Sequence[MemberEvidence] = (),
+) -> str:
+    """Return the pending change that could keep etcd from starting; empty if these or the `others` run with it."""
+    if not (members and all(_risky_edits(observed, member, edits) for member in (*members, *others))):
         return ""
     changes = dict.fromkeys(str(shown(edit)) for edit in _risky_edits(observed, members[0], edits))
     return f"no member has run with a pending change of the pod template ({', '.join(changes)})"
 
 
+def untried_config_map(observed: Observation, members: Sequence[MemberEvidence]) -> str:
+    """Return which ConfigMap with etcd's options was written after the start of all these members."""
+    for name in observed.config_maps.found:
+        if members and all(name in config_maps_written_since_start(observed, member) for member in members):
+            return f"no member has started since ConfigMap {name} was written"
+    return ""
+
+
+def untried_input(observed: Observation, members: Sequence[MemberEvidence]) -> str:
+    """Return what has changed outside the template, and cannot be tried by the restart of one member.
+
+    A running etcd trusts the authority that it has read at its start, and so would turn a restarted member away.
+    """
+    since = observed.certificates_in_pods.authority_since
+    if since and len(members) > 1 and all(has_run_since_before(member, since) for member in members):
+        return f"no member has started since a new certificate authority began at {since:%Y-%m-%d %H:%M} UTC"
+    has_spare_voter = len(members) > quorum(observed.voters)
+    return "" if has_spare_voter else untried_config_map(observed, members)
+
+
 def why_not_restarted(
     observed: Observation, members: Sequence[MemberEvidence], edits: Sequence[Edit] = ()
 ) -> str:
-    """Return either obstacle, for restarts that have another purpose than the pending change."""
-    return other_release(observed, members, edits) or untried_change(observed, members, edits)
+    """Return the first obstacle, for restarts that have another purpose than the pending change."""
+    return (
+        other_release(observed, members, edits)
+        or untried_change(observed, members, edits, others=started_members(observed))
+        or untried_input(observed, members)
+    )
+
+
+def would_leave_data(observed: Observation, member: MemberEvidence, edits: Sequence[Edit]) -> bool:
+    """Whether a pending change makes the member's next pod look for its data in another place."""
+
+    def place_in(template: Object) -> tuple[object, ...]:
+        spec = spec_as_started(template, member.container, observed.config_maps, member.name)
+        container = container_in(spec, member.container)
+        directory = data_directory(container)
+        return directory, mount_of_file(container, f"{directory}/member")
+
+    templates = (observed.stateful_set["spec"]["template"], edited_template(observed, edits))
+    return place_in(running_template(observed, member)) not in map(place_in, templates)
 
 
 def way_to_undo(observed: Observation, members: Sequence[MemberEvidence]) -> WayOut:
-    """Return the remedy for both obstacles. It has a command only if that command restarts none of the members."""
+    """Return the remedy for an obstacle. It has a command only if that command restarts none of the members."""
     running = {revision_of(member.pod) for member in members if member.pod}
     newest = (observed.stateful_set.get("status") or {}).get("updateRevision")
+    if running == {newest} and (untried_config_map(observed, members) or untried_input(observed, members)):
+        return WayOut.of("check that change, and roll it out yourself")
     sentence = (
         "give the template the values that the members run with, and make that change once etcd is healthy"
     )
@@ -122,7 +185,13 @@ def _risky_edits(observed: Observation, member: MemberEvidence, edits: Sequence[
                 return "postStart" in (after.get("lifecycle") or {})
             case ["spec", "containers", _, probes.LIVENESS | probes.STARTUP as probe, *_]:
                 is_put_back = is_halted(observed.stateful_set) and probe not in before
-                return probe in after and not (is_put_back or probes.fails_during_alarm(before, probe))
+                is_relaxed = probes.fails_during_alarm(before, probe) and probes.can_pass(
+                    before, after, probe
+                )
+                return probe in after and not (is_put_back or is_relaxed)
+            case ["spec", "containers", _, probes.READINESS as probe, *_]:
+                # The guard judges this probe only before it stops a Ready pod.
+                return probe in after and not (is_ready(member.pod) or probes.can_pass(before, after, probe))
             case ["spec", "containers", _, field, *_] | ["spec", field, *_]:
                 return field not in _TRIED_BY_GUARD
         return False

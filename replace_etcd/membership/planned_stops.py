@@ -4,6 +4,7 @@ from collections.abc import Sequence
 
 from replace_etcd.cluster import Object
 from replace_etcd.diagnosis.repair import has_spare_voter
+from replace_etcd.diagnosis.rollout import untried_change, untried_config_map, way_to_undo, working_members
 from replace_etcd.etcd.quorum import quorum
 from replace_etcd.etcd.serving import container_runs
 from replace_etcd.kubernetes.edits.stateful_set import has_other_revision, pods_of
@@ -13,7 +14,7 @@ from replace_etcd.models.plan import Check, Impact
 from replace_etcd.models.recovery import Procedure, RecoveryTarget
 from replace_etcd.models.repair import Repair
 from replace_etcd.models.way_out import WayOut
-from replace_etcd.preflight.pods.own_pod import why_no_member_has_run
+from replace_etcd.observation.value import Observation
 from replace_etcd.recovery.answers import read_stateful_set
 from replace_etcd.recovery.volumes import in_place
 from replace_etcd.toolbox import Toolbox
@@ -43,6 +44,18 @@ async def check_successors(
     return Impact.STOPS_ALL.concerns(*_refusals(failure))
 
 
+def check_untried_changes(observed: Observation, target: RecoveryTarget) -> list[Check]:
+    """Return the refusal to stop a quorum that would first meet somebody's change after the point of no return."""
+    working = working_members(observed)
+    if len(working) < quorum(target.voters) or not (target.procedure.switches_data or target.password_change):
+        return []
+    edits = target.repair.edits if target.repair else []
+    of_template = "" if target.keeps_pods else untried_change(observed, working, edits)
+    if why := of_template or untried_config_map(observed, working):
+        return Impact.STOPS_ALL.concerns(Check.refuse(CHECK, why, way_to_undo(observed, working)))
+    return []
+
+
 async def why_not_all_can_stop(tools: Toolbox, target: RecoveryTarget, *, has_quorum: bool) -> Failure | None:
     """Return why a member that runs would not start again after the stop of all members.
 
@@ -55,11 +68,6 @@ async def why_not_all_can_stop(tools: Toolbox, target: RecoveryTarget, *, has_qu
         return None
     serves = has_quorum and len(running) >= quorum(target.voters)
     repair = target.repair or Repair(sentence="")
-    if serves and not (target.keeps_pods or repair.edits):
-        # With a rejected password, a pod crashes whatever its template is.
-        proofs = [pod for pod in pods if target.password_change or pod["metadata"]["name"] in running]
-        if failure := why_no_member_has_run(stateful_set, proofs, target.container):
-            return failure
     return await why_successors_cannot_start(
         tools,
         target,

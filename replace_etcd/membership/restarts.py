@@ -121,14 +121,21 @@ async def look_at(tools: Toolbox, target: RecoveryTarget) -> Look:
     return Look(found, pods, serving, target.container)
 
 
+def pods_with_change(look: Look, repair: Repair) -> list[str]:
+    """Return the pods that have the repair's edits. An edit of a ConfigMap makes no new revision."""
+    updated = [name for name, pod in look.pods.items() if not has_other_revision(pod, look.stateful_set)]
+    if any(edit.config_map for edit in repair.edits):
+        return [name for name in updated if look.pods[name]["metadata"]["uid"] != repair.pod_uids.get(name)]
+    return updated
+
+
 def first_to_restart(look: Look, stale: Mapping[str, str], repair: Repair) -> str:
     """Return the pod that tries the template before the members restart together; empty if none has to.
 
     That is the pod whose absence costs least. With a hook that removes its member, only the last voter ever stops.
     """
     old = look.still_has(stale)
-    updated = [name for name, pod in look.pods.items() if not has_other_revision(pod, look.stateful_set)]
-    if repair.hook or any(map(look.answers, updated)):
+    if repair.hook or any(map(look.answers, pods_with_change(look, repair))):
         return ""
 
     def cost(pod: str) -> tuple[bool, bool, bool]:

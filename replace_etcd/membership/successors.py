@@ -62,8 +62,7 @@ async def why_successors_cannot_start(
     failure = _of_pods(successions, map(own_pod.why_references_fail, successions))
     if failure or not starts_containers:
         return failure
-    problems = await gather(*(try_containers(tools, seen) for seen in successions))
-    return _of_pods(successions, map(own_pod.why_not_started, problems))
+    return await _why_containers_fail(tools, successions)
 
 
 async def why_successors_are_refused(
@@ -92,7 +91,7 @@ async def why_own_pod_cannot_start(tools: Toolbox, target: Target, replica: str)
         return failure
     failure = own_pod.why_references_fail(seen)
     if not (failure or own_pod.is_start_proved(seen, *admitted)):
-        failure = own_pod.why_not_started(await try_containers(tools, seen))
+        failure = own_pod.why_not_started(await try_containers(tools, seen) or [])
     return _of_pods([seen], [failure or own_pod.why_untried(seen)])
 
 
@@ -155,6 +154,19 @@ async def _why_not_placed(
     pairs = zip(successions, admitted, strict=True)
     verdicts = await gather(*(try_scheduler(tools, seen, pod) for seen, pod in pairs))
     return _of_pods(successions, map(own_pod.why_trial_not_scheduled, successions, verdicts))
+
+
+async def _why_containers_fail(tools: Toolbox, successions: Sequence[Succession]) -> Failure | None:
+    """A quota may have room for only one trial Pod at a time. Only a member that is down restarts untried."""
+    results = await gather(*(try_containers(tools, seen) for seen in successions))
+    if failure := _of_pods(successions, [own_pod.why_not_started(problems or []) for problems in results]):
+        return failure
+    untried = [seen for seen, problems in zip(successions, results, strict=True) if problems is None]
+    for seen in untried:
+        is_running = seen.held and container_runs(seen.held, seen.target.container)
+        if is_running and (problems := await try_containers(tools, seen, is_required=True)):
+            return _of_pods([seen], [own_pod.why_not_started(problems)])
+    return None
 
 
 def _is_passing(pod: Object, target: Target) -> bool:

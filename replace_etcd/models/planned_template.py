@@ -27,3 +27,5 @@ class PlannedTemplate(Message):
     digest: str
     """Of the template without the fields that the run edits."""
     pending: list[PendingChange] = []
+    config_maps: dict[str, str] = {}
+    """A digest of each ConfigMap with etcd's options, by name."""

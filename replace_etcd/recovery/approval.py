@@ -28,7 +28,30 @@ def differences(approved: RecoveryTarget, now: RecoveryTarget, *, has_begun: boo
     before, after = [*_clauses_of(approved)], [*_clauses_of(now)]
     added = [f"the plan would now {clause}" for clause in after if clause not in before]
     dropped = [f"the plan would no longer {clause}" for clause in before if clause not in after]
-    return added if has_begun else [*added, *dropped]
+    added += _changed_config_maps(approved, now, has_begun=has_begun)
+    return added if has_begun else [*added, *dropped, *_failed_since(approved.repair, now.repair)]
+
+
+def _changed_config_maps(approved: RecoveryTarget, now: RecoveryTarget, *, has_begun: bool) -> list[str]:
+    if not (approved.template and now.template):
+        return []
+    edits = approved.repair.all_edits if approved.repair and has_begun else []
+    return [
+        f"somebody has changed ConfigMap {name}, which has etcd's options"
+        for name, digest in approved.template.config_maps.items()
+        if now.template.config_maps.get(name, digest) != digest
+        and all(edit.config_map != name for edit in edits)
+    ]
+
+
+def _failed_since(approved: Repair | None, now: Repair | None) -> list[str]:
+    """A restart of all members affects each of them anyway, but counts on the return of each."""
+    if not (approved and now and now.together):
+        return []
+    known = {*approved.failed, *approved.down}
+    return [
+        f"{pod} has failed for a cause that this repair does not cure" for pod in now.down if pod not in known
+    ]
 
 
 def _clauses_of(target: RecoveryTarget) -> Iterator[str]:

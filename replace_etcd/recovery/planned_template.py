@@ -35,7 +35,11 @@ def with_planned_template(target: RecoveryTarget, observed: Observation) -> Judg
     edits = target.repair.edits if target.repair else []
     pending = pending_changes(observed, edits)
     planned = PlannedTemplate(
-        digest=_digest(observed.stateful_set["spec"]["template"], target), pending=pending
+        digest=_digest(observed.stateful_set["spec"]["template"], target),
+        pending=pending,
+        config_maps={
+            name: _digest_of(observed.config_maps.data(name)) for name in observed.config_maps.found
+        },
     )
     is_complete = not (target.repair and target.repair.needs_root)
     checks = [_warning(observed.stateful_set, pending)] if pending and is_complete else []
@@ -98,7 +102,11 @@ def _digest(template: Object, target: RecoveryTarget) -> str:
         value = value_at(template, path)
         if isinstance(value, dict | list) or (value is not None and (path, value) in known):
             template = applied(template, [Edit(path=path)])
-    return hashlib.sha256(json.dumps(_pruned(template), sort_keys=True).encode()).hexdigest()[:16]
+    return _digest_of(_pruned(template))
+
+
+def _digest_of(value: object) -> str:
+    return hashlib.sha256(json.dumps(value, sort_keys=True).encode()).hexdigest()[:16]
 
 
 def _pruned(value: Any) -> Any:

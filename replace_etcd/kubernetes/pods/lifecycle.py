@@ -180,9 +180,11 @@ async def discard(tools: Toolbox, pod: Object) -> None:
 
 
 @asynccontextmanager
-async def temporary(tools: Toolbox, *manifests: Object) -> AsyncIterator[Object]:
+async def temporary(
+    tools: Toolbox, *manifests: Object, waits_for_quota: bool = False
+) -> AsyncIterator[Object]:
     """Keep a trial Pod during the block."""
-    pod = await create(tools, UNFENCED, *manifests, waits_for_quota=False)
+    pod = await create(tools, UNFENCED, *manifests, waits_for_quota=waits_for_quota)
     try:
         yield pod
     finally:

@@ -135,11 +135,13 @@ async def started(
         yield await lifecycle.until(tools, pod, is_decided, "has started", START_SECONDS)
 
 
-async def outcome_of(tools: Toolbox, *manifests: Object, condition: Condition) -> Object:
+async def outcome_of(
+    tools: Toolbox, *manifests: Object, condition: Condition, waits_for_quota: bool = False
+) -> Object:
     """Run the first of these trial Pods that is admitted, and return the Pod as it was when the condition held."""
     metadata = manifests[0]["metadata"]
     await delete_left_over(tools, metadata["name"], metadata["namespace"])
-    async with lifecycle.temporary(tools, *manifests) as pod:
+    async with lifecycle.temporary(tools, *manifests, waits_for_quota=waits_for_quota) as pod:
         return await lifecycle.until(tools, pod, condition, "has a result", START_SECONDS)
 
 

@@ -85,6 +85,18 @@ def passes_after_start(container: Object, name: str) -> bool:
     return bool(connection) and _port_of(container, connection) == client_port(container)
 
 
+def can_pass(proved: Object, container: Object, name: str) -> bool:
+    """Whether a probe asks what that of the `proved` container asks, apart from a query, or only connects."""
+
+    def request_of(probe: Object) -> list[object]:
+        http = probe.get("httpGet") or {}
+        without_query = http | {"path": http.get("path", "").partition("?")[0]}
+        return [without_query, probe.get("exec"), probe.get("grpc"), probe.get("tcpSocket")]
+
+    is_alike = request_of(proved.get(name) or {}) == request_of(container[name])
+    return is_alike or passes_after_start(container, name)
+
+
 def client_port(container: Object) -> int:
     """Return the first port on which etcd listens for clients."""
     found = _PORT.search((option(container, "listen-client-urls") or "").split(",")[0])

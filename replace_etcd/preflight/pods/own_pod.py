@@ -4,7 +4,6 @@ from collections.abc import Iterator, Sequence
 from dataclasses import replace
 
 from replace_etcd.cluster import Object
-from replace_etcd.kubernetes.edits.stateful_set import has_other_revision
 from replace_etcd.kubernetes.kubectl_commands import kubectl
 from replace_etcd.kubernetes.placement import node_fit
 from replace_etcd.kubernetes.placement.nodes import node_is_ready
@@ -13,7 +12,6 @@ from replace_etcd.kubernetes.placement.scheduling import CORDON, untolerated_tai
 from replace_etcd.kubernetes.pods.member_pods import pod_names
 from replace_etcd.kubernetes.pods.new_pod import all_containers, required_keys
 from replace_etcd.kubernetes.pods.trial_pod import unproved_images
-from replace_etcd.kubernetes.shapes.disaster_recovery import without_option
 from replace_etcd.kubernetes.shapes.pod_template import container_in, is_ready
 from replace_etcd.models.failure import Failure
 from replace_etcd.models.in_words import enumerated
@@ -31,7 +29,6 @@ CLAIM_GOES = WayOut.of(
 )
 OWN_CLAIM_GOES = WayOut.of("keep the pod: a claim that is being deleted lasts only as long as a pod uses it")
 MORE_QUOTA = WayOut.of("raise that ResourceQuota")
-ONE_FIRST = WayOut.of("revert the pod template, or let one member run with it first")
 UNTRIED = WayOut.of(
     "revert the pod template, or make sure that etcd starts with the new options: the run does not ask again"
 )
@@ -137,18 +134,6 @@ def why_untried(seen: Succession) -> Failure | None:
         return None
     cause = "etcd's options in the pod template have changed since the plan, and no member has run with them"
     return Failure(cause=cause, remedies=[UNTRIED])
-
-
-def why_no_member_has_run(stateful_set: Object, pods: Sequence[Object], container: str) -> Failure | None:
-    """Return the refusal to stop all members for an image or options of etcd that none of these pods has."""
-    wanted = without_option(container_in(stateful_set["spec"]["template"]["spec"], container))
-    for pod in pods:
-        etcd = container_in(pod["spec"], container)
-        is_alike = etcd["image"] == wanted["image"] and _has_options(etcd, wanted)
-        if is_alike or not has_other_revision(pod, stateful_set):
-            return None
-    cause = "all members would start with an image or options in the pod template with which no member runs"
-    return Failure(cause=cause, remedies=[ONE_FIRST])
 
 
 def way_to_uncordon(node: str) -> WayOut:

@@ -1,15 +1,17 @@
-"""The trials of a member's next pod. A trial Pod starts no member, and one that a quota refuses shows nothing."""
+"""The trials of a member's next pod. A trial Pod starts no member."""
 
 from collections.abc import Sequence
-from contextlib import suppress
 
 from replace_etcd.cluster import POD, Condition, Object
+from replace_etcd.diagnosis.images import exact_release
 from replace_etcd.errors import Forbidden, Invalid, NotYet
+from replace_etcd.etcd.serving import container_runs
 from replace_etcd.kubernetes.ordinals import ordinal_of
 from replace_etcd.kubernetes.placement.resources import exceeds_quota, growth, lasting_containers
 from replace_etcd.kubernetes.placement.scheduling import required
 from replace_etcd.kubernetes.pods import trial_pod
 from replace_etcd.kubernetes.pods.new_pod import as_admitted, try_admission
+from replace_etcd.kubernetes.pods.utility_pod import statuses_of
 from replace_etcd.kubernetes.shapes.pod_template import container_in, owner_reference
 from replace_etcd.observation.own_pod import Succession
 from replace_etcd.toolbox import Toolbox
@@ -65,17 +67,38 @@ async def try_scheduler(tools: Toolbox, seen: Succession, admitted: Object) -> O
         )
     except NotYet as error:
         return {"status": "False", "message": f"no scheduler has handled the Pod: {error}"}
+    except (Forbidden, Invalid):
+        return {}
 
 
-async def try_containers(tools: Toolbox, seen: Succession) -> list[str]:
-    """Start the pod's containers on the member's node; return the reasons if that fails."""
+async def try_containers(tools: Toolbox, seen: Succession, *, is_required: bool = False) -> list[str] | None:
+    """Start the pod's containers on the member's node; return the reasons if that fails.
+
+    Returns None if the trial Pod is not admitted. A required trial waits for a quota instead, and then fails.
+    """
     if not (seen.held and seen.node):
         return []
+    manifest = _trial(tools, seen, seen.own, seen.held)
     try:
-        trial = await _run(tools, seen, _trial(tools, seen, seen.own, seen.held), trial_pod.has_result)
+        trial = await _run(tools, seen, manifest, trial_pod.has_result, waits_for_quota=is_required)
     except NotYet as error:
         return [f"a trial Pod with the template's containers has not started: {error}"]
-    return [*trial_pod.failures(trial)] if trial else []
+    except (Forbidden, Invalid) as error:
+        return [f"its images cannot be tried without a trial Pod: {error.message}"] if is_required else None
+    return [*trial_pod.failures(trial), *_moved_tag(seen, seen.held, trial)]
+
+
+def _moved_tag(seen: Succession, held: Object, trial: Object) -> list[str]:
+    """A tag such as `latest` may stand for another etcd release by now, and no rollback returns to the former image."""
+    name = seen.target.container
+    image = container_in(trial["spec"], name)["image"]
+    if image != container_in(held["spec"], name)["image"] or "@" in image or exact_release(image):
+        return []
+    running, tried = (statuses_of(pod).get(name, {}).get("imageID", "") for pod in (held, trial))
+    differs = running and tried and running.rpartition(":")[2] != tried.rpartition(":")[2]
+    if differs and container_runs(held, name):
+        return [f"{image} is another image by now; etcd runs in {running}"]
+    return []
 
 
 def _trial(tools: Toolbox, seen: Succession, pod: Object, held: Object) -> Object:
@@ -92,15 +115,22 @@ def _trial(tools: Toolbox, seen: Succession, pod: Object, held: Object) -> Objec
     return trial_pod.without_requests(manifest)
 
 
-async def _run(tools: Toolbox, seen: Succession, manifest: Object, has_result: Condition) -> Object | None:
+async def _run(
+    tools: Toolbox,
+    seen: Succession,
+    manifest: Object,
+    has_result: Condition,
+    *,
+    waits_for_quota: bool = False,
+) -> Object:
     """A quota or a LimitRange may admit only the resources that the plan has found for our other Pods."""
     containers = [
         container | {"resources": seen.target.resources} for container in manifest["spec"]["containers"]
     ]
     smallest = manifest | {"spec": manifest["spec"] | {"containers": containers}}
-    with suppress(Forbidden, Invalid):
-        return await trial_pod.outcome_of(tools, manifest, smallest, condition=has_result)
-    return None
+    return await trial_pod.outcome_of(
+        tools, manifest, smallest, condition=has_result, waits_for_quota=waits_for_quota
+    )
 
 
 def _verdict_of_scheduler(pod: Object | None) -> Object:

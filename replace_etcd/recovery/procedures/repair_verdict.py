@@ -1,6 +1,7 @@
 """Decides whether the trouble of a repair is gone. Only then is the outcome `recovered`."""
 
 from replace_etcd.etcd.client import EtcdClient
+from replace_etcd.etcd.command_results import denial_in, error_message
 from replace_etcd.models.etcd_diagnosis import Cure, EtcdDiagnosis, Problem
 from replace_etcd.models.failure import Failure
 from replace_etcd.models.recovery import RecoveryTarget
@@ -12,22 +13,27 @@ NO_SPACE = "database space exceeded"
 SHORT_LEASE = ["lease", "grant", "1"]
 
 
-async def refuses_writes(etcd: EtcdClient, target: RecoveryTarget, observed: Observation) -> bool:
-    """Whether a member is over its quota, which a disarmed etcd shows only at the next write.
+async def why_writes_fail(etcd: EtcdClient, target: RecoveryTarget, observed: Observation) -> str:
+    """Return etcd's error, if any. A disarmed etcd shows only at the next write that a member is over its quota.
 
     A lease passes the same check as a write, but changes no key and no revision, and expires by itself.
     """
     answers = await gather(*(etcd.run(target, pod, SHORT_LEASE) for pod in observed.following))
-    return any(NO_SPACE in answer.stderr for answer in answers)
+    if any(NO_SPACE in answer.stderr for answer in answers):
+        return NO_SPACE
+    failed = [answer for answer in answers if answer.exit_code and not denial_in(answer.stderr)]
+    return error_message(failed[0].stderr) if failed and len(failed) == len(answers) else ""
 
 
-def trouble_left(repair: Repair, diagnosis: EtcdDiagnosis, *, is_full: bool) -> Failure | None:
+def trouble_left(repair: Repair, diagnosis: EtcdDiagnosis, *, write_error: str) -> Failure | None:
     """Return what the repair was to cure, and has not cured. Damaged data is left to a replacement."""
-    if repair.space and (is_full or diagnosis.problem is Problem.DATABASE_FULL):
-        return Failure(cause="etcd still refuses writes", said=NO_SPACE)
+    if repair.space and (write_error or diagnosis.problem is Problem.DATABASE_FULL):
+        return Failure(cause="etcd still refuses writes", said=write_error or NO_SPACE)
     uncured = [
         member
         for member in diagnosis.failed
-        if member.pod in repair.failed and member.cause.cure is Cure.REPAIR and not member.is_symptom
+        if member.pod in (*repair.failed, *repair.restarted)
+        and member.cause.cure is Cure.REPAIR
+        and not member.is_symptom
     ]
     return Failure.of("the repair has not cured every member", *map(str, uncured)) if uncured else None

@@ -2,25 +2,28 @@
 
 from copy import deepcopy
 from dataclasses import replace
+from datetime import timedelta
 
 import pytest
 
 from replace_etcd.diagnosis.causes.table import incident_of
 from replace_etcd.diagnosis.next_action import assess
 from replace_etcd.diagnosis.pending import UNREAD, pending_changes
-from replace_etcd.diagnosis.repair import repair_of
+from replace_etcd.diagnosis.repair import repair_of, why_not_repaired
 from replace_etcd.etcd.etcdctl import Alarm
 from replace_etcd.kubernetes.edits.halted_rollout import FORMER
 from replace_etcd.kubernetes.shapes.pod_template import memory_limit
 from replace_etcd.kubernetes.shapes.template_edits import applied
+from replace_etcd.membership.planned_stops import check_untried_changes
 from replace_etcd.models.hashes import HashKv
 from replace_etcd.models.recovery import RecoveryTarget
 from replace_etcd.models.repair import Repair
-from replace_etcd.observation.value import MajorityView
+from replace_etcd.observation.value import CertificatesInPods, MajorityView
 from replace_etcd.recovery.planned_template import with_planned_template
 from replace_etcd.recovery.procedures.memory import with_limit_that_fits
 from tests.unit.diagnosis import examples as ex
 from tests.unit.diagnosis.installed import CONTAINER, NEEDS_QUORUM, Installed, crashes, repair_for, serves
+from tests.unit.membership.cluster import target_with
 
 OLD = serves() | {"revision": 1}
 LIMITED = {"resources": {"limits": {"memory": "256Mi"}}}
@@ -214,3 +217,68 @@ async def test_memory_limit_is_the_highest_that_fits(admitted, of_node, limit, v
 
     repair, checks = await with_limit_that_fits(observed, repair_for(observed), [node], why_refused)
     assert (mebibytes(repair.edits), [check.verdict for check in checks]) == (limit, verdicts)
+
+
+def with_written_config_map(etcd):
+    etcd.config_maps.found["options"] = {"metadata": {"managedFields": [{"time": ex.NOW.isoformat()}]}}
+    return etcd
+
+
+@pytest.mark.parametrize(
+    ("etcd", "members", "is_refused"),
+    [
+        (Installed().change(securityContext={"runAsUser": 5}), [OLD] * 3, True),
+        (Installed().change(env=[]), [OLD] * 3, True),
+        (Installed().change(env=[]), [OLD, OLD, serves()], False),
+        (Installed().change(env=[]), [OLD, crashes(), crashes()], False),
+        (with_written_config_map(Installed()), [OLD] * 3, True),
+    ],
+)
+def test_restore_stops_no_quorum_for_an_untried_change(etcd, members, is_refused):
+    assert bool(check_untried_changes(etcd.observation(*members), target_with())) is is_refused
+
+
+@pytest.mark.parametrize(("members", "is_repaired"), [(1, False), (2, False), (3, True)])
+def test_only_a_spare_voter_tries_a_config_map(members, is_repaired):
+    observed = full(with_written_config_map(Installed()), [1] * members)
+    observed = replace(observed, majority=replace(observed.majority, members=ex.LISTED[:members]))
+    assert bool(repair_of(incident_of(observed))) is is_repaired
+
+
+@pytest.mark.parametrize(("days", "is_refused"), [(0, True), (365, False)])
+def test_no_member_restarts_alone_with_a_new_authority(days, is_refused):
+    certificates = CertificatesInPods(authority_since=ex.NOW - timedelta(days))
+    advice = assess(replace(full(Installed()), certificates_in_pods=certificates)).next.way_out
+    assert ("new certificate authority" in advice.sentence) is is_refused
+
+
+@pytest.mark.parametrize("name", ["livenessProbe", "readinessProbe"])
+@pytest.mark.parametrize(
+    ("probe", "is_repaired"),
+    [
+        ({"httpGet": {"path": "/health?exclude=NOSPACE", "port": 2379}}, True),
+        ({"tcpSocket": {"port": 2379}}, True),
+        ({"httpGet": {"path": "/health", "port": 2381}}, False),
+        ({"httpGet": {"path": "/healthz", "port": 2379}}, False),
+    ],
+)
+def test_no_probe_can_be_tried_during_the_alarm(name, probe, is_repaired):
+    observed = full(Installed(**{name: NEEDS_QUORUM}).change(**{name: probe}))
+    for member in observed.members:
+        member.pod["status"]["conditions"] = []
+    assert bool(repair_of(incident_of(observed))) is is_repaired
+
+
+@pytest.mark.parametrize(
+    ("change", "harm"),
+    [
+        ({"args": ["--data-dir=/data/new"]}, "without its data"),
+        ({"volumeMounts": [{"name": "data", "mountPath": "/data", "subPath": "a"}]}, "without its data"),
+        (words("--quota-backend-bytes=1"), "below the database's size"),
+    ],
+)
+def test_failed_member_tries_no_change_whose_harm_a_start_does_not_show(change, harm):
+    serving = serves(db_size=2**20) | {"revision": 1}
+    killed = crashes(reason="OOMKilled") | {"revision": 1}
+    observed = Installed(**LIMITED).change(**change).observation(serving, serving, killed)
+    assert harm in why_not_repaired(incident_of(observed)).sentence

@@ -122,7 +122,14 @@ class Cluster(ScriptedEtcd):
         if dry_run:
             return pod
         return self.add(
-            POD, name, **pod, status={"containerStatuses": [{"name": "etcd", "state": self._state(pod)}]}
+            POD,
+            name,
+            **pod,
+            status={
+                "containerStatuses": [
+                    {"name": "etcd", "state": self._state(pod), "imageID": "etcd@sha256:new"}
+                ]
+            },
         )
 
     def _state(self, pod):

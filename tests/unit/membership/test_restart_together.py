@@ -7,7 +7,7 @@ from replace_etcd.errors import CannotStart
 from replace_etcd.kubernetes.shapes.disaster_recovery import VARIABLE
 from replace_etcd.membership import refusals, restarts, stop_guard
 from replace_etcd.membership.restarts import Restarts, first_to_restart, look_at
-from replace_etcd.models.repair import Repair, Space
+from replace_etcd.models.repair import Edit, Repair, Space
 from tests.support.doubles.three_pods import FakeAttempt
 from tests.unit.membership.cluster import PODS, Cluster, target_with
 from tests.unit.membership.serving import serving_of
@@ -162,3 +162,11 @@ async def test_first_member_is_the_one_whose_absence_costs_least(cluster, crashe
         crashes(cluster, pod)
     look = await look_at(cluster.tools(), target_with())
     assert first_to_restart(look, STALE, Repair(sentence="", **fields)) == first
+
+
+async def test_old_pods_do_not_prove_an_edited_config_map(cluster):
+    cluster.stateful_set["status"]["updateRevision"] = "1"
+    look = await look_at(cluster.tools(), target_with())
+    edits = [Edit(path=["data", "level"], after="debug", config_map="options")]
+    assert first_to_restart(look, STALE, Repair(sentence="", pod_uids=STALE)) == ""
+    assert first_to_restart(look, STALE, Repair(sentence="", pod_uids=STALE, edits=edits)) == "etcd-1"

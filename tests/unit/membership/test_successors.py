@@ -5,8 +5,9 @@ from contextlib import nullcontext
 import pytest
 
 from replace_etcd.cluster import CLAIM, CONFIG_MAP, NODE, POD, SECRET, VOLUME
-from replace_etcd.errors import CannotStart
+from replace_etcd.errors import CannotStart, Forbidden
 from replace_etcd.kubernetes.placement.scheduling import HOSTNAME
+from replace_etcd.kubernetes.pods import lifecycle
 from replace_etcd.membership import stop_guard
 from replace_etcd.membership.planned_stops import check_successors, pods_to_restart
 from replace_etcd.models.recovery import Action, PasswordChange
@@ -51,11 +52,6 @@ def lose_unreadable_secret(cluster):
     cluster.remove(SECRET, "certs")
 
 
-def change_options(cluster):
-    cluster.template["containers"][0]["args"] = ["--snapshot-count=1e+06"]
-    cluster.stateful_set["status"]["updateRevision"] = "2"
-
-
 OBSTACLES = {
     "node-2 is cordoned": (setting(NODE, "node-2", "spec", unschedulable=True), SCHEDULED),
     "repair:NoSchedule": (tainting("NoSchedule"), SCHEDULED),
@@ -74,7 +70,6 @@ OBSTACLES = {
     "CreateContainerConfigError": (lose_unreadable_secret, NEW_PODS),
     "has no key level": (lambda cluster: cluster.add(CONFIG_MAP, "options"), ALL),
     "ErrImagePull": (lambda cluster: cluster.nodes_without_image.append("node-2"), ALL),
-    "with which no member runs": (change_options, ON_SAME_NODE),
 }
 
 
@@ -103,12 +98,6 @@ async def test_stop_of_all_members_makes_the_same_trial(words, procedure, monkey
     obstruct(cluster)
     with pytest.raises(CannotStart, match=words) if procedure in concerned else nullcontext():
         await stop_guard.until_safe_to_stop_all(cluster.tools(), ALL[procedure])
-
-
-async def test_restore_without_a_quorum_may_bring_new_options():
-    cluster = Cluster()
-    change_options(cluster)
-    assert await refusal_of(cluster, target_with(), has_quorum=False) == ""
 
 
 @pytest.mark.parametrize("unreadable", [[], ["resourcequotas"]])
@@ -177,3 +166,25 @@ async def test_edit_may_cure_a_pod_that_is_missing_or_not_scheduled():
 )
 def test_plan_tries_the_pods_that_the_repair_may_restart(repair, pods):
     assert pods_to_restart(target_with(repair=repair), repair, outdated=["etcd-2"]) == pods
+
+
+@pytest.mark.parametrize(("refusals", "words"), [(6, "ErrImagePull"), (99, "exceeded quota: team")])
+async def test_trial_that_a_quota_refuses_is_repeated_alone_and_never_passes(refusals, words, monkeypatch):
+    monkeypatch.setattr(lifecycle, "QUOTA_SECONDS", 0)
+    cluster, refused = Cluster(), []
+
+    async def create(kind, pod, namespace, *, dry_run=False):
+        if not dry_run and len(refused) < refusals:
+            refused.append(pod)
+            raise Forbidden(403, "Forbidden", "exceeded quota: team")
+        return await Cluster.create(cluster, kind, pod, namespace, dry_run=dry_run)
+
+    cluster.create, cluster.nodes_without_image = create, ["node-2"]
+    assert words in await refusal_of(cluster, ALL["repair"])
+
+
+@pytest.mark.parametrize(("running", "has_moved"), [("mirror/etcd@sha256:new", False), ("sha256:old", True)])
+async def test_tag_without_a_release_has_to_name_the_running_image(running, has_moved):
+    cluster = Cluster()
+    cluster.of(POD, "etcd-2")["status"]["containerStatuses"][0]["imageID"] = running
+    assert ("etcd:3.6 is another image" in await refusal_of(cluster, ALL["repair"])) is has_moved

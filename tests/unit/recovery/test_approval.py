@@ -3,6 +3,7 @@
 import pytest
 
 from replace_etcd.models.phase import Phase
+from replace_etcd.models.planned_template import PlannedTemplate
 from replace_etcd.models.recovery import Addition, LostNode, Procedure
 from replace_etcd.models.repair import Edit, Repair, Space
 from replace_etcd.recovery.approval import PURPOSES, differences
@@ -32,6 +33,10 @@ def addition(*departed):
     return changed(procedure=Procedure.ADD_MEMBERS, addition=added)
 
 
+def with_options(target, digest):
+    return target.model_copy(update={"template": PlannedTemplate(digest="", config_maps={"options": digest})})
+
+
 def first_member(**fields):
     return RESTORE.with_members([RESTORE.members[0].model_copy(update=fields)])
 
@@ -53,6 +58,8 @@ def first_member(**fields):
         (repair(), repair(down=PODS[:1]), "now count kube-etcd-0"),
         (repair(), repair(hook="removes the member"), "preStop hook that removes"),
         (repair(), repair(service={"publishNotReadyAddresses": True}), "of the headless Service"),
+        (repair(together=True), repair(together=True, down=PODS[:1]), "kube-etcd-0 has failed"),
+        (with_options(RESTORE, "a"), with_options(RESTORE, "b"), "has changed ConfigMap options"),
         (quota("8", "16"), quota("64", "128"), "- 64 + 128"),
         (quota("8", "16"), quota("8", "16", together=True), "at once for a higher quota"),
     ],
@@ -81,3 +88,10 @@ def test_a_run_that_has_begun_may_have_less_to_do_but_not_more():
 
 def test_every_procedure_has_its_words():
     assert {*PURPOSES} == {*Procedure}
+
+
+@pytest.mark.parametrize("has_begun", [False, True])
+def test_a_run_that_has_begun_may_have_edited_the_config_map_itself(has_begun):
+    target = repair(edits=[Edit(path=["data", "quota"], after="2", config_map="options")])
+    found = differences(with_options(target, "a"), with_options(target, "b"), has_begun=has_begun)
+    assert bool(found) is not has_begun

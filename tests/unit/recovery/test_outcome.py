@@ -1,5 +1,7 @@
 """When the last observation contradicts `recovered` or `rolled_back`."""
 
+from unittest.mock import AsyncMock, Mock
+
 import pytest
 
 from replace_etcd.etcd.outcome import missing_after_recovery, missing_after_rollback
@@ -8,7 +10,7 @@ from replace_etcd.models.phase import Phase
 from replace_etcd.models.recovery import Action
 from replace_etcd.models.repair import Repair, Space
 from replace_etcd.models.result import EtcdNow
-from replace_etcd.recovery.procedures.repair_verdict import trouble_left
+from replace_etcd.recovery.procedures.repair_verdict import NO_SPACE, trouble_left, why_writes_fail
 from tests.support.scripted.scripted_recovery import PODS, recovery_record
 
 FIRST, SECOND, THIRD = PODS
@@ -59,8 +61,25 @@ def test_a_recovery_owes_the_quorum_that_its_plan_has_promised(fields, etcd, mis
         (RESTART, failing(FIRST, Cause.NETWORK, is_symptom=True), False, False),
         (RESTART, failing(FIRST, Cause.DAMAGED_DATA), False, False),
         (RESTART, failing(SECOND, Cause.OUT_OF_MEMORY), False, False),
+        (Repair(sentence="", restarted=[SECOND]), failing(SECOND, Cause.OUT_OF_MEMORY), False, True),
     ],
 )
 def test_the_trouble_of_a_repair_is_what_its_plan_has_named(repair, found, is_full, is_left):
     diagnosis = EtcdDiagnosis(cure=Cure.REPAIR, summary="", **found)
-    assert (trouble_left(repair, diagnosis, is_full=is_full) is not None) == is_left
+    assert (trouble_left(repair, diagnosis, write_error="no space" if is_full else "") is not None) == is_left
+
+
+@pytest.mark.parametrize(
+    ("errors", "said"),
+    [
+        (["", NO_SPACE], NO_SPACE),
+        (["", "timed out"], ""),
+        (["timed out", "timed out"], "timed out"),
+        (["etcdserver: permission denied"] * 2, ""),
+    ],
+)
+async def test_a_lease_that_no_member_grants_is_no_cure(errors, said):
+    answers = [Mock(exit_code=bool(error), stderr=error and f"Error: {error}") for error in errors]
+    etcd = Mock(run=AsyncMock(side_effect=answers))
+    found = await why_writes_fail(etcd, None, Mock(following=[FIRST, SECOND]))
+    assert found.removeprefix("Error: ") == said
