@@ -16,6 +16,7 @@ from replace_etcd.kubernetes.edits.patches import guarded_patch
 from replace_etcd.kubernetes.edits.scale import scaled_up
 from replace_etcd.kubernetes.held_back_pods import create_held_back_pods
 from replace_etcd.kubernetes.shapes.pod_template import is_ready
+from replace_etcd.membership.refusals import Refusals
 from replace_etcd.models.failure import Failure
 from replace_etcd.models.recovery import HeldBack, RecoveryTarget
 from replace_etcd.models.recovery_steps import QuorumReached, RecoveryInput
@@ -118,6 +119,7 @@ class RecoveryHeldBackActivities(RecoveryActivities):
         planned = _held_back_of(target)
         to_start = self._tools.seconds_to_read(target.user_cluster)
         deadline = time.monotonic() + QUORUM_SECONDS + to_start
+        refusals = Refusals()
         while True:
             observed = await self._observe(target)
             if _has_quorum(observed):
@@ -126,6 +128,10 @@ class RecoveryHeldBackActivities(RecoveryActivities):
                 sound = [*running, *map(observed.member, planned.pods)]
                 if all(map(_is_settled, sound)):
                     return observed
+            else:
+                await refusals.observe(self._tools, observed.stateful_set, observed.pods, planned.pods)
+                if target.voters - len(refusals.lasting) < observed.quorum:
+                    refusals.raise_if_lasting()
             if time.monotonic() > deadline:
                 return observed
             await self._create(attempt, target, *planned.pods)  # a rollout may have deleted a pod again
