@@ -135,8 +135,11 @@ def _why_pods_are_kept(observed: Observation, repair: Repair, working: Sequence[
     if why := other_release(observed, working, repair.edits, upgrades=resumes_rollout):
         return why
     is_tried_by_failed = repair.failed and not (repair.restarted or repair.space)
-    if resumes_rollout or is_tried_by_failed or repair_of_listener(observed):
+    if is_tried_by_failed or repair_of_listener(observed):
         return ""
+    if resumes_rollout:
+        has_restarts = suspended_in(found) or any(is_outdated(pod, found) for pod in observed.pods.values())
+        return untried_input(observed, working) if has_restarts else ""
     of_template = untried_change(observed, working, repair.edits, others=started_members(observed))
     return of_template or ("" if repair.together else untried_input(observed, working))
 

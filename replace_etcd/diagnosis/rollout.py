@@ -19,7 +19,6 @@ from replace_etcd.diagnosis.pending import (
     shown,
 )
 from replace_etcd.diagnosis.quota import variable_of_quota
-from replace_etcd.etcd.quorum import quorum
 from replace_etcd.kubernetes.edits.halted_rollout import is_halted
 from replace_etcd.kubernetes.edits.stateful_set import revision_of
 from replace_etcd.kubernetes.kubectl_commands import kubectl
@@ -29,7 +28,6 @@ from replace_etcd.kubernetes.shapes.known_shapes import data_directory
 from replace_etcd.kubernetes.shapes.pod_template import (
     arguments,
     container_in,
-    is_ready,
     memory_limit,
     mount_of_file,
 )
@@ -114,15 +112,16 @@ def untried_config_map(observed: Observation, members: Sequence[MemberEvidence])
 
 
 def untried_input(observed: Observation, members: Sequence[MemberEvidence]) -> str:
-    """Return what has changed outside the template, and cannot be tried by the restart of one member.
+    """Return what has changed outside the template since the start of all these members."""
+    return _new_authority(observed, members) or untried_config_map(observed, members)
 
-    A running etcd trusts the authority that it has read at its start, and so would turn a restarted member away.
-    """
+
+def _new_authority(observed: Observation, members: Sequence[MemberEvidence]) -> str:
+    """A running etcd trusts the authority that it has read at its start, and would turn a restarted member away."""
     since = observed.certificates_in_pods.authority_since
     if since and len(members) > 1 and all(has_run_since_before(member, since) for member in members):
         return f"no member has started since a new certificate authority began at {since:%Y-%m-%d %H:%M} UTC"
-    has_spare_voter = len(members) > quorum(observed.voters)
-    return "" if has_spare_voter else untried_config_map(observed, members)
+    return ""
 
 
 def why_not_restarted(
@@ -153,8 +152,14 @@ def way_to_undo(observed: Observation, members: Sequence[MemberEvidence]) -> Way
     """Return the remedy for an obstacle. It has a command only if that command restarts none of the members."""
     running = {revision_of(member.pod) for member in members if member.pod}
     newest = (observed.stateful_set.get("status") or {}).get("updateRevision")
-    if running == {newest} and (untried_config_map(observed, members) or untried_input(observed, members)):
-        return WayOut.of("check that change, and roll it out yourself")
+    if running == {newest} and _new_authority(observed, members):
+        return WayOut.of(
+            "put the former certificates back, or restart all members at once, which pauses etcd"
+        )
+    if running == {newest} and untried_config_map(observed, members):
+        return WayOut.of(
+            "make sure that etcd accepts those options, and restart one member when etcd can spare that member"
+        )
     sentence = (
         "give the template the values that the members run with, and make that change once etcd is healthy"
     )
@@ -190,8 +195,7 @@ def _risky_edits(observed: Observation, member: MemberEvidence, edits: Sequence[
                 )
                 return probe in after and not (is_put_back or is_relaxed)
             case ["spec", "containers", _, probes.READINESS as probe, *_]:
-                # The guard judges this probe only before it stops a Ready pod.
-                return probe in after and not (is_ready(member.pod) or probes.can_pass(before, after, probe))
+                return probe in after and not probes.can_pass(before, after, probe)
             case ["spec", "containers", _, field, *_] | ["spec", field, *_]:
                 return field not in _TRIED_BY_GUARD
         return False

@@ -32,7 +32,7 @@ from replace_etcd.observation.files import read_hook
 from replace_etcd.observation.observe import read_objects
 from replace_etcd.observation.replica import now_of, recent_log
 from replace_etcd.observation.value import MemberEvidence
-from replace_etcd.recovery.planned_template import NOT_APPROVED, is_as_planned
+from replace_etcd.recovery.planned_template import NOT_APPROVED, is_as_planned, why_options_differ
 from replace_etcd.recovery.procedures.logins import OwnLogins
 from replace_etcd.runtime.backoff import pause_after
 from replace_etcd.step import report_progress
@@ -107,6 +107,8 @@ async def until_safe_to_restart_together(
     answering = {*serving.health.statuses, *serving.health.denied} & {*replicas}
 
     async def obstacle() -> Failure | None:
+        if voters and (failure := await why_options_differ(tools, target)):
+            return failure
         for voter in voters:
             facts = replace(await _read_facts(tools, target, voter, stop, serving), is_together=True)
             if harm := stop_rules.why_harmful(facts, await _read_scripts(tools, facts)):
@@ -142,6 +144,7 @@ async def _obstacle_to(tools: Toolbox, facts: StopFacts) -> Failure | None:
     if target.restarts_old_pods and stop is not Stop.HAND_OVER:
         start = Start.IN_SAME_POD if stop is Stop.SAME_POD else Start.SCHEDULED
         failure = await why_successors_cannot_start(tools, target, [facts.replica], start=start)
+        failure = failure or await why_options_differ(tools, target)
     else:
         failure = await why_own_pod_cannot_start(tools, target, facts.replica)
     if facts.stateful_set and stop is not Stop.SAME_POD:

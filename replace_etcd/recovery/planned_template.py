@@ -5,7 +5,7 @@ import json
 from collections.abc import Sequence
 from typing import Any
 
-from replace_etcd.cluster import Object
+from replace_etcd.cluster import CONFIG_MAP, Object
 from replace_etcd.diagnosis.changes import template_of
 from replace_etcd.diagnosis.pending import pending_changes
 from replace_etcd.errors import PreconditionFailed
@@ -60,6 +60,19 @@ def must_be_as_planned(stateful_set: Object, target: RecoveryTarget) -> Object:
     if not is_as_planned(stateful_set, target):
         raise PreconditionFailed(NOT_APPROVED)
     return stateful_set
+
+
+async def why_options_differ(tools: Toolbox, target: Target) -> Failure | None:
+    """Return the refusal if somebody has changed a ConfigMap with etcd's options that the run does not edit."""
+    if target.template is None:
+        return None
+    edited = {edit.config_map for edit in target.repair.all_edits} if target.repair else set()
+    for name in sorted(target.template.config_maps.keys() - edited):
+        found = await tools.cluster.get(CONFIG_MAP, name, target.user_cluster) or {}
+        if _digest_of(found.get("data") or {}) != target.template.config_maps[name]:
+            cause = f"somebody has changed ConfigMap {name} since the plan was made"
+            return Failure(cause=cause, remedies=NOT_APPROVED.remedies)
+    return None
 
 
 async def for_stopped_members(

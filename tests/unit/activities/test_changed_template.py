@@ -7,14 +7,14 @@ from unittest.mock import AsyncMock, Mock
 import pytest
 
 from activities import recovery_departed, recovery_held_back, recovery_workloads
-from replace_etcd.cluster import POD
+from replace_etcd.cluster import CONFIG_MAP, POD
 from replace_etcd.errors import CannotStart, PreconditionFailed
 from replace_etcd.membership import stop_guard
 from replace_etcd.membership.stop_rules import Stop
 from replace_etcd.models.phase import Phase
 from replace_etcd.models.planned_template import PlannedTemplate
 from replace_etcd.models.repair import Repair
-from replace_etcd.recovery.planned_template import CHANGED, _digest
+from replace_etcd.recovery.planned_template import CHANGED, _digest, _digest_of
 from tests.support.doubles.three_pods import FakeAttempt
 from tests.unit.membership.cluster import PODS, Cluster, target_with
 from tests.unit.membership.serving import serving_of
@@ -27,7 +27,8 @@ class FirstChange(Exception):
 def planned(cluster, **fields):
     target = target_with(**fields)
     digest = _digest(cluster.stateful_set["spec"]["template"], target)
-    return target.model_copy(update={"template": PlannedTemplate(digest=digest)})
+    config_maps = {"options": _digest_of(cluster.of(CONFIG_MAP, "options")["data"])}
+    return target.model_copy(update={"template": PlannedTemplate(digest=digest, config_maps=config_maps)})
 
 
 def change_template(cluster):
@@ -91,3 +92,13 @@ async def test_guard_refuses_each_stop_that_leads_to_a_new_pod(cluster, stop):
     change_template(cluster)
     with nullcontext() if stop is Stop.SAME_POD else pytest.raises(CannotStart, match=CHANGED):
         await stop_guard.until_safe_to_stop(cluster.tools(), target, "etcd-2", stop)
+
+
+async def test_guard_refuses_a_restart_with_a_changed_config_map(cluster):
+    tools, target = cluster.tools(), planned(cluster, repair=Repair(sentence=""))
+    serving = await stop_guard.until_safe_to_stop(tools, target, "etcd-2", Stop.NEW_POD)
+    cluster.add(CONFIG_MAP, "options", data={"level": "loud"})
+    with pytest.raises(CannotStart, match="changed ConfigMap options"):
+        await stop_guard.until_safe_to_stop(tools, target, "etcd-2", Stop.NEW_POD)
+    with pytest.raises(CannotStart, match="changed ConfigMap options"):
+        await stop_guard.until_safe_to_restart_together(tools, target, PODS, Stop.NEW_POD, serving)

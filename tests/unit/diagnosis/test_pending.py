@@ -238,11 +238,12 @@ def test_restore_stops_no_quorum_for_an_untried_change(etcd, members, is_refused
     assert bool(check_untried_changes(etcd.observation(*members), target_with())) is is_refused
 
 
-@pytest.mark.parametrize(("members", "is_repaired"), [(1, False), (2, False), (3, True)])
-def test_only_a_spare_voter_tries_a_config_map(members, is_repaired):
-    observed = full(with_written_config_map(Installed()), [1] * members)
-    observed = replace(observed, majority=replace(observed.majority, members=ex.LISTED[:members]))
-    assert bool(repair_of(incident_of(observed))) is is_repaired
+def test_no_serving_member_tries_a_config_map():
+    etcd = with_written_config_map(Installed())
+    assert repair_of(incident_of(full(etcd))) is None
+    etcd.change(**LIMITED).stateful_set["spec"]["updateStrategy"] = {"type": "OnDelete"}
+    etcd.stateful_set["metadata"]["annotations"] = {FORMER: '{"type":"RollingUpdate"}'}
+    assert "ConfigMap options" in why_not_repaired(incident_of(etcd.observation(OLD, OLD, OLD))).sentence
 
 
 @pytest.mark.parametrize(("days", "is_refused"), [(0, True), (365, False)])
@@ -264,8 +265,6 @@ def test_no_member_restarts_alone_with_a_new_authority(days, is_refused):
 )
 def test_no_probe_can_be_tried_during_the_alarm(name, probe, is_repaired):
     observed = full(Installed(**{name: NEEDS_QUORUM}).change(**{name: probe}))
-    for member in observed.members:
-        member.pod["status"]["conditions"] = []
     assert bool(repair_of(incident_of(observed))) is is_repaired
 
 
