@@ -86,7 +86,7 @@ mutants: $(MUTMUT)/.ready
 # What neither `make test` nor CI runs, with the releases of etcd in ETCD_ASSETS; as root. Without SHARD, every shard.
 SHARDS = $(or $(SHARD),$(shell $(BIN)/python -c 'from tests.support.suite.shards import SHARDS; print(*SHARDS)'))
 test-all: setup
-	@$(FETCH) --optional kubernetes-1.22 kubernetes-1.25 kubernetes-1.30
+	@$(FETCH) --optional kubernetes-1.22 kubernetes-1.25 kubernetes-1.30 argo-cd
 	@failed=; for shard in $(SHARDS); do \
 	  REPLACE_ETCD_TEST_TIERS=all REPLACE_ETCD_TEST_SHARD=$$shard $(BIN)/python -m pytest --numprocesses=3 $(ARGS) \
 	    || failed="$$failed $$shard"; \

@@ -8,7 +8,7 @@ from collections import defaultdict
 from dataclasses import asdict
 
 from replace_etcd.programs import Program, ProgramUnavailable, fetch
-from replace_etcd.programs.lock import LOCK_FILE, OLDER_KUBERNETES, PLATFORMS
+from replace_etcd.programs.lock import LOCK_FILE, ONLY_BY_NAME, PLATFORMS
 
 
 def main(arguments: list[str] | None = None) -> int:
@@ -16,8 +16,8 @@ def main(arguments: list[str] | None = None) -> int:
     parser = argparse.ArgumentParser(prog="python -m replace_etcd.programs", description=__doc__)
     commands = parser.add_subparsers(dest="command", required=True)
     fetching = commands.add_parser("fetch", help="download the programs that are not in the cache")
-    usual = [program for program in Program if program not in OLDER_KUBERNETES.values()]
-    choices = f"{', '.join(Program)}; default: all but the older releases of Kubernetes"
+    usual = [program for program in Program if program not in ONLY_BY_NAME]
+    choices = f"{', '.join(Program)}; default: all but Argo CD and the older releases of Kubernetes"
     fetching.add_argument("programs", nargs="*", type=Program, help=choices)
     fetching.add_argument("--retry", action="store_true", help="try again right after a failure")
     fetching.add_argument("--optional", action="store_true", help="exit with 0 if a program is unavailable")

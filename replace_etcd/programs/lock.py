@@ -28,6 +28,7 @@ class Program(StrEnum):
     POSTGRESQL = "postgresql"
     SHELLCHECK = "shellcheck"
     ACTIONLINT = "actionlint"
+    ARGO_CD = "argo-cd"
     KUBERNETES_1_22 = "kubernetes-1.22"
     KUBERNETES_1_25 = "kubernetes-1.25"
     KUBERNETES_1_30 = "kubernetes-1.30"
@@ -38,7 +39,9 @@ OLDER_KUBERNETES = {
     "1.25": Program.KUBERNETES_1_25,
     "1.30": Program.KUBERNETES_1_30,
 }
-"""The releases that only the tests of the supported platforms run. They are fetched only by name."""
+"""The releases that only the tests of the supported platforms run."""
+ONLY_BY_NAME = (Program.ARGO_CD, *OLDER_KUBERNETES.values())
+"""Neither the demo nor `make test` needs these programs."""
 
 # What `make lock-programs` asks the solver for. The first package gives the program its version.
 REQUIREMENTS = {
@@ -48,6 +51,7 @@ REQUIREMENTS = {
     Program.POSTGRESQL: ("postgresql",),
     Program.SHELLCHECK: ("shellcheck",),
     Program.ACTIONLINT: ("actionlint",),
+    Program.ARGO_CD: ("argocd-cli", "redis-server"),
     **{
         program: (f"kubernetes-server={release}", f"kubernetes-node={release}")
         for release, program in OLDER_KUBERNETES.items()

@@ -19,7 +19,7 @@ from lab.client import LabError
 from lab.real_nodes.requirements import what_is_missing
 from lab.runner import isolation
 from replace_etcd.programs import Program, ProgramUnavailable, installed
-from replace_etcd.programs.lock import OLDER_KUBERNETES
+from replace_etcd.programs.lock import ONLY_BY_NAME
 
 
 @dataclass(frozen=True)
@@ -103,7 +103,7 @@ NEEDS = {
         "no Alertmanager: apt install prometheus-alertmanager",
     ),
     "kubernetes": Need(_real_control_plane, _no_control_plane()),
-    **{program.value: _fetched(program) for program in OLDER_KUBERNETES.values()},
+    **{program.value: _fetched(program) for program in ONLY_BY_NAME},
     "kubectl": Need(_kubectl, "no real control plane with kubectl: make programs"),
     "etcd-3.4": Need(
         _etcd("3.4"), "no etcd 3.4: set ETCD_ASSETS (Debian's etcd-server and etcd-client have it)"
