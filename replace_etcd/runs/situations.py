@@ -7,7 +7,7 @@ from replace_etcd.models import kinds
 from replace_etcd.models.advice_text import printable
 from replace_etcd.models.commands import Command, Kubectl, ShellLine, ours
 from replace_etcd.models.ending import Quotation, Refusal, Restoration, Statement
-from replace_etcd.models.etcd_diagnosis import Cure
+from replace_etcd.models.etcd_diagnosis import Cure, Problem
 from replace_etcd.models.failure import Failure
 from replace_etcd.models.kept_data import KeptDirectory, kept_line
 from replace_etcd.models.plan import Check, Plan
@@ -150,7 +150,11 @@ def with_plan(situation: Situation, plan: Plan, *, is_current: bool) -> Situatio
         state = {"state": ""}
     elif target and not target.is_removed:
         state = {"state": str(EtcdNow(voters=target.voters, healthy=len(target.survivors)))}
-    others = "has no quorum" if diagnosis.cure is Cure.RESTORE else "healthy"
+    others = "healthy"
+    if diagnosis.cure is Cure.RESTORE:
+        others = "has no quorum"
+    elif diagnosis.problem in (Problem.DATABASE_FULL, Problem.CORRUPT_ALARM):
+        others = "refuses writes"
     failed = {each.pod: each.cause.value.replace("_", " ") for each in diagnosis.failed}
     members = dict.fromkeys(pods_of(plan), others) | failed if pods_of(plan) else {}
     return situation.model_copy(update={**state, "members": members, "seen_at": plan.made_at})

@@ -14,6 +14,7 @@ from replace_etcd.api import lookup
 from replace_etcd.api.authentication import Reader
 from replace_etcd.api.replacement_routes import Id, ListQuery
 from replace_etcd.api.services import InjectedServices
+from replace_etcd.api.site.refused_runs import states_of_refused
 from replace_etcd.api.site.render import page
 from replace_etcd.audit.page import contents_of
 from replace_etcd.audit.spreadsheet import BYTE_ORDER_MARK, write_csv
@@ -59,6 +60,7 @@ async def list_page(
         request,
         "list.html",
         runs=found.items,
+        refused=await lookup.filtered(services, filters, lambda store: states_of_refused(store, found.items)),
         next_query=urlencode(chosen | {"cursor": found.next_cursor}) if found.next_cursor else None,
         filters=filters,
         is_filtered=bool(chosen),

@@ -17,6 +17,7 @@ from replace_etcd.api.authentication import Reader
 from replace_etcd.api.problems import Problem
 from replace_etcd.api.services import InjectedServices, Services, temporal_errors
 from replace_etcd.api.site import open_runs, render
+from replace_etcd.api.site.refused_runs import states_of_refused
 from replace_etcd.audit.store import AuditStore, AuditUnavailable
 from replace_etcd.audit.views import Filters, ReplacementView, details_of, in_words
 from replace_etcd.audit.year import BAD, GOOD
@@ -67,6 +68,7 @@ class Runs:
     running: dict[str, str] = field(default_factory=dict)
     """The state of each running run, by its id."""
     recent: list[ReplacementView] | None = None
+    refused: dict[str, str] = field(default_factory=dict)
     problems: list[str] = field(default_factory=list)
     open: dict[open_runs.Etcd, open_runs.OpenRun] = field(default_factory=dict)
     with_plans: list[ReplacementView] = field(default_factory=list)
@@ -177,6 +179,7 @@ async def _add_ended(runs: Runs, services: Services) -> None:
     """Add the recent runs, and the ended runs that still need a person."""
     runs.needs.extend(await services.audit.ask(_left_to_a_person))
     runs.recent = (await services.audit.ask(lambda store: store.list(Filters(), limit=MOST_RECENT))).items
+    runs.refused = await services.audit.ask(lambda store: states_of_refused(store, runs.recent or []))
     with_plans = await services.audit.ask(lambda store: store.list(Filters(plans=True), limit=MOST_RECENT))
     runs.with_plans = with_plans.items
 

@@ -60,6 +60,8 @@ async def test_alert_of_a_full_database_leads_to_its_repair(tmp_path):
 async def shows(page, words, picture):
     await expect(page.get_by_text(words).first).to_be_visible()
     await height_of(page)
+    cut_off = "tables => tables.filter(table => table.scrollWidth > table.parentElement.clientWidth).length"
+    assert await page.locator("table").evaluate_all(cut_off) == 0
     await page.screenshot(path=picture.with_suffix(".png"), full_page=True)
 
 
@@ -75,6 +77,7 @@ async def start_from_alert(page, incident, folder):
     assert (text.count("Next:"), "failed replica" in text) == (1, False), text
     await page.reload()
     await shows(page, "Not healthy: 1 of 1", folder / "2-first-page")
+    await expect(page.locator("#recent .badge")).to_have_text(["needed a repair"])
 
     await page.goto(notice.link)
     await has_state(page, "needs a repair")
@@ -89,6 +92,7 @@ async def approve(page, incident, folder):
     assert asked["needs_token"] == ["approve"]
     await follow(page, asked["link"], incident.secrets["bob"])
     await shows(page, "raise the quota", folder / "4-approval")
+    await expect(page.locator(".members .badge")).to_have_text(["refuses writes"] * 3)
     await page.get_by_label("type the name").fill(await page.locator("label b").inner_text())
     await press(page, "Approve")
 
