@@ -4,6 +4,7 @@ from collections.abc import Sequence
 from dataclasses import replace
 
 from activities import RecoveryActivities
+from replace_etcd.cluster import POD
 from replace_etcd.diagnosis.causes.table import incident_of
 from replace_etcd.diagnosis.next_action import assess
 from replace_etcd.diagnosis.repair import has_spare_voter
@@ -21,6 +22,7 @@ from replace_etcd.observation.observe import observe, read_objects
 from replace_etcd.observation.value import Observation
 from replace_etcd.record.fence import fenced
 from replace_etcd.recovery.answers import read_stateful_set
+from replace_etcd.recovery.healers import must_be_paused, read_healers
 from replace_etcd.recovery.procedures.addition import plan_addition
 from replace_etcd.recovery.procedures.repair import (
     repair_in,
@@ -99,6 +101,7 @@ class RepairRestartActivities(RecoveryActivities):
         tools, target, pod = self._tools, input.target, input.pod
         async with fenced(tools, input) as attempt:
             restarts = Restarts(tools, attempt, target)
+            await self._must_still_be_paused(target, pod, input.stale[pod])
             await publish_all_pods(tools, attempt, target)
             look = await restarts.restart_serving(pod, input.stale[pod], input.revision, START_SECONDS)
             restarts.refusals.raise_if_lasting()
@@ -136,6 +139,16 @@ class RepairRestartActivities(RecoveryActivities):
             members=observed.majority.members or [],
             note=diagnosis.summary,
         )
+
+    async def _must_still_be_paused(self, target: RecoveryTarget, pod: str, uid: str) -> None:
+        """A resumed healer may back off for minutes. A pod that is deleted already has to come back first."""
+        if not target.healers:
+            return
+        cluster = self._tools.cluster
+        found = await cluster.get(POD, pod, target.user_cluster)
+        if found and found["metadata"]["uid"] == uid and "deletionTimestamp" not in found["metadata"]:
+            healers = await read_healers(cluster, await read_stateful_set(self._tools, target))
+            must_be_paused(healers, is_stated=True)
 
     async def _must_have_helped(
         self, target: RecoveryTarget, look: Look, uncured: Sequence[str], failed: Sequence[str]

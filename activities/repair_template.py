@@ -10,9 +10,9 @@ from functools import partial
 
 from activities import RecoveryActivities
 from replace_etcd.cluster import CONFIG_MAP, SERVICE, STATEFUL_SET, Kind, Object, Patch
-from replace_etcd.diagnosis.owners import healers_of
+from replace_etcd.diagnosis.owners import way_to_pause_healers
 from replace_etcd.diagnosis.service import new_service
-from replace_etcd.errors import Conflict, NotYet, PreconditionFailed
+from replace_etcd.errors import Conflict, NotPaused, NotYet, PreconditionFailed
 from replace_etcd.etcd.quorum import quorum
 from replace_etcd.etcd.template import OBSERVED_SECONDS
 from replace_etcd.kubernetes.edits.halted_rollout import (
@@ -38,7 +38,7 @@ from replace_etcd.kubernetes.shapes.template_edits import applied, diff_of, is_a
 from replace_etcd.kubernetes.waits import until_observed, wait_for
 from replace_etcd.membership.planned_repair import why_not_admitted
 from replace_etcd.membership.recovery_marker import remove_marker
-from replace_etcd.membership.restarts import Look, Restarts, look_at, pods_with_change, reverted
+from replace_etcd.membership.restarts import Look, Restarts, look_at, pods_with_change
 from replace_etcd.models.failure import Failure
 from replace_etcd.models.recovery import RecoveryTarget
 from replace_etcd.models.recovery_steps import RecoveryInput
@@ -47,12 +47,13 @@ from replace_etcd.models.repair_steps import ChangeInput, Resumed, TemplateChang
 from replace_etcd.models.variants import ON_DELETE
 from replace_etcd.record.fence import Attempt, fenced
 from replace_etcd.recovery.answers import read_stateful_set
+from replace_etcd.recovery.healers import must_be_paused, read_healers
 from replace_etcd.recovery.planned_template import is_as_planned, must_be_as_planned
 from replace_etcd.recovery.procedures.repair import repair_in
 from replace_etcd.step import FIRST, step
 
 HEALER_SECONDS = 12.0
-"""If a tool is known to apply the StatefulSet, no pod stops before it has had this long to revert the edit."""
+"""How long a pause that is only stated is tested. That proves no pause, but exposes most mistakes."""
 RETURN_SECONDS = 120.0
 """How long a rollback waits for the members that it has restarted."""
 
@@ -69,14 +70,13 @@ class RepairTemplateActivities(RecoveryActivities):
         async with fenced(tools, input) as attempt:
             if input.only_if_healthy and not _is_healthy(await look_at(tools, target), target):
                 return TemplateChanged(note="left for later, because etcd is not healthy")
+            await self._must_be_paused(attempt, target, is_stated=input.is_pause_stated)
             if input.only_if_healthy and _has_option(input.edits):
                 await remove_marker(tools, attempt, target)
             await self._correct_service(attempt, target)
             found = await self._edit(attempt, target, input.edits, input.suspended, is_strict=True)
             must_be_as_planned(found, target)
             await publish_all_pods(tools, attempt, target)
-            if healers_of(found):
-                await self._must_stay(found)
             pods = {pod["metadata"]["name"]: pod for pod in await pods_of(tools, found)}
         repair = repair_in(target)
         outdated = [name for name, pod in pods.items() if has_other_revision(pod, found)]
@@ -122,7 +122,9 @@ class RepairTemplateActivities(RecoveryActivities):
                 await self._renew_stuck_pods(attempt, target)
             return (await self._resume(attempt, target, *kept)).model_copy(update={"edits": undoing})
 
-    async def _edits_that_stay(self, look: Look, target: RecoveryTarget) -> tuple[list[Edit], list[str]]:
+    async def _edits_that_stay(
+        self, look: Look, target: RecoveryTarget
+    ) -> tuple[list[Edit], list[Failure | str]]:
         """Return the lasting edits that a rollback leaves alone, and what its result says about them."""
         repair, found = repair_in(target), look.stateful_set
         if not is_as_planned(found, target) and found["spec"]["updateStrategy"] != ON_DELETE:
@@ -134,7 +136,8 @@ class RepairTemplateActivities(RecoveryActivities):
         refusal = await why_not_admitted(self._tools, target)
         if refusal and not await why_not_admitted(self._tools, target, undoing):
             return [], [f"the change has helped, but is taken back: {refusal}"]
-        return repair.edits, [f"the change has helped, and stays: {', '.join(diff_of(repair.edits))}"]
+        cause = f"the change has helped, and stays: {', '.join(diff_of(repair.edits))}"
+        return repair.edits, [Failure(cause=cause, remedies=repair.ways_to_commit)]
 
     async def _edit(
         self,
@@ -192,17 +195,29 @@ class RepairTemplateActivities(RecoveryActivities):
             attempt.settled()
         await guarded_patch(tools, attempt, SERVICE, name, namespace, change=disowning)
 
-    async def _must_stay(self, edited: Object) -> None:
-        place = (STATEFUL_SET, edited["metadata"]["name"], edited["metadata"]["namespace"])
+    async def _must_be_paused(self, attempt: Attempt, target: RecoveryTarget, *, is_stated: bool) -> None:
+        """Test a stated pause with `OnDelete` alone, whose revert outdates no pod."""
+        found = await read_stateful_set(self._tools, target)
+        healers = await read_healers(self._tools.cluster, found)
+        must_be_paused(healers, is_stated=is_stated)
+        if all(healer.application for healer in healers):
+            return
+        edited = await self._edit(attempt, target, [], suspended_in(found), is_strict=True)
 
         def is_reverted(found: Object | None) -> bool:
             return found is None or found["spec"] != edited["spec"]
 
         with suppress(NotYet):
             await wait_for(
-                self._tools, place, is_reverted, "a tool reverts the edit", HEALER_SECONDS, after=edited
+                self._tools,
+                _place(target),
+                is_reverted,
+                "a tool reverts the edit",
+                HEALER_SECONDS,
+                after=edited,
             )
-            raise reverted(edited)
+            cause = f"somebody has reverted a trial edit of StatefulSet {target.stateful_set}"
+            raise NotPaused(cause, remedies=[way_to_pause_healers(healers)])
 
     async def _renew_stuck_pods(self, attempt: Attempt, target: RecoveryTarget) -> None:
         """Give the former template to the pods that this run has created, and whose members do not serve."""
@@ -223,7 +238,7 @@ class RepairTemplateActivities(RecoveryActivities):
         awaited = [name for name in missing if name not in (*repair.failed, *repair.down, *untouched)]
         await restarts.until_back({name: stale[name] for name in stuck}, awaited, RETURN_SECONDS)
 
-    async def _resume(self, attempt: Attempt, target: RecoveryTarget, *kept: str) -> Resumed:
+    async def _resume(self, attempt: Attempt, target: RecoveryTarget, *kept: Failure | str) -> Resumed:
         """Restore the strategy, and report what stays halted or suspended."""
         tools = self._tools
         found = await read_stateful_set(tools, target)
@@ -271,7 +286,7 @@ def _due(document: Object, edits: Sequence[Edit], *, is_strict: bool) -> list[Ed
 
 
 def _in_order(pods: set[str], edits: Sequence[Edit]) -> list[str]:
-    """Choose the order in which a healer that restores `RollingUpdate` does the least harm.
+    """Choose the order in which a sync or an upgrade that a person starts does the least harm.
 
     The controller goes down from the highest ordinal, deletes the first outdated pod, and stops at a pod that is down.
     An apply keeps added fields, so the pods that are not restarted yet are outdated; otherwise the restarted pods are.

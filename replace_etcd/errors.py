@@ -123,6 +123,10 @@ class ChangeReverted(PreconditionFailed):
     """Somebody has reverted a repair's edit of the StatefulSet, so the run holds."""
 
 
+class NotPaused(PreconditionFailed):
+    """A tool may apply the StatefulSet at any moment, so the run holds before it edits or restarts anything."""
+
+
 class NodeGone(PreconditionFailed):
     """The node named in the plan was deleted, or replaced by another node with the same name."""
 
@@ -195,7 +199,7 @@ FINAL = [
     error.type_name
     for error in (
         *(Forbidden, Invalid, PreconditionFailed, RecordGone, Recovered, LockLost, RemovalForgotten),
-        *(DrainBlocked, SnapshotRefused, RemovalDidNotStart, Defect, PodRefused, ChangeReverted),
+        *(DrainBlocked, SnapshotRefused, RemovalDidNotStart, Defect, PodRefused, ChangeReverted, NotPaused),
     )
 ]
 # These errors are not retried even in compensations and in steps after the member's removal.
@@ -203,7 +207,7 @@ ALWAYS_FINAL = [
     error.type_name
     for error in (
         *(LockLost, RemovalForgotten),  # another run holds the record, so this run may not act
-        *(NoProgress, PodRefused, NewMemberDiffers, Defect, ChangeReverted),  # an operator has to decide
+        *(NoProgress, PodRefused, NewMemberDiffers, Defect, ChangeReverted, NotPaused),  # a person decides
         *(UtilityPodGone, VolumeTaken),  # the volume has to be freed again
         EarlierChangesUnknown,  # the record has to be read first
     )

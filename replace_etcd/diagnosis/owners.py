@@ -1,45 +1,150 @@
-"""Says what to pause and what else to change if a tool owns the StatefulSet, because it would undo a repair. No I/O."""
+"""Says what to pause, to commit and to resume if a tool owns the StatefulSet, and would undo a repair. No I/O."""
 
 import json
 from collections.abc import Sequence
 
 from replace_etcd.cluster import Object
 from replace_etcd.diagnosis.quoting import has_password
+from replace_etcd.kubernetes import argo_cd
 from replace_etcd.kubernetes.edits.field_owners import appliers
-from replace_etcd.kubernetes.shapes.charts import BELOW_ETCD, helm_release_of, is_subchart, values_for
+from replace_etcd.kubernetes.shapes.charts import helm_release_of, notes_on_values, values_for
+from replace_etcd.kubernetes.shapes.template_edits import diff_of
+from replace_etcd.models.commands import Command, in_sequence
+from replace_etcd.models.healer import Application, Healer
+from replace_etcd.models.in_words import enumerated
+from replace_etcd.models.plan import Check
 from replace_etcd.models.repair import Edit
 from replace_etcd.models.way_out import WayOut
 
+DANGER = (
+    "a sync would revert the run's edit of the StatefulSet, and could restart a member while another is down"
+)
+PAUSE = "pause"
+OF_OWNERS = {"ApplicationSet": "turn automated sync off in its template"}
 
-def healers_of(stateful_set: Object) -> str:
-    """Return what is known to revert an edit by itself, each with the way to pause it."""
-    owners = stateful_set["metadata"].get("ownerReferences") or []
-    healers = [f"the controller of {each['kind']} {each['name']}" for each in owners]
-    return " and ".join([*healers, *(f"{tool} ({pause})" for tool, _, pause in appliers(stateful_set))])
+
+def healers_of(found: Object) -> list[Healer]:
+    """Return what is known to revert an edit of this object, as far as the object itself shows."""
+    controllers = [
+        Healer(
+            name=f"the controller of {owner['kind']} {owner['name']}", pause=OF_OWNERS.get(owner["kind"], "")
+        )
+        for owner in found["metadata"].get("ownerReferences") or []
+    ]
+    return [*controllers, *(Healer(name=tool, pause=pause) for tool, _, pause in appliers(found))]
 
 
-def what_to_pause(stateful_set: Object) -> str:
-    """Return a clause that follows "will"; empty if there is nothing to pause."""
-    healers = healers_of(stateful_set)
-    return f"hold if its edit is reverted, so first pause {healers}" if healers else ""
+def state_in_words(healers: Sequence[Healer]) -> list[str]:
+    """Return a statement for each healer whose pause is not seen."""
+    statements = []
+    for healer in healers:
+        if healer.application is None:
+            statements.append(f"the run cannot read whether {healer.name} is paused")
+        elif healer.is_active:
+            state = "syncs automatically" if healer.application.is_automated else "has a sync in progress"
+            statements.append(f"{healer.name} {state}")
+    return statements
+
+
+def check_pause(healers: Sequence[Healer], consequence: str) -> list[Check]:
+    """Return the plan's warning, unless every pause is seen."""
+    statements = state_in_words(healers)
+    return (
+        [Check.warn(PAUSE, [*statements, consequence], way_to_pause_healers(healers))] if statements else []
+    )
+
+
+def check_upgrades(stateful_set: Object) -> list[Check]:
+    """Return the plan's warning of what people start, which no pause prevents."""
+    if not (source := _source_of(stateful_set)):
+        return []
+    evidence = "an upgrade or a sync while a member is down can restart another member"
+    return [
+        Check.warn("upgrade", evidence, f"do not change, upgrade or sync {source} until the run has ended")
+    ]
+
+
+def way_to_pause_healers(healers: Sequence[Healer]) -> WayOut:
+    """The commands include a paused child, because its parent may end that pause at any moment."""
+    names = [f"{healer.name} ({healer.pause})" if healer.pause else healer.name for healer in healers]
+    afterwards = list[Command | str]()
+    for application in (healer.application for healer in healers):
+        if application and application.is_syncing:
+            words = ", " if afterwards else "let each sync finish, or end it with "
+            afterwards += [words, argo_cd.terminate_sync(application)]
+    return WayOut.of(
+        f"pause {', then '.join(names) or 'whatever applies the StatefulSet'}",
+        *map(argo_cd.pause, _with_policy(healers)),
+        afterwards=afterwards,
+    )
 
 
 def way_to_pause(stateful_set: Object) -> WayOut:
-    """Return the remedy for an edit that was reverted."""
-    healers = healers_of(stateful_set) or "whatever applies the StatefulSet"
-    return WayOut.of(f"pause {healers}, or make the change in its source")
+    """Return the remedy for an edit that was reverted. After `retry`, the run reads the healers again."""
+    names = " and ".join(healer.name for healer in healers_of(stateful_set))
+    return WayOut.of(f"pause {names or 'whatever applies the StatefulSet'}, and start no sync or upgrade")
+
+
+def ways_to_resume(healers: Sequence[Healer]) -> list[WayOut]:
+    """Return the last steps after a run. The parents come first, because the values may be in a parent's source."""
+    when = "last, once every member serves and the source has each change that stays"
+    unread = [healer.name for healer in healers if healer.application is None]
+    remedies = [WayOut.of(f"{when}, resume {enumerated(unread)} with the former policy")] if unread else []
+    if applications := _with_policy(healers):
+        *parents, own = applications
+        remedies.append(
+            WayOut.of(
+                f"{'then' if unread else f'{when},'} resume {argo_cd.ARGO_CD} with its former policy",
+                *map(argo_cd.refresh, applications),
+                *map(argo_cd.resume, parents),
+                in_sequence(argo_cd.wait_until_synced(own), argo_cd.resume(own)),
+                afterwards=f"if {own.name} stays OutOfSync, read its diff before you run the last patch alone",
+            )
+        )
+    return remedies
 
 
 def what_makes_it_last(stateful_set: Object, container: Object, edits: Sequence[Edit], change: str) -> str:
     """Return a clause that follows "will"; empty if nothing owns the StatefulSet."""
+    if not (edits and (source := _source_of(stateful_set))):
+        return ""
+    return f"keep {change} only if, after the run, {source} gets {_change(stateful_set, container, edits)}"
+
+
+def what_to_commit(stateful_set: Object, container: Object, edits: Sequence[Edit]) -> list[str]:
+    """Return the sentences about edits that stay. An apply merges fields, but replaces a command as a whole."""
+    if not (edits and (source := _source_of(stateful_set))):
+        return []
+    sentences = [f"give {source} {_change(stateful_set, container, edits)}"]
+    added = [edit.field for edit in edits if edit.before is None and not edit.is_word]
+    if added and not stateful_set["metadata"].get("ownerReferences"):
+        is_probe = any(field.endswith("Probe") for field in added)
+        sentences.append(
+            f"note that the run has added {enumerated(added)}: while the source lacks such a field, Helm and a sync"
+            " keep the field, even in a rollback"
+            + ("; an upgrade fails if it sets that probe with another handler" if is_probe else "")
+        )
+    return sentences
+
+
+def _with_policy(healers: Sequence[Healer]) -> list[Application]:
+    applications = [healer.application for healer in healers if healer.application]
+    return [application for application in applications if application.policy is not None]
+
+
+def _source_of(stateful_set: Object) -> str:
     owners = stateful_set["metadata"].get("ownerReferences") or []
     sources = [f"{each['kind']} {each['name']}" for each in owners]
     sources += [f"the source that {tool} applies" for tool, _, _ in appliers(stateful_set)]
     sources += [f"the Helm release {release}"] if (release := helm_release_of(stateful_set)) else []
-    if not (sources and edits):
-        return ""
-    values = {} if owners else values_for(stateful_set, container, edits)
-    if not values or has_password(values):
-        return f"keep {change} only if {sources[0]} gets the same change"
-    note = f" ({BELOW_ETCD})" if is_subchart(stateful_set, container) else ""
-    return f"keep {change} only if {sources[0]} gets these values{note}: {json.dumps(values, separators=(',', ':'))}"
+    return sources[0] if sources else ""
+
+
+def _change(stateful_set: Object, container: Object, edits: Sequence[Edit]) -> str:
+    values, others = values_for(stateful_set, container, edits)
+    if not values or has_password(values) or stateful_set["metadata"].get("ownerReferences"):
+        return f"the same change ({', '.join(diff_of(edits))})"
+    notes = notes_on_values(stateful_set, container, edits)
+    notes += [f"no value is known for {line}" for line in diff_of(others)]
+    note = f" ({'; '.join(notes)})" if notes else ""
+    return f"these values{note}: {json.dumps(values, separators=(',', ':'))}"

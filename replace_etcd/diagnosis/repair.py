@@ -25,7 +25,7 @@ from replace_etcd.diagnosis.hooks import harm_of_hook
 from replace_etcd.diagnosis.incident import Incident
 from replace_etcd.diagnosis.membership import recovery_adds_members, repair_of_listener
 from replace_etcd.diagnosis.never_formed import has_never_formed, repair_to_form
-from replace_etcd.diagnosis.owners import what_makes_it_last, what_to_pause
+from replace_etcd.diagnosis.owners import what_makes_it_last, what_to_commit
 from replace_etcd.diagnosis.password import wrong_password
 from replace_etcd.diagnosis.pending import edited_template
 from replace_etcd.diagnosis.pod import Finding, last_termination
@@ -291,9 +291,8 @@ def _with_precautions(
         "together": together,
         "hook": hook,
         "has_no_data": has_never_formed(observed),
-        "owner": for_the_owner(observed, repair),
     }
-    return repair.model_copy(update=update)
+    return for_the_owner(observed, repair.model_copy(update=update))
 
 
 def _probe_is_faster(observed: Observation, hook: str) -> bool:
@@ -335,15 +334,19 @@ def _suspensions(
     return suspended
 
 
-def for_the_owner(observed: Observation, repair: Repair) -> list[str]:
-    """Return what to pause, and what makes the edits last."""
-    found, etcd = observed.stateful_set, observed.container
-    clauses = [
-        what_to_pause(found),
-        what_makes_it_last(found, etcd, repair.edits, "the change"),
-        what_makes_it_last(found, etcd, repair.space.edits if repair.space else [], "a higher quota"),
-    ]
-    return [*filter(None, clauses)]
+def for_the_owner(observed: Observation, repair: Repair) -> Repair:
+    """Return the repair with what makes its edits last."""
+    found, etcd, space = observed.stateful_set, observed.container, repair.space
+    clauses = [what_makes_it_last(found, etcd, repair.edits, "the change")]
+    if space:
+        clauses.append(what_makes_it_last(found, etcd, space.edits, "a higher quota"))
+        space = space.model_copy(
+            update={"to_commit": what_to_commit(found, etcd, [*repair.edits, *space.edits])}
+        )
+    to_commit = what_to_commit(found, etcd, repair.edits)
+    return repair.model_copy(
+        update={"owner": [*filter(None, clauses)], "to_commit": to_commit, "space": space}
+    )
 
 
 def has_spare_voter(voters: int, down: Sequence[str]) -> bool:

@@ -8,6 +8,7 @@ from pydantic.json_schema import SkipJsonSchema, WithJsonSchema
 
 from replace_etcd.models import Input, Message
 from replace_etcd.models.data_volume import Claim, EmptyDir, HostPath, UnknownVolume
+from replace_etcd.models.healer import Healer
 from replace_etcd.models.internal import Internal
 from replace_etcd.models.kept_data import KeptDirectory
 from replace_etcd.models.planned_template import PlannedTemplate
@@ -515,6 +516,8 @@ class RecoveryTarget(UtilityPodPart, CredentialsPart):
     password_change: IfSet[PasswordChange | None] = None
     """Set if root's password may be all that is wrong, and after the examination only if etcd rejects it."""
     repair: IfSet[Repair | None] = None
+    healers: IfSet[list[Healer]] = []
+    """As the plan has found them, with the policies that a person restores afterwards."""
     served: IfSet[list[str]] = []
     """The pods whose members followed a leader right before the first change."""
     template: IfSet[PlannedTemplate | None] = None

@@ -4,6 +4,7 @@ from typing import Any, Self
 
 from replace_etcd.models import Message
 from replace_etcd.models.target import IfSet
+from replace_etcd.models.way_out import WayOut
 
 
 class Edit(Message):
@@ -48,6 +49,8 @@ class Space(Message):
     together: bool = False
     why_not_raised: str = ""
     compacts_by_itself: bool = False
+    to_commit: IfSet[list[str]] = []
+    """What replaces `Repair.to_commit` if the quota is raised."""
 
 
 class Repair(Message):
@@ -80,7 +83,9 @@ class Repair(Message):
     hook: str = ""
     """What the preStop hook does, if it may remove the member."""
     owner: list[str] = []
-    """What to pause, and what makes the change last, as clauses of the plan."""
+    """What makes the change last, as clauses of the plan."""
+    to_commit: IfSet[list[str]] = []
+    """The same as sentences of the result."""
     needs_root: IfSet[bool] = False
     """Whether the members deny their status, so that only the examination can complete this value."""
     has_no_data: IfSet[bool] = False
@@ -101,6 +106,11 @@ class Repair(Message):
     def to_put_back(self) -> list[Edit]:
         """The edits that end every suspension."""
         return [each.inverse for each in reversed([*self.suspended_earlier, *self.suspended])]
+
+    @property
+    def ways_to_commit(self) -> list[WayOut]:
+        """What a person has to do if the edits stay."""
+        return [WayOut.of(sentence) for sentence in self.to_commit]
 
     @property
     def left_alone(self) -> list[str]:

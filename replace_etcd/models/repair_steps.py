@@ -15,6 +15,7 @@ class ChangeInput(RecoveryInput):
     restarted: list[str] = []
     """The pods that have to restart even if they have the new template."""
     only_if_healthy: bool = False
+    is_pause_stated: IfSet[bool] = False
 
 
 class TemplateChanged(StepResult):

@@ -8,6 +8,7 @@ from replace_etcd.cluster import CONFIG_MAP, POD, SERVICE, Object
 from replace_etcd.diagnosis.cautions import reasons_against_restart
 from replace_etcd.diagnosis.etcd_start import check_force_new_cluster
 from replace_etcd.diagnosis.hooks import may_run_harmful_hook
+from replace_etcd.diagnosis.owners import check_pause, check_upgrades
 from replace_etcd.diagnosis.safe_start import before_a_start, has_option, pods_with_option
 from replace_etcd.errors import Conflict, Forbidden, Invalid
 from replace_etcd.etcd.etcdctl import CLIENT_PORT
@@ -39,6 +40,7 @@ from replace_etcd.observation.replica import visible_nodes
 from replace_etcd.observation.value import Observation
 from replace_etcd.recovery.choice.findings import check_v2_keys
 from replace_etcd.recovery.clients import find_clients
+from replace_etcd.recovery.healers import read_healers
 from replace_etcd.recovery.members import describe_members
 from replace_etcd.recovery.peer_urls import check_advertised
 from replace_etcd.recovery.volumes.in_place import UNKNOWN_DIGEST, stopped_pod
@@ -87,6 +89,7 @@ async def plan_target(
         restart_obstacles=[*reasons_against_restart(observed)],
         keeps_pods=_keeps_pods(observed, members),
         quota=_quota_of(container),
+        healers=await read_healers(tools.cluster, observed.stateful_set),
         tolerations=template.get("tolerations") or [],
         pull_secrets=template.get("imagePullSecrets") or [],
         **_credentials(observed, members[0], tools.settings, request.client_secret),
@@ -107,6 +110,7 @@ async def plan_target(
         checks.append(Check.warn("not visible", evidence))
     if request.action is not Action.DELETE_OLD_DATA:
         checks += [*_check_controllers(observed, target), *_check_start(observed, target)]
+        checks += _check_healers(observed, target, is_repair=is_repair)
         target, of_stop = await with_admitted_stop(tools, observed, target)
         target, of_clients = await _with_clients(tools, observed, target)
         target, of_service = await _with_service(tools, observed, target)
@@ -199,12 +203,17 @@ def _check_controllers(observed: Observation, target: RecoveryTarget) -> list[Ch
         checks += Impact.STOPS_ALL.concerns(
             Check.warn("controller", evidence, "pause that controller before you approve")
         )
-    for tool, sign, pause in [] if target.keeps_pods else appliers(observed.stateful_set):
-        evidence = f"{tool} ({sign}) may scale the StatefulSet up again; the run then rolls back"
-        checks += Impact.STOPS_ALL.concerns(
-            Check.warn(tool, evidence, f"pause it before you approve: {pause}")
-        )
     return checks
+
+
+def _check_healers(observed: Observation, target: RecoveryTarget, *, is_repair: bool) -> list[Check]:
+    if is_repair:
+        holds = "the run holds before it edits the StatefulSet, until it sees each pause or you state it"
+        return [*check_pause(target.healers, holds), *check_upgrades(observed.stateful_set)]
+    if target.keeps_pods or not any(appliers(observed.stateful_set)):
+        return []
+    rolls_back = "a sync may scale the StatefulSet up again; the run then rolls back"
+    return Impact.STOPS_ALL.concerns(*check_pause(target.healers, rolls_back))
 
 
 def _check_start(observed: Observation, target: RecoveryTarget) -> list[Check]:

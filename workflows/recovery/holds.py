@@ -15,6 +15,7 @@ from workflows.recovery.run import Ended, Run
 with workflow.unsafe.imports_passed_through():
     from activities.record import RecoveryRecordActivities as Record
     from activities.recovery_cluster import RecoveryMemberActivities as Members
+    from replace_etcd.errors import NotPaused
     from replace_etcd.models.ending import Quotation, Statement, reason_fields
     from replace_etcd.models.failure import Failure
     from replace_etcd.models.phase import Phase
@@ -27,6 +28,7 @@ with workflow.unsafe.imports_passed_through():
 
 STAYS = ("the clients stay stopped, and the old data is kept on each volume", "do not scale etcd yourself")
 OR_NEW_VOLUME = (WayOut.of("a member that has lost its node or its claim gets a new volume after retry"),)
+RETRY_STATES_PAUSE = WayOut.of("with retry, you state each pause that the run cannot read")
 OR_UNDO = (
     WayOut.of("if a majority serves, retry finishes without the other members"),
     WayOut.of("to return to the old data instead, resolve abandon, and then recover with --undo"),
@@ -60,15 +62,16 @@ async def with_holds(run: Run, steps: Callable[[Run], Awaitable[Failure | str]])
 
 
 async def hold_until_paused(run: Run, error: StepFailed) -> None:
-    """Hold after somebody has reverted a repair's edit. Returns after `retry`; otherwise the run rolls back."""
+    """Hold for a healer, or after a revert. Returns after `retry`; otherwise the run rolls back."""
     run.steps.enter(Phase.HELD)
-    question = held(error.failure, ["no further member is stopped"])
+    question = held(error.failure, ["the run stops no member"], [RETRY_STATES_PAUSE])
     await run.compensate(Record.note_recovery_reason, outcome=None, **reason_fields(quoted_reason(question)))
     resolution, _ = await run.questions.hold(run.request.limits.hold, question)
     if run.steps.stop_requested:
         raise Stopped
     if resolution is None or resolution.choice is Choice.ABANDON:
         raise error
+    run.is_pause_stated |= error.kind == NotPaused.type_name
 
 
 async def _observe_members(run: Run) -> None:

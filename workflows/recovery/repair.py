@@ -1,7 +1,7 @@
 """Repairs an etcd whose data is sound: changes the pod template, restarts members, and frees space.
 
 There is no point of no return. A rollback stops no member that serves, and takes the change back unless it has helped.
-If somebody reverts the change, the run stops no further member, and holds.
+While a healer is not paused, or if somebody reverts the change, the run stops no further member, and holds.
 """
 
 from collections.abc import Sequence
@@ -25,7 +25,7 @@ with workflow.unsafe.imports_passed_through():
     from activities.repair_template import RepairTemplateActivities as Template
     from replace_etcd.diagnosis.alarms import way_for_live_data
     from replace_etcd.diagnosis.quota import FULL, in_mebibytes
-    from replace_etcd.errors import ChangeReverted, NoProgress
+    from replace_etcd.errors import ChangeReverted, NoProgress, NotPaused
     from replace_etcd.models.ending import Refusal
     from replace_etcd.models.failure import Failure
     from replace_etcd.models.phase import Phase
@@ -59,7 +59,8 @@ async def carry_out(run: Run) -> Failure:
     left = [] if diagnosis.is_healthy or not diagnosis.next else [diagnosis.next.way_out]
     changed = [f"changed {', '.join(dict.fromkeys(each.field for each in repair.edits))}"] if repair.edits else []
     findings = [*changed, *done, *([diagnosis.summary] if left else [])]
-    return Failure(cause="nothing was restored, and no write was lost", findings=findings, remedies=left)
+    remedies = [*left, *repair_in(run.target).ways_to_commit]
+    return Failure(cause="nothing was restored, and no write was lost", findings=findings, remedies=remedies)
 
 
 async def _free_space(run: Run, space: Space) -> list[str]:
@@ -91,6 +92,7 @@ async def _raise_quota(run: Run, space: Space) -> None:
         edits=[*repair.edits, *space.edits],
         suspended=[*repair.suspended, *space.suspended],
         rolls_out=True,
+        to_commit=space.to_commit,
     )
     serving = [pod for pod in run.target.member_pods if pod not in repair.down]
     await _roll_out(run, [*space.edits, *space.suspended], serving, together=space.together)
@@ -149,7 +151,10 @@ async def _roll_out(
             for pod in first.serving:
                 await _follow_up(run, await run.step(Members.restart_member, pod=pod, **plan))
         except StepFailed as error:
-            if error.kind != ChangeReverted.type_name or not run.steps.can_roll_back:
+            if (
+                error.kind not in (ChangeReverted.type_name, NotPaused.type_name)
+                or not run.steps.can_roll_back
+            ):
                 raise
             await hold_until_paused(run, error)
             run.steps.enter(Phase.STOPPING)

@@ -5,7 +5,7 @@ from temporalio import workflow
 from workflows.engine import versions
 from workflows.engine.errors import StepFailed
 from workflows.recovery import repair
-from workflows.recovery.holds import wait_until_nodes_are_off, with_holds
+from workflows.recovery.holds import hold_until_paused, wait_until_nodes_are_off, with_holds
 from workflows.recovery.run import Run
 
 with workflow.unsafe.imports_passed_through():
@@ -16,7 +16,7 @@ with workflow.unsafe.imports_passed_through():
     from activities.recovery_data import RecoverySourceActivities as Source
     from activities.recovery_peer_urls import RecoveryPeerUrlActivities as PeerUrls
     from activities.recovery_workloads import RecoveryWorkloadActivities as Workloads
-    from replace_etcd.errors import PreconditionFailed
+    from replace_etcd.errors import NotPaused, PreconditionFailed
     from replace_etcd.models.etcd_diagnosis import Trait
     from replace_etcd.models.failure import Failure
     from replace_etcd.models.phase import Phase
@@ -51,10 +51,7 @@ async def carry_out(run: Run) -> Failure | str:
 
 
 async def _stop(run: Run) -> None:
-    await run.step(Source.confirm_lost_quorum)
-    run.steps.enter(Phase.STOPPING)
-    if run.target.repair:
-        await repair.suspend(run)                                             # ETCD_DISASTER_RECOVERY
+    await _prepare_stop(run)
     await run.step(Workloads.stop_clients)
     if blocked := run.target.pods_to_block:                                   # after a rename, with a preStop hook
         await run.step(PeerUrls.block_etcd, pods=blocked)
@@ -95,8 +92,26 @@ async def _switch_and_start(run: Run) -> Failure | str:
     still_suspended = await _put_back(run) if run.target.repair else ""
     await run.step(Record.delete_recovery_record)
     aside = SET_ASIDE if run.sets_writes_aside else ""
-    return Failure.of(str(run.target.loss or ""), aside, unverified, still_suspended, run.snapshot_copy.warning)
+    done = Failure.of(str(run.target.loss or ""), aside, unverified, still_suspended, run.snapshot_copy.warning)
+    return done.with_remedies(*run.target.repair.ways_to_commit) if run.target.repair else done
 # fmt: on
+
+
+async def _prepare_stop(run: Run) -> None:
+    """Suspend ETCD_DISASTER_RECOVERY if that is planned. The quorum may return during a hold for a healer."""
+    while True:
+        await run.step(Source.confirm_lost_quorum)
+        run.steps.enter(Phase.STOPPING)
+        try:
+            if run.target.repair:
+                await repair.suspend(run)
+        except StepFailed as error:
+            if error.kind != NotPaused.type_name:
+                raise
+            await hold_until_paused(run, error)
+            run.steps.enter(Phase.STOPPING)
+        else:
+            return
 
 
 async def _put_back(run: Run) -> Failure | str:

@@ -12,7 +12,8 @@ from workflows.engine.snapshot_copy import SnapshotCopy
 from workflows.recovery.steps import Steps
 
 with workflow.unsafe.imports_passed_through():
-    from replace_etcd.models.ending import reason_from
+    from replace_etcd.diagnosis.owners import PAUSE, ways_to_resume
+    from replace_etcd.models.ending import Statement, reason_from
     from replace_etcd.models.failure import Failure
     from replace_etcd.models.phase import Phase
     from replace_etcd.models.plan import Check, Impact
@@ -42,6 +43,18 @@ class Report(RunReport[RecoveryRequest]):
     def _after_success(self, told: Situation) -> Situation:
         return after_recovery(told, self.plan.recovery) if self.plan and self.plan.recovery else told
 
+    def _explain(self, outcome: Outcome, reason: Failure | str, stays: Sequence[Statement]) -> Situation:
+        """Whoever has read the plan may have paused the healers, however the run has ended."""
+        told, plan = super()._explain(outcome, reason, stays), self.plan
+        if outcome is Outcome.PLANNED or not (plan and plan.actions and (target := plan.recovery)):
+            return told
+        has_warned = any(check.name == PAUSE for check in plan.checks)
+        needs_pause = (
+            has_warned or target.repair or (target.procedure.switches_data and not target.keeps_pods)
+        )
+        last = ways_to_resume(target.healers) if needs_pause else []
+        return told.model_copy(update={"remedy": [*told.remedy, *last]})
+
 
 class Run(BaseRun[RecoveryRequest, Steps, Report]):
     """What the procedures of one recovery share."""
@@ -65,6 +78,8 @@ class Run(BaseRun[RecoveryRequest, Steps, Report]):
         """The checks that apply only if an examination selects another procedure."""
         self.is_incomplete = False
         """Whether a compensation has left something for another run."""
+        self.is_pause_stated = False
+        """Whether a person has answered the hold for the healers with `retry`."""
         self.snapshot_copy = SnapshotCopy(self.steps, self.report)
 
     @property
@@ -128,6 +143,7 @@ class Run(BaseRun[RecoveryRequest, Steps, Report]):
             "pods": [each.pod for each in self.target.members],
             "request": self.request,
             "fingerprints": self.fingerprints,
+            "is_pause_stated": self.is_pause_stated,
         }
 
     def _remember(self, result: StepResult) -> None:

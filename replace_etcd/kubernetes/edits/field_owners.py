@@ -11,15 +11,17 @@ from datetime import datetime
 from typing import Any
 
 from replace_etcd.cluster import Object
+from replace_etcd.kubernetes.argo_cd import ARGO_CD, UNKNOWN, tracked_by
 from replace_etcd.models import Message
 
 APPLY = "Apply"
 RUN_BY_PEOPLE = ("kubectl", "helm", "Terraform", "pulumi")
 """Prefixes of the default field manager names of tools that people run by hand."""
 APPLIERS = {
-    "Argo CD": (
+    ARGO_CD: (
         ("argocd.argoproj.io/", "argocd-"),
-        "argocd app set {name} --sync-policy none; under an ApplicationSet, turn automated sync off in its template",
+        "argocd app set {name} --sync-policy none, with --source-position 1 for several sources; before that, note the"
+        " sync policy, and pause each parent Application or ApplicationSet",
     ),
     "Flux": (("kustomize.toolkit.fluxcd.io/",), "flux suspend kustomization {name} -n {namespace}"),
     "Flux's helm-controller": (
@@ -100,6 +102,5 @@ def appliers(stateful_set: Object) -> Iterator[tuple[str, str, str]]:
     for tool, (prefixes, pause) in APPLIERS.items():
         if found := [sign for sign in signs if sign.startswith(prefixes)]:
             own = {key.rpartition("/")[2]: value for key, value in marks.items() if key.startswith(prefixes)}
-            tracking_id = own.get("tracking-id") or own.get("instance", "NAME")
-            name = own.get("name") or tracking_id.partition(":")[0]
+            name = (tracked_by(stateful_set) if tool == ARGO_CD else own.get("name")) or UNKNOWN
             yield tool, found[0], pause.format(name=name, namespace=own.get("namespace", "NAMESPACE"))

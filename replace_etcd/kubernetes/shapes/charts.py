@@ -28,6 +28,7 @@ _OF_BITNAMI_CHART = re.compile(
 )
 """The variables that the chart writes itself. `extraEnvVars` follow the last of them."""
 BELOW_ETCD = "in the charts of Milvus, APISIX and Mayastor, etcd's values are below `etcd`"
+GLOBAL_REGISTRY = "unset `global.imageRegistry`, which overrides the registry of every image"
 
 
 class Image(NamedTuple):
@@ -109,22 +110,27 @@ CHARTS: dict[str, Callable[[Object, Object, Edit], Object]] = {BITNAMI: _of_bitn
 """For each chart, the values for one edit, by their dotted names; none if no value is known to make that edit."""
 
 
-def values_for(stateful_set: Object, container: Object, edits: Sequence[Edit]) -> Object:
-    """Return the values with which the chart writes the edited template; empty unless every edit has a value."""
+def values_for(stateful_set: Object, container: Object, edits: Sequence[Edit]) -> tuple[Object, list[Edit]]:
+    """Return the values with which the chart makes these edits, and the edits for which no value is known."""
     chart = CHARTS.get(recognise(stateful_set, container)[0].name)
-    of_sidecar = any(each.path[1] == "containers" and each.path[2] != container["name"] for each in edits)
-    if chart is None or of_sidecar or any(each.config_map for each in edits):
-        return {}
-    template = applied(stateful_set["spec"]["template"], edits)
+    template = applied(stateful_set["spec"]["template"], [edit for edit in edits if not edit.config_map])
     edited = value_at(template, ["spec", "containers", container["name"]])
-    found = [chart(template, edited, each) for each in edits]
-    values = [Edit(path=name.split("."), after=value) for each in found for name, value in each.items()]
-    return applied({}, values) if all(found) else {}
+    values, others = list[Edit](), list[Edit]()
+    for edit in edits:
+        is_of_sidecar = edit.path[1:2] == ["containers"] and edit.path[2:3] != [container["name"]]
+        found = chart(template, edited, edit) if chart and not (edit.config_map or is_of_sidecar) else {}
+        values += [Edit(path=name.split("."), after=value) for name, value in found.items()]
+        others += [] if found else [edit]
+    return applied({}, values), others
 
 
-def is_subchart(stateful_set: Object, container: Object) -> bool:
-    """Whether other charts include this chart. The objects do not show whether this release does."""
-    return recognise(stateful_set, container)[0].name == BITNAMI
+def notes_on_values(stateful_set: Object, container: Object, edits: Sequence[Edit]) -> list[str]:
+    """The objects show neither whether another chart includes this chart, nor which value has set the registry."""
+    if recognise(stateful_set, container)[0].name != BITNAMI:
+        return []
+    images = [edit for edit in edits if edit.path[-1] == "image" and not edit.config_map]
+    has_moved = any(Image.of(edit.before).registry != Image.of(edit.after).registry for edit in images)
+    return [BELOW_ETCD, GLOBAL_REGISTRY] if has_moved else [BELOW_ETCD]
 
 
 def helm_release_of(stateful_set: Object) -> str:

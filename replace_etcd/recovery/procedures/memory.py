@@ -68,4 +68,4 @@ def _with_limit(observed: Observation, repair: Repair, wanted: str, limit: str) 
     lower = repair.model_copy(
         update={"edits": edits, "sentence": f"{repair.sentence}; {limit} fits instead of {wanted}"}
     )
-    return lower.model_copy(update={"owner": for_the_owner(observed, lower)})
+    return for_the_owner(observed, lower)

@@ -103,7 +103,7 @@ async def check_repair(tools: Toolbox, observed: Observation, repair: Repair) ->
 
 
 def of_repair(target: RecoveryTarget) -> list[str]:
-    """Return the plan of a repair. What a person has to do beforehand comes first."""
+    """Return the plan of a repair. What a person has to do comes first."""
     repair = repair_in(target)
     service = (
         [f"let the headless Service publish every pod of {target.stateful_set}"] if repair.service else []

@@ -12,12 +12,14 @@ from replace_etcd.temporal.replacements import has_worker
 from tests.lab.ui.incident import incident_tools
 from tests.support.backends.lab import connected_to
 from tests.support.clients.browser import PHONE, chromium, follow, press, window
+from tests.support.gitops.argo_cd import running_argo_cd
+from tests.support.gitops.team import Team, keeping_quorum
 from tests.support.lab.kubectl import Kubectl
 from tests.support.product import product_behind_proxy, product_in_lab, running_product, until
 from tests.support.recoveries.recovery import approve, next_question, read, recover, start_recovery
 from tests.support.recoveries.repairs import FIRST, LAST, QUOTA, ROLLING, SECOND, WRONG, Troubles
 from tests.support.remedies.diagnosing import advises, diagnosed_when, has_problem, is_healthy
-from tests.support.remedies.way_out import check_of
+from tests.support.remedies.way_out import carries_out, check_of
 from tests.support.replacements.obstacles import cordoned, frozen, keeps_running, start_of, tainted
 from tests.support.rights.rbac import FILE
 from tests.support.rights.worker_account import identity
@@ -35,33 +37,52 @@ async def full_of_live_data(product):
 
 
 @pytest.mark.tier("ci")
-async def test_a_reverted_change_stops_no_further_member_and_holds(tmp_path):
-    async with product_behind_proxy(tmp_path, OPTIONS, REPLACE_ETCD_SNAPSHOT_DIR=str(tmp_path)) as product:
-        troubles = await full_of_live_data(product)
-        applied, content = (await product.stateful_set())["spec"], await read(product, FIRST)
+@pytest.mark.needs("argo-cd", "git")
+@carries_out("diagnosis.owners.way_to_pause_healers", "diagnosis.owners.ways_to_resume")
+async def test_quota_is_raised_only_while_argo_cd_and_its_parent_are_paused(tmp_path):
+    async with (
+        product_behind_proxy(tmp_path, OPTIONS, REPLACE_ETCD_SNAPSHOT_DIR=str(tmp_path)) as product,
+        running_argo_cd(product.lab.kubeconfig, tmp_path) as argo,
+    ):
+        troubles, team = await full_of_live_data(product), Team(product, argo)
+        await argo.adopt(await product.stateful_set(), has_parent=True)
+        generation, content = (
+            (await product.stateful_set())["metadata"]["generation"],
+            await read(product, FIRST),
+        )
+        *others, _ = (await troubles.container())["args"]
+        higher = f"--quota-backend-bytes={2 * QUOTA}"
         starts = {pod: await start_of(product, pod) for pod in (SECOND, LAST)}
         handle = await start_recovery(product)
-        await next_question(product, handle)
-        await handle.signal("approve", {"approver": "ann", "confirm": STATEFUL_SET})  # as tctl does
+        assert {"pause", "upgrade"} <= {
+            check.name for check in (await next_question(product, handle)).verdicts
+        }
+        async with keeping_quorum(product):
+            await handle.signal("approve", {"approver": "ann", "confirm": STATEFUL_SET})  # as tctl does
+            await team.paste(await team.held(handle, "argocd/root syncs automatically"))
+            assert (await product.stateful_set())["metadata"]["generation"] == generation
 
-        async def is_stopping_the_first():
-            assert not (await product.progress(handle)).outcome
-            return FIRST not in await troubles.running()
+            async def is_stopping_the_first():
+                progress = await product.progress(handle)
+                assert (progress.outcome, progress.waiting_for) == (None, None), progress.reason
+                return FIRST not in await troubles.running()
 
-        await until(is_stopping_the_first)
-        await product.kube.patch(
-            "statefulsets", STATEFUL_SET, [{"op": "replace", "path": "/spec", "value": applied}], NAMESPACE
-        )
-        held = await next_question(product, handle, "approval")
-        assert (held.waiting_for, "has reverted" in held.reason) == ("resolve", True), held
-        assert {pod: await start_of(product, pod) for pod in starts} == starts
+            # Somebody syncs in spite of the plan, while a finalizer keeps the first member down.
+            await product.kube.patch("pods", FIRST, {"metadata": {"finalizers": ["lab/slow"]}}, NAMESPACE)
+            await team.retry(handle)
+            await until(is_stopping_the_first)
+            await argo.sync()
+            await product.kube.patch("pods", FIRST, {"metadata": {"finalizers": None}}, NAMESPACE)
+            await team.held(handle, "has reverted")
+            assert {pod: await start_of(product, pod) for pod in starts} == starts
 
-        await handle.execute_update("resolve", {"choice": "retry", "by": "ann"})
-        result = await product.result(handle)
-        assert (result.outcome, result.left, result.etcd.healthy) == ("recovered", [], 3), result.reason
+            await team.retry(handle)
+            result = await team.result(handle)
+            await team.commit_and_resume(result, higher, args=[*others, higher])
+        assert (result.left, result.etcd.healthy) == ([], 3), result.reason
         assert result.snapshot.size > QUOTA / 2
         found = await product.stateful_set()
-        assert f"--quota-backend-bytes={2 * QUOTA}" in (await troubles.container())["args"]
+        assert higher in (await troubles.container())["args"]
         assert (found["spec"]["updateStrategy"], await troubles.notes()) == (ROLLING, {})
         assert FIELD_MANAGER not in [each["manager"] for each in found["metadata"]["managedFields"]]
         assert (await read(product, LAST), await troubles.has_alarm()) == (content, False)

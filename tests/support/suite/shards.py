@@ -62,7 +62,7 @@ SHARDS = {
     13: tuple(f"{ROW}{name}" for name in ("in place", "runbook", "restore")),
     14: tuple(f"{ROW}{name}" for name in ("undo", "delete old data", "add members")),
     15: tuple(f"{ROW}{name}" for name in ("start pods", "update peer urls", "set password")),
-    16: ("lab/disturbances/",),
+    16: ("nodes/test_argo_cd", "lab/disturbances/"),
 }
 """The beginnings of test ids, without `tests/`. A test belongs to the shard with the longest beginning that fits."""
 

@@ -2,6 +2,7 @@
 
 from replace_etcd.models.etcd_diagnosis import Cure, EtcdDiagnosis
 from replace_etcd.models.failure import Failure
+from replace_etcd.models.healer import Healer
 from replace_etcd.models.plan import Check
 from replace_etcd.models.recovery import Addition, HeldBack, PasswordChange, Procedure, Renaming
 from replace_etcd.models.recovery_steps import PlanConfirmed, QuorumReached, TargetUpdated
@@ -36,9 +37,9 @@ PARTS = {
 }
 
 
-def select(script, procedure):
+def select(script, procedure, **more):
     script_recovery(script)
-    fields = {"procedure": procedure, **PARTS.get(procedure, {})}
+    fields = {"procedure": procedure, **PARTS.get(procedure, {}), **more}
     target = script.answers["examine_data"].target.model_copy(update=fields)
     plan = script.answers["plan_recovery"].plan.model_copy(update={"recovery": target})
     script.answers["plan_recovery"] = PreflightResult(plan=plan)
@@ -85,6 +86,22 @@ async def test_a_retry_does_not_renew_the_approval(scripted, script):
     _, result = await scripted.failure(run)
     assert (result.outcome, "change_template" in script.calls) == ("rolled_back", False)
     assert script.inputs["confirm_recovery_plan"]["has_begun"]
+
+
+async def test_only_a_retry_states_a_pause_and_every_end_says_to_resume(scripted, script):
+    for procedure in (Procedure.CHANGE_TEMPLATE, Procedure.RESTORE):
+        select(script, procedure, repair=Repair(sentence="", failed=PODS[:1]), healers=[Healer(name="Flux")])
+        for step in ("keep_source_snapshot", "restore_beside_old_data"):
+            script.answers[step] = script.answers["examine_data"]
+        script.fail("change_template", "NotPaused")
+        run = await asked_after_approval(scripted, "resolve")
+        assert "is_pause_stated" not in script.inputs["change_template"]
+        script.fail("change_template")
+        await run.execute_update("resolve", {"choice": "retry", "by": "ann"})
+        _, result = await scripted.failure(run)
+        assert script.inputs["change_template"]["is_pause_stated"]
+        assert ("confirm_lost_quorum" in script.calls) is (procedure is Procedure.RESTORE)
+        assert "resume Flux" in result.situation.remedy[-1].sentence
 
 
 async def test_a_recovery_is_not_rolled_back_while_a_member_that_served_is_down(scripted, script):

@@ -9,6 +9,7 @@ from replace_etcd.diagnosis.alarms import killed_for_alarm
 from replace_etcd.diagnosis.causes.table import incident_of
 from replace_etcd.diagnosis.cautions import cautions_about
 from replace_etcd.diagnosis.next_action import assess
+from replace_etcd.diagnosis.owners import what_to_commit
 from replace_etcd.diagnosis.repair import repair_of
 from replace_etcd.diagnosis.repairs import way_for_healthy_etcd
 from replace_etcd.etcd.client_pod import TrialClient
@@ -17,6 +18,7 @@ from replace_etcd.kubernetes.edits.halted_rollout import FORMER, SUSPENDED, resu
 from replace_etcd.kubernetes.shapes.template_edits import applied, diff_of
 from replace_etcd.models.hashes import DataComparison, HashKv
 from replace_etcd.models.recovery import RecoveryRequest
+from replace_etcd.models.repair import Edit
 from replace_etcd.observation.value import Logs, MajorityView, NodeEvidence
 from replace_etcd.recovery.procedures.repair import advised_repair
 from tests.unit.diagnosis import examples as ex
@@ -315,13 +317,13 @@ SCRIPTS = {"env": [{"name": "ETCD_ON_K8S", "value": "yes"}]}
     ("metadata", "container", "words"),
     [
         (HELM, SCRIPTS, '{"resources":{"limits":{"memory":"1Gi"},"requests":{"cpu":"1","memory":"96Mi"}}}'),
-        (HELM, {}, "only if the Helm release shop gets the same change"),
-        ({"labels": {"argocd.argoproj.io/instance": "shop"}}, {}, "pause Argo CD (argocd app set shop"),
-        ({"labels": {"kustomize.toolkit.fluxcd.io/name": "shop"}}, SCRIPTS, "first pause Flux"),
+        (HELM, {}, "only if, after the run, the Helm release shop gets the same change"),
+        ({"labels": {"argocd.argoproj.io/instance": "shop"}}, {}, "the source that Argo CD applies"),
+        ({"labels": {"kustomize.toolkit.fluxcd.io/name": "shop"}}, SCRIPTS, "the source that Flux applies"),
         (
             {"ownerReferences": [{"apiVersion": "a/v1", "kind": "Store", "name": "b"}]},
             {},
-            "controller of Store b",
+            "Store b gets",
         ),
     ],
 )
@@ -348,7 +350,38 @@ def test_no_values_are_given_for_a_variable_that_the_chart_has_not_taken_from_th
     quota = {"name": "ETCD_QUOTA_BACKEND_BYTES", "value": str(QUOTA)}
     etcd = Installed(env=[*SCRIPTS["env"], quota, {"name": "ETCD_CLUSTER_DOMAIN", "value": "a"}])
     etcd.stateful_set["metadata"] |= HELM
-    assert repair_for(full(etcd)).owner[0].endswith("the Helm release shop gets the same change")
+    assert "the Helm release shop gets the same change" in repair_for(full(etcd)).owner[0]
+
+
+ETCD = ["spec", "containers", "etcd"]
+MOVED = Edit(
+    path=[*ETCD, "image"], before="public.ecr.aws/bitnami/etcd:3", after="docker.io/bitnamilegacy/etcd:3"
+)
+
+
+@pytest.mark.parametrize(
+    ("edits", "words", "absent"),
+    [
+        ([MOVED], "unset `global.imageRegistry`", "has added"),
+        ([MOVED.model_copy(update={"before": "docker.io/bitnami/etcd:3"})], '"image":{', "imageRegistry"),
+        (
+            [MOVED, Edit(path=["spec", "hostPID"], before=True)],
+            'known for hostPID: - true): {"image"',
+            "has added",
+        ),
+        ([Edit(path=[*ETCD, "startupProbe"], after={"exec": {}})], "with another handler", "no value"),
+        (
+            [Edit(path=[*ETCD, "resources"], after={"requests": {}})],
+            "has added containers.etcd.resources",
+            "handler",
+        ),
+    ],
+)
+def test_result_says_what_helm_needs_and_keeps(edits, words, absent):
+    etcd = Installed(**SCRIPTS)
+    etcd.stateful_set["metadata"] |= HELM
+    text = " ".join(what_to_commit(etcd.stateful_set, etcd.container, edits))
+    assert (words in text, absent in text) == (True, False), text
 
 
 @pytest.mark.parametrize(

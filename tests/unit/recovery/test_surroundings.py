@@ -6,11 +6,12 @@ from types import SimpleNamespace
 import pytest
 
 from replace_etcd.cluster import CommandResult
+from replace_etcd.diagnosis.owners import healers_of
 from replace_etcd.errors import PreconditionFailed
 from replace_etcd.kubernetes.pods.utility_pod import SCRATCH
 from replace_etcd.observation.value import Observation
 from replace_etcd.recovery.members import _relabels
-from replace_etcd.recovery.target import _check_controllers
+from replace_etcd.recovery.target import _check_healers
 from replace_etcd.recovery.volumes.pod import recovery_pod, volume_source
 from replace_etcd.recovery.volumes.pods import _can_be_used
 from replace_etcd.recovery.volumes.volume import MemberVolume
@@ -98,6 +99,6 @@ def test_tool_that_applies_on_the_client_is_named_with_its_pause():
         "spec": {"template": {"spec": TEMPLATE}, "updateStrategy": {}},
     }
     observed = Observation(stateful_set, [], datetime.now(UTC), container={"name": "etcd", "env": []})
-    checks = _check_controllers(observed, target())
-    (warning,) = [check for check in checks if check.name == "Argo CD"]
+    planned = target().model_copy(update={"healers": healers_of(stateful_set)})
+    (warning,) = _check_healers(observed, planned, is_repair=False)
     assert "argocd app set shop " in warning.way_out

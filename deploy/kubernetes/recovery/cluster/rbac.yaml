@@ -11,6 +11,10 @@ rules:
   - apiGroups: [batch]
     resources: [cronjobs]
     verbs: [list]
+  # See whether Argo CD is paused. Without this rule, a person has to state the pause.
+  - apiGroups: [argoproj.io]
+    resources: [applications]
+    verbs: [list]
 ---
 apiVersion: rbac.authorization.k8s.io/v1
 kind: ClusterRoleBinding

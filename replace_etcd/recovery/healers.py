@@ -1,0 +1,51 @@
+"""Reads what would revert an edit of the StatefulSet, and keeps a run from editing until all of that is paused.
+
+No edit is safe beside a healer. A sync restores `RollingUpdate`, and either keeps an added field, which outdates the
+pods that have not restarted, or takes the edit back, which outdates those that have. Kubernetes then deletes an
+outdated pod, even while another member is down.
+"""
+
+from collections.abc import Sequence
+from http import HTTPStatus
+
+from replace_etcd.cluster import STATEFUL_SET, AdminCluster, Kind, Object
+from replace_etcd.diagnosis.owners import DANGER, healers_of, state_in_words, way_to_pause_healers
+from replace_etcd.errors import ClusterError, NotPaused
+from replace_etcd.kubernetes.argo_cd import APPLICATION, ARGO_CD, applies, state_of, tracked_by
+from replace_etcd.models.healer import Healer
+
+
+async def read_healers(cluster: AdminCluster, stateful_set: Object) -> list[Healer]:
+    """Return the healers in the order in which to pause them: a parent would end the pause of its child."""
+    healers, kind, found = healers_of(stateful_set), STATEFUL_SET, stateful_set
+    while parent := await _application_of(cluster, kind, found):
+        state = state_of(parent)
+        read = Healer(name=f"{ARGO_CD}'s Application {state.namespace}/{state.name}", application=state)
+        healers = [healer for healer in healers if healer.name != ARGO_CD]
+        if any(healer.name == read.name for healer in healers):  # an Application may apply itself
+            break
+        # Every Application has marks of Argo CD, also without a parent.
+        above = [healer for healer in healers_of(parent) if healer.name != ARGO_CD or tracked_by(parent)]
+        healers, kind, found = [*above, read, *healers], APPLICATION, parent
+    return healers
+
+
+def must_be_paused(healers: Sequence[Healer], *, is_stated: bool) -> None:
+    """Raise `NotPaused` unless each pause is seen. A person's word counts only for a healer that cannot be read."""
+    if any(healer.is_active or not (healer.application or is_stated) for healer in healers):
+        raise NotPaused(DANGER, findings=state_in_words(healers), remedies=[way_to_pause_healers(healers)])
+
+
+async def _application_of(cluster: AdminCluster, kind: Kind, found: Object) -> Object | None:
+    """None without the permission, or if Argo CD runs in another cluster. No mark names Argo CD's own namespace."""
+    namespace, _, name = tracked_by(found).rpartition("/")
+    if not name:
+        return None
+    try:
+        named = await cluster.find(APPLICATION, namespace or None, fields=f"metadata.name={name}")
+    except ClusterError as error:
+        if error.status in (HTTPStatus.FORBIDDEN, HTTPStatus.NOT_FOUND):
+            return None
+        raise
+    applying = [application for application in named if applies(application, kind, found)]
+    return applying[0] if len(applying) == 1 else None

@@ -1,0 +1,132 @@
+"""A run edits nothing until each healer is paused, and says how to pause and to resume."""
+
+import inspect
+from contextlib import nullcontext
+from types import SimpleNamespace
+from unittest.mock import AsyncMock
+
+import pytest
+
+from activities import repair_restarts, repair_template
+from replace_etcd.diagnosis.owners import way_to_pause_healers, ways_to_resume
+from replace_etcd.errors import ClusterError, NotPaused, NotYet
+from replace_etcd.kubernetes.argo_cd import FORMER_POLICY, tracked_by
+from replace_etcd.models.healer import Healer
+from replace_etcd.recovery.healers import must_be_paused, read_healers
+from tests.support.doubles.three_pods import FakeAdminCluster
+from tests.unit.recovery.targets import target
+
+TRACKING = "argocd.argoproj.io/tracking-id"
+HEALS = {"selfHeal": True}
+ETCD = {
+    "metadata": {
+        "name": "etcd",
+        "namespace": "shop",
+        "annotations": {TRACKING: "own:apps/StatefulSet:shop/etcd"},
+    },
+    "spec": {"template": {}},
+}
+RESOURCES = [
+    {"kind": "StatefulSet", "namespace": "shop", "name": "etcd"},
+    *({"kind": "Application", "namespace": "argocd", "name": name} for name in ("own", "root")),
+]
+
+
+def app(name="own", automated=None, parent="", **metadata):
+    marks = {"annotations": {TRACKING: parent}, "managedFields": [{"manager": "argocd-server"}]}
+    return {
+        "metadata": {"name": name, "namespace": "argocd", **marks, **metadata},
+        "spec": {"syncPolicy": {"automated": automated}},
+        "status": {"resources": RESOURCES},
+    }
+
+
+async def healers_among(*applications):
+    async def find(_kind, _namespace, fields):
+        return [each for each in applications if fields == f"metadata.name={each['metadata']['name']}"]
+
+    return await read_healers(SimpleNamespace(find=find), ETCD)
+
+
+@pytest.mark.parametrize(
+    ("applications", "needs"),
+    [
+        ([app()], "nothing"),
+        ([app(automated=HEALS | {"enabled": False})], "nothing"),
+        ([app(parent="root"), app("root", parent="root")], "nothing"),
+        ([app(automated=HEALS)], "a pause"),
+        ([app(automated={})], "a pause"),
+        ([app() | {"operation": {"sync": {}}}], "a pause"),
+        ([app(parent="root"), app("root", HEALS)], "a pause"),
+        ([], "a statement"),
+        ([app(), app(namespace="other")], "a statement"),
+        ([app() | {"status": {}}], "a statement"),
+        ([app(parent="root")], "a statement"),
+        ([app(ownerReferences=[{"kind": "ApplicationSet", "name": "all"}])], "a statement"),
+        ([app(labels={"kustomize.toolkit.fluxcd.io/name": "apps"})], "a statement"),
+    ],
+)
+async def test_a_statement_counts_only_for_what_cannot_be_read(applications, needs):
+    healers = await healers_among(*applications)
+    for is_stated, holds in ((False, needs != "nothing"), (True, needs == "a pause")):
+        with pytest.raises(NotPaused) if holds else nullcontext():
+            must_be_paused(healers, is_stated=is_stated)
+
+
+@pytest.mark.parametrize("status", [403, 404, 503])
+async def test_only_a_lasting_error_makes_an_application_unreadable(status):
+    cluster = SimpleNamespace(find=AsyncMock(side_effect=ClusterError(status, "", "")))
+    with pytest.raises(ClusterError) if status == 503 else nullcontext():
+        assert "argocd app set own " in way_to_pause_healers(await read_healers(cluster, ETCD)).sentence
+
+
+@pytest.mark.parametrize(
+    ("marks", "manager", "name"),
+    [
+        ({TRACKING: "team-a_milvus:apps/StatefulSet:a/b"}, "", "team-a/milvus"),
+        ({"app.kubernetes.io/instance": "shop"}, "argocd-controller", "shop"),
+        ({"app.kubernetes.io/instance": "shop"}, "helm", ""),
+    ],
+)
+def test_name_of_the_application(marks, manager, name):
+    assert tracked_by({"metadata": {"labels": marks, "managedFields": [{"manager": manager}]}}) == name
+
+
+@pytest.mark.parametrize(
+    ("note", "resumed"),
+    [('{"prune":true}', '"prune":true}'), ("{}", '{"enabled":null}'), ("[", ""), ("", "")],
+)
+async def test_only_a_noted_policy_is_resumed(note, resumed):
+    remedies = ways_to_resume(await healers_among(app(annotations={FORMER_POLICY: note})))
+    assert [resumed in remedy.commands[-1] for remedy in remedies] == ([True] if resumed else [])
+
+
+def steps_of(module, activities, monkeypatch, healers):
+    monkeypatch.setattr(module, "read_stateful_set", AsyncMock(return_value=ETCD))
+    monkeypatch.setattr(module, "read_healers", AsyncMock(return_value=healers))
+    monkeypatch.setattr(module, "fenced", lambda *_: nullcontext())
+    monkeypatch.setattr(module, "publish_all_pods", AsyncMock(side_effect=NotYet("the step goes on")))
+    return activities(FakeAdminCluster().tools())
+
+
+async def test_stated_pause_is_tried_without_an_edit_of_the_template(monkeypatch):
+    steps = steps_of(
+        repair_template, repair_template.RepairTemplateActivities, monkeypatch, [Healer(name="Flux")]
+    )
+    monkeypatch.setattr(steps, "_edit", edit := AsyncMock())
+    monkeypatch.setattr(repair_template, "wait_for", AsyncMock())
+    with pytest.raises(NotPaused, match="trial edit"):
+        await steps._must_be_paused(None, target(), is_stated=True)
+    assert [call.args[2] for call in edit.await_args_list] == [[]]
+
+
+@pytest.mark.parametrize(("uid", "error"), [("stale", NotPaused), ("new", NotYet)])
+async def test_no_member_is_stopped_after_a_healer_was_resumed(monkeypatch, uid, error):
+    healers = await healers_among(app(automated=HEALS))
+    steps = steps_of(repair_restarts, repair_restarts.RepairRestartActivities, monkeypatch, healers)
+    monkeypatch.setattr(steps._tools.cluster, "get", AsyncMock(return_value={"metadata": {"uid": uid}}))
+    planned = target().model_copy(update={"healers": healers})
+    with pytest.raises(error):
+        await inspect.unwrap(type(steps).restart_member)(
+            steps, SimpleNamespace(target=planned, pod="etcd-0", stale={"etcd-0": "stale"})
+        )
