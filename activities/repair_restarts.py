@@ -7,6 +7,7 @@ from activities import RecoveryActivities
 from replace_etcd.cluster import POD
 from replace_etcd.diagnosis.causes.table import incident_of
 from replace_etcd.diagnosis.next_action import assess
+from replace_etcd.diagnosis.owners import must_be_paused
 from replace_etcd.diagnosis.repair import has_spare_voter
 from replace_etcd.errors import NoProgress
 from replace_etcd.etcd.client_pod import ClientPod, TrialClient
@@ -18,11 +19,11 @@ from replace_etcd.models.in_words import enumerated
 from replace_etcd.models.recovery import RecoveryRequest, RecoveryTarget
 from replace_etcd.models.recovery_steps import QuorumReached, RecoveryInput, TargetUpdated
 from replace_etcd.models.repair_steps import MemberRestartInput, Restarted, RestartInput
+from replace_etcd.observation.healers import read_healers
 from replace_etcd.observation.observe import observe, read_objects
 from replace_etcd.observation.value import Observation
 from replace_etcd.record.fence import fenced
 from replace_etcd.recovery.answers import read_stateful_set
-from replace_etcd.recovery.healers import must_be_paused, read_healers
 from replace_etcd.recovery.procedures.addition import plan_addition
 from replace_etcd.recovery.procedures.repair import (
     repair_in,

@@ -10,7 +10,7 @@ from functools import partial
 
 from activities import RecoveryActivities
 from replace_etcd.cluster import CONFIG_MAP, SERVICE, STATEFUL_SET, Kind, Object, Patch
-from replace_etcd.diagnosis.owners import way_to_pause_healers
+from replace_etcd.diagnosis.owners import must_be_paused, way_to_pause_healers
 from replace_etcd.diagnosis.service import new_service
 from replace_etcd.errors import Conflict, NotPaused, NotYet, PreconditionFailed
 from replace_etcd.etcd.quorum import quorum
@@ -45,9 +45,9 @@ from replace_etcd.models.recovery_steps import RecoveryInput
 from replace_etcd.models.repair import Edit, Repair
 from replace_etcd.models.repair_steps import ChangeInput, Resumed, TemplateChanged
 from replace_etcd.models.variants import ON_DELETE
+from replace_etcd.observation.healers import read_healers
 from replace_etcd.record.fence import Attempt, fenced
 from replace_etcd.recovery.answers import read_stateful_set
-from replace_etcd.recovery.healers import must_be_paused, read_healers
 from replace_etcd.recovery.planned_template import is_as_planned, must_be_as_planned
 from replace_etcd.recovery.procedures.repair import repair_in
 from replace_etcd.step import FIRST, step
@@ -111,6 +111,11 @@ class RepairTemplateActivities(RecoveryActivities):
                 await guarded_patch(tools, attempt, *_place(target), change=change)
             stays, kept = await self._edits_that_stay(look, target)
             due = [each for each in (*repair.edits, *repair.suspended) if each not in stays]
+            if unsafe := await self._unsafe_to_undo(look.stateful_set, due):
+                due = [each for each in due if each.config_map]
+                kept.append(
+                    f"not taken back, because a sync could start a rollout: {', '.join(diff_of(unsafe))}"
+                )
             if not _is_healthy(look, target):  # a pod that starts with this option would delete its data
                 due = [each for each in due if VARIABLE not in each.path or each in repair.edits]
             elif _has_option(due):
@@ -121,6 +126,15 @@ class RepairTemplateActivities(RecoveryActivities):
             if not repair.is_part_of_restore:
                 await self._renew_stuck_pods(attempt, target)
             return (await self._resume(attempt, target, *kept)).model_copy(update={"edits": undoing})
+
+    async def _unsafe_to_undo(self, found: Object, edits: Sequence[Edit]) -> list[Edit]:
+        """Return the edits that the template has, if a healer is seen to be active, or has ended `OnDelete`."""
+        made = [edit for edit in edits if not edit.config_map and is_applied(found["spec"]["template"], edit)]
+        healers = await read_healers(self._tools.cluster, found) if made else []
+        is_reverted = found["spec"]["updateStrategy"] != ON_DELETE
+        return (
+            made if any(each.is_active or (is_reverted and not each.application) for each in healers) else []
+        )
 
     async def _edits_that_stay(
         self, look: Look, target: RecoveryTarget

@@ -1,12 +1,18 @@
-"""Says what to pause, to commit and to resume if a tool owns the StatefulSet, and would undo a repair. No I/O."""
+"""Says what to pause, to commit and to resume if a tool owns the StatefulSet, and would undo a repair. No I/O.
+
+No edit is safe beside a healer. A sync restores `RollingUpdate`, and either keeps an added field, which outdates the
+pods that have not restarted, or takes the edit back, which outdates those that have. Kubernetes then deletes an
+outdated pod, even while another member is down.
+"""
 
 import json
 from collections.abc import Sequence
 
 from replace_etcd.cluster import Object
 from replace_etcd.diagnosis.quoting import has_password
+from replace_etcd.errors import NotPaused
 from replace_etcd.kubernetes import argo_cd
-from replace_etcd.kubernetes.edits.field_owners import appliers
+from replace_etcd.kubernetes.edits.field_owners import appliers, healers_of
 from replace_etcd.kubernetes.shapes.charts import helm_release_of, notes_on_values, values_for
 from replace_etcd.kubernetes.shapes.template_edits import diff_of
 from replace_etcd.models.commands import Command, in_sequence
@@ -20,18 +26,16 @@ DANGER = (
     "a sync would revert the run's edit of the StatefulSet, and could restart a member while another is down"
 )
 PAUSE = "pause"
-OF_OWNERS = {"ApplicationSet": "turn automated sync off in its template"}
+TO_READ_ARGO = f"; that needs `list {argo_cd.RESOURCE}`, and the Application in this cluster"
+TO_RESUME_ARGO = (
+    " (argocd app diff NAME --refresh; --sync-policy automated restores neither --auto-prune nor --self-heal)"
+)
 
 
-def healers_of(found: Object) -> list[Healer]:
-    """Return what is known to revert an edit of this object, as far as the object itself shows."""
-    controllers = [
-        Healer(
-            name=f"the controller of {owner['kind']} {owner['name']}", pause=OF_OWNERS.get(owner["kind"], "")
-        )
-        for owner in found["metadata"].get("ownerReferences") or []
-    ]
-    return [*controllers, *(Healer(name=tool, pause=pause) for tool, _, pause in appliers(found))]
+def must_be_paused(healers: Sequence[Healer], *, is_stated: bool) -> None:
+    """Raise `NotPaused` unless each pause is seen. A person's word counts only for a healer that cannot be read."""
+    if any(healer.is_active or not (healer.application or is_stated) for healer in healers):
+        raise NotPaused(DANGER, findings=state_in_words(healers), remedies=[way_to_pause_healers(healers)])
 
 
 def state_in_words(healers: Sequence[Healer]) -> list[str]:
@@ -39,7 +43,8 @@ def state_in_words(healers: Sequence[Healer]) -> list[str]:
     statements = []
     for healer in healers:
         if healer.application is None:
-            statements.append(f"the run cannot read whether {healer.name} is paused")
+            needs = TO_READ_ARGO if healer.name == argo_cd.ARGO_CD else ""
+            statements.append(f"the run cannot read whether {healer.name} is paused{needs}")
         elif healer.is_active:
             state = "syncs automatically" if healer.application.is_automated else "has a sync in progress"
             statements.append(f"{healer.name} {state}")
@@ -54,13 +59,25 @@ def check_pause(healers: Sequence[Healer], consequence: str) -> list[Check]:
     )
 
 
+def refuse_active(healers: Sequence[Healer], consequence: str) -> list[Check]:
+    """Refuse a procedure that has no hold for healers, if the run sees that a sync may come."""
+    if not any(healer.is_active for healer in healers):
+        return []
+    return [Check.refuse(PAUSE, [*state_in_words(healers), consequence], way_to_pause_healers(healers))]
+
+
 def check_upgrades(stateful_set: Object) -> list[Check]:
     """Return the plan's warning of what people start, which no pause prevents."""
     if not (source := _source_of(stateful_set)):
         return []
+    shared = (
+        "; tell the others that nobody may end a pause, also of a parent" if healers_of(stateful_set) else ""
+    )
     evidence = "an upgrade or a sync while a member is down can restart another member"
     return [
-        Check.warn("upgrade", evidence, f"do not change, upgrade or sync {source} until the run has ended")
+        Check.warn(
+            "upgrade", evidence, f"do not change, upgrade or sync {source} until the run has ended{shared}"
+        )
     ]
 
 
@@ -70,8 +87,10 @@ def way_to_pause_healers(healers: Sequence[Healer]) -> WayOut:
     afterwards = list[Command | str]()
     for application in (healer.application for healer in healers):
         if application and application.is_syncing:
-            words = ", " if afterwards else "let each sync finish, or end it with "
-            afterwards += [words, argo_cd.terminate_sync(application)]
+            afterwards += ["let the sync finish, or end it with ", argo_cd.terminate_sync(application), "; "]
+    afterwards.append("resume after the run, or if no run follows")
+    if _with_policy(healers):
+        afterwards.append(f"; the annotation {argo_cd.FORMER_POLICY} keeps the former policy")
     return WayOut.of(
         f"pause {', then '.join(names) or 'whatever applies the StatefulSet'}",
         *map(argo_cd.pause, _with_policy(healers)),
@@ -86,19 +105,30 @@ def way_to_pause(stateful_set: Object) -> WayOut:
 
 
 def ways_to_resume(healers: Sequence[Healer]) -> list[WayOut]:
-    """Return the last steps after a run. The parents come first, because the values may be in a parent's source."""
-    when = "last, once every member serves and the source has each change that stays"
-    unread = [healer.name for healer in healers if healer.application is None]
-    remedies = [WayOut.of(f"{when}, resume {enumerated(unread)} with the former policy")] if unread else []
-    if applications := _with_policy(healers):
-        *parents, own = applications
+    """Return the last steps after a run. A parent resumes its child, so nothing resumes until the child is in sync."""
+    when = "once every member serves and the source has each change that stays"
+    applications = [healer.application for healer in healers if healer.application]
+    known, remedies = _with_policy(healers), []
+    if applications:
+        own = applications[-1]
+        action = (
+            "resume Argo CD, if you have paused it for this run" if known else "let Argo CD compare again"
+        )
         remedies.append(
             WayOut.of(
-                f"{'then' if unread else f'{when},'} resume {argo_cd.ARGO_CD} with its former policy",
+                f"{when}, {action}",
                 *map(argo_cd.refresh, applications),
-                *map(argo_cd.resume, parents),
-                in_sequence(argo_cd.wait_until_synced(own), argo_cd.resume(own)),
-                afterwards=f"if {own.name} stays OutOfSync, read its diff before you run the last patch alone",
+                in_sequence(argo_cd.wait_until_synced(own), *map(argo_cd.resume, reversed(known))),
+                afterwards=f"if {own.name} stays OutOfSync, a sync may undo the cure, so read its diff first"
+                + ("; if the values are in a parent's source, sync that parent" if applications[1:] else ""),
+            )
+        )
+    if others := [healer.name for healer in healers if healer.application not in known]:
+        remedies.append(
+            WayOut.of(
+                f"{'then' if remedies else f'{when},'} resume {enumerated(others)} with the former policy, if you have"
+                " paused that; first check that the tool has fetched your commit, and shows no difference"
+                + (TO_RESUME_ARGO if argo_cd.ARGO_CD in others else "")
             )
         )
     return remedies

@@ -8,7 +8,7 @@ from replace_etcd.diagnosis.alarms import Statuses, way_without_run
 from replace_etcd.diagnosis.changes import Change, Templates, change_for
 from replace_etcd.diagnosis.expiry import repair_of_authority
 from replace_etcd.diagnosis.incident import Incident
-from replace_etcd.diagnosis.owners import healers_of
+from replace_etcd.diagnosis.owners import way_to_pause_healers
 from replace_etcd.diagnosis.pod import Finding
 from replace_etcd.diagnosis.remedies import way_outside_template
 from replace_etcd.diagnosis.repair import repair_of, templates_of, why_not_repaired
@@ -16,6 +16,7 @@ from replace_etcd.diagnosis.restarts import why_not_deleted
 from replace_etcd.diagnosis.safe_start import before_a_start, has_healthy_peers, has_option, pods_to_renew
 from replace_etcd.diagnosis.template_proof import repair_of_unproved_template
 from replace_etcd.kubernetes import kubectl_commands as kubectl
+from replace_etcd.kubernetes.edits.field_owners import healers_of
 from replace_etcd.kubernetes.edits.halted_rollout import halting
 from replace_etcd.kubernetes.edits.patches import as_patch
 from replace_etcd.kubernetes.shapes.charts import helm_release_of
@@ -26,6 +27,10 @@ from replace_etcd.models.way_out import Parts, WayOut
 from replace_etcd.observation.value import MemberEvidence, Observation
 
 NO_CURE = "A replacement does not cure this."
+IN_THE_SOURCE = (
+    ", in the source of the tool that applies the StatefulSet; the same commit has to set updateStrategy OnDelete until"
+    " every member serves"
+)
 NO_QUORUM = "a member cannot be replaced without a quorum"
 RECOVER = "If no failed member can be brought back, recover the cluster"
 
@@ -111,15 +116,19 @@ def way_to_change(stateful_set: Object, change: Change, member: MemberEvidence) 
         return way_to_change_by_hand(stateful_set, change)
     operations = [*halting(stateful_set), *as_patch(stateful_set, change.edits)]
     edit = [kubectl.patch(namespace, "statefulset", name, operations)] if operations else []
+    sentence = change.sentence
+    if edit and (healers := healers_of(stateful_set)):
+        pause = way_to_pause_healers(healers).sentence
+        sentence = f"first {pause}, until the source has this change and every member serves; then {sentence}"
     if why := why_not_deleted(member):
-        return WayOut.of(f"{change.sentence}; but do not delete {member.name}, because {why}", *edit)
-    return WayOut.of(change.sentence, *edit, kubectl.delete_pod(namespace, member.name))
+        return WayOut.of(f"{sentence}; but do not delete {member.name}, because {why}", *edit)
+    return WayOut.of(sentence, *edit, kubectl.delete_pod(namespace, member.name))
 
 
 def way_to_change_by_hand(stateful_set: Object, change: Change) -> WayOut:
     """Return the remedy for a change that only a person can make. Its command keeps a rollout from starting."""
     namespace, name = stateful_set["metadata"]["namespace"], stateful_set["metadata"]["name"]
-    where = ", in the source of the tool that applies the StatefulSet" if healers_of(stateful_set) else ""
+    where = IN_THE_SOURCE if healers_of(stateful_set) else ""
     editor = kubectl.editor(stateful_set)
     if not (halt := halting(stateful_set)):
         return WayOut.of(f"{change.sentence}{where}", editor, afterwards="then diagnose again")

@@ -3,11 +3,11 @@
 from replace_etcd.cluster import Object
 from replace_etcd.diagnosis.changes import with_variable
 from replace_etcd.diagnosis.hooks import harm_of_hook
-from replace_etcd.diagnosis.owners import healers_of
 from replace_etcd.diagnosis.restarts import why_not_deleted
 from replace_etcd.etcd.etcdctl import alarms_in
 from replace_etcd.etcd.quorum import quorum
 from replace_etcd.kubernetes import kubectl_commands as kubectl
+from replace_etcd.kubernetes.edits.field_owners import healers_of
 from replace_etcd.kubernetes.edits.halted_rollout import halting, suspended_in
 from replace_etcd.kubernetes.edits.patches import as_patch
 from replace_etcd.kubernetes.shapes.config_maps import spec_as_started

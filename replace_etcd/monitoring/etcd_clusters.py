@@ -16,7 +16,12 @@ NO_TOLERANCE = "no_fault_tolerance"
 NO_QUORUM = "no_quorum"
 UNKNOWN = "unknown"
 STATES = (HEALTHY, DEGRADED, NO_TOLERANCE, NO_QUORUM, UNKNOWN)
-CLUSTERS = Gauge("replace_etcd_etcd_clusters", "etcd clusters by their state.", "state", STATES)
+CLUSTERS = Gauge(
+    "replace_etcd_etcd_clusters",
+    "etcd clusters by their state; healthy includes those that are Ready, but not examined.",
+    "state",
+    STATES,
+)
 
 
 class EtcdClusterMetrics:

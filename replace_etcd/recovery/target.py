@@ -8,7 +8,7 @@ from replace_etcd.cluster import CONFIG_MAP, POD, SERVICE, Object
 from replace_etcd.diagnosis.cautions import reasons_against_restart
 from replace_etcd.diagnosis.etcd_start import check_force_new_cluster
 from replace_etcd.diagnosis.hooks import may_run_harmful_hook
-from replace_etcd.diagnosis.owners import check_pause, check_upgrades
+from replace_etcd.diagnosis.owners import check_pause, check_upgrades, refuse_active
 from replace_etcd.diagnosis.safe_start import before_a_start, has_option, pods_with_option
 from replace_etcd.errors import Conflict, Forbidden, Invalid
 from replace_etcd.etcd.etcdctl import CLIENT_PORT
@@ -36,11 +36,11 @@ from replace_etcd.models.recovery import Action, Procedure, RecoveryMember, Reco
 from replace_etcd.models.way_out import WayOut
 from replace_etcd.observation.access import client_secrets
 from replace_etcd.observation.files import read_pod_needs
+from replace_etcd.observation.healers import read_healers
 from replace_etcd.observation.replica import visible_nodes
 from replace_etcd.observation.value import Observation
 from replace_etcd.recovery.choice.findings import check_v2_keys
 from replace_etcd.recovery.clients import find_clients
-from replace_etcd.recovery.healers import read_healers
 from replace_etcd.recovery.members import describe_members
 from replace_etcd.recovery.peer_urls import check_advertised
 from replace_etcd.recovery.volumes.in_place import UNKNOWN_DIGEST, stopped_pod
@@ -213,7 +213,8 @@ def _check_healers(observed: Observation, target: RecoveryTarget, *, is_repair: 
     if target.keeps_pods or not any(appliers(observed.stateful_set)):
         return []
     rolls_back = "a sync may scale the StatefulSet up again; the run then rolls back"
-    return Impact.STOPS_ALL.concerns(*check_pause(target.healers, rolls_back))
+    checks = refuse_active(target.healers, rolls_back) or check_pause(target.healers, rolls_back)
+    return Impact.STOPS_ALL.concerns(*checks)
 
 
 def _check_start(observed: Observation, target: RecoveryTarget) -> list[Check]:

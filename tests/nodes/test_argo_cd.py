@@ -74,14 +74,19 @@ async def repair(product, team, setup):
 
 @pytest.mark.parametrize("setup", SETUPS)
 async def test_replacement(product, install, setup):
-    """A replacement in place asks for no pause, so the team uses the commands of a repair."""
+    """The runbook needs the pause, and a replacement in place does not."""
     argo = await install(setup)
     team, own = Team(product, argo), argo_cd.state_of((await argo.applications())[OWN])
-    if setup == PAUSED:
-        await team.paste([str(argo_cd.pause(own))])
     await product.destroy()
+    runbook = await product.result(await product.start(procedure="runbook", dry_run=True))
+    assert [check.name for check in runbook.plan.refusals] == ["pause"]
+    assert "argocd app set" not in str(runbook.plan.checks)
+    if setup == PAUSED:
+        await team.paste(runbook.plan.refusals[0].commands)
     async with keeping_quorum(product):
-        result = await product.result(await product.start())
+        result = await product.result(
+            await product.start(procedure="runbook" if setup == PAUSED else "in-place")
+        )
         if setup == PAUSED:
             await team.paste([str(argo_cd.resume(own))])
         await argo.until_synced()

@@ -15,6 +15,7 @@ from workflows.recovery.run import Ended, Run
 with workflow.unsafe.imports_passed_through():
     from activities.record import RecoveryRecordActivities as Record
     from activities.recovery_cluster import RecoveryMemberActivities as Members
+    from replace_etcd.diagnosis.owners import way_to_pause_healers
     from replace_etcd.errors import NotPaused
     from replace_etcd.models.ending import Quotation, Statement, reason_fields
     from replace_etcd.models.failure import Failure
@@ -28,7 +29,7 @@ with workflow.unsafe.imports_passed_through():
 
 STAYS = ("the clients stay stopped, and the old data is kept on each volume", "do not scale etcd yourself")
 OR_NEW_VOLUME = (WayOut.of("a member that has lost its node or its claim gets a new volume after retry"),)
-RETRY_STATES_PAUSE = WayOut.of("with retry, you state each pause that the run cannot read")
+RETRY_STATES_PAUSE = WayOut.of("retry states each pause that the run cannot read")
 OR_UNDO = (
     WayOut.of("if a majority serves, retry finishes without the other members"),
     WayOut.of("to return to the old data instead, resolve abandon, and then recover with --undo"),
@@ -64,7 +65,12 @@ async def with_holds(run: Run, steps: Callable[[Run], Awaitable[Failure | str]])
 async def hold_until_paused(run: Run, error: StepFailed) -> None:
     """Hold for a healer, or after a revert. Returns after `retry`; otherwise the run rolls back."""
     run.steps.enter(Phase.HELD)
-    question = held(error.failure, ["the run stops no member"], [RETRY_STATES_PAUSE])
+    failure, stays, target = error.failure, ["the run stops no member"], run.target
+    if target.healers and error.kind != NotPaused.type_name:
+        failure = failure.model_copy(update={"remedies": [way_to_pause_healers(target.healers)]})
+    if target.repair and target.repair.space and not target.repair.is_final:
+        stays.append("etcd still refuses writes")
+    question = held(failure, stays, [RETRY_STATES_PAUSE])
     await run.compensate(Record.note_recovery_reason, outcome=None, **reason_fields(quoted_reason(question)))
     resolution, _ = await run.questions.hold(run.request.limits.hold, question)
     if run.steps.stop_requested:

@@ -68,11 +68,11 @@ class Runs:
     running: dict[str, str] = field(default_factory=dict)
     """The state of each running run, by its id."""
     recent: list[ReplacementView] | None = None
-    refused: dict[str, str] = field(default_factory=dict)
     problems: list[str] = field(default_factory=list)
     open: dict[open_runs.Etcd, open_runs.OpenRun] = field(default_factory=dict)
     with_plans: list[ReplacementView] = field(default_factory=list)
     """The recent runs and plans. The plan of an alert outdates a survey, too."""
+    refused: dict[str, str] = field(default_factory=dict)
 
 
 @router.get("/")

@@ -10,9 +10,10 @@ from collections.abc import Iterator
 from datetime import datetime
 from typing import Any
 
-from replace_etcd.cluster import Object
+from replace_etcd.cluster import USER_CLUSTER, Object
 from replace_etcd.kubernetes.argo_cd import ARGO_CD, UNKNOWN, tracked_by
 from replace_etcd.models import Message
+from replace_etcd.models.healer import Healer
 
 APPLY = "Apply"
 RUN_BY_PEOPLE = ("kubectl", "helm", "Terraform", "pulumi")
@@ -33,6 +34,7 @@ APPLIERS = {
     "kapp-controller": (("kapp.k14s.io/app",), "kctrl app pause -a {name}"),
 }
 """For each tool, the beginnings of its labels, annotations and field managers, and how it is paused."""
+PAUSE_OF_OWNER = {"ApplicationSet": "turn automated sync off in its template"}
 
 
 class FieldOwner(Message):
@@ -89,6 +91,31 @@ def _owns(fields: Any, path: list[str]) -> bool:
             return False
         fields = fields[step]
     return True
+
+
+def controlling_owners(found: Object) -> list[Object]:
+    """Operators do not always mark their reference as the controller, so every custom resource counts.
+
+    The vendor's own runbook edits the StatefulSet of a user cluster.
+    """
+    return [
+        owner
+        for owner in found["metadata"].get("ownerReferences") or []
+        if (group := owner["apiVersion"].rpartition("/")[0]) or owner.get("controller")
+        if group != USER_CLUSTER.group
+    ]
+
+
+def healers_of(found: Object) -> list[Healer]:
+    """Return what is known to revert an edit of this object, as far as the object itself shows."""
+    controllers = [
+        Healer(
+            name=f"the controller of {owner['kind']} {owner['name']}",
+            pause=PAUSE_OF_OWNER.get(owner["kind"], ""),
+        )
+        for owner in controlling_owners(found)
+    ]
+    return [*controllers, *(Healer(name=tool, pause=pause) for tool, _, pause in appliers(found))]
 
 
 def appliers(stateful_set: Object) -> Iterator[tuple[str, str, str]]:

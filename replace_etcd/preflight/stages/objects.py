@@ -3,8 +3,10 @@
 from dataclasses import dataclass, field, replace
 
 from replace_etcd.diagnosis.etcd_start import check_etcd_start
+from replace_etcd.diagnosis.owners import DANGER, refuse_active
 from replace_etcd.diagnosis.repairs import recover_instead
 from replace_etcd.errors import ReplacementError
+from replace_etcd.kubernetes.argo_cd import ARGO_CD
 from replace_etcd.kubernetes.edits.disruption_budget import usual_budget_name
 from replace_etcd.kubernetes.edits.scale import is_stopped_by_recovery
 from replace_etcd.kubernetes.fleet_stop import stop_reason
@@ -15,6 +17,7 @@ from replace_etcd.models.flag import FlagPlace
 from replace_etcd.models.plan import Check, any_refusal
 from replace_etcd.observation import namespace
 from replace_etcd.observation.files import read_pod_needs
+from replace_etcd.observation.healers import read_healers
 from replace_etcd.observation.lookup import find_requested
 from replace_etcd.observation.observe import observe, read_objects
 from replace_etcd.observation.permissions import missing_rights, observe_limits
@@ -178,10 +181,23 @@ async def examine_manifest(
     checks += [*verdicts, *of_flag]
     if any_refusal(checks):
         return ExaminedObjects(manifest, procedure, checks, is_fatal=True)
-    checks += procedure.check_managers(manifest)
+    unpaused = await _examine_healers(tools, manifest, procedure, unfinished)
+    checks += [
+        check for check in procedure.check_managers(manifest) if not (unpaused and check.name == ARGO_CD)
+    ]
+    checks += unpaused
     checks += await _examine_copy(attempt, procedure.flag)
     checks += check_etcd_start(manifest.objects, procedure.joining)
     return ExaminedObjects(manifest, procedure, checks)
+
+
+async def _examine_healers(
+    tools: Toolbox, manifest: Manifest, procedure: PlannedProcedure, unfinished: Unfinished
+) -> list[Check]:
+    """An unfinished replacement has made its edit already, and is safest once it has ended."""
+    if unfinished.target or not (procedure.model.uses_template and procedure.edit_policy.allows_edits):
+        return []
+    return refuse_active(await read_healers(tools.cluster, manifest.stateful_set), DANGER)
 
 
 async def _refuse_unusable(tools: Toolbox, manifest: Manifest, *, with_pods: bool) -> ExaminedObjects | None:

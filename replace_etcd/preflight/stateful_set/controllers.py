@@ -6,9 +6,15 @@ Two parties must never change the membership at the same time. The first check s
 
 from datetime import UTC, datetime, timedelta
 
-from replace_etcd.cluster import FIELD_MANAGER, USER_CLUSTER, Object
+from replace_etcd.cluster import FIELD_MANAGER, Object
 from replace_etcd.kubernetes import kubectl_commands
-from replace_etcd.kubernetes.edits.field_owners import FieldOwner, appliers, is_run_by_people, owners
+from replace_etcd.kubernetes.edits.field_owners import (
+    FieldOwner,
+    appliers,
+    controlling_owners,
+    is_run_by_people,
+    owners,
+)
 from replace_etcd.kubernetes.edits.patches import replaced
 from replace_etcd.kubernetes.shapes.hosted_etcd import read_etcd
 from replace_etcd.kubernetes.shapes.known_shapes import recognise
@@ -50,16 +56,12 @@ def check_who_replaces(stateful_set: Object, unfinished: Unfinished) -> Judged[P
 
 
 def unknown_owners(manifest: Manifest) -> str:
-    """Name the owners whose controller is not known: it may revert edits, or change the membership itself.
-
-    Operators do not always mark their reference as the controller, so every custom resource counts.
-    """
+    """Name the owners whose controller is not known: it may revert edits, or change the membership itself."""
     known = recognise(manifest.stateful_set, manifest.etcd_container)[0].owner
     return ", ".join(
         f"{owner['kind']} {owner['name']} ({owner['apiVersion']})"
-        for owner in manifest.stateful_set["metadata"].get("ownerReferences") or []
-        if (group := owner["apiVersion"].rpartition("/")[0]) or owner.get("controller")
-        if not (known and group == known) and group != USER_CLUSTER.group
+        for owner in controlling_owners(manifest.stateful_set)
+        if not (known and owner["apiVersion"].rpartition("/")[0] == known)
     )
 
 
@@ -71,7 +73,9 @@ def check_edited_fields(manifest: Manifest, edited: list[str]) -> list[Check]:
     checks = []
     for tool, sign, pause in appliers(manifest.stateful_set):
         evidence = f"{tool} manages {manifest.name} ({sign}); a sync may restart a survivor"
-        checks.append(Check.warn(tool, evidence, f"use --procedure in-place, or pause it first: {pause}"))
+        checks.append(
+            Check.warn(tool, evidence, f"use --procedure in-place, or pause it until the end: {pause}")
+        )
     return [*checks, _check_field_owners(manifest, owners(manifest.stateful_set, edited))]
 
 

@@ -15,6 +15,7 @@ import yaml
 
 from lab.binaries import control_plane_folder
 from replace_etcd.cluster import CRON_JOB, DAEMON_SET
+from replace_etcd.kubernetes.argo_cd import APPLICATION
 from replace_etcd.models.recovery import RECORD_SUFFIX
 from replace_etcd.observation.permissions import Right
 from replace_etcd.preflight.credentials import rights as needed
@@ -254,6 +255,7 @@ def recovery_rights(namespace: str, record: str = Settings().record) -> set[Righ
     ]
     return {
         *needed.revision_rights(namespace),
+        Right("list", APPLICATION.group, APPLICATION.plural),
         Right("patch", "", "configmaps", namespace=namespace),
         *(
             Right(

@@ -1,18 +1,24 @@
 """A run edits nothing until each healer is paused, and says how to pause and to resume."""
 
 import inspect
+import re
 from contextlib import nullcontext
 from types import SimpleNamespace
-from unittest.mock import AsyncMock
+from unittest.mock import AsyncMock, Mock
 
 import pytest
 
 from activities import repair_restarts, repair_template
-from replace_etcd.diagnosis.owners import way_to_pause_healers, ways_to_resume
+from replace_etcd.diagnosis.owners import must_be_paused, way_to_pause_healers, ways_to_resume
 from replace_etcd.errors import ClusterError, NotPaused, NotYet
 from replace_etcd.kubernetes.argo_cd import FORMER_POLICY, tracked_by
 from replace_etcd.models.healer import Healer
-from replace_etcd.recovery.healers import must_be_paused, read_healers
+from replace_etcd.models.repair import Edit, Repair
+from replace_etcd.models.repair_steps import Resumed
+from replace_etcd.observation.healers import read_healers
+from replace_etcd.preflight.procedures.runbook import PlannedRunbook
+from replace_etcd.preflight.stages import objects
+from replace_etcd.recovery.target import _check_healers
 from tests.support.doubles.three_pods import FakeAdminCluster
 from tests.unit.recovery.targets import target
 
@@ -52,6 +58,7 @@ async def healers_among(*applications):
     ("applications", "needs"),
     [
         ([app()], "nothing"),
+        ([app(ownerReferences=[{"apiVersion": "v1", "kind": "ConfigMap", "name": "a"}])], "nothing"),
         ([app(automated=HEALS | {"enabled": False})], "nothing"),
         ([app(parent="root"), app("root", parent="root")], "nothing"),
         ([app(automated=HEALS)], "a pause"),
@@ -62,7 +69,16 @@ async def healers_among(*applications):
         ([app(), app(namespace="other")], "a statement"),
         ([app() | {"status": {}}], "a statement"),
         ([app(parent="root")], "a statement"),
-        ([app(ownerReferences=[{"kind": "ApplicationSet", "name": "all"}])], "a statement"),
+        (
+            [
+                app(
+                    ownerReferences=[
+                        {"apiVersion": "argoproj.io/v1alpha1", "kind": "ApplicationSet", "name": "all"}
+                    ]
+                )
+            ],
+            "a statement",
+        ),
         ([app(labels={"kustomize.toolkit.fluxcd.io/name": "apps"})], "a statement"),
     ],
 )
@@ -98,7 +114,27 @@ def test_name_of_the_application(marks, manager, name):
 )
 async def test_only_a_noted_policy_is_resumed(note, resumed):
     remedies = ways_to_resume(await healers_among(app(annotations={FORMER_POLICY: note})))
-    assert [resumed in remedy.commands[-1] for remedy in remedies] == ([True] if resumed else [])
+    last = remedies[0].commands[-1]
+    assert (resumed in last, " patch " in last, len(remedies)) == (True, bool(resumed), 1 if resumed else 2)
+
+
+@pytest.mark.parametrize("own", [HEALS, None])
+async def test_no_parent_is_resumed_until_the_child_is_in_sync(own):
+    healers = await healers_among(app(automated=own, parent="root"), app("root", HEALS))
+    *refreshes, last = ways_to_resume(healers)[0].commands
+    assert [" annotate " in command for command in refreshes] == [True, True]
+    assert re.fullmatch(r"kubectl -n argocd wait \S+ own .* && kubectl -n argocd patch \S+ root .*", last)
+
+
+@pytest.mark.parametrize(("automated", "verdicts"), [(HEALS, ["refuse"]), (None, [])])
+async def test_restore_and_runbook_refuse_beside_an_automated_application(monkeypatch, automated, verdicts):
+    healers, etcd = await healers_among(app(automated=automated)), SimpleNamespace(stateful_set=ETCD)
+    checks = _check_healers(etcd, target().model_copy(update={"healers": healers}), is_repair=False)
+    assert [check.verdict for check in checks] == verdicts
+    monkeypatch.setattr(objects, "read_healers", AsyncMock(return_value=healers))
+    for begun, expected in ((None, verdicts), (Mock(), [])):
+        checks = await objects._examine_healers(Mock(), etcd, PlannedRunbook(), SimpleNamespace(target=begun))
+        assert [check.verdict for check in checks] == expected
 
 
 def steps_of(module, activities, monkeypatch, healers):
@@ -118,6 +154,34 @@ async def test_stated_pause_is_tried_without_an_edit_of_the_template(monkeypatch
     with pytest.raises(NotPaused, match="trial edit"):
         await steps._must_be_paused(None, target(), is_stated=True)
     assert [call.args[2] for call in edit.await_args_list] == [[]]
+
+
+@pytest.mark.parametrize(
+    ("applications", "strategy", "is_undone"),
+    [
+        ([app(automated=HEALS)], "OnDelete", False),
+        ([], "RollingUpdate", False),
+        ([], "OnDelete", True),
+        ([app()], "RollingUpdate", True),
+    ],
+)
+async def test_rollback_edits_no_template_beside_a_healer(monkeypatch, applications, strategy, is_undone):
+    healers = await healers_among(*applications)
+    steps = steps_of(repair_template, repair_template.RepairTemplateActivities, monkeypatch, healers)
+    found = ETCD | {"spec": {"template": {"added": 1}, "updateStrategy": {"type": strategy}}}
+    monkeypatch.setattr(repair_template, "look_at", AsyncMock(return_value=Mock(stateful_set=found)))
+    monkeypatch.setattr(repair_template, "guarded_patch", AsyncMock())
+    results = {"_edits_that_stay": ([], []), "_edit": found, "_renew_stuck_pods": None, "_resume": Resumed()}
+    for name, result in results.items():
+        monkeypatch.setattr(steps, name, AsyncMock(return_value=result))
+    planned = target().model_copy(
+        update={"repair": Repair(sentence="", edits=[Edit(path=["added"], after=1)])}
+    )
+    undone = await inspect.unwrap(type(steps).take_change_back)(steps, SimpleNamespace(target=planned))
+    assert (bool(undone.edits), "not taken back" in str(steps._resume.await_args)) == (
+        is_undone,
+        not is_undone,
+    )
 
 
 @pytest.mark.parametrize(("uid", "error"), [("stale", NotPaused), ("new", NotYet)])

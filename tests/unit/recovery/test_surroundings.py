@@ -6,8 +6,8 @@ from types import SimpleNamespace
 import pytest
 
 from replace_etcd.cluster import CommandResult
-from replace_etcd.diagnosis.owners import healers_of
 from replace_etcd.errors import PreconditionFailed
+from replace_etcd.kubernetes.edits.field_owners import healers_of
 from replace_etcd.kubernetes.pods.utility_pod import SCRATCH
 from replace_etcd.observation.value import Observation
 from replace_etcd.recovery.members import _relabels

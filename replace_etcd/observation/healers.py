@@ -1,17 +1,11 @@
-"""Reads what would revert an edit of the StatefulSet, and keeps a run from editing until all of that is paused.
+"""Reads what would revert an edit of the StatefulSet: the tools that have marked it, and Argo CD's Applications."""
 
-No edit is safe beside a healer. A sync restores `RollingUpdate`, and either keeps an added field, which outdates the
-pods that have not restarted, or takes the edit back, which outdates those that have. Kubernetes then deletes an
-outdated pod, even while another member is down.
-"""
-
-from collections.abc import Sequence
 from http import HTTPStatus
 
 from replace_etcd.cluster import STATEFUL_SET, AdminCluster, Kind, Object
-from replace_etcd.diagnosis.owners import DANGER, healers_of, state_in_words, way_to_pause_healers
-from replace_etcd.errors import ClusterError, NotPaused
-from replace_etcd.kubernetes.argo_cd import APPLICATION, ARGO_CD, applies, state_of, tracked_by
+from replace_etcd.errors import ClusterError
+from replace_etcd.kubernetes.argo_cd import APPLICATION, ARGO_CD, UNKNOWN, applies, state_of, tracked_by
+from replace_etcd.kubernetes.edits.field_owners import healers_of
 from replace_etcd.models.healer import Healer
 
 
@@ -30,16 +24,10 @@ async def read_healers(cluster: AdminCluster, stateful_set: Object) -> list[Heal
     return healers
 
 
-def must_be_paused(healers: Sequence[Healer], *, is_stated: bool) -> None:
-    """Raise `NotPaused` unless each pause is seen. A person's word counts only for a healer that cannot be read."""
-    if any(healer.is_active or not (healer.application or is_stated) for healer in healers):
-        raise NotPaused(DANGER, findings=state_in_words(healers), remedies=[way_to_pause_healers(healers)])
-
-
 async def _application_of(cluster: AdminCluster, kind: Kind, found: Object) -> Object | None:
     """None without the permission, or if Argo CD runs in another cluster. No mark names Argo CD's own namespace."""
     namespace, _, name = tracked_by(found).rpartition("/")
-    if not name:
+    if name in ("", UNKNOWN):
         return None
     try:
         named = await cluster.find(APPLICATION, namespace or None, fields=f"metadata.name={name}")
