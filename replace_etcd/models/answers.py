@@ -64,7 +64,7 @@ RECOVERY_ANSWERS = ANSWERS | {
     "resolve retry": replace(ANSWERS["resolve retry"], meaning="repeat what has failed, and continue"),
     "resolve abandon": replace(
         ANSWERS["resolve abandon"],
-        meaning="end the run, with the clients stopped; the next recovery continues",
+        meaning="roll back; after a switch of the data, the clients stay stopped until the next recovery",
     ),
     "confirm_node_down": replace(
         ANSWERS["confirm_node_down"], meaning="only if each machine is off: its member gets a new volume"
