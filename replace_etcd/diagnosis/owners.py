@@ -63,7 +63,8 @@ def refuse_active(healers: Sequence[Healer], consequence: str) -> list[Check]:
     """Refuse a procedure that has no hold for healers, if the run sees that a sync may come."""
     if not any(healer.is_active for healer in healers):
         return []
-    return [Check.refuse(PAUSE, [*state_in_words(healers), consequence], way_to_pause_healers(healers))]
+    remedy = way_to_pause_healers(healers).introduced("before you start again, ")
+    return [Check.refuse(PAUSE, [*state_in_words(healers), consequence], remedy)]
 
 
 def check_upgrades(stateful_set: Object) -> list[Check]:

@@ -212,8 +212,8 @@ def _check_healers(observed: Observation, target: RecoveryTarget, *, is_repair: 
         return [*check_pause(target.healers, holds), *check_upgrades(observed.stateful_set)]
     if target.keeps_pods or not any(appliers(observed.stateful_set)):
         return []
-    rolls_back = "a sync may scale the StatefulSet up again; the run then rolls back"
-    checks = refuse_active(target.healers, rolls_back) or check_pause(target.healers, rolls_back)
+    danger = "a sync may scale the StatefulSet up again while the members have to stay stopped"
+    checks = refuse_active(target.healers, danger) or check_pause(target.healers, danger)
     return Impact.STOPS_ALL.concerns(*checks)
 
 
