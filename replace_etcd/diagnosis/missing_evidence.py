@@ -86,14 +86,19 @@ def _unread(member: MemberEvidence, namespace: str) -> Look | None:
     return None
 
 
+def changed_inputs(observed: Observation) -> list[str]:
+    """Return the Secrets and ConfigMaps that are known to be newer than the last start of a member that answers."""
+    times = {source: at for source, at in observed.changed_at.items() if isinstance(at, datetime)}
+    return [source for source, at in times.items() if at > _last_proof(observed)[0]]
+
+
 def _unproved_input(observed: Observation, pod: str) -> Look | None:
     if not observed.changed_at:
         return None
-    times = {source: at for source, at in observed.changed_at.items() if isinstance(at, datetime)}
-    proved_until, event = _last_proof(observed)
-    if sources := [source for source, at in times.items() if at > proved_until]:
+    _, event = _last_proof(observed)
+    if sources := changed_inputs(observed):
         change = f"changed after {event}"
-    elif sources := [source for source in observed.changed_at if source not in times]:
+    elif sources := [source for source, at in observed.changed_at.items() if not isinstance(at, datetime)]:
         change = f"may have changed after {event}"
     else:
         return None

@@ -90,10 +90,15 @@ async def with_times_of_sources(cluster: AdminCluster, observed: Observation) ->
         times = [each.get("time") for each in found["metadata"].get("managedFields") or []]
         return datetime.fromisoformat(max(filter(None, [found["metadata"]["creationTimestamp"], *times])))
 
-    sources = dict.fromkeys(_sources_in(observed.stateful_set["spec"]["template"]["spec"]))
+    sources = sources_of(observed.stateful_set)
     times = await gather(*(written(*each) for each in sources))
     changed_at = {f"{kind.kind} {name}": at for (kind, name), at in zip(sources, times, strict=True) if at}
     return replace(observed, changed_at=changed_at)
+
+
+def sources_of(stateful_set: Object) -> list[tuple[Kind, str]]:
+    """Return each Secret and ConfigMap of the pod template once."""
+    return [*dict.fromkeys(_sources_in(stateful_set["spec"]["template"]["spec"]))]
 
 
 def _sources_in(value: object) -> Iterator[tuple[Kind, str]]:

@@ -13,6 +13,7 @@ from replace_etcd.preflight.actions import actions_of
 from replace_etcd.preflight.attempt import Attempt
 from replace_etcd.preflight.facts import Placement
 from replace_etcd.preflight.members.cause import diagnosis_for_move
+from replace_etcd.preflight.members.isolated_start import diagnosis_after_trial
 from replace_etcd.preflight.stages.full_volume import name_files_of_full_volume
 from replace_etcd.preflight.stages.members import Unidentified, examine_members
 from replace_etcd.preflight.stages.new_pod import examine_successor
@@ -23,6 +24,7 @@ from replace_etcd.preflight.stages.site import Site, examine_site
 from replace_etcd.preflight.stages.survivors import ConfirmedEtcd, examine_survivors
 from replace_etcd.preflight.stages.target import target_of
 from replace_etcd.preflight.stages.template import examine_template
+from replace_etcd.preflight.trials.isolated_start import try_isolated_starts
 
 
 async def plan_replacement(attempt: Attempt) -> Plan:
@@ -63,6 +65,8 @@ async def plan_replacement(attempt: Attempt) -> Plan:
             target = target_of(attempt, objects, etcd, site, placement, start=start, service_to_widen=service)
             target, verdicts = await try_own_pods(attempt, start.procedure, etcd, site, target)
             checks += verdicts
+        if not any_refusal(checks):
+            checks += await try_isolated_starts(attempt, etcd.members, target)
         if any_refusal(checks):
             return await _refused(attempt, objects, etcd, checks, site=site, placement=placement)
     return with_target(_plan(etcd, checks, placement), target, _actions(attempt, objects, target))
@@ -85,7 +89,8 @@ async def _refused(
             Check.of(each.name, each.verdict, each.statements, first) if each.commands else each
             for each in checks
         ]
-    return plan.model_copy(update={"checks": checks})
+    diagnosis = plan.diagnosis and diagnosis_after_trial(plan.diagnosis, checks)
+    return plan.model_copy(update={"checks": checks, "diagnosis": diagnosis})
 
 
 def _plan(etcd: ConfirmedEtcd | Unidentified, checks: list[Check], placement: Placement) -> Plan:

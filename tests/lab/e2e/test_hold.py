@@ -78,6 +78,7 @@ async def test_held_run_guards_the_survivors_and_the_next_run_deletes_the_old_da
         left, record = await product.result(run), await record_of(product)
         assert (left.outcome, record.outcome) == (Outcome.LEFT_INCOMPLETE,) * 2, left.reason
         assert "existing" in record.reason
+        assert "etcd serves in a trial Pod" in str(left.plan.checks)
         assert (flag_of(await product.stateful_set()), await is_on_delete()) == ("existing", True)
         resting = await product.lab.report()
         nothing_lost(resting)

@@ -1,0 +1,96 @@
+"""Preflight: whether a crash of unknown cause also happens without the member's data.
+
+The survivors prove only the Secrets and ConfigMaps with which they have started.
+"""
+
+import re
+from dataclasses import dataclass
+
+from replace_etcd.diagnosis.case import Case
+from replace_etcd.diagnosis.missing_evidence import changed_inputs
+from replace_etcd.diagnosis.quoting import quoted
+from replace_etcd.kubernetes.shapes.pod_template import option
+from replace_etcd.models.commands import ours
+from replace_etcd.models.etcd_diagnosis import ActionKind, Cause, Cure, EtcdDiagnosis, NextAction
+from replace_etcd.models.in_words import enumerated
+from replace_etcd.models.plan import Check, Verdict
+from replace_etcd.models.way_out import WayOut
+from replace_etcd.observation.value import Observation
+
+NAME = "start without the data"
+_OF_ONE_POD = re.compile(r"\S*[\d/]\S*")
+"""Paths, addresses and IDs differ between the member and the trial."""
+_NOT_MOUNTED = "no such file or directory"
+
+
+@dataclass(frozen=True)
+class IsolatedStart:
+    """The result of the trial. etcd has served if both fields are empty."""
+
+    error: str = ""
+    """The error with which etcd has exited."""
+    why_unknown: str = ""
+
+
+def pods_to_try(observed: Observation, diagnosis: EtcdDiagnosis) -> list[str]:
+    """Return the pods whose crash is not known to come from the data. A kubelet that sends no log gets no trial Pod."""
+    pods = []
+    for failed in diagnosis.failed:
+        if failed.is_symptom and failed.cause in (Cause.UNKNOWN_ERROR, Cause.UNEXPLAINED):
+            logs = observed.member(failed.pod).logs
+            if not logs.unread or logs.is_forbidden or option(observed.container, "log-outputs"):
+                pods.append(failed.pod)
+    return pods
+
+
+def announce(pod: str) -> Check:
+    """A dry run creates no Pod."""
+    return Check.warn(
+        NAME, f"before any change, a trial Pod shows whether etcd starts without the data of {pod}"
+    )
+
+
+def check_isolated_start(
+    observed: Observation, pod: str, start: IsolatedStart, sources: list[str], *, is_named: bool = False
+) -> Check:
+    """Refuse if etcd fails alike without the data. Another error may come from what the trial Pod lacks."""
+    if not (start.error or start.why_unknown):
+        return Check.ok(NAME, f"etcd serves in a trial Pod with the options of {pod}, and without its data")
+    if start.error and _fails_alike(start.error, Case(observed.member(pod), observed.now).error):
+        evidence = (
+            f"etcd also fails without the data of {pod}, in an isolated trial Pod ({quoted(start.error)})"
+        )
+        places = " or ".join([*sources, "etcd's options"])
+        remedy = f"correct what the error names in {places}, and restart no member that serves"
+        return Check.refuse(NAME, evidence, remedy)
+    why = start.why_unknown or f"the trial Pod has another error ({quoted(start.error)})"
+    evidence = f"it is not known whether a new member would fail as {pod} does: {why}"
+    if changed := changed_inputs(observed):
+        remedy = (
+            f"compare {enumerated(changed)} with the error, because no survivor has started with that content; only"
+            f" if the content is right, start again with --replica {pod}"
+        )
+        return Check.of(NAME, Verdict.WARN if is_named else Verdict.REFUSE, evidence, remedy)
+    look = WayOut.of([ours("diagnose"), " names the Secrets and ConfigMaps that have changed"])
+    return Check.warn(NAME, evidence, look)
+
+
+def _fails_alike(error: str, of_member: str | None) -> bool:
+    if of_member is None:
+        return _NOT_MOUNTED not in error
+    return _OF_ONE_POD.sub("", error) == _OF_ONE_POD.sub("", of_member)
+
+
+def diagnosis_after_trial(diagnosis: EtcdDiagnosis, checks: list[Check]) -> EtcdDiagnosis:
+    """Return the diagnosis without its advice to replace, if the trial has refuted that advice."""
+    refusal = next(
+        (check for check in checks if check.name == NAME and check.verdict is Verdict.REFUSE), None
+    )
+    if refusal is None:
+        return diagnosis
+    remedy = WayOut.of(refusal.way_out)
+    summary = " ".join(
+        [*(f"{failed}." for failed in diagnosis.failed), "A new member may fail in the same way."]
+    )
+    action = NextAction(kind=ActionKind.REPAIR, way_out=remedy)
+    return diagnosis.with_summary(summary, cure=Cure.REPAIR, way_out=remedy, next=action)
