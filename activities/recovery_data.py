@@ -9,10 +9,11 @@ from pathlib import Path
 from typing import Any
 
 from activities import RecoveryActivities
-from replace_etcd.cluster import POD
+from replace_etcd.cluster import CLAIM, POD
 from replace_etcd.diagnosis.membership import way_to_scale
 from replace_etcd.diagnosis.next_action import assess
 from replace_etcd.errors import (
+    CommandFailed,
     NoProgress,
     NotYet,
     PreconditionFailed,
@@ -45,6 +46,7 @@ from replace_etcd.models.result import Snapshot
 from replace_etcd.models.steps import LeftInPlace, StepResult
 from replace_etcd.models.way_out import WayOut
 from replace_etcd.observation.observe import observe, read_objects
+from replace_etcd.observation.value import MemberEvidence
 from replace_etcd.record.fence import Attempt, fenced
 from replace_etcd.record.unfinished_replacement import with_unfinished_replacement
 from replace_etcd.recovery.answers import (
@@ -54,6 +56,7 @@ from replace_etcd.recovery.answers import (
     without_outside_leader,
 )
 from replace_etcd.recovery.choice import ranking
+from replace_etcd.recovery.choice.earlier_data import check_earlier_data, directories_in_use
 from replace_etcd.recovery.choice.examination import Examination
 from replace_etcd.recovery.choice.findings import (
     action_instead,
@@ -75,6 +78,7 @@ from replace_etcd.recovery.etcd_files import identity
 from replace_etcd.recovery.peer_urls import Names, check_hooks
 from replace_etcd.recovery.procedures.held_back import pods_to_start
 from replace_etcd.recovery.procedures.kept_data import plan_deletion, plan_undo
+from replace_etcd.recovery.procedures.repair import repair_in
 from replace_etcd.recovery.procedures.selection import with_held_back_pods
 from replace_etcd.recovery.procedures.usable_volumes import mount_usable, with_usable_volumes
 from replace_etcd.recovery.volumes import in_place
@@ -82,6 +86,7 @@ from replace_etcd.recovery.volumes.distribution import distribute, state_in, sta
 from replace_etcd.recovery.volumes.fetching import fetch_snapshot
 from replace_etcd.recovery.volumes.opened_copy import delete_copies
 from replace_etcd.recovery.volumes.pods import mount, with_few_attempts
+from replace_etcd.recovery.volumes.search import Searched, search
 from replace_etcd.recovery.volumes.volume import RUNNING, SOURCE, MemberVolume, kept_by
 from replace_etcd.runtime.gather import gather
 from replace_etcd.snapshot.file import mebibytes
@@ -164,6 +169,44 @@ class RecoverySourceActivities(RecoveryActivities):
             plan = plan_undo if target.action is Action.UNDO else plan_deletion
             target, checks = await plan(target.with_members([each.member for each in volumes]), volumes)
         return TargetUpdated(target=target, checks=checks, note=checks[0].evidence)
+
+    @step(
+        "search the volumes for earlier data",
+        attempt=600,
+        total=1200,
+        interruptible=True,
+        undo=("delete_recovery_pods",),
+        only_reads=True,
+    )
+    async def search_for_earlier_data(self, input: RecoveryInput) -> TargetUpdated:
+        """Refuse a repair that could form an empty cluster, unless nothing shows that the members have had data."""
+        tools, target = self._tools, input.target
+        cluster, namespace = tools.cluster, target.user_cluster
+        async with with_few_attempts(), fenced(tools, input) as attempt:
+            observed = await observe(tools, await read_objects(tools, await read_stateful_set(tools, target)))
+            pods = [pod for pod in target.member_pods if not observed.member(pod).never_had_volume]
+            found = await gather(*(self._search(attempt, target, observed.member(pod)) for pod in pods))
+            may_list = await cluster.permitted("list", "", CLAIM.plural, namespace)
+            claims = await cluster.find(CLAIM, namespace) if may_list else None
+        repair, checks = check_earlier_data(
+            observed, repair_in(target), dict(zip(pods, found, strict=True)), claims
+        )
+        target = target.model_copy(update={"repair": repair})
+        return TargetUpdated(target=target, checks=checks, note=checks[0].evidence)
+
+    async def _search(self, attempt: Attempt, target: RecoveryTarget, seen: MemberEvidence) -> Searched:
+        member = target.member(seen.name)
+        if seen.pod and not seen.pod["spec"].get("nodeName"):
+            return Searched(why_not="no node takes its pod")
+        if not member.volume.outlives_pod:  # the volume is as old as the pod's options
+            return Searched()
+        if member.is_exclusive or member.needs_volume:
+            return Searched(why_not="no second pod can mount it")
+        try:
+            volume = await mount(self._tools, attempt, target, member.pod)
+            return await search(volume, directories_in_use(target.members, member))
+        except (CommandFailed, NoProgress) as error:
+            return Searched(why_not=str(error))
 
     @step("check that the quorum is still lost", attempt=60, total=300, interruptible=True, only_reads=True)
     async def confirm_lost_quorum(self, input: RecoveryInput) -> StepResult:

@@ -12,6 +12,7 @@ from temporalio import activity
 from activities import RecoveryActivities
 from replace_etcd.cluster import POD, Object
 from replace_etcd.diagnosis.membership import former_size, is_scaled_back_by_recovery
+from replace_etcd.diagnosis.never_formed import may_be_empty
 from replace_etcd.diagnosis.next_action import assess
 from replace_etcd.errors import NotSent, NotStarted
 from replace_etcd.etcd.client_pod import TrialClient
@@ -192,6 +193,7 @@ class RecoveryPlanActivities:
         checks: list[Check],
     ) -> Judged[Plan | None]:
         run_id = activity.info().workflow_run_id or ""
+        repair = repair.model_copy(update={"needs_search": may_be_empty(observed)})
         target, of_target = await plan_target(self._tools, observed, request, run_id, is_repair=True)
         checks = [*checks, *of_target, *await check_repair(self._tools, observed, repair)]
         if target:

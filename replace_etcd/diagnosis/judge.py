@@ -258,9 +258,13 @@ def _may_need_recovery(observed: Observation, findings: Mapping[str, Finding]) -
     ):
         return False
     return bool(observed.held) or any(
-        each.is_symptom
+        (each.is_symptom and not observed.member(pod).never_had_volume)
         or each.cause.has(Trait.UNSOUND_DATA | Trait.NO_VOTE)
-        or (each.cause.has(Trait.OF_PLACE) and not observed.member(pod).never_had_volume)
+        or (
+            each.cause.has(Trait.OF_PLACE)
+            and Mark.ON_ANY_VOLUME not in each.marks
+            and not observed.member(pod).never_had_volume
+        )
         for pod, each in findings.items()
     )
 

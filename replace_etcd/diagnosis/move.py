@@ -2,8 +2,9 @@
 
 from collections.abc import Mapping
 
+from replace_etcd.diagnosis.causes.table import incident_of
 from replace_etcd.diagnosis.doubts import has_slow_disk
-from replace_etcd.diagnosis.pod import blocking_taints
+from replace_etcd.diagnosis.pod import Mark, blocking_taints
 from replace_etcd.kubernetes.pods.member_pods import claim_names
 from replace_etcd.models.commands import ours
 from replace_etcd.models.etcd_diagnosis import Cause, Cure, EtcdDiagnosis, Trait
@@ -34,6 +35,8 @@ def with_offer(
     if is_busy or observed.voters < 3 or not claim_names(observed.stateful_set, member.name):
         return way_out
     failed = diagnosis.of(member.name)
+    if failed and failed.cause.has(Trait.OF_PLACE) and _fails_on_any_volume(observed, member):
+        return way_out
     if is_cured_by_move(member, failed.cause) if failed else has_slow_disk(member):
         alternative = "or"
     elif failed and failed.cause is Cause.NODE_DOWN and member.is_volume_lost:
@@ -50,3 +53,13 @@ def with_offer(
     before = [*way_out.afterwards_parts, "; "] if way_out.afterwards else []
     offer = [*before, f"{alternative} move {member.name} to a new volume, and keep the old one: ", command]
     return WayOut.of(way_out.sentence_parts, *way_out.typed_commands, afterwards=offer)
+
+
+def _fails_on_any_volume(observed: Observation, member: MemberEvidence) -> bool:
+    finding = incident_of(observed).findings.get(member.name)
+    claims = claim_names(observed.stateful_set, member.name)
+    mounts = member.own_container.get("volumeMounts") or []
+    is_read_only = any(
+        mount.get("readOnly") and f"{mount['name']}-{member.name}" in claims for mount in mounts
+    )
+    return is_read_only or bool(finding and Mark.ON_ANY_VOLUME in finding.marks)

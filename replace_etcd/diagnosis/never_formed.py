@@ -1,24 +1,26 @@
 """Recognises a cluster whose members have never elected a leader, and says what keeps them from it. Does no I/O.
 
 Such a cluster has no quorum, but no data to restore either. Every member must show that it has no data, because these
-remedies would be wrong for a cluster that has some.
+remedies would be wrong for a cluster that has some. `earlier_data.py` looks for data that the members do not see.
 """
 
 import copy
 import re
 
 from replace_etcd.diagnosis.changes import Change
+from replace_etcd.diagnosis.earlier_data import moved_directory
 from replace_etcd.diagnosis.pod import has_failed_probes
 from replace_etcd.diagnosis.restarts import is_ordered
 from replace_etcd.kubernetes.shapes import probes
+from replace_etcd.kubernetes.shapes.data_directory import data_ends_with_pod
 from replace_etcd.kubernetes.shapes.pod_template import FLAG, NotFound, find_flag, option, read_pointer
 from replace_etcd.kubernetes.shapes.template_edits import differences, value_at
 from replace_etcd.models.repair import Edit, Repair
 from replace_etcd.observation.value import MemberEvidence, Observation
 
 NEVER_FORMED = (
-    "The cluster has never formed: no member has data. If it did hold data, only a snapshot brings that back"
-    " (recover --from-snapshot)."
+    "No member has found data, so they would form an empty cluster. If etcd did hold data, look for that data first,"
+    " or restore a snapshot (recover --from-snapshot)."
 )
 _ELECTION = re.compile(r"\[logterm: (\d+), index: \d+\] sent Msg(?:Pre)?Vote request")
 """The entries of the bootstrap have term 1, and the first leader appends an entry of a higher term."""
@@ -48,14 +50,36 @@ def has_history(log: str) -> bool:
 
 
 def has_never_formed(observed: Observation) -> bool:
-    """Whether every member is known to have no data."""
+    """Whether the members have found no data, and have had no other directory on their volumes."""
+    return looks_empty(observed) and not moved_directory(observed)
+
+
+def looks_empty(observed: Observation) -> bool:
+    """Whether every member is known to have no data where it looks for that data."""
     return bool(observed.members) and all(map(has_no_history, observed.members))
 
 
+def may_be_empty(observed: Observation) -> bool:
+    """Whether nothing shows that a member has data on a volume, as when etcd has not started."""
+    if looks_empty(observed):
+        return True
+    for member in observed.members:
+        log = member.logs.previous + member.logs.current
+        has_shown_data = has_history(log) or _HAS_SERVED.search(log) or "true" in _AT_START.findall(log)
+        has_answered = member.status or member.denies_status
+        if has_answered or has_shown_data or data_ends_with_pod(member.pod, member.container):
+            return False
+    return True
+
+
 def repair_to_form(observed: Observation) -> Repair | None:
-    """Return the repair for an obstacle in the template. No member has data or a vote, so all restart at once."""
-    if not has_never_formed(observed):
+    """Return the repair for an obstacle in the template. No member has a vote, so all restart at once."""
+    if not looks_empty(observed):
         return None
+    if moved := moved_directory(observed):
+        pods, edits = [member.name for member in observed.members], [*moved.change.edits]
+        rollback = Repair(sentence=moved.change.sentence, edits=edits, failed=pods, together=True)
+        return None if moved.change.is_by_hand else rollback
     change, suspended = change_to_form(observed), _probes_that_hold_back(observed)
     if (change and change.is_by_hand) or not (change or suspended):
         return None

@@ -186,8 +186,9 @@ def _without_failure(observed: Observation, diagnosis: EtcdDiagnosis, which: Map
 
 
 def _as_root(observed: Observation, sentence: str, which: Mapping[str, str]) -> WayOut:
-    """A run can ask as root only with a Secret."""
-    return NEEDS_ROOT if observed.lacks_root_secret else advise(sentence, ours("start", **which))
+    """A run can ask as root only with a Secret. `start` refuses fewer than three members before it asks."""
+    command = ours("start" if len(observed.members) > 2 else "recover", **which)
+    return NEEDS_ROOT if observed.lacks_root_secret else advise(sentence, command)
 
 
 def _after_lost_quorum(incident: Incident, diagnosis: EtcdDiagnosis, way_out: WayOut) -> Advice:
@@ -346,7 +347,7 @@ def _unsettled(incident: Incident, survivors: ClusterHealth, failed: list[str]) 
         why = "the slow survivor has caught up"
     if why:
         return ActionKind.WAIT, advise(
-            f"wait until {why}; if that takes more than a minute, check their disks",
+            f"wait until {why}; if that takes more than a minute, check their disks; then diagnose again",
             _diagnose_again(observed),
         )
     # If a member was removed, the alarm may be that of the removed member.

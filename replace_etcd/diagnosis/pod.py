@@ -37,6 +37,8 @@ class Mark(Flag):
     """The member answers at times, so members that have answered may have the cause, too. No restore cures it."""
     OF_INPUT = auto()
     """The cause may lie in a Secret or a ConfigMap, so the diagnosis says what has changed."""
+    ON_ANY_VOLUME = auto()
+    """The pod would have the cause on a new volume, too, so neither a move nor a restore is offered."""
 
 
 class Explanation(Protocol):

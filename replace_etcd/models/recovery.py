@@ -452,6 +452,8 @@ class Candidate(Message):
     """The independent data that has the same rows as the database."""
     loss: IfSet[Loss | None] = None
     """What a restore of this candidate would lose; only where a person has to choose."""
+    has_only_users: IfSet[bool] = False
+    """Whether the data has users or roles, and no volume has a key."""
 
     @property
     def pod(self) -> str:

@@ -90,6 +90,8 @@ class Repair(Message):
     """Whether the members deny their status, so that only the examination can complete this value."""
     has_no_data: IfSet[bool] = False
     """Whether the cluster has never formed."""
+    needs_search: IfSet[bool] = False
+    """Whether no member is known to have data, so that the volumes are searched before the approval."""
     is_part_of_restore: IfSet[bool] = False
     served: IfSet[list[str]] = []
     """The pods whose members the run has seen serve with its latest change."""

@@ -98,6 +98,7 @@ STEP_WORDS = {
     "delete_removal_markers": "deleting the markers of preStop hooks",
     "restart_with_password": "restarting the pods that have the old password",
     "verify_password": "verifying the logins",
+    "search_for_earlier_data": "searching the volumes for earlier data",
     "examine_repair": "asking the members as root",
     "change_template": "changing the pod template",
     "restart_stuck_members": "restarting the pods that do not serve",

@@ -38,6 +38,7 @@ LOG_IS_GONE = ("unable to retrieve container logs", "failed to try resolving sym
 """The kubelet sends these texts in place of a log, with status 200."""
 TO_KUBELET = {"default", "stdout", "stderr", "/dev/stdout", "/dev/stderr"}
 STORAGE, VOLUMES, EVENTS = "claims and volumes", "volumes", "Events"
+RELEASED_VOLUMES = "released volumes"
 ATTACHED, PULLING = "SuccessfulAttachVolume", "Pulling"
 NORMAL_REASONS = ("Killing", ATTACHED, PULLING)
 """The Events of type Normal that count: a restart after a failed probe, and progress that outdates a warning."""
@@ -153,7 +154,7 @@ async def with_unused_volumes(cluster: AdminCluster, observed: Observation) -> O
     try:
         volumes = await cluster.find(VOLUME)
     except Forbidden as error:
-        return replace(observed, unread=(*observed.unread, Unread("released volumes", str(error))))
+        return replace(observed, unread=(*observed.unread, Unread(RELEASED_VOLUMES, str(error))))
     of_member = re.compile(rf"{observed.namespace}/(?:{'|'.join(map(re.escape, prefixes))})\d+")
     released = [
         each

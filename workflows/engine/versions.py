@@ -120,6 +120,11 @@ def every_answer_is_verified() -> bool:
     return workflow.patched("every-answer-is-verified")
 
 
+def volumes_are_searched() -> bool:
+    """Whether a repair searches the volumes of members that have found no data."""
+    return workflow.patched("volumes-are-searched")
+
+
 def quota_replaces_defragmentation() -> bool:
     """Whether a repair raises the quota if a defragmentation would endanger a member."""
     return workflow.patched("a-higher-quota-replaces-a-defragmentation")

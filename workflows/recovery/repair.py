@@ -16,6 +16,7 @@ from workflows.recovery.run import Run
 
 with workflow.unsafe.imports_passed_through():
     from activities.record import RecoveryRecordActivities as Record
+    from activities.recovery_data import RecoverySourceActivities as Source
     from activities.recovery_departed import RecoveryDepartedActivities as Departed
     from activities.recovery_held_back import RecoveryHeldBackActivities as Pods
     from activities.recovery_plan import RepairPlanActivities as Planning
@@ -35,9 +36,12 @@ with workflow.unsafe.imports_passed_through():
 
 
 async def examine(run: Run) -> None:
-    """Complete the repair if only root may ask the members."""
+    """Complete the repair if only root may ask the members. Search the volumes if no member has found data."""
     if repair_in(run.target).needs_root:
         await run.step(Planning.examine_repair)
+    if repair_in(run.target).needs_search and versions.volumes_are_searched():
+        await run.step(Source.search_for_earlier_data)
+        await run.step(Workloads.delete_recovery_pods)
 
 
 # fmt: off
@@ -60,7 +64,8 @@ async def carry_out(run: Run) -> Failure:
     changed = [f"changed {', '.join(dict.fromkeys(each.field for each in repair.edits))}"] if repair.edits else []
     findings = [*changed, *done, *([diagnosis.summary] if left else [])]
     remedies = [*left, *repair_in(run.target).ways_to_commit]
-    return Failure(cause="nothing was restored, and no write was lost", findings=findings, remedies=remedies)
+    data = "etcd starts as an empty cluster" if repair.has_no_data else "no write was lost"
+    return Failure(cause=f"nothing was restored, and {data}", findings=findings, remedies=remedies)
 
 
 async def _free_space(run: Run, space: Space) -> list[str]:

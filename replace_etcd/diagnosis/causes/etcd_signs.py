@@ -8,10 +8,16 @@ from replace_etcd.diagnosis.alarms import Statuses, killed_for_alarm, way_to_end
 from replace_etcd.diagnosis.causes.etcd_entry import Explanation
 from replace_etcd.diagnosis.causes.member_signs import have_different_data
 from replace_etcd.diagnosis.changes import change_for
+from replace_etcd.diagnosis.earlier_data import (
+    TO_EARLIER_VOLUMES,
+    earlier_volumes,
+    moved_directory,
+    question_about,
+)
 from replace_etcd.diagnosis.expiry import expired_certificates, repair_of_authority
 from replace_etcd.diagnosis.incident import Incident
 from replace_etcd.diagnosis.members import pods_held_back
-from replace_etcd.diagnosis.never_formed import change_to_form, has_never_formed
+from replace_etcd.diagnosis.never_formed import change_to_form, has_never_formed, looks_empty
 from replace_etcd.diagnosis.pod import Finding, has_failed_probes
 from replace_etcd.diagnosis.repair import templates_of
 from replace_etcd.diagnosis.repairs import (
@@ -68,6 +74,34 @@ def expired_certificate(incident: Incident, _: EtcdDiagnosis) -> Explanation | N
         return None
     text, way_out = expired
     return Explanation([text, lost], way_out)
+
+
+def moved_data(incident: Incident, found: EtcdDiagnosis) -> Explanation | None:
+    """The members have found no data, and another template has another directory on the same volumes."""
+    observed = incident.observed
+    if (
+        found.cure is not Cure.RESTORE
+        or not looks_empty(observed)
+        or not (moved := moved_directory(observed))
+    ):
+        return None
+    obstacles = {
+        pod: finding for pod, finding in incident.own_causes.items() if finding.cause.cure is Cure.REPAIR
+    }
+    causes = (f"The data directory has changed: {moved.evidence}.", obstacles)
+    if moved.change.is_by_hand:
+        return Explanation(causes, way_to_change_by_hand(observed.stateful_set, moved.change))
+    return Explanation(causes, repair_or(incident, moved.change.sentence))
+
+
+def other_volumes(incident: Incident, found: EtcdDiagnosis) -> Explanation | None:
+    """The members have found no data, and have had other volumes."""
+    as_new = never_formed(incident, found)
+    if not (as_new and as_new.way_out and (volumes := earlier_volumes(incident.observed))):
+        return None
+    question = question_about(TO_EARLIER_VOLUMES, as_new.way_out.sentence)
+    failed = [member.model_copy(update={"way_out": None}) for member in found.failed]
+    return Explanation([*as_new.causes, *(f"{statement}." for statement in volumes)], question, failed)
 
 
 def never_formed(incident: Incident, found: EtcdDiagnosis) -> Explanation | None:

@@ -37,6 +37,7 @@ RETRIES = "; the kubelet retries automatically"
 WAITS_FOR_OTHERS = "cure the members for which it waits"
 READ_THE_LOG = "read the log of {pod}, and compare it with what has changed"
 TO_METRICS_PORT = "let the {probe} of container {container} ask a plain HTTP URL of --listen-metrics-urls"
+HAS_A_PAST = "No member has found data, but the data may still exist. A new cluster would be empty."
 FINISH = "finish the replacement"
 THEN_RETRY: dict[str, Any] = {"commands": remedies.retry, "about_commands": remedies.THEN_RETRY}
 MAY_CURE = "A replacement may cure this; the old data is {fate}."
@@ -54,6 +55,8 @@ TABLE: list[EtcdEntry | Entry] = [
     EtcdEntry("scale-down", Explains.OUTAGE, etcd.scaled_down, RootCause.SCALED_DOWN,
               "etcd has no quorum without those members. Their data may be newer, so a restore could lose writes."),
     EtcdEntry("expired certificate", Explains.OUTAGE, etcd.expired_certificate, Problem.EXPIRED_CERTIFICATE),
+    EtcdEntry("moved data directory", Explains.OUTAGE, etcd.moved_data, None, HAS_A_PAST),
+    EtcdEntry("earlier volumes", Explains.OUTAGE, etcd.other_volumes, None, HAS_A_PAST),
     EtcdEntry("never formed", Explains.OUTAGE, etcd.never_formed, Problem.NEVER_FORMED, NEVER_FORMED),
     EtcdEntry("former peer URLs", Explains.SYMPTOMS, shown_by(peer_urls.renamed), RootCause.RENAMED),
     EtcdEntry("wrong password", Explains.SYMPTOMS, shown_by(wrong_password), RootCause.WRONG_PASSWORD),
@@ -128,20 +131,21 @@ TABLE: list[EtcdEntry | Entry] = [
     # No node takes the pod. The scheduler's words are those of its plugins' `ErrReason` constants.
     Entry("no storage class", Stage.UNSCHEDULED, pod.unbound_claim("FailedBinding", has_class=False),
           Cause.UNSCHEDULABLE, "cannot be scheduled: its claim names no StorageClass, and no volume fits the claim",
-          "mark a StorageClass as the default ({classes}), or create a PersistentVolume for {claim}. Or set"
-          " storageClassName in volumeClaimTemplates, and create the StatefulSet and those empty claims again"),
+          "provide a default StorageClass ({classes}), or create a PersistentVolume for {claim}. Or set"
+          " storageClassName in volumeClaimTemplates, and create the StatefulSet and those empty claims again",
+          marks=Mark.ON_ANY_VOLUME),
     Entry("missing storage class", Stage.UNSCHEDULED,
           saying(pod.unbound_claim("ProvisioningFailed"), r"storageclass\S* \S+ not found"),
           Cause.UNSCHEDULABLE, "cannot be scheduled: the StorageClass {class} of its claim does not exist",
           "create StorageClass {class} ({classes}). Or correct storageClassName in volumeClaimTemplates, and create the"
-          " StatefulSet and the empty {claim} again"),
+          " StatefulSet and the empty {claim} again", marks=Mark.ON_ANY_VOLUME),
     Entry("failed provisioning", Stage.UNSCHEDULED,
           saying(pod.unbound_claim("ProvisioningFailed"), r"^(?!storageclass\S* \S+ not found)"),
           Cause.UNSCHEDULABLE, "cannot be scheduled: StorageClass {class} gives its claim no volume",
           "fix the quoted error of the provisioner of StorageClass {class}, or create a PersistentVolume for {claim}"),
     Entry("absent provisioner", Stage.UNSCHEDULED, pod.unbound_claim("ExternalProvisioning"),
           Cause.UNSCHEDULABLE, "cannot be scheduled: the provisioner of StorageClass {class} has made no volume",
-          "check that the quoted provisioner runs, and read its log for {claim}"),
+          "check that the quoted provisioner runs, and read its log for {claim}", marks=Mark.ON_ANY_VOLUME),
     Entry("cordon", Stage.UNSCHEDULED, pod.cordon, Cause.UNSCHEDULABLE, "cannot be scheduled",
           "the node {node} is cordoned: if its maintenance is over, uncordon it", commands=remedies.uncordon),
     Entry("taint", Stage.UNSCHEDULED, pod.taint, Cause.UNSCHEDULABLE, "cannot be scheduled",
@@ -174,7 +178,8 @@ TABLE: list[EtcdEntry | Entry] = [
           "wait until the pod has a node, at most until {deadline}"),
     Entry("no scheduler", Stage.UNSCHEDULED, pod.no_verdict, Cause.UNSCHEDULABLE,
           "is not scheduled: the scheduler {scheduler} has not looked at the pod",
-          "start that scheduler, or correct schedulerName in the pod template", change=changes.rollback),
+          "start that scheduler, or correct schedulerName in the pod template", change=changes.rollback,
+          marks=Mark.ON_ANY_VOLUME),
 
     Entry("rejection", Stage.REJECTED, pod.rejection, Cause.REJECTED_BY_NODE, "was evicted or rejected by the kubelet",
           "give the node {node} what the kubelet says it lacks; the StatefulSet recreates the pod automatically"),
@@ -186,7 +191,7 @@ TABLE: list[EtcdEntry | Entry] = [
     Entry("missing source of a volume", Stage.NOT_STARTED, saying(pod.obstacle("FailedMount"), OF_A_SOURCE),
           Cause.VOLUME, "does not start: the {kind} {name} of a volume does not exist",
           "create the {kind} {name}, or correct its name under volumes in the pod template" + RETRIES,
-          change=changes.rollback),
+          change=changes.rollback, marks=Mark.ON_ANY_VOLUME),
     Entry("missing source of a variable", Stage.NOT_STARTED, saying(pod.kubelet_error, OF_A_SOURCE),
           Cause.CONTAINER, "does not start: the {kind} {name} of a variable does not exist",
           "create the {kind} {name}, or correct its name under env or envFrom of container {container}" + RETRIES,

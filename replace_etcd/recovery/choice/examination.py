@@ -19,6 +19,7 @@ from replace_etcd.recovery.choice.soundness import Soundness
 from replace_etcd.recovery.choice.source import OpenedWay, Reader, problems_of
 from replace_etcd.recovery.choice.witness import VolumeWitness
 from replace_etcd.recovery.etcd_files.ways import Files, writes_beyond
+from replace_etcd.recovery.volumes.files import has_users
 from replace_etcd.recovery.volumes.volume import MemberVolume
 from replace_etcd.recovery.volumes.whole_log import is_replayable
 from replace_etcd.runtime.gather import gather
@@ -119,6 +120,7 @@ class Examination:
         return any(each.replays_in_pod for each in partly_read)
 
     async def _examine(self, found: Sequence[Files], *, is_lazy: bool = False) -> None:
+        await self._count_users(found)
         read = self.reader.leave_unopened if is_lazy else self.reader.open_alone
         self.candidates = {each.name: each for each in await gather(*map(read, found))}
         await self._group()
@@ -126,6 +128,17 @@ class Examination:
             await Soundness(self.reader, self._groups[0].files).open_best_and_witness()
         if not is_lazy or len(self._groups) == 1:
             await self._combine()
+
+    async def _count_users(self, found: Sequence[Files]) -> None:
+        """Users are data, too. But a start script gives a wiped member its root again, so keys anywhere come first."""
+        may_have_keys = len(found) < len(self.pods) and not self.wanted
+        if self.reader.serving or may_have_keys or any(files.has_data for files in found):
+            return
+        with_users = [files.name for files in found if await has_users(files)]
+        for files in found if with_users else ():
+            files.has_only_users = files.name in with_users or any(
+                entries.writes for entries in files.stretches
+            )
 
     def _mark_newer(self) -> None:
         """Mark the volumes that are known to be newer than any data that etcd has opened, whatever the obstacle was."""

@@ -83,7 +83,8 @@ def _check_before_restore(
     if (
         needs_space
         or is_part_of_other_cluster
-        or diagnosis.problem in (Problem.EXPIRED_CERTIFICATE, Problem.NEVER_FORMED)
+        or diagnosis.problem is Problem.EXPIRED_CERTIFICATE
+        or (diagnosis.problem is Problem.NEVER_FORMED and not names_other_data)
     ):
         return [Check.refuse("full database" if needs_space else NEEDED, diagnosis.summary, advice)]
     if not lasting:

@@ -62,7 +62,8 @@ def run_of(kept: str | None) -> str:
 def can_be_source(candidate: Candidate) -> bool:
     """Whether the candidate's data was opened, and is not an empty cluster's."""
     is_opened = candidate.reading is not Reading.NONE
-    return is_opened and (candidate.revision > EMPTY_REVISION or candidate.reading is Reading.FILE)
+    has_data = candidate.revision > EMPTY_REVISION or candidate.has_only_users
+    return is_opened and (has_data or candidate.reading is Reading.FILE)
 
 
 def histories(candidates: Sequence[Candidate]) -> list[list[Candidate]]:
@@ -212,7 +213,7 @@ def with_verdict(candidate: Candidate, source: Candidate | None, *, is_wanted: b
         verdict = "as requested" if is_wanted else "the newest data"
     elif candidate.reading is Reading.NONE or candidate.is_damaged:
         verdict = candidate.problem
-    elif candidate.revision <= EMPTY_REVISION:
+    elif candidate.revision <= EMPTY_REVISION and not candidate.has_only_users:
         verdict = "it is an empty cluster's"
     else:
         verdict = _compared(candidate, source) if source else "it was not requested"

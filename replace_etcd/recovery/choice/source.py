@@ -333,6 +333,7 @@ def _candidate(files: Files, **fields: object) -> Candidate:
         "cluster_id": log.cluster_id,
         "fingerprint": files.fingerprint,
         "facts": facts,
+        "has_only_users": files.has_only_users,
     }
     return Candidate.model_validate(known | fields)
 

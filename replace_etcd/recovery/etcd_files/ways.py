@@ -35,11 +35,14 @@ class Files:
     """Whether etcd is to replay those older entries in their Pod, as the witness of the only database."""
     has_idle_fork: bool = False
     """Whether etcd has continued a log that had lost its end, without a write. Those entries are left out."""
+    has_only_users: bool = False
+    """Whether no volume has a key, so that the users and roles in these files are the data."""
 
     @property
     def has_data(self) -> bool:
-        """Whether the files show that a key was written."""
-        return any(log.has_writes for log in self.logs) or any(each.revision for each in self.databases)
+        """Whether the files show that a key was written, or have the users of an etcd without keys."""
+        has_keys = any(log.has_writes for log in self.logs) or any(each.revision for each in self.databases)
+        return has_keys or self.has_only_users
 
     @property
     def is_unreadable(self) -> bool:

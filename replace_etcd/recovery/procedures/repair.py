@@ -116,8 +116,14 @@ def of_repair(target: RecoveryTarget) -> list[str]:
         *(_of_space(target, repair, repair.space) if repair.space else []),
         *of_return(repair),
         *(["take the change back if it does not help"] if repair.edits else []),
-        "restore nothing, and lose no other key" if repair.space else "restore nothing, and lose no key",
+        _of_data(repair),
     ]
+
+
+def _of_data(repair: Repair) -> str:
+    if repair.has_no_data:
+        return "restore nothing: the members form an empty cluster, without keys and users"
+    return "restore nothing, and lose no other key" if repair.space else "restore nothing, and lose no key"
 
 
 def of_changes(repair: Repair) -> list[str]:

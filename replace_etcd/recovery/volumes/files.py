@@ -95,6 +95,17 @@ async def read_databases(
     return files, dict(sorted((name, int(size)) for size, _, name in lines if wal.FILE_NAME.match(name)))
 
 
+async def has_users(files: Files) -> bool:
+    """Whether the newest database has users or roles, which do not raise its revision. A damaged page may have some."""
+    if not files.databases:
+        return False
+    newest = files.databases[0]
+    try:
+        return bool(await newest.bucket(b"authUsers") or await newest.bucket(b"authRoles"))
+    except database.Damaged:
+        return True
+
+
 async def _states_at_rest(
     volume: MemberVolume, path: str, size: int, leaves: int
 ) -> tuple[list[database.Database], str]:

@@ -91,7 +91,7 @@ def recovery_pod(
     }
     own_image = common | {
         "name": ETCD,
-        "image": etcd["image"],
+        "image": _image_after_repair(target, etcd["image"]),
         "imagePullPolicy": etcd.get("imagePullPolicy", "IfNotPresent"),
         "securityContext": etcd.get("securityContext") or {},  # the restored files belong to etcd's own user
         "command": IDLE,
@@ -113,6 +113,12 @@ def recovery_pod(
     }
     name, labels = recovery_pod_name(member, settings), {LABEL: target.stateful_set}
     return pod_manifest(name, target, settings, spec, labels=labels, ownerReferences=[owner_of(record)])
+
+
+def _image_after_repair(target: RecoveryTarget, image: str) -> str:
+    """The search for earlier data comes before the repair of an image that cannot be pulled."""
+    edits = target.repair.edits if target.repair and target.repair.needs_search else []
+    return next((edit.after for edit in edits if edit.path[-1] == "image" and edit.before == image), image)
 
 
 def member_pod(stateful_set: Object, member: RecoveryMember, record: Object) -> Object:

@@ -28,6 +28,7 @@ WITHIN = 1800.0
 ELSEWHERE = {
     "keep_source_snapshot": "only reads, and only where a recovery gives data up; tests/lab/activities repeats it",
     "examine_repair": "only reads, and only as root; tests/lab/e2e/test_root_password.py runs it",
+    "search_for_earlier_data": "only reads, and only if no member has data; tests/nodes/test_unseen.py runs it",
     "examine_reset": "only reads; every cell with a reset runs it",
     "request_cancellation": "asks Temporal, and nothing on the wire",
     "protect_stuck_replacement": "needs a stuck run; tests/lab/e2e/test_janitor.py gives it faults",

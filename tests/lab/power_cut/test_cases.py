@@ -5,10 +5,10 @@ import re
 
 import pytest
 
-from tests.lab.power_cut.cluster import encoded, log_files, put, run
+from tests.lab.power_cut.cluster import copy_directory, encoded, log_files, put, run
 from tests.lab.power_cut.fates import volume_of
 from tests.lab.power_cut.formats import ENTRY, PAGE, STATE, records, used_part
-from tests.lab.power_cut.recovery import refusal_of_slow_start, refusal_of_snapshot
+from tests.lab.power_cut.recovery import recover, refusal_of_slow_start, refusal_of_snapshot
 
 pytestmark = [pytest.mark.tier("ci"), pytest.mark.timeout(600), pytest.mark.needs("etcd-3.5", "etcd-3.6")]
 WHOLE = "recovered whole"
@@ -489,3 +489,17 @@ async def test_users_and_leases_that_only_a_log_has_are_restored(case):
     assert restore.database.has_authentication
     assert restore.database.users == {b"root", b"user-0", b"user-1", b"user-2"}
     assert restore.database.leases == cluster.history.line.granted
+
+
+async def test_users_without_a_key_are_data(case):
+    cluster = await case.start(snapshot_count=10_000)
+    await cluster.ask("auth/user/add", {"name": "ann", "password": "secret"})
+    await cluster.settle()
+    await cluster.kill_gently()
+    for member in range(3):
+        (case.directory / f"etcd-{member}/volume").mkdir(parents=True)
+    copy_directory(cluster.data(0), case.directory / "etcd-0/volume/data")
+    (restore,) = (await recover(case.release, case.directory, 3)).restores
+    assert restore.database.users == {b"ann"}
+    copy_directory(cluster.data(1), case.directory / "etcd-1/volume/data")
+    assert (await recover(case.release, case.directory, 3)).sound == ["etcd-0", "etcd-1"]

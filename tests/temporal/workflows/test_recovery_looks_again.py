@@ -5,8 +5,15 @@ import pytest
 from replace_etcd.models.phase import Phase
 from replace_etcd.models.plan import Check, Verdict
 from replace_etcd.models.recovery import Action, LostNode
-from replace_etcd.models.recovery_steps import MembersObserved, SourceConfirmed, SwitchedVolumes
+from replace_etcd.models.recovery_steps import (
+    MembersObserved,
+    SourceConfirmed,
+    SwitchedVolumes,
+    TargetUpdated,
+)
+from replace_etcd.models.repair import Repair
 from replace_etcd.models.result import Outcome
+from replace_etcd.recovery.procedures.repair import with_repair
 from tests.support.scripted.scripted_recovery import (
     PODS,
     START,
@@ -218,3 +225,16 @@ async def test_member_that_still_starts_on_its_new_volume_is_verified(scripted, 
     observes(script, failed=PODS[1:2])
     await run.execute_update("confirm_node_down", {"by": "ann", "reason": "it is off"})
     assert ((await run.result()).reason, "verify_recovery" in script.calls) == ("", True)
+
+
+async def test_trace_of_data_ends_the_formation_of_a_cluster_before_its_approval(scripted, script):
+    script_recovery(script)
+    planned = script.answers["plan_recovery"]
+    target = with_repair(planned.plan.recovery, Repair(sentence="form", has_no_data=True, needs_search=True))
+    plan = planned.plan.model_copy(update={"recovery": target})
+    script.answers["plan_recovery"] = planned.model_copy(update={"plan": plan})
+    found = Check.refuse("earlier data", "a volume has old/member", "decide")
+    script.answers["search_for_earlier_data"] = TargetUpdated(target=target, checks=[found])
+    _, result = await scripted.failure(await start_recovery(scripted))
+    assert (result.outcome, "old/member" in result.reason) == (Outcome.REFUSED, True)
+    assert script.calls[-2:] == ["delete_recovery_pods", "delete_recovery_record"]

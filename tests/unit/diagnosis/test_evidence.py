@@ -16,6 +16,7 @@ from replace_etcd.observation.container import with_container_files
 from replace_etcd.observation.peers import reach_of
 from replace_etcd.observation.value import PeerTrial, Reach
 from tests.unit.diagnosis import examples as ex
+from tests.unit.diagnosis import recording
 from tests.unit.diagnosis.installed import Installed, crashes, serves, unreachable, waits
 
 UNKNOWN = ex.line("fatal", "the moon is full")
@@ -149,3 +150,25 @@ def test_volume_that_a_run_has_left_is_not_offered_as_data(annotations):
     }
     observed = replace(Installed().observation(crashes(ex.DAMAGED)), released_volumes=[volume])
     assert ("PersistentVolume old" in assess(observed).summary) == (not annotations)
+
+
+@pytest.mark.parametrize(
+    ("error", "mount", "is_offered"),
+    [
+        ("bad superblock", {}, True),
+        ("bad superblock", {"readOnly": True}, False),
+        ('secret "a" not found', {}, False),
+    ],
+)
+def test_move_is_offered_only_if_a_new_volume_can_help(error, mount, is_offered):
+    etcd = Installed(volumeMounts=[{"name": "data", "mountPath": "/data", **mount}])
+    state = {
+        "state": {"waiting": {"reason": "ContainerCreating"}},
+        "events": [ex.event("FailedMount", error)],
+    }
+    assert ("--new-volume" in str(etcd.diagnosis(serves(), serves(), state).next.way_out)) == is_offered
+
+
+def test_only_member_is_asked_as_root_by_a_command_that_accepts_one_member():
+    observed = replace(recording.load("password-outlives-its-release")[0], lacks_root_secret=False)
+    assert assess(observed).next.way_out.typed_commands[0].name == "recover"

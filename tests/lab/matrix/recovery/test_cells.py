@@ -21,9 +21,11 @@ from tests.support.scripted.declared import DECLARED, OF_RECOVERY
 def test_every_step_of_a_recovery_has_a_row():
     """On the matrix's paths no data is given up, so the snapshot is copied by the step that a replacement has, too.
 
-    No path denies the status to the pods, which alone makes a repair ask as root.
+    No path denies the status to the pods, which alone makes a repair ask as root. On every path a member has data.
     """
-    steps = (OF_RECOVERY - {"keep_source_snapshot", "examine_repair"}) | {"copy_snapshot"}
+    steps = (OF_RECOVERY - {"keep_source_snapshot", "examine_repair", "search_for_earlier_data"}) | {
+        "copy_snapshot"
+    }
     assert {row.activity for row in ROWS} == steps, "add the step to STEPS in cells.py"
 
 

@@ -1,0 +1,109 @@
+"""The earlier directories and volumes of members that have found no data, as the objects show them. No I/O."""
+
+from collections.abc import Iterator
+from dataclasses import dataclass
+
+from replace_etcd.cluster import Object
+from replace_etcd.diagnosis.changes import ALREADY_MADE, Change, template_of
+from replace_etcd.kubernetes.placement.storage import KEPT_FOR
+from replace_etcd.kubernetes.pods.new_pod import new_pod
+from replace_etcd.kubernetes.shapes.config_maps import spec_as_started
+from replace_etcd.kubernetes.shapes.data_directory import locate_data
+from replace_etcd.kubernetes.shapes.pod_template import NotFound
+from replace_etcd.kubernetes.shapes.template_edits import differences
+from replace_etcd.models.data_volume import DataVolume
+from replace_etcd.models.way_out import WayOut
+from replace_etcd.observation.value import Observation
+
+
+@dataclass(frozen=True)
+class Place:
+    """A member's data directory and the directory of its log, as paths below the root of the volume."""
+
+    volume: DataVolume
+    data: str
+    separate_log: str
+
+    @property
+    def log(self) -> str:
+        """The directory with the files of the write-ahead log."""
+        return self.separate_log or f"{self.data}/member/wal"
+
+    def __str__(self) -> str:
+        data = "the root" if self.data == "." else f"directory {self.data}"
+        return f"{data} of {self.volume}" + (
+            f" (the log in {self.separate_log})" if self.separate_log else ""
+        )
+
+
+@dataclass(frozen=True)
+class Moved:
+    """A template that has the data at another place than the pod that has found none."""
+
+    evidence: str
+    template: Object
+    change: Change
+    is_on_same_volume: bool
+
+
+def place_under(observed: Observation, template: Object, pod: str) -> Place | None:
+    """Return where a pod has its data under this template; None if the template does not show that."""
+    found = observed.stateful_set
+    return _place_of(observed, new_pod(found | {"spec": found["spec"] | {"template": template}}, pod))
+
+
+def _place_of(observed: Observation, pod: Object) -> Place | None:
+    container = observed.container["name"]
+    try:
+        spec = spec_as_started(pod, container, observed.config_maps, pod["metadata"]["name"])
+        location = locate_data(pod | {"spec": spec}, container)
+    except NotFound:
+        return None
+    return Place(location.volume, location.data_path, location.log_path or location.inner_log_path)
+
+
+def _moves(observed: Observation) -> Iterator[Moved]:
+    """Yield the newest template first. Somebody may have rolled back already, which restarts no failed pod."""
+    member = next((member for member in observed.members if member.own_container), None)
+    if not (member and member.pod and observed.revisions and (own := _place_of(observed, member.pod))):
+        return
+    present = observed.stateful_set["spec"]["template"]
+    for revision in observed.revisions:
+        template, name = template_of(revision), f"revision {revision['revision']}"
+        place = place_under(observed, template, member.name)
+        if place and place != own and place.volume.outlives_pod:
+            edits = differences(present, template)
+            rollback = Change(f"return to the earlier data directory: roll back to {name}", edits)
+            evidence = f"{member.name} looks for its data in {own}, but {name} of the template has {place}"
+            is_same = place.volume == own.volume and not member.never_had_volume
+            yield Moved(evidence, template, rollback if edits else ALREADY_MADE, is_same)
+
+
+def moved_directory(observed: Observation) -> Moved | None:
+    """Return the last move of the data directory within the members' volumes."""
+    return next((moved for moved in _moves(observed) if moved.is_on_same_volume), None)
+
+
+def earlier_volumes(observed: Observation) -> list[str]:
+    """Return a statement for each volume that the members have had, and no longer mount."""
+    statements = [moved.evidence for moved in _moves(observed) if not moved.is_on_same_volume][:1]
+    for volume in observed.released_volumes:
+        metadata, claim = volume["metadata"], volume["spec"]["claimRef"]["name"]
+        is_stale = KEPT_FOR in (metadata.get("annotations") or {})
+        data = f"older data of {claim}, which a run has left" if is_stale else f"the data of {claim}"
+        statements.append(f"PersistentVolume {metadata['name']} may have {data}")
+    return statements
+
+
+TO_EARLIER_VOLUMES = (
+    "give the pods those volumes again, or copy member/snap/db from such a volume, and recover with"
+    " --from-snapshot FILE"
+)
+
+
+def question_about(to_data: str, to_empty_cluster: str) -> WayOut:
+    """Return both answers. No run forms an empty cluster beside a trace of data."""
+    return WayOut.of(
+        f"decide whether you need earlier data. If so, {to_data}. Only for an empty cluster, do the following by hand,"
+        f" and then delete the pods: {to_empty_cluster}"
+    )

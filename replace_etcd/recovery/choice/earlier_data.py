@@ -1,0 +1,194 @@
+"""Decides whether members that have found no data may start: as an empty cluster, or in their earlier directory."""
+
+import posixpath
+from collections.abc import Mapping, Sequence
+from datetime import datetime, timedelta
+from fnmatch import fnmatch
+from itertools import dropwhile
+
+from replace_etcd.cluster import Object
+from replace_etcd.diagnosis.earlier_data import (
+    TO_EARLIER_VOLUMES,
+    Moved,
+    Place,
+    earlier_volumes,
+    moved_directory,
+    place_under,
+    question_about,
+)
+from replace_etcd.diagnosis.never_formed import change_to_form, looks_empty
+from replace_etcd.diagnosis.pending import edited_template
+from replace_etcd.etcd.quorum import quorum
+from replace_etcd.kubernetes.placement.scheduling import labels_of
+from replace_etcd.kubernetes.pods.kept_data import ANY_KEPT
+from replace_etcd.kubernetes.pods.member_pods import claim_names
+from replace_etcd.kubernetes.shapes.pod_template import is_outside
+from replace_etcd.models.in_words import enumerated
+from replace_etcd.models.plan import Check, Judged
+from replace_etcd.models.recovery import RecoveryMember
+from replace_etcd.models.repair import Repair
+from replace_etcd.observation.replica import RELEASED_VOLUMES
+from replace_etcd.observation.value import NO_TEMPLATES, Observation
+from replace_etcd.recovery.volumes.search import Searched
+
+NAME = "earlier data"
+MOST_PATHS = 3
+FIRST_CLAIM_WITHIN = timedelta(minutes=10)
+TO_FILES = (
+    "let --data-dir name the directory that has member/, delete the pods, and diagnose again; or copy a snapshot"
+    " or member/snap/db from a volume, and recover with --from-snapshot FILE"
+)
+
+
+def directories_in_use(members: Sequence[RecoveryMember], own: RecoveryMember) -> set[str]:
+    """Return the directories of the databases and the logs on a member's volume, which others may share."""
+    return {
+        posixpath.normpath(directory)
+        for member in members
+        if member.volume == own.volume
+        for directory in (
+            f"{member.data_path}/member/snap",
+            member.log_path or f"{member.data_path}/member/wal",
+        )
+    }
+
+
+def check_earlier_data(
+    observed: Observation, repair: Repair, volumes: Mapping[str, Searched], claims: Sequence[Object] | None
+) -> Judged[Repair]:
+    """Judge the search. `claims` are all claims of the namespace; None if they may not be listed."""
+    if not repair.has_no_data:
+        moved = moved_directory(observed)
+        if moved and (looks_empty(observed) or repair.edits == [*moved.change.edits]):
+            return Judged(repair, [_check_return(observed, moved, volumes)])
+        if with_log := _with_log(observed, edited_template(observed, repair.edits), volumes):
+            return Judged(repair, [Check.ok(NAME, f"there is a write-ahead log for {enumerated(with_log)}")])
+        if unsearched := _unsearched(volumes):
+            doubt = "if the members find no data, they form an empty cluster"
+            return Judged(repair, [Check.warn(NAME, [doubt, *unsearched])])
+    checks = _check_formation(observed, repair, volumes, claims)
+    return Judged(repair.model_copy(update={"has_no_data": True}), checks)
+
+
+def _check_formation(
+    observed: Observation, repair: Repair, volumes: Mapping[str, Searched], claims: Sequence[Object] | None
+) -> list[Check]:
+    on_volumes = [*_traces(volumes), *_unsearched(volumes)]
+    elsewhere = [
+        *earlier_volumes(observed),
+        *_unused_claims(observed, claims or []),
+        *_renewed_claims(observed),
+    ]
+    if on_volumes or elsewhere:
+        question = question_about(_to_data_on(volumes) if on_volumes else TO_EARLIER_VOLUMES, repair.sentence)
+        evidence = ["the members would form an empty cluster", *on_volumes, *elsewhere]
+        return [Check.refuse(NAME, evidence, question)]
+    unread = [fact.what for fact in observed.unread if fact.what in (RELEASED_VOLUMES, NO_TEMPLATES.what)]
+    if claims is None:
+        unread.append("other claims")
+    if unread:
+        return [
+            Check.warn(NAME, f"the members' volumes have none, but {enumerated(unread)} may not be listed")
+        ]
+    return [Check.ok(NAME, "the volumes, the claims and the earlier templates are those of a new cluster")]
+
+
+def _check_return(observed: Observation, moved: Moved, volumes: Mapping[str, Searched]) -> Check:
+    """The earlier template may say `new`, with which a quorum of members without a log forms an empty cluster."""
+    with_log = _with_log(observed, moved.template, volumes)
+    others = [member.name for member in observed.members if member.name not in with_log]
+    if len(others) >= quorum(len(observed.members)):
+        why = f"no log of {enumerated(others)} was found in the earlier directory, so an empty cluster could form"
+    elif any(_has_further_data(volumes[pod], place) for pod, place in with_log.items()):
+        why = "the volumes have further data, which may be newer than that in the earlier directory"
+    else:
+        return Check.ok(NAME, f"the earlier directory has a write-ahead log for {enumerated(with_log)}")
+    change = change_to_form(observed)
+    question = question_about(
+        _to_data_on(volumes), change.sentence if change else "cure the members' own errors"
+    )
+    return Check.refuse(
+        NAME, [why, *_traces(volumes), *_unsearched(volumes), *earlier_volumes(observed)], question
+    )
+
+
+def _with_log(observed: Observation, template: Object, volumes: Mapping[str, Searched]) -> dict[str, Place]:
+    """Return the members that would find a log with this template."""
+    places = {pod: place_under(observed, template, pod) for pod in volumes}
+    return {
+        pod: place
+        for pod, place in places.items()
+        if place and posixpath.normpath(place.log) in volumes[pod].logs
+    }
+
+
+def _has_further_data(found: Searched, place: Place) -> bool:
+    """Snapshots and the data that runs have kept are older than a data directory that was in use."""
+    own = posixpath.normpath(f"{place.data}/member")
+    return any(
+        trace.endswith("member/snap/db") or f"{trace}/wal" in found.logs
+        for trace in found.traces
+        if is_outside(trace, own) and not fnmatch(trace, f"*{ANY_KEPT}")
+    )
+
+
+def _to_data_on(volumes: Mapping[str, Searched]) -> str:
+    """A database in the present directory may be newer than any other directory, so that database comes first.
+
+    No member may run in a directory that a run has kept, because `--delete-old-data` deletes that directory.
+    """
+    traces = (trace for found in volumes.values() for trace in found.traces)
+    if database := next((trace for trace in traces if trace.endswith("member/snap/db")), ""):
+        return f"copy the newest {database} from the volumes, and recover with --from-snapshot FILE"
+    for pod, found in volumes.items():
+        for trace in found.traces:
+            *parts, last = trace.split("/")
+            kept = [*dropwhile(lambda part: not fnmatch(part, ANY_KEPT), parts)]
+            if kept and last == "member":
+                return f"recover the data that a run has kept, as with --source {pod}/{'/'.join(kept)}"
+    return TO_FILES
+
+
+def _traces(volumes: Mapping[str, Searched]) -> list[str]:
+    return [
+        f"the volume of {pod} has {', '.join([*found.traces][:MOST_PATHS])}"
+        + (", and more" if len(found.traces) > MOST_PATHS else "")
+        for pod, found in volumes.items()
+        if found.traces
+    ]
+
+
+def _unsearched(volumes: Mapping[str, Searched]) -> list[str]:
+    return [
+        f"the volume of {pod} was not searched: {found.why_not}"
+        for pod, found in volumes.items()
+        if found.why_not
+    ]
+
+
+def _unused_claims(observed: Observation, claims: Sequence[Object]) -> list[str]:
+    """A claim has its pod's name at the end, and the labels of the selector, also after its template is renamed."""
+    selector = observed.stateful_set["spec"]["selector"].get("matchLabels") or {}
+    in_use = {name for member in observed.members for name in claim_names(observed.stateful_set, member.name)}
+    return [
+        f"claim {name} was made for this StatefulSet, and no member mounts it"
+        for claim in claims
+        if (name := claim["metadata"]["name"]) not in in_use and claim["spec"].get("volumeName")
+        if name.rpartition("-")[0].endswith(f"-{observed.name}")
+        and selector.items() <= labels_of(claim).items()
+    ]
+
+
+def _renewed_claims(observed: Observation) -> list[str]:
+    """Without the PersistentVolumes, only its age shows that a claim has had a predecessor."""
+    if all(fact.what != RELEASED_VOLUMES for fact in observed.unread):
+        return []
+    return [
+        f"claim {claim['metadata']['name']} is younger than its StatefulSet, so an earlier volume may still exist"
+        for claim in observed.members[0].claims
+        if _created(claim) - _created(observed.stateful_set) > FIRST_CLAIM_WITHIN
+    ]
+
+
+def _created(found: Object) -> datetime:
+    return datetime.fromisoformat(found["metadata"]["creationTimestamp"])

@@ -1,0 +1,142 @@
+"""No run forms an empty cluster beside a trace of data."""
+
+from dataclasses import replace
+
+import pytest
+
+from replace_etcd.diagnosis.never_formed import may_be_empty
+from replace_etcd.diagnosis.next_action import assess
+from replace_etcd.models.recovery import RecoveryRequest
+from replace_etcd.models.repair import Repair
+from replace_etcd.observation.replica import RELEASED_VOLUMES
+from replace_etcd.observation.value import Unread
+from replace_etcd.recovery.choice.earlier_data import check_earlier_data, directories_in_use
+from replace_etcd.recovery.choice.findings import check_next_action
+from replace_etcd.recovery.procedures.repair import of_repair, with_repair
+from replace_etcd.recovery.volumes.search import Searched, search
+from tests.support.etcd.volume_directories import member_volumes
+from tests.unit.diagnosis import examples as ex
+from tests.unit.diagnosis import recording
+from tests.unit.diagnosis.installed import Installed, crashes, repair_for
+
+EMPTY = crashes(recording.load("data-directory-has-moved")[0].members[0].logs.previous)
+EXISTING = "--initial-cluster-state=existing"
+WAL = "0000000000000000-0000000000000000.wal"
+
+
+def new_etcd():
+    return Installed(args=["--data-dir=/data/etcd", EXISTING]).observation(*[EMPTY] * 3)
+
+
+def moved_etcd():
+    return Installed().change(args=["--data-dir=/data/other", EXISTING])
+
+
+def judged(observed, *volumes, claims=()):
+    by_pod = {f"etcd-{number}": found for number, found in enumerate(volumes)}
+    _, (check,) = check_earlier_data(observed, repair_for(observed), by_pod, claims)
+    return check
+
+
+@pytest.mark.parametrize(
+    ("file", "words"),
+    [
+        (f"data/member/wal/{WAL}", ""),
+        ("notes.txt", ""),
+        (f"member/wal/{WAL}", "has member"),
+        ("a b/c/member/snap/db", "has a b/c/member"),
+        (f"data/member.bak/wal/{WAL}", "has data/member.bak/wal"),
+        ("backups/monday.db.gz", "has backups/monday.db.gz"),
+        ("data/member/snap/db", "copy the newest data/member/snap/db"),
+        (".replace-etcd-old-a1/member/snap/db", "--source etcd-0/.replace-etcd-old-a1."),
+    ],
+)
+async def test_files_that_may_have_data_refuse(tmp_path, file, words):
+    path = tmp_path / "etcd-0/volume" / file
+    path.parent.mkdir(parents=True)
+    path.write_text("content")
+    _, target, (volume,) = member_volumes(tmp_path, tmp_path, 1)
+    check = judged(new_etcd(), await search(volume, directories_in_use(target.members, volume.member)))
+    assert check.verdict == ("refuse" if words else "ok")
+    assert words in check.evidence + check.way_out
+
+
+def test_what_was_not_seen_is_not_absent():
+    assert judged(new_etcd(), Searched(why_not="in use")).verdict == "refuse"
+    assert judged(new_etcd(), claims=None).verdict == "warn"
+
+
+@pytest.mark.parametrize(
+    ("name", "app", "verdict"),
+    [("data-etcd-0", "etcd", "ok"), ("disk-etcd-0", "etcd", "refuse"), ("data-other-etcd-0", "other", "ok")],
+)
+def test_claim_of_an_earlier_template_refuses(name, app, verdict):
+    claim = {"metadata": {"name": name, "labels": {"app": app}}, "spec": {"volumeName": "old"}}
+    assert judged(new_etcd(), claims=[claim]).verdict == verdict
+
+
+def test_released_volume_is_a_question():
+    volume = {"metadata": {"name": "old"}, "spec": {"claimRef": {"name": "data-etcd-0"}}}
+    observed = replace(new_etcd(), released_volumes=[volume])
+    diagnosis = assess(observed)
+    assert "PersistentVolume old" in diagnosis.summary
+    assert diagnosis.next.way_out.commands == ["replace-etcd diagnose --user-cluster tenant"]
+    _, (check,) = check_earlier_data(observed, repair_for(new_etcd()), {}, [])
+    assert check.verdict == "refuse"
+
+
+@pytest.mark.parametrize(("logs", "verdict"), [(3, "ok"), (2, "ok"), (1, "refuse")])
+def test_rollback_to_the_earlier_directory_needs_its_logs(logs, verdict):
+    observed = moved_etcd().observation(*[EMPTY] * 3)
+    repair = repair_for(observed)
+    assert ("roll back to revision 1" in repair.sentence, repair.has_no_data) == (True, False)
+    assert judged(observed, *[Searched(["etcd/member/wal"])] * logs).verdict == verdict
+
+
+def test_rollback_by_hand_is_not_reversed():
+    etcd = moved_etcd().change(args=Installed().container["args"])
+    repair = etcd.repair(*[EMPTY | {"revision": 2}] * 3)
+    assert (repair.edits, len(repair.failed)) == ([], 3)
+
+
+def test_plan_says_that_the_cluster_is_empty(tmp_path):
+    _, target, _ = member_volumes(tmp_path, tmp_path, 3)
+    assert "an empty cluster" in of_repair(with_repair(target, repair_for(new_etcd())))[-1]
+
+
+def test_advised_snapshot_is_accepted():
+    request = RecoveryRequest(user_cluster="tenant", from_snapshot="backup.db")
+    assert check_next_action(request, new_etcd(), assess(new_etcd())) == []
+
+
+@pytest.mark.parametrize(("trace", "verdict"), [("other/member/snap/db", "refuse"), ("backup.db", "ok")])
+def test_rollback_is_refused_beside_data_that_may_be_newer(trace, verdict):
+    found = Searched(["etcd/member/wal"], ["etcd/member", trace])
+    assert judged(moved_etcd().observation(*[EMPTY] * 3), *[found] * 3).verdict == verdict
+
+
+@pytest.mark.parametrize(
+    ("found", "verdict", "is_empty"),
+    [
+        (Searched(["etcd/member/wal"], ["etcd/member/snap/db"]), "ok", False),
+        (Searched(why_not="in use"), "warn", False),
+        (Searched(["old/member/wal"], ["old/member"]), "refuse", True),
+        (Searched(), "ok", True),
+    ],
+)
+def test_volumes_decide_if_etcd_has_not_logged(found, verdict, is_empty):
+    observed = Installed().observation(crashes())
+    assert (may_be_empty(observed), may_be_empty(Installed().observation(crashes(ex.SERVED)))) == (
+        True,
+        False,
+    )
+    repair, (check,) = check_earlier_data(observed, Repair(sentence="set the image"), {"etcd-0": found}, [])
+    assert (check.verdict, repair.has_no_data) == (verdict, is_empty)
+
+
+@pytest.mark.parametrize(("day", "verdict"), [("01", "warn"), ("02", "refuse")])
+def test_young_claim_is_a_trace_if_volumes_may_not_be_listed(day, verdict):
+    observed = replace(new_etcd(), unread=(Unread(RELEASED_VOLUMES, "forbidden"),))
+    observed.stateful_set["metadata"]["creationTimestamp"] = "2025-01-01T00:00:00Z"
+    observed.members[0].claims[0]["metadata"]["creationTimestamp"] = f"2025-01-{day}T00:00:01Z"
+    assert judged(observed).verdict == verdict
