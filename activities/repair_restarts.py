@@ -148,7 +148,7 @@ class RepairRestartActivities(RecoveryActivities):
         cluster = self._tools.cluster
         found = await cluster.get(POD, pod, target.user_cluster)
         if found and found["metadata"]["uid"] == uid and "deletionTimestamp" not in found["metadata"]:
-            healers = await read_healers(cluster, await read_stateful_set(self._tools, target))
+            healers = await read_healers(self._tools, await read_stateful_set(self._tools, target))
             must_be_paused(healers, is_stated=True)
 
     async def _must_have_helped(

@@ -130,7 +130,7 @@ class RepairTemplateActivities(RecoveryActivities):
     async def _unsafe_to_undo(self, found: Object, edits: Sequence[Edit]) -> list[Edit]:
         """Return the edits that the template has, if a healer is seen to be active, or has ended `OnDelete`."""
         made = [edit for edit in edits if not edit.config_map and is_applied(found["spec"]["template"], edit)]
-        healers = await read_healers(self._tools.cluster, found) if made else []
+        healers = await read_healers(self._tools, found) if made else []
         is_reverted = found["spec"]["updateStrategy"] != ON_DELETE
         return (
             made if any(each.is_active or (is_reverted and not each.application) for each in healers) else []
@@ -212,7 +212,7 @@ class RepairTemplateActivities(RecoveryActivities):
     async def _must_be_paused(self, attempt: Attempt, target: RecoveryTarget, *, is_stated: bool) -> None:
         """Test a stated pause with `OnDelete` alone, whose revert outdates no pod."""
         found = await read_stateful_set(self._tools, target)
-        healers = await read_healers(self._tools.cluster, found)
+        healers = await read_healers(self._tools, found)
         must_be_paused(healers, is_stated=is_stated)
         if all(healer.application for healer in healers):
             return

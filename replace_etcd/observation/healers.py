@@ -7,12 +7,13 @@ from replace_etcd.errors import ClusterError
 from replace_etcd.kubernetes.argo_cd import APPLICATION, ARGO_CD, UNKNOWN, applies, state_of, tracked_by
 from replace_etcd.kubernetes.edits.field_owners import healers_of
 from replace_etcd.models.healer import Healer
+from replace_etcd.toolbox import Toolbox
 
 
-async def read_healers(cluster: AdminCluster, stateful_set: Object) -> list[Healer]:
+async def read_healers(tools: Toolbox, stateful_set: Object) -> list[Healer]:
     """Return the healers in the order in which to pause them: a parent would end the pause of its child."""
     healers, kind, found = healers_of(stateful_set), STATEFUL_SET, stateful_set
-    while parent := await _application_of(cluster, kind, found):
+    while parent := await _application_of(tools.cluster, kind, found):
         state = state_of(parent)
         read = Healer(name=f"{ARGO_CD}'s Application {state.namespace}/{state.name}", application=state)
         healers = [healer for healer in healers if healer.name != ARGO_CD]

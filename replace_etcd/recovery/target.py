@@ -89,7 +89,7 @@ async def plan_target(
         restart_obstacles=[*reasons_against_restart(observed)],
         keeps_pods=_keeps_pods(observed, members),
         quota=_quota_of(container),
-        healers=await read_healers(tools.cluster, observed.stateful_set),
+        healers=await read_healers(tools, observed.stateful_set),
         tolerations=template.get("tolerations") or [],
         pull_secrets=template.get("imagePullSecrets") or [],
         **_credentials(observed, members[0], tools.settings, request.client_secret),

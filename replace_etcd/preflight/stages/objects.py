@@ -197,7 +197,7 @@ async def _examine_healers(
     """An unfinished replacement has made its edit already, and is safest once it has ended."""
     if unfinished.target or not (procedure.model.uses_template and procedure.edit_policy.allows_edits):
         return []
-    return refuse_active(await read_healers(tools.cluster, manifest.stateful_set), DANGER)
+    return refuse_active(await read_healers(tools, manifest.stateful_set), DANGER)
 
 
 async def _refuse_unusable(tools: Toolbox, manifest: Manifest, *, with_pods: bool) -> ExaminedObjects | None:

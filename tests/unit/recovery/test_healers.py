@@ -51,7 +51,7 @@ async def healers_among(*applications):
     async def find(_kind, _namespace, fields):
         return [each for each in applications if fields == f"metadata.name={each['metadata']['name']}"]
 
-    return await read_healers(SimpleNamespace(find=find), ETCD)
+    return await read_healers(SimpleNamespace(cluster=SimpleNamespace(find=find)), ETCD)
 
 
 @pytest.mark.parametrize(
@@ -93,7 +93,8 @@ async def test_a_statement_counts_only_for_what_cannot_be_read(applications, nee
 async def test_only_a_lasting_error_makes_an_application_unreadable(status):
     cluster = SimpleNamespace(find=AsyncMock(side_effect=ClusterError(status, "", "")))
     with pytest.raises(ClusterError) if status == 503 else nullcontext():
-        assert "argocd app set own " in way_to_pause_healers(await read_healers(cluster, ETCD)).sentence
+        healers = await read_healers(SimpleNamespace(cluster=cluster), ETCD)
+        assert "argocd app set own " in way_to_pause_healers(healers).sentence
 
 
 @pytest.mark.parametrize(
