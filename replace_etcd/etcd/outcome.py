@@ -23,12 +23,14 @@ def missing_after_rollback(served: Sequence[str], etcd: EtcdNow) -> list[str]:
 def missing_after_recovery(target: RecoveryTarget, etcd: EtcdNow) -> list[str]:
     """Return the pods that do not serve, if etcd lacks a quorum that the plan has promised.
 
-    An undo returns to data without a quorum, and a repair cures only the members that its plan names.
+    An undo returns to data without a quorum, and a repair cures only the members that its plan names. Beside a
+    quorum, a repair still owes each member that has served after its restart.
     """
     uncured = target.repair.down if target.repair else []
     is_promised = target.action is Action.RESTORE and target.voters - len(uncured) >= quorum(target.voters)
     lacks_quorum = etcd.healthy + len(etcd.unasked) < quorum(etcd.voters)
-    return missing_after_rollback(target.member_pods, etcd) if is_promised and lacks_quorum else []
+    restarted = [pod for pod in target.member_pods if target.repair and pod in target.repair.served]
+    return missing_after_rollback(target.member_pods if is_promised and lacks_quorum else restarted, etcd)
 
 
 async def observe_outcome(

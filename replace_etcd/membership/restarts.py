@@ -278,11 +278,15 @@ class Restarts:
             await asyncio.sleep(max(PAUSE_SECONDS, pause_after(time.monotonic() - began)))
 
     async def until_ready(self, seconds: float) -> None:
-        """Wait a limited time until each serving member is Ready, and so keeps its name in the Service."""
-        began = time.monotonic()
+        """Wait a limited time until each serving member is Ready, and so keeps its name in the Service.
+
+        A restarted member that has lost its leader again is awaited too, or an election would be diagnosed as a fault.
+        """
+        began, served = time.monotonic(), repair_in(self.target).served
         while time.monotonic() - began < seconds:
             look = await look_at(self.tools, self.target)
             unready = [name for name, pod in look.pods.items() if look.serves(name) and not is_ready(pod)]
+            unready += [name for name in served if look.answers(name) and look.is_down(name)]
             if not unready or look.has_alarm:
                 return
             report_progress(f"waiting until {', '.join(unready)} is Ready")

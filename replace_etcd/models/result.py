@@ -86,7 +86,7 @@ class EtcdNow(Message):
     failed: IfSet[dict[str, str]] = {}
     """The state of each pod without a healthy voter, such as "does not answer"."""
     missing: IfSet[list[str]] = []
-    """The failed pods that served before a rollback, or whose quorum a recovery has promised."""
+    """The failed pods that served before a rollback or after a restart, or whose quorum a recovery has promised."""
 
     @property
     def tolerance(self) -> int:

@@ -4,7 +4,9 @@ from unittest.mock import AsyncMock, Mock
 
 import pytest
 
+from replace_etcd.etcd.etcdctl import NOBODY
 from replace_etcd.etcd.outcome import missing_after_recovery, missing_after_rollback
+from replace_etcd.membership import restarts
 from replace_etcd.models.etcd_diagnosis import Cause, Cure, EtcdDiagnosis, MemberDiagnosis, Problem
 from replace_etcd.models.phase import Phase
 from replace_etcd.models.recovery import Action
@@ -44,11 +46,29 @@ def test_a_rollback_owes_the_members_that_served(etcd, missing):
         ({"action": Action.UNDO}, without(*PODS), []),
         ({"repair": Repair(sentence="", down=[FIRST])}, without(*PODS), PODS),
         ({"repair": Repair(sentence="", down=[FIRST, SECOND])}, without(*PODS), []),
+        ({"repair": Repair(sentence="", served=[FIRST])}, without(FIRST), [FIRST]),
+        ({"repair": Repair(sentence="", served=[FIRST])}, without(FIRST, unasked=[FIRST]), []),
+        ({"repair": Repair(sentence="", served=[FIRST])}, without(SECOND), []),
     ],
 )
-def test_a_recovery_owes_the_quorum_that_its_plan_has_promised(fields, etcd, missing):
+def test_a_recovery_owes_the_promised_quorum_and_the_restarted_members(fields, etcd, missing):
     target = recovery_record(Phase.STOPPING).recovery.model_copy(update=fields)
     assert missing_after_recovery(target, etcd) == missing
+
+
+@pytest.mark.parametrize(("served", "looks"), [([FIRST], 2), ([], 1)])
+async def test_verification_waits_for_a_restarted_member_without_a_leader(monkeypatch, served, looks):
+    def look(leader):
+        health = Mock(statuses={FIRST: Mock(leader_id=leader)}, silent={}, denied={})
+        serving = Mock(health=health, statuses={}, pods=[] if leader == NOBODY else [FIRST])
+        ready = {"metadata": {}, "status": {"conditions": [{"type": "Ready", "status": "True"}]}}
+        return restarts.Look({}, {FIRST: ready}, serving, "etcd")
+
+    monkeypatch.setattr(restarts, "look_at", look_at := AsyncMock(side_effect=[look(NOBODY), look("a")]))
+    monkeypatch.setattr(restarts, "report_progress", Mock())
+    monkeypatch.setattr(restarts, "PAUSE_SECONDS", 0)
+    await restarts.Restarts(Mock(), Mock(), Mock(repair=Repair(sentence="", served=served))).until_ready(60)
+    assert look_at.await_count == looks
 
 
 @pytest.mark.parametrize(
