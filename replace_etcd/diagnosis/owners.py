@@ -158,6 +158,14 @@ def what_to_commit(stateful_set: Object, container: Object, edits: Sequence[Edit
     return sentences
 
 
+def service_to_commit(stateful_set: Object, spec: Object) -> list[str]:
+    """Return the sentence about a corrected Service, which usually has the same source as the StatefulSet."""
+    if not (spec and (source := _source_of(stateful_set))):
+        return []
+    name, fields = stateful_set["spec"]["serviceName"], json.dumps(spec, separators=(",", ":"))
+    return [f"if {source} defines the headless Service {name}, give its spec these fields there: {fields}"]
+
+
 def _with_policy(healers: Sequence[Healer]) -> list[Application]:
     applications = [healer.application for healer in healers if healer.application]
     return [application for application in applications if application.policy is not None]

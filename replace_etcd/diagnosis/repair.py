@@ -25,7 +25,7 @@ from replace_etcd.diagnosis.hooks import harm_of_hook
 from replace_etcd.diagnosis.incident import Incident
 from replace_etcd.diagnosis.membership import recovery_adds_members, repair_of_listener
 from replace_etcd.diagnosis.never_formed import has_never_formed, repair_to_form
-from replace_etcd.diagnosis.owners import what_makes_it_last, what_to_commit
+from replace_etcd.diagnosis.owners import service_to_commit, what_makes_it_last, what_to_commit
 from replace_etcd.diagnosis.password import wrong_password
 from replace_etcd.diagnosis.pending import edited_template
 from replace_etcd.diagnosis.pod import Finding, last_termination
@@ -338,12 +338,13 @@ def for_the_owner(observed: Observation, repair: Repair) -> Repair:
     """Return the repair with what makes its edits last."""
     found, etcd, space = observed.stateful_set, observed.container, repair.space
     clauses = [what_makes_it_last(found, etcd, repair.edits, "the change")]
+    of_service = service_to_commit(found, repair.service)
     if space:
         clauses.append(what_makes_it_last(found, etcd, space.edits, "a higher quota"))
         space = space.model_copy(
-            update={"to_commit": what_to_commit(found, etcd, [*repair.edits, *space.edits])}
+            update={"to_commit": what_to_commit(found, etcd, [*repair.edits, *space.edits]) + of_service}
         )
-    to_commit = what_to_commit(found, etcd, repair.edits)
+    to_commit = what_to_commit(found, etcd, repair.edits) + of_service
     return repair.model_copy(
         update={"owner": [*filter(None, clauses)], "to_commit": to_commit, "space": space}
     )

@@ -10,7 +10,7 @@ from replace_etcd.diagnosis.causes.table import incident_of
 from replace_etcd.diagnosis.cautions import cautions_about
 from replace_etcd.diagnosis.next_action import assess
 from replace_etcd.diagnosis.owners import what_to_commit
-from replace_etcd.diagnosis.repair import repair_of
+from replace_etcd.diagnosis.repair import for_the_owner, repair_of
 from replace_etcd.diagnosis.repairs import way_for_healthy_etcd
 from replace_etcd.etcd.client_pod import TrialClient
 from replace_etcd.etcd.etcdctl import Alarm
@@ -18,7 +18,7 @@ from replace_etcd.kubernetes.edits.halted_rollout import FORMER, SUSPENDED, resu
 from replace_etcd.kubernetes.shapes.template_edits import applied, diff_of
 from replace_etcd.models.hashes import DataComparison, HashKv
 from replace_etcd.models.recovery import RecoveryRequest
-from replace_etcd.models.repair import Edit
+from replace_etcd.models.repair import Edit, Repair, Space
 from replace_etcd.observation.value import Logs, MajorityView, NodeEvidence
 from replace_etcd.recovery.procedures.repair import advised_repair
 from tests.unit.diagnosis import examples as ex
@@ -331,6 +331,16 @@ def test_owner_of_the_stateful_set_comes_first(metadata, container, words):
     etcd = Installed(resources={"limits": {"memory": "96Mi"}, "requests": {"cpu": "1"}}, **container)
     etcd.stateful_set["metadata"] |= metadata
     assert words in etcd.repair(crashes(reason="OOMKilled")).owner[0]
+
+
+@pytest.mark.parametrize("metadata", [HELM, {}])
+def test_corrected_service_is_among_the_things_to_commit(metadata):
+    etcd = Installed()
+    etcd.stateful_set["metadata"] |= metadata
+    repair = Repair(sentence="", service={"publishNotReadyAddresses": True}, space=Space(quota=QUOTA))
+    repair = for_the_owner(full(etcd), repair)
+    for sentences in (repair.to_commit, repair.space.to_commit):
+        assert ('{"publishNotReadyAddresses":true}' in "".join(sentences)) == bool(metadata)
 
 
 def test_values_for_the_quota_keep_the_other_variables_of_the_list():
