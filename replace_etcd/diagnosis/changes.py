@@ -14,6 +14,7 @@ from replace_etcd.diagnosis.images import image_for_data, release_of_data
 from replace_etcd.diagnosis.pod import Finding, failed_probe
 from replace_etcd.diagnosis.quoting import has_password
 from replace_etcd.diagnosis.restarts import is_outdated
+from replace_etcd.kubernetes.edits.field_owners import healers_of
 from replace_etcd.kubernetes.edits.stateful_set import revision_of
 from replace_etcd.kubernetes.shapes import probes
 from replace_etcd.kubernetes.shapes.charts import MOVED, successor_of
@@ -170,7 +171,10 @@ def time_to_start(_: Finding, member: MemberEvidence, templates: Templates) -> C
 
 
 def more_memory(_: Finding | None, member: MemberEvidence, templates: Templates) -> Change | None:
-    """Without a limit it is the node that has run out of memory. A request keeps the pod schedulable where it is."""
+    """Without a limit it is the node that has run out of memory. A request keeps the pod schedulable where it is.
+
+    Beside a healer, no request is added to the template's limit: a sync would keep the request, and outdate every pod.
+    """
     own = member.own_container
     if not (limit := memory_limit(own)):
         return None
@@ -181,10 +185,9 @@ def more_memory(_: Finding | None, member: MemberEvidence, templates: Templates)
     higher = as_quantity(max(2 * limit, LEAST_MEMORY, *earlier))
     resources, before = wanted.get("resources") or {}, own["resources"]["limits"]["memory"]
     request = value_at(own, ["resources", "requests", "memory"]) or before  # a LimitRange may have set it
-    raised = resources | {
-        "limits": (resources.get("limits") or {}) | {"memory": higher},
-        "requests": {"memory": request} | (resources.get("requests") or {}),
-    }
+    raised = resources | {"limits": (resources.get("limits") or {}) | {"memory": higher}}
+    if not (memory_limit(wanted) and healers_of(templates.stateful_set)):
+        raised["requests"] = {"memory": request} | (resources.get("requests") or {})
     edits = templates.setting(member.container, "resources", to=raised)
     return Change(f"raise the memory limit from {before} to {higher}", edits)
 

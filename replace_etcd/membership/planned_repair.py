@@ -1,9 +1,10 @@
 """Completes the repair that the diagnosis has derived with what only trials show."""
 
 from collections.abc import Sequence
-from functools import partial
 
-from replace_etcd.membership.successors import why_successors_are_refused
+from replace_etcd.diagnosis.repair import as_changed
+from replace_etcd.kubernetes.shapes.template_edits import value_at
+from replace_etcd.membership.successors import why_successors_are_refused, why_successors_cannot_start
 from replace_etcd.models.plan import Judged
 from replace_etcd.models.recovery import RecoveryTarget
 from replace_etcd.models.repair import Edit, Repair
@@ -19,10 +20,18 @@ async def with_planned_repair(
     tools: Toolbox, observed: Observation, target: RecoveryTarget, repair: Repair
 ) -> Judged[RecoveryTarget]:
     """Return the target with values that fit, and with the template for which they were chosen."""
+
+    async def why_refused(edits: Sequence[Edit]) -> str:
+        """A pod without a request reserves its whole limit, so its node needs room for that limit."""
+        refusal = await why_not_admitted(tools, target, edits)
+        if refusal or value_at(as_changed(observed, repair).container, ["resources", "requests", "memory"]):
+            return refusal
+        pods = [pod for pod in target.member_pods if pod not in (*repair.down, *target.pods_known_down)]
+        failure = await why_successors_cannot_start(tools, target, pods, edits=edits, starts_containers=False)
+        return failure.statements[0] if failure else ""
+
     nodes = await visible_nodes(tools.cluster) or []
-    repair, of_memory = await with_limit_that_fits(
-        observed, repair, nodes, partial(why_not_admitted, tools, target)
-    )
+    repair, of_memory = await with_limit_that_fits(observed, repair, nodes, why_refused)
     target, of_template = with_planned_template(with_repair(target, repair), observed)
     return Judged(target, [*of_memory, *of_template])
 

@@ -43,7 +43,7 @@ async def install(product, tmp_path):
 
 
 async def short_of_memory(product, install, setup):
-    """The limit has no request, so the repair adds a field that a sync would keep."""
+    """The limit has no request, and a sync would keep an added request."""
     argo = await install(
         setup,
         setting(f"{CONTAINER}/command", ["sh", "-c", GROWTH, "sh", "etcd"]),
@@ -98,7 +98,7 @@ async def test_memory(product, install, setup):
     team = Team(product, await short_of_memory(product, install, setup))
     async with keeping_quorum(product):
         result = await repair(product, team, setup)
-        resources = {"limits": {"memory": "1Gi"}, "requests": {"memory": "256Mi"}}
+        resources = {"limits": {"memory": "1Gi"}}
         await team.commit_and_resume(result, "limits.memory: - 256Mi + 1Gi", resources=resources)
     assert (await product.judgement(is_pause_planned=True)).judgement.lost_writes == 0
 

@@ -3,6 +3,7 @@
 from copy import deepcopy
 from dataclasses import replace
 from datetime import timedelta
+from unittest.mock import AsyncMock, Mock
 
 import pytest
 
@@ -14,7 +15,9 @@ from replace_etcd.etcd.etcdctl import Alarm
 from replace_etcd.kubernetes.edits.halted_rollout import FORMER
 from replace_etcd.kubernetes.shapes.pod_template import memory_limit
 from replace_etcd.kubernetes.shapes.template_edits import applied
+from replace_etcd.membership import planned_repair
 from replace_etcd.membership.planned_stops import check_untried_changes
+from replace_etcd.models.failure import Failure
 from replace_etcd.models.hashes import HashKv
 from replace_etcd.models.recovery import RecoveryTarget
 from replace_etcd.models.repair import Repair
@@ -24,6 +27,7 @@ from replace_etcd.recovery.procedures.memory import with_limit_that_fits
 from tests.unit.diagnosis import examples as ex
 from tests.unit.diagnosis.installed import CONTAINER, NEEDS_QUORUM, Installed, crashes, repair_for, serves
 from tests.unit.membership.cluster import target_with
+from tests.unit.recovery.targets import target as recovery_target
 
 OLD = serves() | {"revision": 1}
 LIMITED = {"resources": {"limits": {"memory": "256Mi"}}}
@@ -217,6 +221,35 @@ async def test_memory_limit_is_the_highest_that_fits(admitted, of_node, limit, v
 
     repair, checks = await with_limit_that_fits(observed, repair_for(observed), [node], why_refused)
     assert (mebibytes(repair.edits), [check.verdict for check in checks]) == (limit, verdicts)
+
+
+@pytest.mark.parametrize(
+    ("labels", "resources"),
+    [
+        ({}, {"limits": {"memory": "1Gi"}, "requests": {"memory": "256Mi"}}),
+        ({"argocd.argoproj.io/instance": "shop"}, {"limits": {"memory": "512Mi"}}),
+    ],
+)
+async def test_limit_beside_a_healer_gets_no_request_and_has_to_be_schedulable(
+    monkeypatch, labels, resources
+):
+    etcd = Installed(**LIMITED)
+    etcd.stateful_set["metadata"]["labels"] = labels
+    observed = etcd.observation(serves(), crashes(reason="OOMKilled"), serves())
+
+    def container(edits):
+        return applied(observed.stateful_set["spec"]["template"], edits)["spec"]["containers"][0]
+
+    async def why_not_placed(*_, edits, **__):
+        return Failure(cause="Insufficient memory") if memory_limit(container(edits)) > 600 * 2**20 else None
+
+    monkeypatch.setattr(planned_repair, "why_successors_cannot_start", why_not_placed)
+    for name in ("visible_nodes", "why_successors_are_refused"):
+        monkeypatch.setattr(planned_repair, name, AsyncMock(return_value=None))
+    planned, _ = await planned_repair.with_planned_repair(
+        Mock(), observed, recovery_target(), repair_for(observed)
+    )
+    assert container(planned.repair.edits)["resources"] == resources
 
 
 def with_written_config_map(etcd):
