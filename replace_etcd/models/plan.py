@@ -10,6 +10,7 @@ from pydantic import Field
 from replace_etcd.models import Message, Successor
 from replace_etcd.models.cluster_identity import ClusterIdentity
 from replace_etcd.models.etcd_diagnosis import EtcdDiagnosis
+from replace_etcd.models.healer import Healer
 from replace_etcd.models.internal import Excerpt, Internal
 from replace_etcd.models.phase import Phase
 from replace_etcd.models.recovery import RecoveryTarget
@@ -229,6 +230,8 @@ class Plan(Message):
     """For how long the failed member had not answered at the end of the preflight; 0 if it was not asked."""
     recovery: IfSet[RecoveryTarget | None] = None
     """In place of `target`, in the plan of a recovery. A refused plan may have it, to show the candidates."""
+    healers: IfSet[list[Healer]] = []
+    """The tools that have to be paused for a replacement. A recovery has them in its target."""
     needs_approval: IfSet[bool] = False
     needs_verified_approval: IfSet[bool] = False
     """These two are the worker's settings, which a workflow cannot read."""

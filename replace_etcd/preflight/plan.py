@@ -9,6 +9,7 @@ from replace_etcd.diagnosis.causes.table import incident_of
 from replace_etcd.diagnosis.repairs import first_step
 from replace_etcd.models.plan import Check, Plan, any_refusal
 from replace_etcd.models.target import ReplacementTarget
+from replace_etcd.observation.healers import read_healers
 from replace_etcd.preflight.actions import actions_of
 from replace_etcd.preflight.attempt import Attempt
 from replace_etcd.preflight.facts import Placement
@@ -33,7 +34,13 @@ async def plan_replacement(attempt: Attempt) -> Plan:
     if objects.is_fatal:  # a missing permission may be the cause
         checks = objects.checks + await examine_rights(attempt, objects)
         return await _refused(attempt, objects, Unidentified([], objects.members), checks)
+    procedure = objects.procedure
+    needs_pause = procedure.model.uses_template and procedure.edit_policy.allows_edits
+    healers = await read_healers(attempt.tools, objects.manifest.stateful_set) if needs_pause else []
+    return (await _plan_for(attempt, objects)).model_copy(update={"healers": healers})
 
+
+async def _plan_for(attempt: Attempt, objects: ExaminedObjects) -> Plan:
     async with AsyncExitStack() as until_the_end:
         identified = await examine_members(attempt, objects, until_the_end)
         checks = objects.checks + identified.checks

@@ -13,7 +13,7 @@ from lab.fixture.names import DATA_DIRECTORY, NAMESPACE, STATEFUL_SET
 from lab.real_nodes.models import Reset
 from replace_etcd.kubernetes import argo_cd
 from tests.support.backends.real_nodes import CONTAINER, ON_REAL_NODES, reset, setting
-from tests.support.gitops.argo_cd import OWN, running_argo_cd
+from tests.support.gitops.argo_cd import running_argo_cd
 from tests.support.gitops.team import Team, keeping_quorum
 from tests.support.product import replaced
 from tests.support.recoveries.recovery import approve, next_question, read, start_recovery, write
@@ -76,7 +76,7 @@ async def repair(product, team, setup):
 async def test_replacement(product, install, setup):
     """The runbook needs the pause, and a replacement in place does not."""
     argo = await install(setup)
-    team, own = Team(product, argo), argo_cd.state_of((await argo.applications())[OWN])
+    team = Team(product, argo)
     await product.destroy()
     runbook = await product.result(await product.start(procedure="runbook", dry_run=True))
     assert [check.name for check in runbook.plan.refusals] == ["pause"]
@@ -88,7 +88,7 @@ async def test_replacement(product, install, setup):
             await product.start(procedure="runbook" if setup == PAUSED else "in-place")
         )
         if setup == PAUSED:
-            await team.paste([str(argo_cd.resume(own))])
+            await team.paste(result.situation.remedy[-1].commands)
         await argo.until_synced()
     replaced(result, await product.judgement())
 

@@ -1,5 +1,6 @@
 """What a replacement adds to the report of a run: the old and the new member, and the notice of an alert's plan."""
 
+from collections.abc import Sequence
 from typing import Any
 
 from temporalio import workflow
@@ -9,10 +10,12 @@ from workflows.engine.audit import AuditTrail
 from workflows.engine.report import RunReport
 
 with workflow.unsafe.imports_passed_through():
+    from replace_etcd.diagnosis.owners import ways_to_resume
     from replace_etcd.models.ending import Statement
     from replace_etcd.models.failure import Failure
     from replace_etcd.models.request import ReplacementRequest
     from replace_etcd.models.result import Outcome, ReplacementResult
+    from replace_etcd.models.situation import Situation
     from replace_etcd.temporal import announcements
 
 
@@ -27,6 +30,13 @@ class Report(RunReport[ReplacementRequest]):
         if self.request.dry_run:
             announce_plan(self._audit, self.request, result)
         return result
+
+    def _explain(self, outcome: Outcome, reason: Failure | str, stays: Sequence[Statement]) -> Situation:
+        """After a plan or a refusal, the pause is still needed for the run that follows."""
+        told = super()._explain(outcome, reason, stays)
+        if self.plan is None or outcome in (Outcome.PLANNED, Outcome.REFUSED):
+            return told
+        return told.model_copy(update={"remedy": [*told.remedy, *ways_to_resume(self.plan.healers)]})
 
     def _subject_of_result(self) -> dict[str, Any]:
         target = self.plan.target if self.plan else None

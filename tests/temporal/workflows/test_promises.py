@@ -10,6 +10,7 @@ from replace_etcd.models.repair import Repair, Space
 from replace_etcd.models.repair_steps import TemplateChanged
 from replace_etcd.models.result import EtcdNow
 from replace_etcd.models.steps import PreflightResult, StepResult
+from tests.support.scripted.script import PLAN
 from tests.support.scripted.scripted_recovery import (
     PODS,
     asked,
@@ -102,6 +103,15 @@ async def test_only_a_retry_states_a_pause_and_every_end_says_to_resume(scripted
         assert script.inputs["change_template"]["is_pause_stated"]
         assert ("confirm_lost_quorum" in script.calls) is (procedure is Procedure.RESTORE)
         assert "resume Flux" in result.situation.remedy[-1].sentence
+
+
+async def test_a_replacement_that_needed_a_pause_says_to_resume(scripted, script):
+    script.answers["preflight"] = PreflightResult(
+        plan=PLAN.model_copy(update={"healers": [Healer(name="Flux")]})
+    )
+    for dry_run in (True, False):
+        result = await in_time((await scripted.start(dry_run=dry_run)).result())
+        assert any("resume Flux" in remedy.sentence for remedy in result.situation.remedy) is not dry_run
 
 
 async def test_a_recovery_is_not_rolled_back_while_a_member_that_served_is_down(scripted, script):

@@ -16,6 +16,7 @@ from replace_etcd.cluster import CommandResult, Object
 from replace_etcd.errors import ConnectionLost, Forbidden, NotSent, NotYet, Unreachable
 from replace_etcd.etcd import keyspace
 from replace_etcd.etcd.etcdctl import parse_alarms
+from replace_etcd.models.healer import Healer
 from replace_etcd.models.phase import Phase
 from replace_etcd.models.plan import NOTHING_TO_REPLACE, Check, Member, Verdict
 from replace_etcd.models.record import Record
@@ -26,6 +27,8 @@ from replace_etcd.preflight import plan
 from replace_etcd.preflight.attempt import Attempt
 from replace_etcd.preflight.facts import Failure
 from replace_etcd.preflight.members.survivors import check_alarms, with_standing_alarm
+from replace_etcd.preflight.procedures.in_place import PlannedInPlace
+from replace_etcd.preflight.procedures.runbook import PlannedRunbook
 from replace_etcd.preflight.stages import members as members_stage
 from replace_etcd.preflight.stages import survivors as survivors_stage
 from replace_etcd.preflight.stages.members import Unidentified
@@ -229,6 +232,20 @@ async def test_missing_permission_is_reported_even_if_no_member_could_be_queried
     monkeypatch.setattr(plan, "examine_members", AsyncMock(return_value=Unidentified([lost])))
     monkeypatch.setattr(plan, "examine_rights", AsyncMock(return_value=[lacking]))
     assert (await plan.plan_replacement(Attempt(None, REQUEST))).checks == [lost, lacking]
+
+
+@pytest.mark.parametrize(("procedure", "names"), [(PlannedRunbook, ["Flux"]), (PlannedInPlace, [])])
+async def test_plan_has_the_healers_only_if_it_edits_the_stateful_set(monkeypatch, procedure, names) -> None:
+    stages = {
+        "examine_objects": ExaminedObjects(planning().manifest, procedure()),
+        "read_healers": [Healer(name="Flux")],
+        "examine_members": Unidentified([]),
+        "examine_rights": [],
+    }
+    for name, result in stages.items():
+        monkeypatch.setattr(plan, name, AsyncMock(return_value=result))
+    planned = await plan.plan_replacement(Attempt(None, REQUEST))
+    assert [healer.name for healer in planned.healers] == names
 
 
 async def test_a_cluster_with_one_failed_member_passes() -> None:
