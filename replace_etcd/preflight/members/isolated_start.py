@@ -53,7 +53,7 @@ def announce(pod: str) -> Check:
 def check_isolated_start(
     observed: Observation, pod: str, start: IsolatedStart, sources: list[str], *, is_named: bool = False
 ) -> Check:
-    """Refuse if etcd fails alike without the data. Another error may come from what the trial Pod lacks."""
+    """Refuse if etcd fails without the data. Another error may come from the trial, so `is_named` overrules that."""
     if not (start.error or start.why_unknown):
         return Check.ok(NAME, f"etcd serves in a trial Pod with the options of {pod}, and without its data")
     if start.error and _fails_alike(start.error, Case(observed.member(pod), observed.now).error):
@@ -69,6 +69,12 @@ def check_isolated_start(
         remedy = (
             f"compare {enumerated(changed)} with the error, because no survivor has started with that content; only"
             f" if the content is right, start again with --replica {pod}"
+        )
+        return Check.of(NAME, Verdict.WARN if is_named else Verdict.REFUSE, evidence, remedy)
+    if start.error and _NOT_MOUNTED not in start.error:
+        remedy = (
+            "correct what that error names, because a new member may have it too; only if the error comes from the"
+            f" trial Pod itself, start again with --replica {pod}"
         )
         return Check.of(NAME, Verdict.WARN if is_named else Verdict.REFUSE, evidence, remedy)
     look = WayOut.of([ours("diagnose"), " names the Secrets and ConfigMaps that have changed"])

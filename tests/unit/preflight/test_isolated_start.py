@@ -106,7 +106,7 @@ def test_trial_has_the_secrets_and_nothing_that_reaches_the_cluster():
     [
         (UNKNOWN, IsolatedStart(), "ok"),
         (UNKNOWN, IsolatedStart("bad key for /trial"), "refuse"),
-        (UNKNOWN, IsolatedStart("no space left"), "warn"),
+        (UNKNOWN, IsolatedStart("open /rendered: no such file or directory"), "warn"),
         (UNKNOWN, IsolatedStart(why_unknown="not admitted"), "warn"),
         (FORBIDDEN, IsolatedStart("bad key"), "refuse"),
         (FORBIDDEN, IsolatedStart("open /rendered: no such file or directory"), "warn"),
@@ -134,3 +134,10 @@ def test_changed_input_refuses_if_the_trial_shows_nothing(is_named, verdict):
 @pytest.mark.parametrize("first", ["", "export A=1\n", ". /config/env\n", "ETCD_AUTH_TOKEN=jwt\n"])
 def test_variables_of_a_script_are_noticed(first):
     assert exports_options({"args": ["sh", "-c", first + SCRIPT]}) == bool(first)
+
+
+@pytest.mark.parametrize(("is_named", "verdict"), [(False, "refuse"), (True, "warn")])
+def test_another_crash_refuses_unless_the_member_is_named(is_named, verdict):
+    observed = Installed().observation(serves(), serves(), UNKNOWN)
+    check = check_isolated_start(observed, "etcd-2", IsolatedStart("bad cipher"), [], is_named=is_named)
+    assert (check.verdict, "--replica etcd-2" in check.way_out) == (verdict, True)
