@@ -12,7 +12,7 @@ from replace_etcd.diagnosis.etcd_log import SlowRequest, slow_requests
 from replace_etcd.diagnosis.etcd_messages import SLOW_APPLY, SLOW_CALL
 from replace_etcd.models.failure import Failure
 from replace_etcd.models.in_words import size_in_words
-from replace_etcd.observation.container import MANY_WARNINGS
+from replace_etcd.observation.container import THROTTLED
 from replace_etcd.observation.replica import TAIL_LINES
 from replace_etcd.observation.value import MemberEvidence, Observation
 
@@ -22,7 +22,9 @@ INTERVALS = 5
 """Slowness lasts if so many intervals of the window have a slow request."""
 FLOOD, INTERVALS_OF_FLOOD = 500, 2
 """So many slow requests push the earlier intervals out of the lines that were read."""
-THROTTLED = 0.5
+MANY_WARNINGS = 20
+VERY_SLOW_SECONDS, SMALL_RESPONSE = 1.0, 2**12
+"""Fewer requests count only if they are this slow and this small, because a periodic large read is normal."""
 LARGE_RESPONSE = 2**20
 
 
@@ -77,7 +79,13 @@ def _lasting(member: MemberEvidence, warning: str, now: datetime) -> Sequence[Sl
     if not slow or now - slow[-1].at > WINDOW:
         return []
     latest = [request for request in slow if slow[-1].at - request.at < WINDOW]
+    if len(latest) < MANY_WARNINGS:
+        latest = [
+            request
+            for request in latest
+            if request.seconds >= VERY_SLOW_SECONDS and request.response_bytes <= SMALL_RESPONSE
+        ]
     intervals = {(slow[-1].at - request.at) // INTERVAL for request in latest}
     is_flood = len(latest) >= FLOOD and log.count("\n") >= TAIL_LINES
     has_lasted = len(intervals) >= (INTERVALS_OF_FLOOD if is_flood else INTERVALS)
-    return latest if has_lasted and len(latest) >= MANY_WARNINGS else []
+    return latest if has_lasted else []

@@ -3,6 +3,7 @@
 An exec takes CPU from the member, so each file is read only if the log gives a reason.
 """
 
+import asyncio
 import re
 from dataclasses import replace
 from functools import partial
@@ -15,7 +16,10 @@ READ_SECONDS = 8.0
 RESOLVER = "/etc/resolv.conf"
 CPU_STATISTICS = ("/sys/fs/cgroup/cpu.stat", "/sys/fs/cgroup/cpu/cpu.stat")
 """With cgroup v2, and with v1."""
-MANY_WARNINGS = 20
+FEWEST_WARNINGS = 5
+THROTTLED = 0.5
+SAMPLE_SECONDS, PERIODS_OF_SAMPLE = 2.0, 20
+"""The kernel counts no idle period, so without this minimum our own exec could make up most of a sample."""
 _SLOW_REQUEST = re.compile("took too long|request stats")
 _CLUSTER_DOMAIN = re.compile(r"^search\b.*?[ \t]svc\.([\w.-]*\w)", re.MULTILINE)
 _PERIODS = re.compile(r"^nr_periods ([1-9]\d*)\nnr_throttled (\d+)", re.MULTILINE)
@@ -42,7 +46,14 @@ async def with_container_files(
         return member
     if "lookup " in member.logs.recent and (domain := await search(_CLUSTER_DOMAIN, RESOLVER)):
         member = replace(member, cluster_domain=domain[1])
-    may_be_throttled = member.cpu_limit and len(_SLOW_REQUEST.findall(member.logs.current)) >= MANY_WARNINGS
+    may_be_throttled = member.cpu_limit and len(_SLOW_REQUEST.findall(member.logs.current)) >= FEWEST_WARNINGS
     if may_be_throttled and (periods := await search(_PERIODS, *CPU_STATISTICS)):
-        member = replace(member, throttled=int(periods[2]) / int(periods[1]))
+        share = int(periods[2]) / int(periods[1])
+        # The counters begin at the container's start, so days of uptime hide a throttled hour.
+        if 0 < share < THROTTLED:
+            await asyncio.sleep(SAMPLE_SECONDS)
+            if later := await search(_PERIODS, *CPU_STATISTICS):
+                elapsed = max(int(later[1]) - int(periods[1]), PERIODS_OF_SAMPLE)
+                share = max(share, (int(later[2]) - int(periods[2])) / elapsed)
+        member = replace(member, throttled=share)
     return member

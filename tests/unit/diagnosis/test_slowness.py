@@ -53,6 +53,11 @@ def test_lasting_slowness_has_its_figures(warning):
     assert "healthy" not in diagnosis.summary
 
 
+@each_warning
+def test_slowness_of_an_etcd_with_few_requests_is_reported(warning):
+    assert "6 slow requests in 50 s" in diagnosis_with(log_of(warning, MINUTE[::5])).summary
+
+
 def test_slowness_that_floods_the_log_is_reported():
     assert diagnosis_with(log_of(ages=[age / 200 for age in range(3000, 0, -1)])).slow
 
@@ -61,13 +66,23 @@ def test_slowness_that_floods_the_log_is_reported():
 @pytest.mark.parametrize(
     "log",
     [
-        {"ages": MINUTE[::5]},
+        {"ages": MINUTE[::8]},
+        {"ages": MINUTE[::5], "took": "900ms"},
+        {"ages": MINUTE[::5], "size": 2**16},
         {"ages": [30] * 600 + [1]},
         {"ages": range(200, 100, -1)},
         {"took": "150.3ms"},
         {"size": 0},
     ],
-    ids=["a few", "one pause", "over", "busy", "without a quorum"],
+    ids=[
+        "a few",
+        "a few in each interval",
+        "periodic large read",
+        "one pause",
+        "over",
+        "busy",
+        "without a quorum",
+    ],
 )
 def test_other_slow_requests_are_normal(warning, log):
     assert diagnosis_with(log_of(warning, **log)).summary == "All three members are healthy."
