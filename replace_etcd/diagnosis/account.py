@@ -37,7 +37,11 @@ def account_of(*causes: str | Mapping[str, Described], state: Sequence[str]) -> 
 
 def with_unread(diagnosis: EtcdDiagnosis, fact: Unread) -> EtcdDiagnosis:
     """Return the diagnosis with a last sentence about evidence that could have changed its advice."""
-    sentence = f"Not read: {fact.what}, because {fact.why}."
+    return ending_with(diagnosis, f"Not read: {fact.what}, because {fact.why}.")
+
+
+def ending_with(diagnosis: EtcdDiagnosis, sentence: str) -> EtcdDiagnosis:
+    """Return the diagnosis with a further sentence at its end."""
     return diagnosis.model_copy(
         update={
             "summary": f"{diagnosis.summary} {sentence}",

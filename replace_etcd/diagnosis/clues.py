@@ -16,6 +16,7 @@ from replace_etcd.models.etcd_diagnosis import Clues
 from replace_etcd.models.in_words import counted, enumerated
 from replace_etcd.observation.value import MemberEvidence, Observation, Reach
 
+NOT_KNOWN = "The cause is not known."
 MOST_WARNINGS = 3
 MOST_FIELDS = 4
 WITH_QUORUM = "Restart no member that serves, and change nothing that starts a rollout."

@@ -9,6 +9,7 @@ from typing import NamedTuple
 from replace_etcd.diagnosis.etcd_log import slow_syncs
 from replace_etcd.diagnosis.pod import output_of_probe
 from replace_etcd.diagnosis.quoting import quoted
+from replace_etcd.diagnosis.slowness import Slowness, slow_members
 from replace_etcd.kubernetes.shapes import probes
 from replace_etcd.models.etcd_diagnosis import Doubt
 from replace_etcd.models.failure import Failure
@@ -57,6 +58,12 @@ def suspicions_about(observed: Observation) -> dict[str, Suspicion]:
                 text, Failure(cause=", and ".join(clauses), findings=[*filter(None, evidence)])
             )
     return suspicions
+
+
+def unexplained_slowness(observed: Observation) -> dict[str, Slowness]:
+    """Return the members that serve slowly, except those whose slow disk explains that."""
+    slow = slow_members(observed)
+    return {pod: slowness for pod, slowness in slow.items() if not has_slow_disk(observed.member(pod))}
 
 
 def _awaits_hand_over(member: MemberEvidence) -> Sign:

@@ -2,6 +2,7 @@
 
 from collections.abc import Iterator
 from dataclasses import dataclass
+from datetime import datetime, timedelta
 
 from replace_etcd.cluster import Object
 from replace_etcd.diagnosis.changes import ALREADY_MADE, Change, template_of
@@ -13,7 +14,11 @@ from replace_etcd.kubernetes.shapes.pod_template import NotFound
 from replace_etcd.kubernetes.shapes.template_edits import differences
 from replace_etcd.models.data_volume import DataVolume
 from replace_etcd.models.way_out import WayOut
+from replace_etcd.observation.replica import RELEASED_VOLUMES
 from replace_etcd.observation.value import Observation
+
+FIRST_CLAIM_WITHIN = timedelta(minutes=10)
+BY_HAND = "do the following by hand, and then delete the pods"
 
 
 @dataclass(frozen=True)
@@ -87,12 +92,37 @@ def moved_directory(observed: Observation) -> Moved | None:
 def earlier_volumes(observed: Observation) -> list[str]:
     """Return a statement for each volume that the members have had, and no longer mount."""
     statements = [moved.evidence for moved in _moves(observed) if not moved.is_on_same_volume][:1]
-    for volume in observed.released_volumes:
-        metadata, claim = volume["metadata"], volume["spec"]["claimRef"]["name"]
-        is_stale = KEPT_FOR in (metadata.get("annotations") or {})
-        data = f"older data of {claim}, which a run has left" if is_stale else f"the data of {claim}"
-        statements.append(f"PersistentVolume {metadata['name']} may have {data}")
-    return statements
+    return [*statements, *map(_about_released, observed.released_volumes), *_renewed_claims(observed)]
+
+
+def released_with_data(observed: Observation) -> list[str]:
+    """Return a statement for each Released volume, unless a run has given its member newer data."""
+    return [_about_released(volume) for volume in observed.released_volumes if not _is_stale(volume)]
+
+
+def _is_stale(volume: Object) -> bool:
+    return KEPT_FOR in (volume["metadata"].get("annotations") or {})
+
+
+def _about_released(volume: Object) -> str:
+    claim = volume["spec"]["claimRef"]["name"]
+    data = f"older data of {claim}, which a run has left" if _is_stale(volume) else f"the data of {claim}"
+    return f"PersistentVolume {volume['metadata']['name']} may have {data}"
+
+
+def _renewed_claims(observed: Observation) -> list[str]:
+    """Without the PersistentVolumes, only its age shows that a claim has had a predecessor."""
+    if all(fact.what != RELEASED_VOLUMES for fact in observed.unread):
+        return []
+    return [
+        f"claim {claim['metadata']['name']} is younger than its StatefulSet, so an earlier volume may still exist"
+        for claim in observed.members[0].claims
+        if _created(claim) - _created(observed.stateful_set) > FIRST_CLAIM_WITHIN
+    ]
+
+
+def _created(found: Object) -> datetime:
+    return datetime.fromisoformat(found["metadata"]["creationTimestamp"])
 
 
 TO_EARLIER_VOLUMES = (
@@ -104,6 +134,6 @@ TO_EARLIER_VOLUMES = (
 def question_about(to_data: str, to_empty_cluster: str) -> WayOut:
     """Return both answers. No run forms an empty cluster beside a trace of data."""
     return WayOut.of(
-        f"decide whether you need earlier data. If so, {to_data}. Only for an empty cluster, do the following by hand,"
-        f" and then delete the pods: {to_empty_cluster}"
+        f"decide whether you need earlier data. If so, {to_data}. Only for an empty cluster, {BY_HAND}:"
+        f" {to_empty_cluster}"
     )

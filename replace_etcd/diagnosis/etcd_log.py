@@ -289,8 +289,12 @@ def _running_trouble(entries: list[_Entry]) -> LogFinding | None:
     recoveries = [i for i, entry in enumerate(logged) if _starts_with(entry, messages.RECOVERIES)]
     current = logged[recoveries[-1] + 1 if recoveries else 0 :][-_CURRENT_ENTRIES:]
     peers = _entries_starting_with(current, messages.PEER_WARNINGS)
+    rejections = _entries_starting_with(current, messages.PEER_REJECTIONS)
     if finding := _match(messages.PEER_CAUSES, peers, fatal=False):
-        return finding
+        # A TLS alert gives no reason. Only the side that rejects a certificate logs why.
+        is_alert = "remote error: tls: " in finding.quote
+        reasons = [entry for entry in rejections if is_alert and "x509: " in entry.text]
+        return _match(messages.PEER_CAUSES, reasons, fatal=False) or finding
     for message in messages.RUNNING:
         # etcd also logs this line if the database is only slow to open, but then its start goes on.
         is_lock = message.trouble is Trouble.DATA_LOCKED
@@ -298,7 +302,6 @@ def _running_trouble(entries: list[_Entry]) -> LogFinding | None:
         if found := _entries_starting_with(candidates, [message.phrase]):
             return LogFinding(message.trouble, _shorten(found[-1].message), fatal=False)
     certificates = [cause for cause in messages.PEER_CAUSES if cause.trouble is Trouble.CERTIFICATE]
-    rejections = _entries_starting_with(current, messages.PEER_REJECTIONS)
     if finding := _match(certificates, rejections, fatal=False):
         return finding
     if peers:

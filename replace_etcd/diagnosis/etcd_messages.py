@@ -52,6 +52,8 @@ CURED_BY_REPLACEMENT = frozenset(
 
 OF_PEERS = frozenset({Trouble.NAME_RESOLUTION, Trouble.PEERS_UNREACHABLE})
 """A sound member logs these whenever a peer is down."""
+NOBODY_TO_JOIN = "cannot fetch cluster info from peer urls"
+"""Only a member without a write-ahead log exits with this error, which every log level shows."""
 
 
 @dataclass(frozen=True)
@@ -174,7 +176,7 @@ _ENVIRONMENT = (
         "could not get certs",
     ),
     *_etcd(Trouble.NAME_RESOLUTION, "failed to resolve %q (", "couldn't resolve during SRV discovery"),
-    *_etcd(Trouble.PEERS_UNREACHABLE, "cannot fetch cluster info from peer urls"),
+    *_etcd(Trouble.PEERS_UNREACHABLE, NOBODY_TO_JOIN),
     *_etcd(
         Trouble.VERSION,
         "incompatible with current running cluster",

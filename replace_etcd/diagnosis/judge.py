@@ -13,10 +13,10 @@ from replace_etcd.diagnosis.account import account_of
 from replace_etcd.diagnosis.causes import table
 from replace_etcd.diagnosis.causes.etcd_entry import EtcdEntry, Explains
 from replace_etcd.diagnosis.causes.table import incident_of
-from replace_etcd.diagnosis.clues import clues_about, what_has_changed
-from replace_etcd.diagnosis.doubts import doubts_about, has_slow_disk, suspicions_about
+from replace_etcd.diagnosis.clues import NOT_KNOWN, clues_about, what_has_changed
+from replace_etcd.diagnosis.doubts import doubts_about, suspicions_about, unexplained_slowness
 from replace_etcd.diagnosis.incident import Incident
-from replace_etcd.diagnosis.members import may_regain_quorum
+from replace_etcd.diagnosis.members import may_need_recovery, may_regain_quorum
 from replace_etcd.diagnosis.pod import Finding, Mark, seconds_running
 from replace_etcd.diagnosis.quoting import quoted, without_passwords
 from replace_etcd.diagnosis.repairs import (
@@ -29,12 +29,10 @@ from replace_etcd.diagnosis.repairs import (
     way_to_repair,
 )
 from replace_etcd.diagnosis.slowness import slow_members
-from replace_etcd.kubernetes.placement.storage import KEPT_FOR
-from replace_etcd.models.etcd_diagnosis import Cure, Doubt, EtcdDiagnosis, MemberDiagnosis, Trait
+from replace_etcd.models.etcd_diagnosis import Cure, Doubt, EtcdDiagnosis, MemberDiagnosis
 from replace_etcd.models.way_out import WayOut
 from replace_etcd.observation.value import MemberEvidence, Observation
 
-NOT_KNOWN = "The cause is not known."
 FORMING_SECONDS = 60.0
 """For this long after a member's start, its name may be missing from the DNS, so that the members find no leader."""
 NUMBERS = ("no", "one", "two", "three", "four", "five", "six", "seven", "eight", "nine")
@@ -82,12 +80,9 @@ def _accounted(
         for each in findings.values()
     )
     is_unknown |= not has_cause and any(each.is_symptom for each in findings.values())
-    slow = {
-        pod: found for pod, found in slow_members(observed).items() if not has_slow_disk(observed.member(pod))
-    }
     suspicions, slowness = (
         {pod: found for pod, found in by_pod.items() if pod not in findings and observed.has_majority}
-        for by_pod in (suspicions_about(observed), slow)
+        for by_pod in (suspicions_about(observed), unexplained_slowness(observed))
     )
     account = account_of(*[NOT_KNOWN] * is_unknown, {**findings, **suspicions}, slowness, state=state)
     return account | {"clues": clues_about(observed) if is_unknown else None}
@@ -188,14 +183,8 @@ def _without_majority(incident: Incident) -> EtcdDiagnosis:
     lost = f"No majority of the {_number(observed.voters)} members follows one leader: the quorum is lost."
     if observed.voters == 1:
         lost = "The only member does not serve: the quorum is lost."
-    released = [
-        f"PersistentVolume {each['metadata']['name']} may have the data of {each['spec']['claimRef']['name']}."
-        for each in observed.released_volumes
-        if KEPT_FOR
-        not in (each["metadata"].get("annotations") or {})  # a run has given its member newer data
-    ]
     only_wait = all(each.is_waiting for each in explaining.values()) and not _seconds_to_form(observed)
-    account = _accounted(observed, explaining, lost, *released, is_unknown=only_wait)
+    account = _accounted(observed, explaining, lost, is_unknown=only_wait)
     way_out = recover_instead(observed.stateful_set)
     if may_regain_quorum(observed, findings):
         way_out = way_to_regain_quorum(incident, explaining)
@@ -243,29 +232,11 @@ def way_to_regain_quorum(incident: Incident, findings: Mapping[str, Finding]) ->
         each.cause.cure is Cure.WAIT or each.is_waiting for each in findings.values()
     )
     repair = repair if is_waiting else repair.introduced("the data may be intact, so restore nothing yet: ")
-    if advises_repair(repair) or not (only_wait or _may_need_recovery(observed, findings)):
+    if advises_repair(repair) or not (only_wait or may_need_recovery(observed, findings)):
         return repair
     before = [*repair.afterwards_parts, ". "] if repair.afterwards else []
     return repair.with_afterwards(
         [*before, f"{RECOVER}: ", *recover_instead(observed.stateful_set).typed_commands]
-    )
-
-
-def _may_need_recovery(observed: Observation, findings: Mapping[str, Finding]) -> bool:
-    """A recovery gives members other data and other volumes. It cures nothing that the pods or their nodes share."""
-    if any(
-        each.cause.has(Trait.OUTLASTS_RESTORE) or Mark.OF_LOAD in each.marks for each in findings.values()
-    ):
-        return False
-    return bool(observed.held) or any(
-        (each.is_symptom and not observed.member(pod).never_had_volume)
-        or each.cause.has(Trait.UNSOUND_DATA | Trait.NO_VOTE)
-        or (
-            each.cause.has(Trait.OF_PLACE)
-            and Mark.ON_ANY_VOLUME not in each.marks
-            and not observed.member(pod).never_had_volume
-        )
-        for pod, each in findings.items()
     )
 
 

@@ -4,10 +4,10 @@ from collections import Counter
 from collections.abc import Mapping
 
 from replace_etcd.diagnosis import unfinished
-from replace_etcd.diagnosis.pod import Finding
+from replace_etcd.diagnosis.pod import Finding, Mark
 from replace_etcd.kubernetes.held_back_pods import held_back
-from replace_etcd.models.etcd_diagnosis import Cure
-from replace_etcd.observation.value import Observation
+from replace_etcd.models.etcd_diagnosis import Cure, Trait
+from replace_etcd.observation.value import MemberEvidence, Observation
 
 
 def may_regain_quorum(observed: Observation, findings: Mapping[str, Finding]) -> bool:
@@ -25,3 +25,22 @@ def pods_held_back(observed: Observation) -> dict[str, str]:
         for pod, awaited in waiting.items()
         if unfinished.has_claims(observed, observed.member(pod))
     }
+
+
+def may_need_recovery(observed: Observation, findings: Mapping[str, Finding]) -> bool:
+    """A recovery gives members other data and other volumes. The table's traits and marks say whether that helps."""
+    if any(
+        finding.cause.has(Trait.OUTLASTS_RESTORE) or Mark.OF_LOAD in finding.marks
+        for finding in findings.values()
+    ):
+        return False
+    return bool(observed.held) or any(
+        _may_lie_in_volume(finding, observed.member(pod)) for pod, finding in findings.items()
+    )
+
+
+def _may_lie_in_volume(finding: Finding, member: MemberEvidence) -> bool:
+    if finding.cause.has(Trait.UNSOUND_DATA | Trait.NO_VOTE):
+        return True
+    is_of_place = finding.cause.has(Trait.OF_PLACE) and Mark.ON_ANY_VOLUME not in finding.marks
+    return (finding.is_symptom or is_of_place) and not member.never_had_volume

@@ -8,7 +8,9 @@ import copy
 import re
 
 from replace_etcd.diagnosis.changes import Change
-from replace_etcd.diagnosis.earlier_data import moved_directory
+from replace_etcd.diagnosis.earlier_data import Moved, moved_directory
+from replace_etcd.diagnosis.etcd_log import last_error
+from replace_etcd.diagnosis.etcd_messages import NOBODY_TO_JOIN
 from replace_etcd.diagnosis.pod import has_failed_probes
 from replace_etcd.diagnosis.restarts import is_ordered
 from replace_etcd.kubernetes.shapes import probes
@@ -72,14 +74,24 @@ def may_be_empty(observed: Observation) -> bool:
     return True
 
 
+def move_that_hides_data(observed: Observation) -> Moved | None:
+    """Return the move of the data directory, if no member has found data since."""
+    have_none = all(has_no_history(member) or _has_tried_to_join(member) for member in observed.members)
+    return moved_directory(observed) if have_none and may_be_empty(observed) else None
+
+
+def _has_tried_to_join(member: MemberEvidence) -> bool:
+    return NOBODY_TO_JOIN in (last_error(member.logs.current) or last_error(member.logs.previous) or "")
+
+
 def repair_to_form(observed: Observation) -> Repair | None:
     """Return the repair for an obstacle in the template. No member has a vote, so all restart at once."""
-    if not looks_empty(observed):
-        return None
-    if moved := moved_directory(observed):
+    if moved := move_that_hides_data(observed):
         pods, edits = [member.name for member in observed.members], [*moved.change.edits]
         rollback = Repair(sentence=moved.change.sentence, edits=edits, failed=pods, together=True)
         return None if moved.change.is_by_hand else rollback
+    if not looks_empty(observed):
+        return None
     change, suspended = change_to_form(observed), _probes_that_hold_back(observed)
     if (change and change.is_by_hand) or not (change or suspended):
         return None

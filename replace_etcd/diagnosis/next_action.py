@@ -7,7 +7,7 @@ from collections.abc import Mapping
 
 from replace_etcd.diagnosis.account import with_unread
 from replace_etcd.diagnosis.causes.table import incident_of
-from replace_etcd.diagnosis.doubts import failing_probe, has_slow_disk
+from replace_etcd.diagnosis.doubts import failing_probe, has_slow_disk, unexplained_slowness
 from replace_etcd.diagnosis.incident import Incident
 from replace_etcd.diagnosis.judge import diagnosis_of
 from replace_etcd.diagnosis.members import may_regain_quorum
@@ -30,7 +30,6 @@ from replace_etcd.diagnosis.repairs import (
     way_to_run_repair,
 )
 from replace_etcd.diagnosis.restarts import is_outdated
-from replace_etcd.diagnosis.slowness import slow_members
 from replace_etcd.diagnosis.template_proof import proof_of_template
 from replace_etcd.diagnosis.unfinished import continuation, held_back_by_replacement, voters_to_hand_over
 from replace_etcd.etcd.command_results import denial_in
@@ -212,7 +211,7 @@ def _after_doubts(incident: Incident, pods: list[str]) -> WayOut:
         return repair
     sentence = f"replace nothing; check the disk, the node and the limits of {enumerated(pods)}"
     first = incident.observed.member(pods[0])
-    if (slowness := slow_members(incident.observed).get(first.name)) and not has_slow_disk(first):
+    if slowness := unexplained_slowness(incident.observed).get(first.name):
         sentence = f"replace nothing; {slowness.remedy}"
     elif (probe := failing_probe(first)) and not has_slow_disk(first):
         sentence = (
@@ -342,6 +341,13 @@ def _unsettled(incident: Incident, survivors: ClusterHealth, failed: list[str]) 
     listed = {member.id for member in observed.majority.members or []}
     why = ""
     if survivors.leader is None and not any(pod in observed.following for pod in failed):
+        if leader := _silent_leader(observed, survivors, failed):
+            return ActionKind.WAIT, advise(
+                f"the survivors still follow {leader}, so wait a minute for an election. If {leader} stays the leader,"
+                " it serves its peers but not its clients: check its log, its client connections and its limit of"
+                " open files; then diagnose again",
+                _diagnose_again(observed),
+            )
         why = "the survivors have elected a leader"
     elif survivors.raft_distance > CLOSE_RAFT_INDEXES or not observed.majority.is_agreed:
         why = "the slow survivor has caught up"
@@ -355,6 +361,14 @@ def _unsettled(incident: Incident, survivors: ClusterHealth, failed: list[str]) 
     if is_complete and any(alarm.is_left_behind(listed) for alarm in observed.majority.alarms or []):
         return ActionKind.REPAIR, way_to_free_space(incident, survivors.statuses)
     return None
+
+
+def _silent_leader(observed: Observation, survivors: ClusterHealth, failed: list[str]) -> str | None:
+    """Return the failed pod whose process runs, and whose member all survivors follow."""
+    followed = {status.leader_id for status in survivors.statuses.values()}
+    leaders = [member for member in observed.majority.members or [] if followed == {member.id}]
+    running = [pod for pod in failed if observed.member(pod).is_running]
+    return next((pod for pod in running for leader in leaders if belongs_to(leader, pod)), None)
 
 
 def advise(sentence: Sentence, *commands: Command) -> WayOut:

@@ -8,6 +8,7 @@ from replace_etcd.diagnosis.alarms import Statuses, way_without_run
 from replace_etcd.diagnosis.changes import Change, Templates, change_for
 from replace_etcd.diagnosis.expiry import repair_of_authority
 from replace_etcd.diagnosis.incident import Incident
+from replace_etcd.diagnosis.never_formed import change_to_form
 from replace_etcd.diagnosis.owners import way_to_pause_healers
 from replace_etcd.diagnosis.pod import Finding
 from replace_etcd.diagnosis.remedies import way_outside_template
@@ -54,6 +55,13 @@ def repair_or(incident: Incident, sentence: str) -> WayOut:
     if obstacle := why_not_repaired(incident):
         return obstacle.introduced(f"{sentence}; but ")
     return way_to_run_repair(incident) or WayOut.of(sentence)
+
+
+def cure_of_first_install(incident: Incident) -> str:
+    """Return what the members need if no earlier template has ever served."""
+    as_new = replace(incident, observed=replace(incident.observed, revisions=[]))
+    remedy = way_to_repair(as_new, as_new.own_causes) or repair_of(as_new) or change_to_form(as_new.observed)
+    return remedy.sentence if remedy else "correct the errors in the members' logs"
 
 
 def way_to_free_space(incident: Incident, members: Statuses) -> WayOut:

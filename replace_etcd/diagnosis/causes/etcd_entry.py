@@ -4,11 +4,11 @@ from collections.abc import Callable, Mapping, Sequence
 from dataclasses import dataclass
 from enum import Enum, auto
 
-from replace_etcd.diagnosis.account import account_of
+from replace_etcd.diagnosis.account import account_of, ending_with
 from replace_etcd.diagnosis.incident import Incident
 from replace_etcd.diagnosis.pod import Finding
 from replace_etcd.diagnosis.repairs import NO_CURE
-from replace_etcd.models.etcd_diagnosis import Cure, EtcdDiagnosis, MemberDiagnosis, Problem, RootCause
+from replace_etcd.models.etcd_diagnosis import Clues, Cure, EtcdDiagnosis, MemberDiagnosis, Problem, RootCause
 from replace_etcd.models.way_out import WayOut
 
 UNTIL_CURED = "Until this is cured, etcd has no quorum."
@@ -25,6 +25,8 @@ class Explains(Enum):
     """The failure of each member that has no cause of its own. Those members get this cause's remedy."""
     FINDINGS = auto()
     """Why the members have their findings. What the sign does not replace stays as it was found."""
+    WHEREABOUTS = auto()
+    """Where further data may be. The diagnosis stays as it was found, and ends with the evidence."""
 
 
 @dataclass(frozen=True)
@@ -38,6 +40,8 @@ class Explanation:
     """Takes the place of the members' own diagnoses."""
     basis: EtcdDiagnosis | None = None
     """For `FINDINGS`: the diagnosis before which the causes stand."""
+    clues: Clues | None = None
+    """For an `OUTAGE` whose own cause is not known."""
 
 
 @dataclass(frozen=True)
@@ -64,13 +68,17 @@ class EtcdEntry:
         kind = (
             {"root_cause" if isinstance(self.kind, RootCause) else "problem": self.kind} if self.kind else {}
         )
+        if self.explains is Explains.WHEREABOUTS:
+            return ending_with(found, account_of(*explained.causes, state=[])["summary"])
         if self.explains is Explains.FINDINGS:
             return _introduced(explained.basis or found, explained).model_copy(update=kind)
         if self.explains is Explains.SYMPTOMS:
             return self._of_symptoms(incident, found, explained).model_copy(update=kind)
         account = account_of(*explained.causes, state=[self.consequence])
         failed = found.failed if explained.failed is None else explained.failed
-        diagnosis = EtcdDiagnosis(cure=Cure.REPAIR, failed=failed, way_out=explained.way_out, **account)
+        diagnosis = EtcdDiagnosis(
+            cure=Cure.REPAIR, failed=failed, way_out=explained.way_out, clues=explained.clues, **account
+        )
         return diagnosis.model_copy(update=kind)
 
     def _of_symptoms(self, incident: Incident, found: EtcdDiagnosis, explained: Explanation) -> EtcdDiagnosis:

@@ -8,20 +8,28 @@ from replace_etcd.diagnosis.alarms import Statuses, killed_for_alarm, way_to_end
 from replace_etcd.diagnosis.causes.etcd_entry import Explanation
 from replace_etcd.diagnosis.causes.member_signs import have_different_data
 from replace_etcd.diagnosis.changes import change_for
+from replace_etcd.diagnosis.clues import NOT_KNOWN
 from replace_etcd.diagnosis.earlier_data import (
+    BY_HAND,
     TO_EARLIER_VOLUMES,
     earlier_volumes,
-    moved_directory,
     question_about,
+    released_with_data,
 )
 from replace_etcd.diagnosis.expiry import expired_certificates, repair_of_authority
 from replace_etcd.diagnosis.incident import Incident
 from replace_etcd.diagnosis.members import pods_held_back
-from replace_etcd.diagnosis.never_formed import change_to_form, has_never_formed, looks_empty
+from replace_etcd.diagnosis.never_formed import (
+    change_to_form,
+    has_never_formed,
+    move_that_hides_data,
+)
 from replace_etcd.diagnosis.pod import Finding, has_failed_probes
 from replace_etcd.diagnosis.repair import templates_of
 from replace_etcd.diagnosis.repairs import (
+    advises_repair,
     by_recovery,
+    cure_of_first_install,
     repair_or,
     way_to_change_by_hand,
     way_to_free_space,
@@ -79,11 +87,7 @@ def expired_certificate(incident: Incident, _: EtcdDiagnosis) -> Explanation | N
 def moved_data(incident: Incident, found: EtcdDiagnosis) -> Explanation | None:
     """The members have found no data, and another template has another directory on the same volumes."""
     observed = incident.observed
-    if (
-        found.cure is not Cure.RESTORE
-        or not looks_empty(observed)
-        or not (moved := moved_directory(observed))
-    ):
+    if found.cure is not Cure.RESTORE or not (moved := move_that_hides_data(observed)):
         return None
     obstacles = {
         pod: finding for pod, finding in incident.own_causes.items() if finding.cause.cure is Cure.REPAIR
@@ -91,7 +95,15 @@ def moved_data(incident: Incident, found: EtcdDiagnosis) -> Explanation | None:
     causes = (f"The data directory has changed: {moved.evidence}.", obstacles)
     if moved.change.is_by_hand:
         return Explanation(causes, way_to_change_by_hand(observed.stateful_set, moved.change))
-    return Explanation(causes, repair_or(incident, moved.change.sentence))
+    remedy = repair_or(incident, moved.change.sentence)
+    if advises_repair(remedy):  # only the volumes tell a move from a first install that has failed twice
+        remedy = remedy.introduced("search the volumes, and only if they have data, ")
+        if obstacles:
+            cure = cure_of_first_install(incident)
+            remedy = remedy.with_afterwards(
+                f"if etcd has never held data, no rollback helps; {BY_HAND}: {cure}"
+            )
+    return Explanation(causes, remedy)
 
 
 def other_volumes(incident: Incident, found: EtcdDiagnosis) -> Explanation | None:
@@ -101,7 +113,9 @@ def other_volumes(incident: Incident, found: EtcdDiagnosis) -> Explanation | Non
         return None
     question = question_about(TO_EARLIER_VOLUMES, as_new.way_out.sentence)
     failed = [member.model_copy(update={"way_out": None}) for member in found.failed]
-    return Explanation([*as_new.causes, *(f"{statement}." for statement in volumes)], question, failed)
+    return Explanation(
+        [*as_new.causes, *(f"{statement}." for statement in volumes)], question, failed, clues=as_new.clues
+    )
 
 
 def never_formed(incident: Incident, found: EtcdDiagnosis) -> Explanation | None:
@@ -119,7 +133,17 @@ def never_formed(incident: Incident, found: EtcdDiagnosis) -> Explanation | None
     if not repair and (unpublished := unpublished_names(incident, found)):
         return unpublished
     way_out = repair or way_to_repair(incident, findings)
-    return Explanation([findings], way_out or WayOut.of("compare --initial-cluster with the pods' names"))
+    way_out = way_out or WayOut.of("compare --initial-cluster with the pods' names")
+    if found.clues and not repair:
+        return Explanation([NOT_KNOWN, findings], way_out, clues=found.clues)
+    return Explanation([findings], way_out)
+
+
+def released_volumes(incident: Incident, found: EtcdDiagnosis) -> Explanation | None:
+    """The quorum is lost, and a volume whose claim was deleted may have data that a restore would not see."""
+    if found.cure is not Cure.RESTORE or not (volumes := released_with_data(incident.observed)):
+        return None
+    return Explanation([f"{statement}." for statement in volumes], found.way_out)
 
 
 def new_authority(incident: Incident, found: EtcdDiagnosis) -> Explanation | None:

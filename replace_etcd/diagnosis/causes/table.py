@@ -65,6 +65,7 @@ TABLE: list[EtcdEntry | Entry] = [
     EtcdEntry("scale-up", Explains.FINDINGS, etcd.scale_up, RootCause.SCALED_UP),
     EtcdEntry("held-back pods", Explains.SYMPTOMS, etcd.held_back, RootCause.HELD_BACK),
     EtcdEntry("new authority", Explains.FINDINGS, etcd.new_authority, None),
+    EtcdEntry("released volumes", Explains.WHEREABOUTS, etcd.released_volumes, None),
     EtcdEntry("members that left", Explains.STATE, etcd.members_left, Problem.MEMBERS_LEFT,
               "A replacement needs a majority of the pods, so it does not cure this yet."),
     EtcdEntry("survivors that differ", Explains.STATE, etcd.different_data, Problem.DATA_DIFFERS),
@@ -277,9 +278,9 @@ TABLE: list[EtcdEntry | Entry] = [
           any_of(process.rejected_certificate, peers.unless_unreachable(logs(Trouble.CERTIFICATE)),
                  peers.untrusted_peer, process.certificate_of_probe),
           Cause.CERTIFICATE, "{symptom}: a certificate is not usable",
-          "issue the certificate in the Secret that the pod mounts for the pod's names, by the authority that the"
-          " other members trust; etcd reloads it for each connection", change=changes.rollback_of_spec,
-          marks=Mark.OF_INPUT),
+          "issue the certificate in the Secret that the pod mounts for the pod's names, with the usages serverAuth and"
+          " clientAuth, by the authority that the other members trust; etcd reloads it for each connection",
+          change=changes.rollback_of_spec, marks=Mark.OF_INPUT),
     Entry("owner of the volume", Stage.STARTED, process.denied_access(by_owner=True), Cause.VOLUME, NO_PERMISSION,
           "the kubelet leaves the owner of {kind} volumes as it is: make {user} the owner of {directory} for {node},"
           " as with chown -R" + RETRIES, change=changes.rollback_of_spec),

@@ -2,12 +2,13 @@
 
 import posixpath
 from collections.abc import Mapping, Sequence
-from datetime import datetime, timedelta
 from fnmatch import fnmatch
 from itertools import dropwhile
 
 from replace_etcd.cluster import Object
+from replace_etcd.diagnosis.causes.table import incident_of
 from replace_etcd.diagnosis.earlier_data import (
+    BY_HAND,
     TO_EARLIER_VOLUMES,
     Moved,
     Place,
@@ -16,8 +17,9 @@ from replace_etcd.diagnosis.earlier_data import (
     place_under,
     question_about,
 )
-from replace_etcd.diagnosis.never_formed import change_to_form, looks_empty
+from replace_etcd.diagnosis.never_formed import move_that_hides_data
 from replace_etcd.diagnosis.pending import edited_template
+from replace_etcd.diagnosis.repairs import cure_of_first_install
 from replace_etcd.etcd.quorum import quorum
 from replace_etcd.kubernetes.placement.scheduling import labels_of
 from replace_etcd.kubernetes.pods.kept_data import ANY_KEPT
@@ -33,7 +35,6 @@ from replace_etcd.recovery.volumes.search import Searched
 
 NAME = "earlier data"
 MOST_PATHS = 3
-FIRST_CLAIM_WITHIN = timedelta(minutes=10)
 TO_FILES = (
     "let --data-dir name the directory that has member/, delete the pods, and diagnose again; or copy a snapshot"
     " or member/snap/db from a volume, and recover with --from-snapshot FILE"
@@ -59,8 +60,8 @@ def check_earlier_data(
     """Judge the search. `claims` are all claims of the namespace; None if they may not be listed."""
     if not repair.has_no_data:
         moved = moved_directory(observed)
-        if moved and (looks_empty(observed) or repair.edits == [*moved.change.edits]):
-            return Judged(repair, [_check_return(observed, moved, volumes)])
+        if moved and (move_that_hides_data(observed) or repair.edits == [*moved.change.edits]):
+            return Judged(repair, [_check_return(observed, moved, volumes, claims or [])])
         if with_log := _with_log(observed, edited_template(observed, repair.edits), volumes):
             return Judged(repair, [Check.ok(NAME, f"there is a write-ahead log for {enumerated(with_log)}")])
         if unsearched := _unsearched(volumes):
@@ -74,11 +75,7 @@ def _check_formation(
     observed: Observation, repair: Repair, volumes: Mapping[str, Searched], claims: Sequence[Object] | None
 ) -> list[Check]:
     on_volumes = [*_traces(volumes), *_unsearched(volumes)]
-    elsewhere = [
-        *earlier_volumes(observed),
-        *_unused_claims(observed, claims or []),
-        *_renewed_claims(observed),
-    ]
+    elsewhere = [*earlier_volumes(observed), *_unused_claims(observed, claims or [])]
     if on_volumes or elsewhere:
         question = question_about(_to_data_on(volumes) if on_volumes else TO_EARLIER_VOLUMES, repair.sentence)
         evidence = ["the members would form an empty cluster", *on_volumes, *elsewhere]
@@ -93,7 +90,9 @@ def _check_formation(
     return [Check.ok(NAME, "the volumes, the claims and the earlier templates are those of a new cluster")]
 
 
-def _check_return(observed: Observation, moved: Moved, volumes: Mapping[str, Searched]) -> Check:
+def _check_return(
+    observed: Observation, moved: Moved, volumes: Mapping[str, Searched], claims: Sequence[Object]
+) -> Check:
     """The earlier template may say `new`, with which a quorum of members without a log forms an empty cluster."""
     with_log = _with_log(observed, moved.template, volumes)
     others = [member.name for member in observed.members if member.name not in with_log]
@@ -103,13 +102,14 @@ def _check_return(observed: Observation, moved: Moved, volumes: Mapping[str, Sea
         why = "the volumes have further data, which may be newer than that in the earlier directory"
     else:
         return Check.ok(NAME, f"the earlier directory has a write-ahead log for {enumerated(with_log)}")
-    change = change_to_form(observed)
-    question = question_about(
-        _to_data_on(volumes), change.sentence if change else "cure the members' own errors"
-    )
-    return Check.refuse(
-        NAME, [why, *_traces(volumes), *_unsearched(volumes), *earlier_volumes(observed)], question
-    )
+    cure = cure_of_first_install(incident_of(observed))
+    on_volumes = [*_traces(volumes), *_unsearched(volumes)]
+    elsewhere = [*earlier_volumes(observed), *_unused_claims(observed, claims)]
+    if not (on_volumes or elsewhere):
+        evidence = "the members' volumes have no data in any directory, so no rollback helps"
+        return Check.refuse(NAME, evidence, f"for an empty cluster, {BY_HAND}: {cure}")
+    question = question_about(_to_data_on(volumes) if on_volumes else TO_EARLIER_VOLUMES, cure)
+    return Check.refuse(NAME, [why, *on_volumes, *elsewhere], question)
 
 
 def _with_log(observed: Observation, template: Object, volumes: Mapping[str, Searched]) -> dict[str, Place]:
@@ -177,18 +177,3 @@ def _unused_claims(observed: Observation, claims: Sequence[Object]) -> list[str]
         if name.rpartition("-")[0].endswith(f"-{observed.name}")
         and selector.items() <= labels_of(claim).items()
     ]
-
-
-def _renewed_claims(observed: Observation) -> list[str]:
-    """Without the PersistentVolumes, only its age shows that a claim has had a predecessor."""
-    if all(fact.what != RELEASED_VOLUMES for fact in observed.unread):
-        return []
-    return [
-        f"claim {claim['metadata']['name']} is younger than its StatefulSet, so an earlier volume may still exist"
-        for claim in observed.members[0].claims
-        if _created(claim) - _created(observed.stateful_set) > FIRST_CLAIM_WITHIN
-    ]
-
-
-def _created(found: Object) -> datetime:
-    return datetime.fromisoformat(found["metadata"]["creationTimestamp"])

@@ -11,10 +11,12 @@ from replace_etcd.diagnosis.causes.table import incident_of
 from replace_etcd.diagnosis.etcd_log import has_failed_for_alarm, unfinished_defragmentation
 from replace_etcd.diagnosis.next_action import assess
 from replace_etcd.kubernetes.placement.storage import KEPT_FOR
-from replace_etcd.models.etcd_diagnosis import ActionKind
+from replace_etcd.models.etcd_diagnosis import ActionKind, Problem
+from replace_etcd.models.plan import Member
+from replace_etcd.observation import container
 from replace_etcd.observation.container import with_container_files
 from replace_etcd.observation.peers import reach_of
-from replace_etcd.observation.value import PeerTrial, Reach
+from replace_etcd.observation.value import MajorityView, PeerTrial, Reach
 from tests.unit.diagnosis import examples as ex
 from tests.unit.diagnosis import recording
 from tests.unit.diagnosis.installed import Installed, crashes, serves, unreachable, waits
@@ -172,3 +174,42 @@ def test_move_is_offered_only_if_a_new_volume_can_help(error, mount, is_offered)
 def test_only_member_is_asked_as_root_by_a_command_that_accepts_one_member():
     observed = replace(recording.load("password-outlives-its-release")[0], lacks_root_secret=False)
     assert assess(observed).next.way_out.typed_commands[0].name == "recover"
+
+
+@pytest.mark.parametrize(("periods", "throttled", "share"), [(20, 18, 0.9), (3, 3, 0.15), (20, 0, 0.01)])
+async def test_throttling_after_a_long_uptime_is_sampled(periods, throttled, share, monkeypatch):
+    monkeypatch.setattr(container, "SAMPLE_SECONDS", 0)
+    counters = iter([(10000, 100), (10000 + periods, 100 + throttled)])
+
+    async def execute(*_, **__):
+        return CommandResult("nr_periods {}\nnr_throttled {}\n".format(*next(counters)), "", 0)
+
+    member = with_last(waits("took too long" * 5)).members[2]
+    member = await with_container_files(SimpleNamespace(execute=execute), "tenant", member)
+    assert member.throttled == share
+
+
+def test_silent_member_that_still_leads_is_named():
+    listed = [
+        Member(id=f"a{n}", name=f"etcd-{n}", peer_urls=[f"http://etcd-{n}.etcd:2380"]) for n in range(3)
+    ]
+    follows = serves(leader_id="a2")
+    action = Installed().diagnosis(follows, follows, waits(ex.SERVED), majority=MajorityView(listed)).next
+    assert (action.kind, "still follow etcd-2" in action.way_out.sentence) == (ActionKind.WAIT, True)
+
+
+@pytest.mark.parametrize("endpoint", ["peer", "client"])
+def test_reason_for_rejecting_a_peer_is_quoted_instead_of_the_alert(endpoint):
+    reason = "tls: failed to verify certificate: x509: certificate specifies an incompatible key usage"
+    log = ex.line("warn", f"rejected connection on {endpoint} endpoint", reason)
+    diagnosis = assess(with_last(waits(log + unreachable("remote error: tls: bad certificate"))))
+    assert ("key usage" in diagnosis.summary) == (endpoint == "peer")
+    assert "clientAuth" in diagnosis.next.way_out.sentence
+
+
+def test_cluster_that_has_never_formed_keeps_the_clues_to_an_unknown_cause():
+    log = ex.line("info", "a0 [logterm: 1, index: 3] sent MsgPreVote request to a1 at term 1")
+    diagnosis = Installed().diagnosis(*[waits(log + unreachable("Forbidden"))] * 3)
+    assert diagnosis.problem is Problem.NEVER_FORMED
+    assert diagnosis.summary.startswith("The cause is not known.")
+    assert "prober detected" in diagnosis.clues.warnings[0]

@@ -11,7 +11,7 @@ from replace_etcd.diagnosis.etcd_log import is_etcd_log, last_error
 from replace_etcd.diagnosis.next_action import assess
 from replace_etcd.errors import Forbidden
 from replace_etcd.models.etcd_diagnosis import ActionKind
-from replace_etcd.observation.replica import STORAGE, VOLUMES
+from replace_etcd.observation.replica import RELEASED_VOLUMES, STORAGE, VOLUMES
 from replace_etcd.observation.value import CertificatesInPods, FailedRead, Logs, MajorityView, Unread
 from tests.unit.diagnosis import examples as ex
 from tests.unit.diagnosis import recording
@@ -128,6 +128,9 @@ WITHOUT = {
     "nodes": unread("nodes", node=None, is_volume_lost=False),
     "claims": unread(STORAGE, claims=[], volumes={}, claim_events=[], never_had_volume=False),
     "volumes": unread(VOLUMES, volumes={}, is_volume_lost=False),
+    "released volumes": lambda observed: replace(
+        observed, released_volumes=[], unread=(*observed.unread, Unread(RELEASED_VOLUMES, "forbidden"))
+    ),
     "files": in_members(lambda member: replace(member, cluster_domain="", throttled=None)),
     "comparisons": in_members(partial(replace, compared=None)),
     "exec": without_exec,

@@ -17,7 +17,7 @@ from replace_etcd.recovery.volumes.search import Searched, search
 from tests.support.etcd.volume_directories import member_volumes
 from tests.unit.diagnosis import examples as ex
 from tests.unit.diagnosis import recording
-from tests.unit.diagnosis.installed import Installed, crashes, repair_for
+from tests.unit.diagnosis.installed import RECOVER, Installed, crashes, repair_for
 
 EMPTY = crashes(recording.load("data-directory-has-moved")[0].members[0].logs.previous)
 EXISTING = "--initial-cluster-state=existing"
@@ -139,4 +139,31 @@ def test_young_claim_is_a_trace_if_volumes_may_not_be_listed(day, verdict):
     observed = replace(new_etcd(), unread=(Unread(RELEASED_VOLUMES, "forbidden"),))
     observed.stateful_set["metadata"]["creationTimestamp"] = "2025-01-01T00:00:00Z"
     observed.members[0].claims[0]["metadata"]["creationTimestamp"] = f"2025-01-{day}T00:00:01Z"
-    assert judged(observed).verdict == verdict
+    _, (check,) = check_earlier_data(observed, repair_for(new_etcd()), {}, [])
+    assert check.verdict == verdict
+    assert (RECOVER in assess(observed).next.way_out.commands) == (verdict == "warn")
+
+
+def test_first_install_that_fails_in_two_directories_gets_its_own_cure():
+    etcd = Installed(securityContext={"runAsUser": 1001}).change(args=["--data-dir=/data/other"])
+    start = '{"level":"info","msg":"starting an etcd server","member-initialized":false}\n'
+    observed = etcd.observation(crashes(start + ex.line("fatal", "mkdir /data/other: permission denied")))
+    advice, check = assess(observed).next.way_out, judged(observed, Searched())
+    assert "only if they have data" in advice.sentence
+    assert "fsGroup" in advice.afterwards
+    assert (check.verdict, "fsGroup" in check.way_out, "--data-dir" in check.way_out) == (
+        "refuse",
+        True,
+        False,
+    )
+
+
+def test_moved_directory_is_named_and_searched_without_the_info_lines():
+    lines = EMPTY["logs"].current.splitlines(keepends=True)
+    quiet = crashes("".join(line for line in lines if '"level":"info"' not in line))
+    observed = moved_etcd().observation(*[quiet] * 3)
+    assert "The data directory has changed" in assess(observed).summary
+    assert may_be_empty(observed)
+    assert judged(observed, *[Searched(["etcd/member/wal"])] * 3).verdict == "ok"
+    assert "state to new" in judged(observed, *[Searched()] * 3).way_out
+    assert "directory has changed" not in moved_etcd().diagnosis(quiet, quiet, crashes(ex.DAMAGED)).summary
