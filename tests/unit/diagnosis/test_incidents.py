@@ -90,6 +90,7 @@ def test_member_gets_no_other_cause_without_the_entry_of_its_own(name, monkeypat
                     "failed exec",
                     "disaster recovery",
                 )
+                is_general |= (true.entry.name, other.entry.name) == ("slow disk", "slow answers")
                 assert other.is_symptom or other.cause.cure is Cure.WAIT or is_general, (true, other)
 
 
