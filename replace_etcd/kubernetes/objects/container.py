@@ -1,0 +1,147 @@
+"""A container as its pod or its pod template specifies it."""
+
+from replace_etcd.kubernetes.objects.view import (
+    View,
+    exists,
+    flag,
+    many,
+    mapping,
+    number,
+    number_or_text,
+    one,
+    optional,
+    raw,
+    text,
+    texts,
+)
+
+
+class SourceReference(View):
+    """Names a Secret or a ConfigMap."""
+
+    name = text("name")
+    is_optional = flag("optional")
+
+
+class KeyReference(SourceReference):
+    """Names one key of a Secret or a ConfigMap."""
+
+    key = text("key")
+
+
+class EnvVar(View):
+    """An entry of `env`. `value` is None if the variable has another source, or is empty."""
+
+    name = text("name")
+    value = optional(str, "value")
+    value_from = raw("valueFrom")
+    field_path = text("valueFrom.fieldRef.fieldPath")
+    config_map_key = one(KeyReference, "valueFrom.configMapKeyRef")
+    secret_key = one(KeyReference, "valueFrom.secretKeyRef")
+
+
+class EnvSource(View):
+    """An entry of `envFrom`."""
+
+    prefix = text("prefix")
+    config_map = one(SourceReference, "configMapRef")
+    secret = one(SourceReference, "secretRef")
+
+
+class VolumeMount(View):
+    """`name` is the name of the pod's volume."""
+
+    name = text("name")
+    path = text("mountPath")
+    sub_path = text("subPath")
+    sub_path_expression = text("subPathExpr")
+
+
+class ContainerPort(View):
+    """An entry of `ports`."""
+
+    name = text("name")
+    container_port = number("containerPort")
+    host_port = number("hostPort")
+    host_ip = text("hostIP")
+    protocol = text("protocol", "TCP")
+
+
+class Resources(View):
+    """The quantities that a container or a whole pod requests, and may use."""
+
+    requests = mapping("requests")
+    limits = mapping("limits")
+
+
+class SecurityContext(View):
+    """The fields that the security contexts of a pod and a container share."""
+
+    user = optional(int, "runAsUser")
+    group = optional(int, "runAsGroup")
+    is_non_root = flag("runAsNonRoot")
+    se_linux_level = text("seLinuxOptions.level")
+
+
+class Handler(View):
+    """The action of a probe or a hook."""
+
+    runs_command = exists("exec")
+    command = texts("exec.command")
+    is_http = exists("httpGet")
+    http_path = text("httpGet.path")
+    http_port = number_or_text("httpGet.port")
+    tcp_port = number_or_text("tcpSocket.port")
+
+
+class Hook(Handler):
+    """A `postStart` or `preStop` hook."""
+
+    sleeps = exists("sleep")
+
+
+class Probe(Handler):
+    """A probe, with Kubernetes' defaults."""
+
+    grpc_port = optional(int, "grpc.port")
+    initial_delay_seconds = number("initialDelaySeconds")
+    period_seconds = number("periodSeconds", 10)
+    timeout_seconds = number("timeoutSeconds", 1)
+    failure_threshold = number("failureThreshold", 3)
+
+
+class Container(View):
+    """A container or an init container. `ContainerStatus` has what the kubelet reports."""
+
+    name = text("name")
+    image = text("image")
+    image_pull_policy = text("imagePullPolicy")
+    command = texts("command")
+    args = texts("args")
+    env = many(EnvVar, "env")
+    env_from = many(EnvSource, "envFrom")
+    mounts = many(VolumeMount, "volumeMounts")
+    ports = many(ContainerPort, "ports")
+    resources = one(Resources, "resources")
+    security_context = one(SecurityContext, "securityContext")
+    restart_policy = text("restartPolicy")
+    startup_probe = one(Probe, "startupProbe")
+    liveness_probe = one(Probe, "livenessProbe")
+    readiness_probe = one(Probe, "readinessProbe")
+    lifecycle = raw("lifecycle")
+    post_start = one(Hook, "lifecycle.postStart")
+    pre_stop = one(Hook, "lifecycle.preStop")
+
+    @property
+    def command_line(self) -> list[str]:
+        """The command and its arguments, without the image's entrypoint."""
+        return [*self.command, *self.args]
+
+    @property
+    def is_sidecar(self) -> bool:
+        """Whether this init container runs as long as the pod does."""
+        return self.restart_policy == "Always"
+
+    def probe(self, field: str) -> Probe:
+        """Return a probe by the name of its field, such as `livenessProbe`; empty if the container has none."""
+        return Probe(self.json.get(field) or {})

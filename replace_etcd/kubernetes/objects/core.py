@@ -1,0 +1,31 @@
+"""The kinds of the core API of which we read only a few fields."""
+
+from replace_etcd.kubernetes.objects.resource import Reference, Resource
+from replace_etcd.kubernetes.objects.view import flag, mapping, one, text
+
+
+class ConfigMap(Resource):
+    """Also the view of a Secret, whose `data` is in base64."""
+
+    data = mapping("data")
+    binary_data = mapping("binaryData")
+
+
+class Service(Resource):
+    """Usually the headless Service that gives the members their DNS names."""
+
+    selector = mapping("spec.selector")
+    cluster_ip = text("spec.clusterIP")
+    publishes_all_pods = flag("spec.publishNotReadyAddresses")
+
+
+class Event(Resource):
+    """Older components set `last_timestamp`; newer components set `event_time`, and count repetitions in a series."""
+
+    type = text("type")
+    reason = text("reason")
+    message = text("message")
+    subject = one(Reference, "involvedObject")
+    last_timestamp = text("lastTimestamp")
+    event_time = text("eventTime")
+    last_observed_time = text("series.lastObservedTime")

@@ -1,0 +1,48 @@
+"""A volume in a pod's spec. `storage.py` has claims and PersistentVolumes."""
+
+from replace_etcd.kubernetes.objects.view import View, exists, flag, many, one, text
+
+
+class KeyToPath(View):
+    """The file in which a key of a Secret or a ConfigMap appears."""
+
+    key = text("key")
+    path = text("path")
+
+
+class MountedKeys(View):
+    """A mounted ConfigMap, or a projected Secret or ConfigMap. Without `files`, each key is a file."""
+
+    name = text("name")
+    is_optional = flag("optional")
+    files = many(KeyToPath, "items")
+
+
+class MountedSecret(MountedKeys):
+    """A Secret that is a volume by itself has another field for its name."""
+
+    name = text("secretName")
+
+
+class Projection(View):
+    """One source of a projected volume."""
+
+    secret = one(MountedKeys, "secret")
+    config_map = one(MountedKeys, "configMap")
+
+
+class Volume(View):
+    """An entry of `volumes`, which has exactly one source."""
+
+    name = text("name")
+    claim_name = text("persistentVolumeClaim.claimName")
+    is_ephemeral = exists("ephemeral")
+    is_empty_dir = exists("emptyDir")
+    medium = text("emptyDir.medium")
+    size_limit = text("emptyDir.sizeLimit")
+    is_host_path = exists("hostPath")
+    host_path = text("hostPath.path")
+    host_path_type = text("hostPath.type")
+    secret = one(MountedSecret, "secret")
+    config_map = one(MountedKeys, "configMap")
+    projections = many(Projection, "projected.sources")
