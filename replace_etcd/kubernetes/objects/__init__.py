@@ -20,14 +20,23 @@ from replace_etcd.kubernetes.objects.container import (
     VolumeMount,
 )
 from replace_etcd.kubernetes.objects.container_status import ContainerStatus, Termination, Waiting
-from replace_etcd.kubernetes.objects.core import ConfigMap, Event, Service
+from replace_etcd.kubernetes.objects.core import ConfigMap, Event, Secret, Service
 from replace_etcd.kubernetes.objects.custom import ArgoApplication, UserCluster
 from replace_etcd.kubernetes.objects.node import Lease, Node, NodeImage, Taint
-from replace_etcd.kubernetes.objects.pod import Named, Pod, PodAddress, PodSecurityContext, PodTemplate
+from replace_etcd.kubernetes.objects.pod import (
+    Named,
+    NotFound,
+    P,
+    Pod,
+    PodAddress,
+    PodSecurityContext,
+    PodTemplate,
+)
 from replace_etcd.kubernetes.objects.policies import DisruptionBudget, ResourceQuota, ResourceRule
 from replace_etcd.kubernetes.objects.resource import (
     ManagedFields,
     OwnerReference,
+    R,
     Reference,
     Resource,
     StatusCondition,
@@ -90,8 +99,10 @@ __all__ = [
     "NodeImage",
     "NodeSelector",
     "NodeSelectorTerm",
+    "NotFound",
     "Object",
     "OwnerReference",
+    "P",
     "PersistentVolume",
     "Pod",
     "PodAddress",
@@ -100,12 +111,14 @@ __all__ = [
     "PodTemplate",
     "Probe",
     "Projection",
+    "R",
     "Reference",
     "Requirement",
     "Resource",
     "ResourceQuota",
     "ResourceRule",
     "Resources",
+    "Secret",
     "SecurityContext",
     "Service",
     "SourceReference",

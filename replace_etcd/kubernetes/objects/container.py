@@ -1,6 +1,10 @@
 """A container as its pod or its pod template specifies it."""
 
+from collections.abc import Iterable
+from typing import Self
+
 from replace_etcd.kubernetes.objects.view import (
+    Object,
     View,
     exists,
     flag,
@@ -47,6 +51,11 @@ class EnvSource(View):
     config_map = one(SourceReference, "configMapRef")
     secret = one(SourceReference, "secretRef")
 
+    @property
+    def description(self) -> str:
+        """The kind and the name, for a message."""
+        return f"Secret {self.secret.name}" if self.secret else f"ConfigMap {self.config_map.name}"
+
 
 class VolumeMount(View):
     """`name` is the name of the pod's volume."""
@@ -73,6 +82,10 @@ class Resources(View):
     requests = mapping("requests")
     limits = mapping("limits")
 
+    def quantities(self, field: str) -> dict[str, str]:
+        """Return the `requests` or the `limits` by the name of their field."""
+        return dict(self.json.get(field) or {})
+
 
 class SecurityContext(View):
     """The fields that the security contexts of a pod and a container share."""
@@ -89,8 +102,10 @@ class Handler(View):
     runs_command = exists("exec")
     command = texts("exec.command")
     is_http = exists("httpGet")
+    http_request = raw("httpGet")
     http_path = text("httpGet.path")
     http_port = number_or_text("httpGet.port")
+    tcp_request = raw("tcpSocket")
     tcp_port = number_or_text("tcpSocket.port")
 
 
@@ -103,6 +118,8 @@ class Hook(Handler):
 class Probe(Handler):
     """A probe, with Kubernetes' defaults."""
 
+    is_grpc = exists("grpc")
+    grpc_request = raw("grpc")
     grpc_port = optional(int, "grpc.port")
     initial_delay_seconds = number("initialDelaySeconds")
     period_seconds = number("periodSeconds", 10)
@@ -142,6 +159,23 @@ class Container(View):
         """Whether this init container runs as long as the pod does."""
         return self.restart_policy == "Always"
 
+    @property
+    def env_values(self) -> dict[str, str | None]:
+        """The `value` of each variable in `env`, by name. Of a repeated variable, the last entry applies."""
+        return {variable.name: variable.value for variable in self.env}
+
+    def words(self, field: str) -> list[str]:
+        """Return the `command` or the `args` by the name of their field."""
+        return list(self.json.get(field) or ())
+
     def probe(self, field: str) -> Probe:
         """Return a probe by the name of its field, such as `livenessProbe`; empty if the container has none."""
         return Probe(self.json.get(field) or {})
+
+    def with_env(self, variables: Iterable[EnvVar]) -> Self:
+        """Return a copy whose `env` has exactly these variables."""
+        return self.with_fields({"env": [variable.json for variable in variables]})
+
+    def with_mount(self, added: Object) -> Self:
+        """Return a copy with one more mount."""
+        return self.with_fields({"volumeMounts": [*(mount.json for mount in self.mounts), added]})

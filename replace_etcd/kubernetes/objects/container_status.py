@@ -1,6 +1,6 @@
 """A container as the kubelet reports it."""
 
-from replace_etcd.kubernetes.objects.view import View, exists, flag, number, one, optional, text, time
+from replace_etcd.kubernetes.objects.view import View, exists, flag, number, one, optional, raw, text, time
 
 
 class Waiting(View):
@@ -30,9 +30,12 @@ class ContainerStatus(View):
     is_ready = flag("ready")
     has_passed_startup = optional(bool, "started")
     user = optional(int, "user.linux.uid")
+    state = raw("state")
     is_running = exists("state.running")
     running_since = time("state.running.startedAt")
+    is_waiting = exists("state.waiting")
     waiting = one(Waiting, "state.waiting")
+    has_terminated = exists("state.terminated")
     terminated = one(Termination, "state.terminated")
     has_previous_state = flag("lastState")
     previous_termination = one(Termination, "lastState.terminated")

@@ -5,10 +5,14 @@ from replace_etcd.kubernetes.objects.view import flag, mapping, one, text
 
 
 class ConfigMap(Resource):
-    """Also the view of a Secret, whose `data` is in base64."""
+    """Texts by key. `binary_data` is in base64."""
 
     data = mapping("data")
     binary_data = mapping("binaryData")
+
+
+class Secret(ConfigMap):
+    """Read like a ConfigMap, but `data` is in base64."""
 
 
 class Service(Resource):

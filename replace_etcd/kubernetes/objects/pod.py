@@ -1,11 +1,29 @@
 """A pod, and the pod template from which a controller creates pods."""
 
+from collections.abc import Iterable
+from typing import Self, TypeVar
+
 from replace_etcd.kubernetes.objects.container import Container, Resources, SecurityContext
 from replace_etcd.kubernetes.objects.container_status import ContainerStatus
 from replace_etcd.kubernetes.objects.resource import Resource
 from replace_etcd.kubernetes.objects.selectors import Affinity, SpreadConstraint, Toleration
-from replace_etcd.kubernetes.objects.view import View, flag, many, mapping, number, one, optional, text, time
+from replace_etcd.kubernetes.objects.view import (
+    Object,
+    View,
+    flag,
+    many,
+    mapping,
+    number,
+    one,
+    optional,
+    text,
+    time,
+)
 from replace_etcd.kubernetes.objects.volume import Volume
+
+
+class NotFound(ValueError):
+    """The pod template lacks something that the replacement needs; the message says what."""
 
 
 class PodSecurityContext(SecurityContext):
@@ -32,6 +50,7 @@ class PodTemplate(Resource):
     service_account = text("spec.serviceAccountName")
     image_pull_secrets = many(Named, "spec.imagePullSecrets")
     uses_host_network = flag("spec.hostNetwork")
+    has_service_links = flag("spec.enableServiceLinks", default=True)
     dns_policy = text("spec.dnsPolicy")
     host_aliases = many(View, "spec.hostAliases")
     node_name = text("spec.nodeName")
@@ -59,6 +78,47 @@ class PodTemplate(Resource):
     def claim_names(self) -> list[str]:
         """The claims among the volumes."""
         return [volume.claim_name for volume in self.volumes if volume.claim_name]
+
+    @property
+    def container_names(self) -> list[str]:
+        """The names of the containers, without the init containers."""
+        return [container.name for container in self.containers]
+
+    def container_index(self, name: str) -> int:
+        """Return the position of a container; raise `NotFound` if there is no such container."""
+        names = self.container_names
+        if name not in names:
+            raise NotFound(f"the pod template has no container {name!r}, only {', '.join(names)}")
+        return names.index(name)
+
+    def container_spec(self, name: str) -> Container:
+        """Return the container with this name; raise `NotFound` if there is no such container."""
+        return self.containers[self.container_index(name)]
+
+    def find_container(self, name: str) -> Container:
+        """Return the container with this name; empty if there is no such container."""
+        return next((container for container in self.containers if container.name == name), Container())
+
+    def volume(self, name: str) -> Volume:
+        """Return the volume with this name; empty if there is no such volume."""
+        return next((volume for volume in self.volumes if volume.name == name), Volume())
+
+    def with_containers(self, containers: Iterable[Container]) -> Self:
+        """Return a copy with exactly these containers."""
+        return self.with_spec({"containers": [container.json for container in containers]})
+
+    def with_container(self, changed: Container) -> Self:
+        """Return a copy in which the container of the same name is replaced."""
+        containers = self.containers
+        containers[self.container_index(changed.name)] = changed
+        return self.with_containers(containers)
+
+    def with_volume(self, added: Object) -> Self:
+        """Return a copy with one more volume."""
+        return self.with_spec({"volumes": [*(volume.json for volume in self.volumes), added]})
+
+
+P = TypeVar("P", bound=PodTemplate)
 
 
 class PodAddress(View):

@@ -1,6 +1,6 @@
 """The fields that objects of every kind have: metadata and conditions."""
 
-from typing import Self
+from typing import Self, TypeVar
 
 from replace_etcd.kubernetes.objects.view import (
     Object,
@@ -72,6 +72,7 @@ class Resource(View):
     metadata = raw("metadata")
     spec = raw("spec")
     name = text("metadata.name")
+    name_prefix = text("metadata.generateName")
     namespace = text("metadata.namespace")
     uid = text("metadata.uid")
     resource_version = text("metadata.resourceVersion")
@@ -84,6 +85,7 @@ class Resource(View):
     creation_timestamp = text("metadata.creationTimestamp")
     created_at = time("metadata.creationTimestamp")
     deletion_timestamp = text("metadata.deletionTimestamp")
+    deletion_due_at = time("metadata.deletionTimestamp")
     is_terminating = exists("metadata.deletionTimestamp")
     deletion_grace_seconds = optional(int, "metadata.deletionGracePeriodSeconds")
     conditions = many(StatusCondition, "status.conditions")
@@ -97,6 +99,10 @@ class Resource(View):
         """Return the condition of this type; empty if the object does not report it."""
         return next((condition for condition in self.conditions if condition.type == name), StatusCondition())
 
+    def spec_fields(self, *names: str) -> Object:
+        """Return those of these fields of the spec that are set, to copy them into a manifest."""
+        return View(self.spec).only(*names)
+
     def with_metadata(self, fields: Object) -> Self:
         """Return a copy in which these fields of the metadata are replaced."""
         return self.with_fields({"metadata": self.metadata | fields})
@@ -104,3 +110,6 @@ class Resource(View):
     def with_spec(self, fields: Object) -> Self:
         """Return a copy in which these fields of the spec are replaced."""
         return self.with_fields({"spec": self.spec | fields})
+
+
+R = TypeVar("R", bound=Resource)

@@ -66,6 +66,11 @@ class Affinity(View):
     required_pods = many(AffinityTerm, "podAffinity.requiredDuringSchedulingIgnoredDuringExecution")
     excluded_pods = many(AffinityTerm, "podAntiAffinity.requiredDuringSchedulingIgnoredDuringExecution")
 
+    @property
+    def node_terms(self) -> list[NodeSelectorTerm]:
+        """The terms of the required node affinity; none if the pod may run on any node."""
+        return self.required_nodes.terms if self.required_nodes else []
+
 
 class Toleration(View):
     """Lets a pod run on a node with a taint."""

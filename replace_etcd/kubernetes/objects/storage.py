@@ -26,7 +26,7 @@ class Claim(Storage):
     """A PersistentVolumeClaim, or a StatefulSet's template for claims."""
 
     volume_name = text("spec.volumeName")
-    selector = one(LabelSelector, "spec.selector")
+    selector = optional(LabelSelector, "spec.selector")
     requested_size = text("spec.resources.requests.storage")
     capacity = text("status.capacity.storage")
 

@@ -19,7 +19,7 @@ V = TypeVar("V", bound="View")
 if TYPE_CHECKING:
 
     class _Json:
-        def __init__(self, json: Object = ..., /) -> None: ...
+        def __init__(self, json: "Object | _Json" = ..., /) -> None: ...
         def __len__(self) -> int: ...
 
 else:
@@ -33,6 +33,11 @@ class View(_Json):
     def json(self) -> Object:
         """A shallow copy of the whole JSON, with the fields that no view declares."""
         return dict(cast(Object, self))
+
+    def only(self, *names: str) -> Object:
+        """Return those of these top-level fields that are set, to copy them into a manifest."""
+        json = self.json
+        return {name: json[name] for name in names if name in json}
 
     def with_fields(self, fields: Object) -> Self:
         """Return a copy in which these top-level fields are replaced."""
@@ -73,9 +78,9 @@ def number_or_text(path: str) -> Field[int | str | None]:
     return Field(path, lambda value: value)
 
 
-def flag(path: str) -> Field[bool]:
-    """A boolean that is false by default."""
-    return Field(path, bool)
+def flag(path: str, default: bool = False) -> Field[bool]:
+    """A boolean."""
+    return Field(path, lambda value: default if value is None else bool(value))
 
 
 def exists(path: str) -> Field[bool]:

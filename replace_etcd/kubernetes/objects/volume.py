@@ -46,3 +46,8 @@ class Volume(View):
     secret = one(MountedSecret, "secret")
     config_map = one(MountedKeys, "configMap")
     projections = many(Projection, "projected.sources")
+
+    @property
+    def source_type(self) -> str:
+        """The name of the source's field, such as `emptyDir`."""
+        return next((key for key in self.json if key != "name"), "")

@@ -1,5 +1,7 @@
 """StatefulSets with their revisions, and the other workloads, which may be etcd's clients."""
 
+from typing import Self
+
 from replace_etcd.kubernetes.objects.pod import PodTemplate
 from replace_etcd.kubernetes.objects.resource import Resource
 from replace_etcd.kubernetes.objects.selectors import LabelSelector
@@ -8,7 +10,6 @@ from replace_etcd.kubernetes.objects.view import (
     View,
     exists,
     many,
-    mapping,
     number,
     number_or_text,
     one,
@@ -50,7 +51,7 @@ class StatefulSet(Workload):
     pod_management_policy = text("spec.podManagementPolicy", "OrderedReady")
     update_strategy = one(UpdateStrategy, "spec.updateStrategy")
     claim_templates = many(Claim, "spec.volumeClaimTemplates")
-    claim_retention = mapping("spec.persistentVolumeClaimRetentionPolicy")
+    claim_policy_when_scaled = text("spec.persistentVolumeClaimRetentionPolicy.whenScaled", "Retain")
     current_revision = optional(str, "status.currentRevision")
     update_revision = optional(str, "status.updateRevision")
     current_replicas = number("status.currentReplicas")
@@ -73,6 +74,10 @@ class StatefulSet(Workload):
     def claim_names(self, pod: str) -> list[str]:
         """Return the names of the claims that the controller creates for a pod."""
         return [f"{template.name}-{pod}" for template in self.claim_templates]
+
+    def with_template(self, template: PodTemplate) -> Self:
+        """Return a copy with this pod template."""
+        return self.with_spec({"template": template.json})
 
 
 class ControllerRevision(Resource):
