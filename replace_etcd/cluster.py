@@ -1,24 +1,46 @@
 """The interface to the admin cluster: a Protocol, so that no activity imports a Kubernetes client.
 
-Objects are plain JSON (`dict`), exactly as the API server sent them. A typed client drops fields that its release does
-not know, and a PodDisruptionBudget must be restored with every field that it had.
+Objects are views (`replace_etcd.kubernetes.objects`) of the JSON exactly as the API server sent it. A generated client
+drops fields that its release does not know, and a PodDisruptionBudget must be restored with every field that it had.
 """
 
 from collections.abc import AsyncIterator, Awaitable, Callable
-from dataclasses import dataclass
+from dataclasses import dataclass, field
 from datetime import datetime
-from typing import Any, Protocol
+from typing import Any, Generic, Protocol, TypeVar, cast
+
+from replace_etcd.kubernetes.objects import (
+    Claim,
+    ConfigMap,
+    CronJob,
+    DisruptionBudget,
+    Event,
+    Lease,
+    Node,
+    Object,
+    PersistentVolume,
+    Pod,
+    R,
+    Resource,
+    ResourceRule,
+    Secret,
+    Service,
+    StatefulSet,
+    StorageClass,
+    UserCluster,
+    Workload,
+)
 
 FIELD_MANAGER = "replace-etcd"  # the manager of our changes in metadata.managedFields
-Object = dict[str, Any]
 Patch = list[dict[str, Any]]
-Condition = Callable[[Object | None], bool]
+Condition = Callable[[R | None], bool]
 Source = AsyncIterator[bytes]
 Sink = Callable[[bytes], Awaitable[None]]
+R_co = TypeVar("R_co", bound=Resource, covariant=True)
 
 
 @dataclass(frozen=True)
-class Kind:
+class Kind(Generic[R_co]):
     """A resource type of the Kubernetes API: its group and version, its plural name and its kind."""
 
     api_version: str
@@ -27,6 +49,8 @@ class Kind:
     namespaced: bool = True
     is_only_metadata: bool = False
     """Whether `get` asks the API server for an object's metadata alone."""
+    view: type[R_co] = field(default=cast(Any, Resource), compare=False, repr=False)
+    """The class in which the client returns objects of this kind."""
 
     @property
     def group(self) -> str:
@@ -45,24 +69,28 @@ class Kind:
         return "/".join(parts)
 
 
-POD = Kind("v1", "pods", "Pod")
-NODE = Kind("v1", "nodes", "Node", namespaced=False)
-NAMESPACE = Kind("v1", "namespaces", "Namespace", namespaced=False)
-SECRET = Kind("v1", "secrets", "Secret")
-CONFIG_MAP = Kind("v1", "configmaps", "ConfigMap")
-CLAIM = Kind("v1", "persistentvolumeclaims", "PersistentVolumeClaim")
-VOLUME = Kind("v1", "persistentvolumes", "PersistentVolume", namespaced=False)
-STORAGE_CLASS = Kind("storage.k8s.io/v1", "storageclasses", "StorageClass", namespaced=False)
-STATEFUL_SET = Kind("apps/v1", "statefulsets", "StatefulSet")
-DEPLOYMENT = Kind("apps/v1", "deployments", "Deployment")
-DAEMON_SET = Kind("apps/v1", "daemonsets", "DaemonSet")
-CRON_JOB = Kind("batch/v1", "cronjobs", "CronJob")
-PDB = Kind("policy/v1", "poddisruptionbudgets", "PodDisruptionBudget")
-SERVICE = Kind("v1", "services", "Service")
-NETWORK_POLICY = Kind("networking.k8s.io/v1", "networkpolicies", "NetworkPolicy")
-EVENT = Kind("v1", "events", "Event")
-LEASE = Kind("coordination.k8s.io/v1", "leases", "Lease")
-USER_CLUSTER = Kind("onprem.cluster.gke.io/v1alpha1", "onpremuserclusters", "OnPremUserCluster")
+POD = Kind("v1", "pods", "Pod", view=Pod)
+NODE = Kind("v1", "nodes", "Node", namespaced=False, view=Node)
+NAMESPACE = Kind("v1", "namespaces", "Namespace", namespaced=False, view=Resource)
+SECRET = Kind("v1", "secrets", "Secret", view=Secret)
+CONFIG_MAP = Kind("v1", "configmaps", "ConfigMap", view=ConfigMap)
+CLAIM = Kind("v1", "persistentvolumeclaims", "PersistentVolumeClaim", view=Claim)
+VOLUME = Kind("v1", "persistentvolumes", "PersistentVolume", namespaced=False, view=PersistentVolume)
+STORAGE_CLASS = Kind(
+    "storage.k8s.io/v1", "storageclasses", "StorageClass", namespaced=False, view=StorageClass
+)
+STATEFUL_SET = Kind("apps/v1", "statefulsets", "StatefulSet", view=StatefulSet)
+DEPLOYMENT = Kind("apps/v1", "deployments", "Deployment", view=Workload)
+DAEMON_SET = Kind("apps/v1", "daemonsets", "DaemonSet", view=Workload)
+CRON_JOB = Kind("batch/v1", "cronjobs", "CronJob", view=CronJob)
+PDB = Kind("policy/v1", "poddisruptionbudgets", "PodDisruptionBudget", view=DisruptionBudget)
+SERVICE = Kind("v1", "services", "Service", view=Service)
+NETWORK_POLICY = Kind("networking.k8s.io/v1", "networkpolicies", "NetworkPolicy", view=Resource)
+EVENT = Kind("v1", "events", "Event", view=Event)
+LEASE = Kind("coordination.k8s.io/v1", "leases", "Lease", view=Lease)
+USER_CLUSTER = Kind(
+    "onprem.cluster.gke.io/v1alpha1", "onpremuserclusters", "OnPremUserCluster", view=UserCluster
+)
 
 
 @dataclass(frozen=True)
@@ -86,9 +114,9 @@ class CommandResult:
     exit_code: int
 
 
-def gone(uid: str) -> Condition:
+def gone(uid: str) -> Callable[[Object | Resource | None], bool]:
     """Return the condition that the object with this UID is deleted; its name may belong to another object by then."""
-    return lambda found: found is None or found["metadata"]["uid"] != uid
+    return lambda found: found is None or Resource(found).uid != uid
 
 
 class AdminCluster(Protocol):
@@ -98,38 +126,43 @@ class AdminCluster(Protocol):
     respond.
     """
 
-    async def get(self, kind: Kind, name: str, namespace: str | None = None) -> Object | None:
+    async def get(self, kind: Kind[R], name: str, namespace: str | None = None) -> R | None:
         """Read one object; return None if it does not exist (404)."""
 
     async def find(
         self,
-        kind: Kind,
+        kind: Kind[R],
         namespace: str | None = None,
         *,
         fields: str | None = None,
         labels: str | None = None,
-    ) -> list[Object]:
+    ) -> list[R]:
         """List the objects of a kind, optionally filtered by a field selector and a label selector."""
 
     def pages(
-        self, kind: Kind, namespace: str | None = None, *, labels: str | None = None
-    ) -> AsyncIterator[list[Object]]:
+        self, kind: Kind[R], namespace: str | None = None, *, labels: str | None = None
+    ) -> AsyncIterator[list[R]]:
         """List a large collection page by page, so that neither the API server nor the worker holds all of it."""
 
     async def create(
-        self, kind: Kind, manifest: Object, namespace: str | None = None, *, dry_run: bool = False
-    ) -> Object:
+        self,
+        kind: Kind[R],
+        manifest: Object | Resource,
+        namespace: str | None = None,
+        *,
+        dry_run: bool = False,
+    ) -> R:
         """Create an object, or only test its admission with `dry_run`; raise `Conflict` if the name is taken."""
 
-    async def replace(self, kind: Kind, manifest: Object) -> Object:
+    async def replace(self, kind: Kind[R], manifest: Object | Resource) -> R:
         """Overwrite a whole object; raise `Conflict` if the manifest's resourceVersion is out of date."""
 
-    async def patch(self, kind: Kind, name: str, namespace: str | None, operations: Patch) -> Object:
+    async def patch(self, kind: Kind[R], name: str, namespace: str | None, operations: Patch) -> R:
         """Apply a JSON patch; raise `Invalid` if one of its `test` operations fails."""
 
     async def delete(
         self,
-        kind: Kind,
+        kind: Kind[Resource],
         name: str,
         namespace: str | None,
         *,
@@ -146,15 +179,15 @@ class AdminCluster(Protocol):
 
     async def wait_for(
         self,
-        kind: Kind,
+        kind: Kind[R],
         name: str,
         namespace: str | None,
-        condition: Condition,
+        condition: Condition[R],
         *,
         seconds: float,
-        after: Object | None = None,
+        after: Object | Resource | None = None,
         exists: bool = False,
-    ) -> Object | None:
+    ) -> R | None:
         """Watch one object until the condition is true, and return it; raise `NotYet` after the time limit.
 
         The condition receives None if the object does not exist. The initial list request is skipped if the caller
@@ -223,7 +256,7 @@ class AdminCluster(Protocol):
     ) -> bool:
         """Check a permission of the worker with a SelfSubjectAccessReview; without a name, for all objects."""
 
-    async def rules(self, namespace: str) -> list[Object]:
+    async def rules(self, namespace: str) -> list[ResourceRule]:
         """Return the worker's permissions in a namespace (SelfSubjectRulesReview); empty if they are incomplete."""
 
     async def version(self) -> str:

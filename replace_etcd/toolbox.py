@@ -4,7 +4,8 @@ import asyncio
 from dataclasses import dataclass, field
 
 from replace_etcd.audit.log import AuditLog, Messenger
-from replace_etcd.cluster import AdminCluster, CommandResult, Object
+from replace_etcd.cluster import AdminCluster, CommandResult
+from replace_etcd.kubernetes.objects import ConfigMap
 from replace_etcd.models.record import Record
 from replace_etcd.runtime.node_list import NodeList
 from replace_etcd.runtime.read_time import seconds_to_read
@@ -34,9 +35,9 @@ class Toolbox:
     runs: ReplacementRuns
     audit: AuditLog | None = None
     messenger: Messenger | None = None
-    records: dict[str, tuple[Object, Record]] = field(default_factory=dict)
+    records: dict[str, tuple[ConfigMap, Record]] = field(default_factory=dict)
     """A cache of the record as this worker last wrote it, by user cluster; it saves the next step a read."""
-    recovery_records: dict[str, tuple[Object, Record]] = field(default_factory=dict)
+    recovery_records: dict[str, tuple[ConfigMap, Record]] = field(default_factory=dict)
     without_shell: set[str] = field(default_factory=set)
     """The user clusters whose etcd image has no shell, so that each exec can run only one `etcdctl` command."""
     asked_apart: set[str] = field(default_factory=set)

@@ -5,7 +5,8 @@ After the loss of a node, hundreds of preflights may run at once, and each list 
 
 import asyncio
 
-from replace_etcd.cluster import NODE, AdminCluster, Object
+from replace_etcd.cluster import NODE, AdminCluster
+from replace_etcd.kubernetes.objects import Node
 
 
 class NodeList:
@@ -14,9 +15,9 @@ class NodeList:
     def __init__(self) -> None:
         self._lock = asyncio.Lock()
         self._calls = self._served_calls = 0
-        self._nodes: list[Object] = []
+        self._nodes: list[Node] = []
 
-    async def read(self, cluster: AdminCluster) -> list[Object]:
+    async def read(self, cluster: AdminCluster) -> list[Node]:
         """Return the nodes from a request sent after this call began. The list is shared: do not modify it."""
         self._calls += 1
         this_call = self._calls

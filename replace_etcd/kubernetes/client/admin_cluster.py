@@ -17,7 +17,6 @@ from replace_etcd.cluster import (
     Condition,
     Eviction,
     Kind,
-    Object,
     Patch,
     Sink,
     Source,
@@ -37,6 +36,7 @@ from replace_etcd.kubernetes.client.responses import (
     refused_by_budget,
 )
 from replace_etcd.kubernetes.client.websocket import ConnectionBroken, WebSockets
+from replace_etcd.kubernetes.objects import Object, R, Resource, ResourceRule
 from replace_etcd.runtime.token_bucket import TokenBucket
 
 __all__ = ["ConfigException", "Configuration", "KubernetesCluster", "connect"]
@@ -68,10 +68,10 @@ class KubernetesCluster:
         """Close the connections."""
         await self._connection.close()
 
-    async def get(self, kind: Kind, name: str, namespace: str | None = None) -> Object | None:
+    async def get(self, kind: Kind[R], name: str, namespace: str | None = None) -> R | None:
         accept = ONLY_METADATA if kind.is_only_metadata else JSON
         try:
-            return dict(
+            return kind.view(
                 json.loads(await self._server.request_bytes("GET", kind.path(namespace, name), accept=accept))
             )
         except ClusterError as error:
@@ -81,47 +81,52 @@ class KubernetesCluster:
 
     async def find(
         self,
-        kind: Kind,
+        kind: Kind[R],
         namespace: str | None = None,
         *,
         fields: str | None = None,
         labels: str | None = None,
-    ) -> list[Object]:
+    ) -> list[R]:
         query = {"fieldSelector": fields, "labelSelector": labels}
         answer = await self._server.request(
             "GET", kind.path(namespace), {k: v for k, v in query.items() if v}
         )
-        items: list[Object] = answer["items"]
-        return items
+        return [kind.view(item) for item in answer["items"]]
 
     async def pages(
-        self, kind: Kind, namespace: str | None = None, *, labels: str | None = None
-    ) -> AsyncIterator[list[Object]]:
+        self, kind: Kind[R], namespace: str | None = None, *, labels: str | None = None
+    ) -> AsyncIterator[list[R]]:
         query = {"limit": str(PAGE_SIZE)} | ({"labelSelector": labels} if labels else {})
         while True:
             answer = await self._server.request("GET", kind.path(namespace), query)
-            yield answer["items"]
+            yield [kind.view(item) for item in answer["items"]]
             if not (following := answer["metadata"].get("continue")):
                 return
             query["continue"] = following
 
     async def create(
-        self, kind: Kind, manifest: Object, namespace: str | None = None, *, dry_run: bool = False
-    ) -> Object:
+        self,
+        kind: Kind[R],
+        manifest: Object | Resource,
+        namespace: str | None = None,
+        *,
+        dry_run: bool = False,
+    ) -> R:
         query = {**MANAGER, "dryRun": "All"} if dry_run else MANAGER
-        return await self._server.request("POST", kind.path(namespace), query, manifest)
+        body = Resource(manifest).json
+        return kind.view(await self._server.request("POST", kind.path(namespace), query, body))
 
-    async def replace(self, kind: Kind, manifest: Object) -> Object:
-        metadata = manifest["metadata"]
-        path = kind.path(metadata.get("namespace"), metadata["name"])
-        return await self._server.request("PUT", path, MANAGER, manifest)
+    async def replace(self, kind: Kind[R], manifest: Object | Resource) -> R:
+        wanted = Resource(manifest)
+        path = kind.path(wanted.namespace or None, wanted.name)
+        return kind.view(await self._server.request("PUT", path, MANAGER, wanted.json))
 
-    async def patch(self, kind: Kind, name: str, namespace: str | None, operations: Patch) -> Object:
-        return await self._server.request("PATCH", kind.path(namespace, name), MANAGER, operations)
+    async def patch(self, kind: Kind[R], name: str, namespace: str | None, operations: Patch) -> R:
+        return kind.view(await self._server.request("PATCH", kind.path(namespace, name), MANAGER, operations))
 
     async def delete(
         self,
-        kind: Kind,
+        kind: Kind[Resource],
         name: str,
         namespace: str | None,
         *,
@@ -167,22 +172,24 @@ class KubernetesCluster:
 
     async def wait_for(
         self,
-        kind: Kind,
+        kind: Kind[R],
         name: str,
         namespace: str | None,
-        condition: Condition,
+        condition: Condition[R],
         *,
         seconds: float,
-        after: Object | None = None,
+        after: Object | Resource | None = None,
         exists: bool = False,
-    ) -> Object | None:
-        if after is not None and condition(after):
-            return after
-        since = after["metadata"]["resourceVersion"] if after else "" if exists else None
+    ) -> R | None:
+        known = None if after is None else kind.view(after)
+        if known is not None and condition(known):
+            return known
+        since = known.resource_version if known else "" if exists else None
         try:
             async with asyncio.timeout(seconds):
                 while True:
-                    async for found in self._server.watch(kind, name, namespace, since):
+                    async for change in self._server.watch(kind, name, namespace, since):
+                        found = None if change is None else kind.view(change)
                         if condition(found):
                             return found
                     since = None
@@ -278,12 +285,13 @@ class KubernetesCluster:
         status = await self._review("SelfSubjectAccessReview", {"resourceAttributes": attributes})
         return bool(status["allowed"])
 
-    async def rules(self, namespace: str) -> list[Object]:
+    async def rules(self, namespace: str) -> list[ResourceRule]:
         try:
             status = await self._review("SelfSubjectRulesReview", {"namespace": namespace})
         except Forbidden:  # every identity may create this review by default, but that can be revoked
             return []
-        return [] if status.get("incomplete") else status.get("resourceRules") or []
+        rules = [] if status.get("incomplete") else status.get("resourceRules") or []
+        return [ResourceRule(rule) for rule in rules]
 
     async def _review(self, kind: str, spec: Object) -> Any:
         review = {"apiVersion": "authorization.k8s.io/v1", "kind": kind, "spec": spec}

@@ -14,10 +14,11 @@ from urllib.parse import urlencode
 
 import aiohttp
 
-from replace_etcd.cluster import Kind, Object, Patch
+from replace_etcd.cluster import Kind, Patch
 from replace_etcd.errors import ClusterError, Unreachable
 from replace_etcd.kubernetes.client.connection import Connection
 from replace_etcd.kubernetes.client.responses import cluster_error, retry_after
+from replace_etcd.kubernetes.objects import Object, Resource
 from replace_etcd.runtime.token_bucket import TokenBucket
 
 REQUEST_SECONDS = 15.0
@@ -80,7 +81,7 @@ class ApiServer:
         return text
 
     async def watch(
-        self, kind: Kind, name: str, namespace: str | None, since: str | None = None
+        self, kind: Kind[Resource], name: str, namespace: str | None, since: str | None = None
     ) -> AsyncIterator[Object | None]:
         """Yield the object now and after each change (None once it is deleted), until the server closes the watch.
 
