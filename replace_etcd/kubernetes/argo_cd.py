@@ -8,49 +8,50 @@ import json
 
 from pydantic import TypeAdapter, ValidationError
 
-from replace_etcd.cluster import Kind, Object
+from replace_etcd.cluster import Kind
 from replace_etcd.kubernetes.kubectl_commands import kubectl
+from replace_etcd.kubernetes.objects import ArgoApplication, Object, Resource
 from replace_etcd.models.commands import Command, OtherProgram
 from replace_etcd.models.healer import Application
 
 ARGO_CD = "Argo CD"
-APPLICATION = Kind("argoproj.io/v1alpha1", "applications", "Application")
+APPLICATION = Kind("argoproj.io/v1alpha1", "applications", "Application", view=ArgoApplication)
 RESOURCE = f"{APPLICATION.plural}.{APPLICATION.group}"
 FORMER_POLICY = "replace-etcd/automated"
 MANAGER = "argocd-controller"
 UNKNOWN = "NAME"
 
 
-def tracked_by(found: Object) -> str:
+def tracked_by(found: Resource) -> str:
     """Return the Application that has applied an object, as `name` or `namespace/name`; empty if none has.
 
     Before 3.0, Argo CD marks an object only with a label that Helm charts set, too.
     """
-    metadata = found["metadata"]
-    marks = (metadata.get("labels") or {}) | (metadata.get("annotations") or {})
-    name: str = marks.get("argocd.argoproj.io/tracking-id") or marks.get("argocd.argoproj.io/instance", "")
-    if not name and any(entry.get("manager") == MANAGER for entry in metadata.get("managedFields") or []):
+    marks = found.labels | found.annotations
+    name = marks.get("argocd.argoproj.io/tracking-id") or marks.get("argocd.argoproj.io/instance", "")
+    if not name and any(entry.manager == MANAGER for entry in found.managed_fields):
         name = marks.get("app.kubernetes.io/instance", UNKNOWN)
     return name.partition(":")[0].replace("_", "/")
 
 
-def applies(application: Object, kind: Kind, found: Object) -> bool:
+def applies(application: ArgoApplication, kind: Kind[Resource], found: Resource) -> bool:
     """Whether the Application lists this object among its resources."""
-    wanted = (kind.kind, found["metadata"]["namespace"], found["metadata"]["name"])
-    resources = (application.get("status") or {}).get("resources") or []
-    return any((each.get("kind"), each.get("namespace"), each.get("name")) == wanted for each in resources)
+    wanted = (kind.kind, found.namespace, found.name)
+    return any(
+        (resource.kind, resource.namespace, resource.name) == wanted for resource in application.resources
+    )
 
 
-def state_of(found: Object) -> Application:
+def state_of(found: ArgoApplication) -> Application:
     """Even without `selfHeal`, an automated Application applies everything after any commit."""
-    automated = (found["spec"].get("syncPolicy") or {}).get("automated")
+    automated = found.automated_sync
     is_automated = automated is not None and automated.get("enabled") is not False
     return Application(
-        namespace=found["metadata"]["namespace"],
-        name=found["metadata"]["name"],
+        namespace=found.namespace,
+        name=found.name,
         policy=automated if is_automated else _noted_policy(found),
         is_automated=is_automated,
-        is_syncing=bool(found.get("operation")),
+        is_syncing=found.is_syncing,
     )
 
 
@@ -92,8 +93,8 @@ def _patch(application: Application, *, automated: Object | None, note: str | No
     return kubectl(application.namespace, *words)
 
 
-def _noted_policy(found: Object) -> dict[str, bool] | None:
-    note = (found["metadata"].get("annotations") or {}).get(FORMER_POLICY, "")
+def _noted_policy(found: ArgoApplication) -> dict[str, bool] | None:
+    note = found.annotations.get(FORMER_POLICY, "")
     try:
         return TypeAdapter(dict[str, bool]).validate_json(note)
     except ValidationError:

@@ -16,7 +16,7 @@ async def identify(cluster: AdminCluster, admin_cluster: str = "") -> ClusterIde
     found = None
     with suppress(Forbidden):
         found = await cluster.get(NAMESPACE, "kube-system")
-    uid = found["metadata"]["uid"] if found else ""
+    uid = found.uid if found else ""
     return name_of(cluster, admin_cluster).model_copy(update={"uid": uid})
 
 

@@ -6,9 +6,10 @@ the members keep running until the next StatefulSet adopts them.
 
 import re
 
-from replace_etcd.cluster import CONFIG_MAP, NAMESPACE, POD, STATEFUL_SET, Object
+from replace_etcd.cluster import CONFIG_MAP, NAMESPACE, POD, STATEFUL_SET
 from replace_etcd.errors import ClusterError, Forbidden
 from replace_etcd.kubernetes.edits.held_pod import has_finalizer
+from replace_etcd.kubernetes.objects import Pod, StatefulSet
 from replace_etcd.toolbox import Toolbox
 
 
@@ -18,29 +19,27 @@ async def why_deleted(tools: Toolbox, namespace: str, stateful_set: str, uid: st
         return f"namespace {namespace} is being deleted"
     # The StatefulSet is read first: an orphaned pod has lost its owner before that owner is gone.
     found = await tools.cluster.get(STATEFUL_SET, stateful_set, namespace)
-    metadata = found["metadata"] if found else {}
-    successor = None if "deletionTimestamp" in metadata else found
-    if (successor and metadata["uid"] == uid) or "orphan" in (metadata.get("finalizers") or []):
+    successor = None if found and found.is_terminating else found
+    if (successor and successor.uid == uid) or (found and "orphan" in found.finalizers):
         return ""
     pods = pods_named_after(stateful_set, await tools.cluster.find(POD, namespace))
     return f"StatefulSet {namespace}/{stateful_set} is being deleted" if _are_deleted(pods, successor) else ""
 
 
-def pods_named_after(stateful_set: str, pods: list[Object]) -> list[Object]:
+def pods_named_after(stateful_set: str, pods: list[Pod]) -> list[Pod]:
     """Return the pods with the names of a StatefulSet's replicas, whoever owns them."""
-    return [pod for pod in pods if re.fullmatch(rf"{re.escape(stateful_set)}-\d+", pod["metadata"]["name"])]
+    return [pod for pod in pods if re.fullmatch(rf"{re.escape(stateful_set)}-\d+", pod.name)]
 
 
-def _are_deleted(pods: list[Object], successor: Object | None) -> bool:
+def _are_deleted(pods: list[Pod], successor: StatefulSet | None) -> bool:
     """Whether the pods went with their StatefulSet. A held pod then keeps the reference to its former owner."""
     if successor is None:
-        return all(_owners_of(pod) or "deletionTimestamp" in pod["metadata"] for pod in pods)
-    return any(_owners_of(pod) - {successor["metadata"]["uid"]} for pod in filter(has_finalizer, pods))
+        return all(_owners_of(pod) or pod.is_terminating for pod in pods)
+    return any(_owners_of(pod) - {successor.uid} for pod in filter(has_finalizer, pods))
 
 
-def _owners_of(pod: Object) -> set[str]:
-    owners = pod["metadata"].get("ownerReferences") or []
-    return {owner["uid"] for owner in owners if owner["kind"] == STATEFUL_SET.kind}
+def _owners_of(pod: Pod) -> set[str]:
+    return {owner.uid for owner in pod.owners if owner.kind == STATEFUL_SET.kind}
 
 
 async def _is_terminating(tools: Toolbox, namespace: str) -> bool:
@@ -52,7 +51,7 @@ async def _is_terminating(tools: Toolbox, namespace: str) -> bool:
         found = await tools.cluster.get(NAMESPACE, namespace)
     except Forbidden:
         return await _admits_nothing(tools, namespace)
-    return found is not None and "deletionTimestamp" in found["metadata"]
+    return found is not None and found.is_terminating
 
 
 async def _admits_nothing(tools: Toolbox, namespace: str) -> bool:

@@ -23,5 +23,5 @@ async def stop_reason(tools: Toolbox) -> str | None:
         return None
     if found is None:
         return None
-    reason = ((found.get("data") or {}).get("reason") or "").strip()
+    reason = found.data.get("reason", "").strip()
     return f"ConfigMap {namespace}/{name} stops every replacement: {reason or 'no reason given'}"

@@ -10,21 +10,18 @@ from collections.abc import Collection, Mapping
 from contextlib import suppress
 from dataclasses import dataclass, field
 
-from replace_etcd.cluster import CLAIM, POD, STATEFUL_SET, Kind, Object
+from replace_etcd.cluster import CLAIM, POD, STATEFUL_SET, Kind
 from replace_etcd.errors import Conflict, Forbidden, Invalid, PreconditionFailed
-from replace_etcd.kubernetes.edits.patches import ChangePermit, annotations_of, guarded_delete
-from replace_etcd.kubernetes.ordinals import first_ordinal, is_below_partition, ordinal_of
-from replace_etcd.kubernetes.placement.resources import has_ended
-from replace_etcd.kubernetes.placement.storage import claims_of
+from replace_etcd.kubernetes.edits.patches import ChangePermit, guarded_delete
+from replace_etcd.kubernetes.objects import ControllerRevision, Pod, StatefulSet
+from replace_etcd.kubernetes.ordinals import is_below_partition, ordinal_of
 from replace_etcd.kubernetes.pods import lifecycle
-from replace_etcd.kubernetes.pods.member_pods import pod_names
 from replace_etcd.kubernetes.pods.new_pod import ADMITTED_SCC, REQUIRED_SCC, new_pod
 from replace_etcd.kubernetes.shapes.disaster_recovery import turned_off
-from replace_etcd.kubernetes.shapes.pod_template import is_ready
 from replace_etcd.models.failure import Failure
 from replace_etcd.toolbox import Toolbox
 
-REVISION = Kind("apps/v1", "controllerrevisions", "ControllerRevision")
+REVISION = Kind("apps/v1", "controllerrevisions", "ControllerRevision", view=ControllerRevision)
 
 
 @dataclass(frozen=True)
@@ -39,18 +36,17 @@ class Creation:
         return str(Failure.of(*created, *self.failures))
 
 
-def held_back(stateful_set: Object, pods: Mapping[str, Object]) -> dict[str, str]:
+def held_back(stateful_set: StatefulSet, pods: Mapping[str, Pod]) -> dict[str, str]:
     """Return each pod that the StatefulSet wants and does not create, with the pod that the controller waits for."""
-    is_ordered = stateful_set["spec"].get("podManagementPolicy") != "Parallel"
-    if not is_ordered or "deletionTimestamp" in stateful_set["metadata"]:
+    if not stateful_set.is_ordered or stateful_set.is_terminating:
         return {}
     waiting = {}
     awaited = ""
-    for name in pod_names(stateful_set):
+    for name in stateful_set.pod_names:
         pod = pods.get(name)
         if awaited and (pod is None or _needs_successor(pod)):
             waiting[name] = awaited
-        if not awaited and not is_ready(pod):
+        if not awaited and not (pod and pod.is_ready):
             awaited = name
     return waiting
 
@@ -74,14 +70,14 @@ async def create_held_back_pods(
     it does not own frees a name, and may retry only after minutes.
     """
     # The pods are read first: a scale-down or a deletion that has removed a pod then shows in the StatefulSet.
-    pods = {pod["metadata"]["name"]: pod for pod in await tools.cluster.find(POD, namespace)}
+    pods = {pod.name: pod for pod in await tools.cluster.find(POD, namespace)}
     if all(name in pods and not _needs_successor(pods[name]) for name in among):
         return Creation()
     found = await tools.cluster.get(STATEFUL_SET, stateful_set, namespace)
     if found is None:
         return Creation()
     creation = Creation()
-    wanted = [] if "deletionTimestamp" in found["metadata"] else pod_names(found)
+    wanted = [] if found.is_terminating else found.pod_names
     free = [name for name in wanted if name in overlooked and name not in pods]
     for name in dict.fromkeys([*free, *held_back(found, pods)]):
         if name not in among:
@@ -103,10 +99,10 @@ async def create_held_back_pods(
 async def without_owner(tools: Toolbox, namespace: str, names: Collection[str]) -> list[str]:
     """Return those of the pods that have no owner: a StatefulSet that was created again adopts no held pod."""
     pods = [await tools.cluster.get(POD, name, namespace) for name in names]
-    return [pod["metadata"]["name"] for pod in pods if pod and not pod["metadata"].get("ownerReferences")]
+    return [pod.name for pod in pods if pod and not pod.owners]
 
 
-async def next_pod(tools: Toolbox, stateful_set: Object, name: str, revision: str = "") -> Object:
+async def next_pod(tools: Toolbox, stateful_set: StatefulSet, name: str, revision: str = "") -> Pod:
     """Return a replica's next pod: from `revision` if that can be read, and otherwise as the controller would."""
     if revision:
         with suppress(Forbidden, PreconditionFailed):
@@ -114,57 +110,53 @@ async def next_pod(tools: Toolbox, stateful_set: Object, name: str, revision: st
     return await _pod_of_revision(tools, stateful_set, name, _revision_by_controller(stateful_set, name))
 
 
-async def must_have_claims(tools: Toolbox, pod: Object) -> None:
+async def must_have_claims(tools: Toolbox, pod: Pod) -> None:
     """Raise `PreconditionFailed` unless the pod's claims last. None is created: a voter must not start without data."""
-    for name in claims_of(pod):
-        claim = await tools.cluster.get(CLAIM, name, pod["metadata"]["namespace"])
+    for name in pod.claim_names:
+        claim = await tools.cluster.get(CLAIM, name, pod.namespace)
         if claim is None:
             raise PreconditionFailed(f"claim {name} does not exist")
-        if "deletionTimestamp" in claim["metadata"]:
+        if claim.is_terminating:
             raise PreconditionFailed(f"claim {name} is being deleted")
 
 
-def _needs_successor(pod: Object) -> bool:
+def _needs_successor(pod: Pod) -> bool:
     """Whether the pod has ended, as after an eviction by the kubelet, and the controller has yet to delete it."""
-    return has_ended(pod) and "deletionTimestamp" not in pod["metadata"]
+    return pod.has_ended and not pod.is_terminating
 
 
-def _revision_by_controller(stateful_set: Object, name: str) -> str:
+def _revision_by_controller(stateful_set: StatefulSet, name: str) -> str:
     """`newVersionedStatefulSetPod` in kubernetes/pkg/controller/statefulset."""
-    strategy = stateful_set["spec"]["updateStrategy"]
-    status = stateful_set.get("status") or {}
-    if strategy.get("rollingUpdate") is not None:
+    strategy = stateful_set.update_strategy
+    if strategy.has_rolling_update:
         is_current = is_below_partition(name, stateful_set, strategy)
     else:
-        position = ordinal_of(name) - first_ordinal(stateful_set)
-        is_current = strategy["type"] == "RollingUpdate" and position < status.get("currentReplicas", 0)
-    return str(status.get("currentRevision" if is_current else "updateRevision", ""))
+        position = ordinal_of(name) - stateful_set.first_ordinal
+        is_current = strategy.type == "RollingUpdate" and position < stateful_set.current_replicas
+    return (stateful_set.current_revision if is_current else stateful_set.update_revision) or ""
 
 
-async def _pod_of_revision(tools: Toolbox, stateful_set: Object, name: str, revision: str) -> Object:
-    metadata = stateful_set["metadata"]
-    status = stateful_set.get("status") or {}
-    is_observed = status.get("observedGeneration", 0) >= metadata["generation"]
-    if not revision or (is_observed and revision == status.get("updateRevision")):
+async def _pod_of_revision(tools: Toolbox, stateful_set: StatefulSet, name: str, revision: str) -> Pod:
+    is_observed = stateful_set.observed_generation >= stateful_set.generation
+    if not revision or (is_observed and revision == stateful_set.update_revision):
         return new_pod(stateful_set, name)
-    found = await tools.cluster.get(REVISION, revision, metadata["namespace"])
+    found = await tools.cluster.get(REVISION, revision, stateful_set.namespace)
     if found is None:
         raise PreconditionFailed(f"ControllerRevision {revision} does not exist")
-    spec = stateful_set["spec"] | {"template": found["data"]["spec"]["template"]}
-    return new_pod(stateful_set | {"spec": spec, "status": {"updateRevision": revision}}, name)
+    earlier = stateful_set.with_template(found.template)
+    return new_pod(earlier.with_fields({"status": {"updateRevision": revision}}), name)
 
 
-def _with_scc_of_members(pod: Object, stateful_set: Object, pods: Mapping[str, Object]) -> Object:
+def _with_scc_of_members(pod: Pod, stateful_set: StatefulSet, pods: Mapping[str, Pod]) -> Pod:
     """OpenShift also tries the security context constraints of a pod's creator, which may give it another user."""
-    members = [pods[name] for name in pod_names(stateful_set) if name in pods]
-    admitted = next(filter(None, (annotations_of(each).get(ADMITTED_SCC) for each in members)), None)
+    members = [pods[name] for name in stateful_set.pod_names if name in pods]
+    admitted = next(filter(None, (member.annotations.get(ADMITTED_SCC) for member in members)), None)
     if admitted is None:
         return pod
-    annotations = {REQUIRED_SCC: admitted} | annotations_of(pod)
-    return pod | {"metadata": pod["metadata"] | {"annotations": annotations}}
+    return pod.with_metadata({"annotations": {REQUIRED_SCC: admitted} | pod.annotations})
 
 
-async def _create(tools: Toolbox, permit: ChangePermit, pod: Object, *, ended: Object | None) -> bool:
+async def _create(tools: Toolbox, permit: ChangePermit, pod: Pod, *, ended: Pod | None) -> bool:
     """Create the pod in place of one that has `ended`; False if the name is taken, as by the controller."""
     if ended:
         with suppress(Conflict):  # the name belongs to another pod by now

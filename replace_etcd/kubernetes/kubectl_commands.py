@@ -9,7 +9,8 @@ import json
 import shlex
 from typing import Any
 
-from replace_etcd.cluster import Object, Patch
+from replace_etcd.cluster import Patch
+from replace_etcd.kubernetes.objects import Object, StatefulSet
 from replace_etcd.models.commands import Command, Kubectl, ObjectPatch, ShellLine
 
 LOSES_DATA = "a pod that is re-created may start without its data, and its member then needs a replacement"
@@ -37,7 +38,9 @@ def delete_pod(namespace: str, pod: str) -> Command:
     return kubectl(namespace, "delete", "pod", pod)
 
 
-def edit_config_map(stateful_set: Object, name: str, change: Object | Patch | None = None) -> list[Command]:
+def edit_config_map(
+    stateful_set: StatefulSet, name: str, change: Object | Patch | None = None
+) -> list[Command]:
     """Return the commands that change a ConfigMap of etcd, with a patch or, if none is given, in an editor.
 
     The first command stops rollouts, because controllers such as Reloader change the pod template when a ConfigMap
@@ -45,24 +48,24 @@ def edit_config_map(stateful_set: Object, name: str, change: Object | Patch | No
     """
     if not name:
         return edit_by_hand(stateful_set)
-    namespace, _ = _names(stateful_set)
+    namespace = stateful_set.namespace
     by_hand = kubectl(namespace, "edit", "configmap", name)
     edit = patch(namespace, "configmap", name, change) if change else by_hand
     return [stop_rollouts(stateful_set), edit]
 
 
-def edit_pod_spec(stateful_set: Object, **fields: Any) -> Command:
+def edit_pod_spec(stateful_set: StatefulSet, **fields: Any) -> Command:
     """Return the command that merges fields into the spec of the pod template; None removes a field."""
     spec = {"updateStrategy": {**_ON_DELETE, "rollingUpdate": None}, "template": {"spec": fields}}
     return _patch_stateful_set(stateful_set, {"spec": spec})
 
 
-def edit_container(stateful_set: Object, container: str, **fields: Any) -> Command:
+def edit_container(stateful_set: StatefulSet, container: str, **fields: Any) -> Command:
     """Return the command that merges fields into a container of the pod template; None removes a field."""
     return edit_pod_spec(stateful_set, containers=[{"name": container, **fields}])
 
 
-def edit_template(stateful_set: Object, operations: Patch) -> Command:
+def edit_template(stateful_set: StatefulSet, operations: Patch) -> Command:
     """Return the command for a JSON patch of the pod template."""
     return _patch_stateful_set(stateful_set, [_replace_strategy(_ON_DELETE), *operations])
 
@@ -72,20 +75,19 @@ def removal(path: str, field: str, value: object) -> Patch:
     return [{"op": "test", "path": path + field, "value": value}, {"op": "remove", "path": path}]
 
 
-def stop_rollouts(stateful_set: Object) -> Command:
+def stop_rollouts(stateful_set: StatefulSet) -> Command:
     """Return the command that sets `OnDelete`, so that changes of the pod template restart no pod."""
     return edit_template(stateful_set, [])
 
 
-def edit_by_hand(stateful_set: Object) -> list[Command]:
+def edit_by_hand(stateful_set: StatefulSet) -> list[Command]:
     """Return the commands for an edit of the pod template that only a person can make."""
     return [stop_rollouts(stateful_set), editor(stateful_set)]
 
 
-def editor(stateful_set: Object) -> Command:
+def editor(stateful_set: StatefulSet) -> Command:
     """Return the command that opens the StatefulSet in an editor."""
-    namespace, name = _names(stateful_set)
-    return kubectl(namespace, "edit", "statefulset", name)
+    return kubectl(stateful_set.namespace, "edit", "statefulset", stateful_set.name)
 
 
 def set_strategy(namespace: str, name: str, strategy: Object) -> Command:
@@ -93,32 +95,27 @@ def set_strategy(namespace: str, name: str, strategy: Object) -> Command:
     return patch(namespace, "statefulset", name, [_replace_strategy(strategy)])
 
 
-def is_without_claims(stateful_set: Object) -> bool:
+def is_without_claims(stateful_set: StatefulSet) -> bool:
     """Whether the data can only be on a hostPath or in an emptyDir, so that no advice may delete a member's pod."""
-    spec = stateful_set["spec"]
-    volumes = spec.get("template", {}).get("spec", {}).get("volumes") or []
-    has_pod_volume = any("hostPath" in one or "emptyDir" in one for one in volumes)
-    return has_pod_volume and not spec.get("volumeClaimTemplates")
+    has_pod_volume = any(
+        volume.is_host_path or volume.is_empty_dir for volume in stateful_set.template.volumes
+    )
+    return has_pod_volume and not stateful_set.claim_templates
 
 
-def afterwards(stateful_set: Object) -> str:
+def afterwards(stateful_set: StatefulSet) -> str:
     """Return the reminder to restore the update strategy after a template edit; empty if it was `OnDelete` already."""
-    strategy = stateful_set["spec"].get("updateStrategy", _ON_DELETE)
-    if strategy == _ON_DELETE:
+    strategy = stateful_set.update_strategy
+    if not strategy or strategy.json == _ON_DELETE:
         return ""
     if is_without_claims(stateful_set):
         return f"then keep updateStrategy OnDelete: {LOSES_DATA}"
-    return f"then set updateStrategy back to {strategy['type']} once every member is healthy"
+    return f"then set updateStrategy back to {strategy.type} once every member is healthy"
 
 
 def _replace_strategy(strategy: Object) -> Object:
     return {"op": "replace", "path": "/spec/updateStrategy", "value": strategy}
 
 
-def _names(stateful_set: Object) -> tuple[str, str]:
-    return stateful_set["metadata"]["namespace"], stateful_set["metadata"]["name"]
-
-
-def _patch_stateful_set(stateful_set: Object, change: Object | Patch) -> Command:
-    namespace, name = _names(stateful_set)
-    return patch(namespace, "statefulset", name, change)
+def _patch_stateful_set(stateful_set: StatefulSet, change: Object | Patch) -> Command:
+    return patch(stateful_set.namespace, "statefulset", stateful_set.name, change)

@@ -3,10 +3,11 @@
 Each replacement that needs the cordon (a holder) adds its own annotation, and only the last holder uncordons the node.
 """
 
-from replace_etcd.cluster import NODE, Object, Patch
+from replace_etcd.cluster import NODE, Patch
 from replace_etcd.errors import PreconditionFailed
 from replace_etcd.kubernetes.edits.out_of_service import TAINT_PREFIX, taint_removal
-from replace_etcd.kubernetes.edits.patches import ChangePermit, added, annotations_of, guarded_patch
+from replace_etcd.kubernetes.edits.patches import ChangePermit, added, guarded_patch
+from replace_etcd.kubernetes.objects import Node, Pod
 from replace_etcd.models.target import ReplacementTarget
 from replace_etcd.toolbox import Toolbox
 
@@ -16,17 +17,17 @@ EXCLUSIVE = "replace-etcd/exclusive"  # names the user cluster whose replacement
 RUN_PREFIX = "replace-etcd/run."  # names the Temporal run that has locked the node; the record may be deleted
 
 
-def must_be_cordoned(node: Object, target: ReplacementTarget) -> None:
+def must_be_cordoned(node: Node, target: ReplacementTarget) -> None:
     """Raise if the node was uncordoned: the failed member could start on data that is about to be deleted."""
-    if not node["spec"].get("unschedulable"):
+    if not node.is_cordoned:
         raise PreconditionFailed(f"somebody uncordoned {target.node}")
 
 
-def must_be_unscheduled(pod: Object | None, target: ReplacementTarget) -> None:
+def must_be_unscheduled(pod: Pod | None, target: ReplacementTarget) -> None:
     """Raise if the evicted pod's successor has a node: it would run on data that is about to be deleted."""
-    if pod is not None and pod["spec"].get("nodeName"):
+    if pod is not None and pod.node_name:
         raise PreconditionFailed(
-            f"pod {target.replica} was scheduled to {pod['spec']['nodeName']} in spite of the cordon"
+            f"pod {target.replica} was scheduled to {pod.node_name} in spite of the cordon"
         )
 
 
@@ -34,8 +35,8 @@ async def keep_cordoned(tools: Toolbox, permit: ChangePermit, target: Replacemen
     """Cordon the node again if somebody uncordoned it: nothing may start on data that is about to be deleted."""
     holder = HOLDER_PREFIX + target.user_cluster
 
-    def decide(node: Object | None) -> Patch:
-        if node is None or node["metadata"]["uid"] != target.node_uid:
+    def decide(node: Node | None) -> Patch:
+        if node is None or node.uid != target.node_uid:
             return []
         return cordon(node, holder, adopt=True)[0]
 
@@ -43,32 +44,30 @@ async def keep_cordoned(tools: Toolbox, permit: ChangePermit, target: Replacemen
         await guarded_patch(tools, permit, NODE, target.node, None, change=decide)
 
 
-def cordon_holders(node: Object) -> dict[str, str]:
+def cordon_holders(node: Node) -> dict[str, str]:
     """Return the node's cordon annotations, one for each replacement that holds the cordon."""
-    return {key: value for key, value in annotations_of(node).items() if key.startswith(HOLDER_PREFIX)}
+    return {key: value for key, value in node.annotations.items() if key.startswith(HOLDER_PREFIX)}
 
 
-def exclusive_holder(node: Object | None) -> str:
+def exclusive_holder(node: Node | None) -> str:
     """Return the user cluster whose replacement has locked the node; empty if the node is not locked."""
-    return annotations_of(node).get(EXCLUSIVE, "") if node else ""
+    return node.annotations.get(EXCLUSIVE, "") if node else ""
 
 
-def cordon(node: Object, holder: str, *, adopt: bool = False) -> tuple[Patch, str]:
+def cordon(node: Node, holder: str, *, adopt: bool = False) -> tuple[Patch, str]:
     """Return the patch that cordons the node on behalf of `holder` (empty if that is done), and a note for the log.
 
     A cordon without a holder was set by somebody else. It raises `PreconditionFailed`, unless the plan says to `adopt`
     it.
     """
     holders = cordon_holders(node)
-    unschedulable = bool(node["spec"].get("unschedulable"))
+    unschedulable = node.is_cordoned
     if holder in holders:
         # Somebody may have uncordoned the node by hand.
         return ([] if unschedulable else [added(UNSCHEDULABLE, True)]), "cordoned already"
     if unschedulable and not holders and not adopt:
-        raise PreconditionFailed(
-            f"somebody else cordoned {node['metadata']['name']}: the new member could not start there"
-        )
-    held = added("/metadata/annotations", annotations_of(node) | {holder: "cordoned"})
+        raise PreconditionFailed(f"somebody else cordoned {node.name}: the new member could not start there")
+    held = added("/metadata/annotations", node.annotations | {holder: "cordoned"})
     if unschedulable:
         return [held], f"was cordoned already by {', '.join(holders) or 'a person'}"
     return [held, added(UNSCHEDULABLE, True)], "cordoned"
@@ -80,13 +79,13 @@ async def release_node(
     target: ReplacementTarget,
     *,
     keep_exclusive: bool = False,
-    found: Object | None = None,
+    found: Node | None = None,
 ) -> None:
     """Release this user cluster's cordon and node lock; do nothing if the node was deleted or replaced."""
     holder = HOLDER_PREFIX + target.user_cluster
 
-    def decide(node: Object | None) -> Patch:
-        if node is None or node["metadata"]["uid"] != target.node_uid:
+    def decide(node: Node | None) -> Patch:
+        if node is None or node.uid != target.node_uid:
             return []
         return uncordon(node, holder, keep_exclusive=keep_exclusive)[0]
 
@@ -94,14 +93,14 @@ async def release_node(
         await guarded_patch(tools, permit, NODE, target.node, None, change=decide, found=found)
 
 
-def uncordon(node: Object, holder: str, *, keep_exclusive: bool = False) -> tuple[Patch, str]:
+def uncordon(node: Node, holder: str, *, keep_exclusive: bool = False) -> tuple[Patch, str]:
     """Return the patch that removes a holder of the cordon, and a note for the log.
 
     Removing the last holder makes the node schedulable. The holder's out-of-service taint goes with it. With
     `keep_exclusive` the node stays locked against other replacements.
     """
     holders = cordon_holders(node)
-    annotations = annotations_of(node)
+    annotations = node.annotations
     user_cluster = holder.removeprefix(HOLDER_PREFIX)
     removed = {holder, TAINT_PREFIX + user_cluster, *([] if keep_exclusive else [RUN_PREFIX + user_cluster])}
     if annotations.get(EXCLUSIVE) == user_cluster and not keep_exclusive:
@@ -114,6 +113,6 @@ def uncordon(node: Object, holder: str, *, keep_exclusive: bool = False) -> tupl
         return operations, f"still cordoned by {', '.join(others)}"
     if holder not in holders:
         return operations, "not cordoned by this replacement"
-    if node["spec"].get("unschedulable"):
+    if node.is_cordoned:
         operations.append({"op": "remove", "path": UNSCHEDULABLE})
     return operations, "schedulable again"

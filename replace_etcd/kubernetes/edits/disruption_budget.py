@@ -1,11 +1,11 @@
 """Backs up and restores etcd's PodDisruptionBudget (PDB), and builds the strict PDB used during a replacement."""
 
 import json
-from typing import Any
 
-from replace_etcd.cluster import PDB, AdminCluster, Kind, Object, Patch
+from replace_etcd.cluster import PDB, AdminCluster, Kind, Patch
 from replace_etcd.errors import Forbidden, PreconditionFailed
-from replace_etcd.kubernetes.edits.patches import ChangePermit, added, annotations_of, guarded_patch
+from replace_etcd.kubernetes.edits.patches import ChangePermit, added, guarded_patch
+from replace_etcd.kubernetes.objects import DisruptionBudget, LabelSelector, Object, OwnerReference, Resource
 from replace_etcd.models.failure import Failure
 from replace_etcd.models.in_words import in_words
 from replace_etcd.models.plan import Backup
@@ -29,29 +29,29 @@ def usual_budget_name(stateful_set: str, settings: Settings) -> str:
     return settings.pdb if stateful_set == settings.stateful_set else f"{stateful_set}-pdb"
 
 
-def controller_of(budget: Object) -> str | None:
+def controller_of(budget: DisruptionBudget) -> str | None:
     """Return the controller that owns the PDB and would recreate it; None if there is no such controller."""
-    owners = budget["metadata"].get("ownerReferences") or []
-    return next((f"{o['kind']} {o['name']}" for o in owners if o.get("controller")), None)
+    owner = budget.controller
+    return f"{owner.kind} {owner.name}" if owner else None
 
 
-def limit_of(budget: Object) -> str:
+def limit_of(budget: DisruptionBudget) -> str:
     """Return the PDB's spec without its selector, as text for a message."""
-    return in_words(budget["spec"], without="selector")
+    return in_words(budget.spec, without="selector")
 
 
-def without_server_fields(budget: Object) -> Object:
+def without_server_fields(budget: DisruptionBudget) -> Object:
     """Return the PDB without the fields that the server sets, so that it can be created again."""
-    metadata = {key: value for key, value in budget["metadata"].items() if key not in SERVER_FIELDS}
+    metadata = {key: value for key, value in budget.metadata.items() if key not in SERVER_FIELDS}
     return {
         "apiVersion": "policy/v1",
         "kind": "PodDisruptionBudget",
         "metadata": metadata,
-        "spec": budget["spec"],
+        "spec": budget.spec,
     }
 
 
-def backup_of(budget: Object | None, recorded: Backup | None) -> Backup:
+def backup_of(budget: DisruptionBudget | None, recorded: Backup | None) -> Backup:
     """Return the PDB to restore after the replacement.
 
     This is the existing PDB. If that is temporary or deleted, it is the backup in the record or, without a record, the
@@ -61,15 +61,15 @@ def backup_of(budget: Object | None, recorded: Backup | None) -> Backup:
         return Backup(manifest=without_server_fields(budget))
     if recorded is not None:
         return recorded
-    spec = (budget["metadata"]["annotations"] if budget else {}).get(INSTEAD_OF)
+    spec = budget.annotations.get(INSTEAD_OF) if budget else None
     if budget is None or spec is None:
         return Backup()
-    manifest = without_server_fields(budget) | {"spec": json.loads(spec)}
-    annotations = {k: v for k, v in budget["metadata"]["annotations"].items() if k not in ANNOTATIONS}
-    return Backup(manifest=manifest | {"metadata": manifest["metadata"] | {"annotations": annotations}})
+    annotations = {key: value for key, value in budget.annotations.items() if key not in ANNOTATIONS}
+    original = budget.with_metadata({"annotations": annotations}).with_fields({"spec": json.loads(spec)})
+    return Backup(manifest=without_server_fields(original))
 
 
-def is_ours_to_restore(budget: Object | None, recorded: Backup | None) -> bool:
+def is_ours_to_restore(budget: DisruptionBudget | None, recorded: Backup | None) -> bool:
     """Whether the record has a backup of the PDB, and the PDB is currently deleted or strict."""
     changed = budget is None or is_temporary(budget)
     return changed and recorded is not None and recorded.manifest is not None
@@ -77,55 +77,51 @@ def is_ours_to_restore(budget: Object | None, recorded: Backup | None) -> bool:
 
 def temporary_annotations(input: BudgetInput) -> dict[str, str]:
     """Return the annotations that mark a PDB as temporary and save the original spec."""
-    backup = input.backup.manifest
-    return {TEMPORARY: input.fence.workflow_id} | ({INSTEAD_OF: json.dumps(backup["spec"])} if backup else {})
+    backup = DisruptionBudget(input.backup.manifest or {})
+    return {TEMPORARY: input.fence.workflow_id} | ({INSTEAD_OF: json.dumps(backup.spec)} if backup else {})
 
 
-def may_be_deleted(budget: Object, input: BudgetInput) -> bool:
+def may_be_deleted(budget: DisruptionBudget, input: BudgetInput) -> bool:
     """Return True, or raise `PreconditionFailed` if the PDB is neither temporary nor the PDB that was backed up."""
     backup = input.backup.manifest
     if is_temporary(budget):  # left by an earlier run; it would block the eviction
         return True
-    if (
-        backup is None
-        or budget["spec"] != backup["spec"]
-        or budget["metadata"]["uid"] != input.target.pdb_uid
-    ):
+    if backup is None or budget.spec != DisruptionBudget(backup).spec or budget.uid != input.target.pdb_uid:
         raise PreconditionFailed(f"PodDisruptionBudget {input.target.pdb} has changed since it was backed up")
     return True
 
 
-def strict_patch(budget: Object, input: BudgetInput) -> Patch:
+def strict_patch(budget: DisruptionBudget, input: BudgetInput) -> Patch:
     """Return the patch that makes the PDB forbid all evictions; empty if it is temporary or differs from the backup."""
     backup = input.backup.manifest
-    if is_temporary(budget) or backup is None or budget["spec"] != backup["spec"]:
+    if is_temporary(budget) or backup is None or budget.spec != DisruptionBudget(backup).spec:
         return []
-    annotations = annotations_of(budget) | temporary_annotations(input)
-    strict = strict_spec(budget["spec"]["selector"])
+    annotations = budget.annotations | temporary_annotations(input)
+    strict = strict_spec(budget.selector)
     return [added("/metadata/annotations", annotations), added("/spec", strict)]
 
 
 async def keep_strict(tools: Toolbox, permit: ChangePermit, target: ReplacementTarget) -> None:
     """Make the temporary PDB strict again if an applier has put its original spec back, which counts a learner."""
 
-    def decide(found: Object | None) -> Patch:
-        if found is None or json.loads(annotations_of(found).get(INSTEAD_OF, "null")) != found["spec"]:
+    def decide(found: DisruptionBudget | None) -> Patch:
+        if found is None or json.loads(found.annotations.get(INSTEAD_OF, "null")) != found.spec:
             return []
-        strict = strict_spec(found["spec"]["selector"])
-        return [] if found["spec"] == strict else [added("/spec", strict)]
+        strict = strict_spec(found.selector)
+        return [] if found.spec == strict else [added("/spec", strict)]
 
     await guarded_patch(tools, permit, PDB, target.pdb, target.user_cluster, change=decide)
 
 
-def restoring_patch(budget: Object, wanted: Object) -> Patch:
+def restoring_patch(budget: DisruptionBudget, wanted: DisruptionBudget) -> Patch:
     """Return the patch that restores the PDB from its backup; empty if it is restored or somebody else changed it.
 
     A controller may have restored the spec without removing our annotations; the patch then removes them.
     """
-    ours = (strict_spec(wanted["spec"]["selector"]), wanted["spec"])
-    if not is_temporary(budget) or budget["spec"] not in ours:
+    ours = (strict_spec(wanted.selector), wanted.spec)
+    if not is_temporary(budget) or budget.spec not in ours:
         return []
-    return [added("/metadata/annotations", annotations_of(wanted)), added("/spec", wanted["spec"])]
+    return [added("/metadata/annotations", wanted.annotations), added("/spec", wanted.spec)]
 
 
 def missing_budget(name: str) -> Failure:
@@ -136,14 +132,14 @@ def missing_budget(name: str) -> Failure:
     )
 
 
-def strict_spec(selector: Object) -> Object:
+def strict_spec(selector: LabelSelector | None) -> Object:
     """Return the spec of a PDB that forbids all evictions."""
-    return {"selector": selector, "maxUnavailable": 0}
+    return {"selector": None if selector is None else selector.json, "maxUnavailable": 0}
 
 
-def is_temporary(budget: Object) -> bool:
+def is_temporary(budget: DisruptionBudget) -> bool:
     """Whether a replacement has created the PDB or made it strict."""
-    return TEMPORARY in annotations_of(budget)
+    return TEMPORARY in budget.annotations
 
 
 async def with_existing_owners(cluster: AdminCluster, manifest: Object) -> Object:
@@ -151,16 +147,16 @@ async def with_existing_owners(cluster: AdminCluster, manifest: Object) -> Objec
 
     An owner that the worker may not read is left out as well: a PDB without an owner still protects the pods.
     """
-    metadata: dict[str, Any] = dict(manifest["metadata"])
-    owners = metadata.pop("ownerReferences", None) or []
-    existing = [owner for owner in owners if await _exists(cluster, owner, metadata["namespace"])]
+    budget = DisruptionBudget(manifest)
+    metadata = {key: value for key, value in budget.metadata.items() if key != "ownerReferences"}
+    existing = [owner.json for owner in budget.owners if await _exists(cluster, owner, budget.namespace)]
     return manifest | {"metadata": metadata | ({"ownerReferences": existing} if existing else {})}
 
 
-async def _exists(cluster: AdminCluster, owner: Object, namespace: str) -> bool:
-    kind = Kind(owner["apiVersion"], owner["kind"].lower() + "s", owner["kind"])
+async def _exists(cluster: AdminCluster, owner: OwnerReference, namespace: str) -> bool:
+    kind = Kind(owner.api_version, owner.kind.lower() + "s", owner.kind, view=Resource)
     try:
-        found = await cluster.get(kind, owner["name"], namespace)
+        found = await cluster.get(kind, owner.name, namespace)
     except Forbidden:
         return False
-    return found is not None and bool(found["metadata"]["uid"] == owner["uid"])
+    return found is not None and found.uid == owner.uid

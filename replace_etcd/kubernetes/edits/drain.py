@@ -8,10 +8,10 @@ Unlike kubectl, the drain never evicts an etcd pod other than the failed pod, no
 import asyncio
 from collections.abc import Awaitable, Callable
 
-from replace_etcd.cluster import POD, Eviction, Object, gone
+from replace_etcd.cluster import POD, Eviction, gone
 from replace_etcd.errors import ClusterError, DrainBlocked, NotYet, OutcomeUnknown
 from replace_etcd.kubernetes.edits.patches import ChangePermit
-from replace_etcd.kubernetes.placement.resources import has_ended
+from replace_etcd.kubernetes.objects import Pod
 from replace_etcd.kubernetes.shapes.hosted_etcd import is_etcd_pod
 from replace_etcd.models.failure import Failure
 from replace_etcd.models.plan import DrainedPod
@@ -37,58 +37,59 @@ IS_UNMANAGED = Failure(
 
 
 def verdict(
-    pod: Object, *, delete_emptydir_data: bool, force: bool, etcd_name: str
+    pod: Pod, *, delete_emptydir_data: bool, force: bool, etcd_name: str
 ) -> tuple[bool, str, Failure | None]:
     """Return whether to evict a pod, the reason if not, and why the pod blocks the whole drain, if it does."""
-    metadata, spec = pod["metadata"], pod["spec"]
-    owner = next((o for o in metadata.get("ownerReferences") or [] if o.get("controller")), None)
-    finished = has_ended(pod)
-    volumes = spec.get("volumes") or []
-    if MIRROR in (metadata.get("annotations") or {}):
+    owner = pod.controller
+    finished = pod.has_ended
+    if MIRROR in pod.annotations:
         return False, "mirror pod", None
-    if owner is not None and owner["kind"] == "DaemonSet" and not finished:
+    if owner is not None and owner.kind == "DaemonSet" and not finished:
         return False, "DaemonSet pod", None
     if is_etcd_pod(pod, etcd_name):
         return False, "etcd pod", IS_ETCD
-    if any("emptyDir" in volume for volume in volumes) and not delete_emptydir_data and not finished:
+    if any(volume.is_empty_dir for volume in pod.volumes) and not delete_emptydir_data and not finished:
         return False, "emptyDir data", HAS_DATA
     if owner is None and not finished and not force:
         return False, "unmanaged", IS_UNMANAGED
     return True, "", None
 
 
-async def pods_on(tools: Toolbox, node: str) -> list[Object]:
+async def pods_on(tools: Toolbox, node: str) -> list[Pod]:
     """Return the pods of all namespaces on a node."""
     return await tools.cluster.find(POD, fields=f"spec.nodeName={node}")
 
 
 async def drain_verdicts(
-    tools: Toolbox, pods: list[Object], *, delete_emptydir_data: bool, force: bool, skip: set[str]
+    tools: Toolbox, pods: list[Pod], *, delete_emptydir_data: bool, force: bool, skip: set[str]
 ) -> tuple[list[DrainedPod], list[Failure]]:
     """Return the decision for each pod on the node, and the reasons that block the drain."""
     rows = []
     forbidden = []
     workers = await workers_among(tools, pods)
     for pod in pods:
-        metadata = pod["metadata"]
-        if metadata["uid"] in skip:
+        if pod.uid in skip:
             continue
         evict, reason, objection = verdict(
             pod, delete_emptydir_data=delete_emptydir_data, force=force, etcd_name=tools.settings.stateful_set
         )
-        is_worker = metadata["uid"] in workers and bool(evict or objection) and not has_ended(pod)
+        is_worker = pod.uid in workers and bool(evict or objection) and not pod.has_ended
         if is_worker:
             evict = False
             reason = WORKER
             objection = None
-        name, namespace, uid = metadata["name"], metadata["namespace"], metadata["uid"]
         rows.append(
             DrainedPod(
-                namespace=namespace, name=name, uid=uid, evict=evict, reason=reason, typed_is_worker=is_worker
+                namespace=pod.namespace,
+                name=pod.name,
+                uid=pod.uid,
+                evict=evict,
+                reason=reason,
+                typed_is_worker=is_worker,
             )
         )
         if objection:
-            forbidden.append(objection.prefixed(f"{namespace}/{name}"))
+            forbidden.append(objection.prefixed(f"{pod.namespace}/{pod.name}"))
     return rows, forbidden
 
 
@@ -99,7 +100,7 @@ class Drain:
         self._tools = tools
         self._input = input
         self._permit = permit
-        self._listed: dict[str, Object] = {}
+        self._listed: dict[str, Pod] = {}
         self._total = 0
         self._remaining: dict[str, str] = {}  # the pods that are not gone yet, and what each waits for
 
@@ -110,7 +111,7 @@ class Drain:
         evicted again.
         """
         pods = await pods_on(self._tools, self._input.target.node)
-        self._listed = {pod["metadata"]["uid"]: pod for pod in pods}
+        self._listed = {pod.uid: pod for pod in pods}
         rows, forbidden = await drain_verdicts(
             self._tools,
             pods,
@@ -202,26 +203,20 @@ async def evict_until_decided(
     return eviction
 
 
-async def workers_among(tools: Toolbox, pods: list[Object]) -> set[str]:
+async def workers_among(tools: Toolbox, pods: list[Pod]) -> set[str]:
     """Return the UIDs of the pods that run this worker, or another. Any worker must get the same answer."""
     name = tools.settings.own_pod
     named = await tools.cluster.find(POD, fields=f"metadata.name={name}")
-    own = {trait for pod in named if pod["metadata"]["name"] == name for trait in _traits(pod)}
-    return {
-        pod["metadata"]["uid"]
-        for pod in pods
-        if LABELS.items() <= (pod["metadata"].get("labels") or {}).items() or own & _traits(pod)
-    }
+    own = {trait for pod in named if pod.name == name for trait in _traits(pod)}
+    return {pod.uid for pod in pods if LABELS.items() <= pod.labels.items() or own & _traits(pod)}
 
 
-def _traits(pod: Object) -> set[tuple[str, str, str]]:
+def _traits(pod: Pod) -> set[tuple[str, str, str]]:
     """Return what makes two pods the same program: the name, the workload, or a service account of their own."""
-    metadata = pod["metadata"]
-    traits = {("Pod", metadata["name"])}
-    if (account := pod["spec"].get("serviceAccountName") or "default") != "default":
-        traits.add(("ServiceAccount", account))
-    revision = (metadata.get("labels") or {}).get("pod-template-hash", "")
-    for owner in metadata.get("ownerReferences") or []:
-        if owner.get("controller"):  # during a rollout, a Deployment has a ReplicaSet for each revision
-            traits.add((owner["kind"], owner["name"].removesuffix(f"-{revision}")))
-    return {(metadata["namespace"], kind, name) for kind, name in traits}
+    traits = {("Pod", pod.name)}
+    if pod.service_account not in ("", "default"):
+        traits.add(("ServiceAccount", pod.service_account))
+    revision = pod.labels.get("pod-template-hash", "")
+    if owner := pod.controller:  # during a rollout, a Deployment has a ReplicaSet for each revision
+        traits.add((owner.kind, owner.name.removesuffix(f"-{revision}")))
+    return {(pod.namespace, kind, name) for kind, name in traits}

@@ -10,8 +10,9 @@ from collections.abc import Iterator
 from datetime import datetime
 from typing import Any
 
-from replace_etcd.cluster import USER_CLUSTER, Object
+from replace_etcd.cluster import USER_CLUSTER
 from replace_etcd.kubernetes.argo_cd import ARGO_CD, UNKNOWN, tracked_by
+from replace_etcd.kubernetes.objects import OwnerReference, Resource
 from replace_etcd.models import Message
 from replace_etcd.models.healer import Healer
 
@@ -56,17 +57,20 @@ def is_run_by_people(owner: FieldOwner) -> bool:
     return owner.manager.startswith(RUN_BY_PEOPLE) and not owner.manager.endswith("-controller")
 
 
-def owners(found: Object, pointers: list[str]) -> list[FieldOwner]:
+def owners(found: Resource, pointers: list[str]) -> list[FieldOwner]:
     """Return the managers of the fields at these JSON pointers; a list of unnamed items counts as one field."""
-    paths = {pointer: _path(found, pointer) for pointer in pointers}
+    paths = {pointer: _path(found.json, pointer) for pointer in pointers}
     answer = []
-    for entry in found["metadata"].get("managedFields") or []:
-        if entry.get("subresource"):
+    for entry in found.managed_fields:
+        if entry.subresource:
             continue
-        owned = [pointer for pointer, path in paths.items() if _owns(entry.get("fieldsV1") or {}, path)]
+        owned = [pointer for pointer, path in paths.items() if _owns(entry.fields, path)]
         if owned:
-            fields = {"manager": entry.get("manager", ""), "operation": entry["operation"], "fields": owned}
-            answer.append(FieldOwner.model_validate(fields | {"time": entry.get("time")}))
+            answer.append(
+                FieldOwner(
+                    manager=entry.manager, operation=entry.operation, time=entry.written_at, fields=owned
+                )
+            )
     return answer
 
 
@@ -93,39 +97,38 @@ def _owns(fields: Any, path: list[str]) -> bool:
     return True
 
 
-def controlling_owners(found: Object) -> list[Object]:
+def controlling_owners(found: Resource) -> list[OwnerReference]:
     """Operators do not always mark their reference as the controller, so every custom resource counts.
 
     The vendor's own runbook edits the StatefulSet of a user cluster.
     """
     return [
         owner
-        for owner in found["metadata"].get("ownerReferences") or []
-        if (group := owner["apiVersion"].rpartition("/")[0]) or owner.get("controller")
+        for owner in found.owners
+        if (group := owner.api_version.rpartition("/")[0]) or owner.is_controller
         if group != USER_CLUSTER.group
     ]
 
 
-def healers_of(found: Object) -> list[Healer]:
+def healers_of(found: Resource) -> list[Healer]:
     """Return what is known to revert an edit of this object, as far as the object itself shows."""
     controllers = [
         Healer(
-            name=f"the controller of {owner['kind']} {owner['name']}",
-            pause=PAUSE_OF_OWNER.get(owner["kind"], ""),
+            name=f"the controller of {owner.kind} {owner.name}",
+            pause=PAUSE_OF_OWNER.get(owner.kind, ""),
         )
         for owner in controlling_owners(found)
     ]
     return [*controllers, *(Healer(name=tool, pause=pause) for tool, _, pause in appliers(found))]
 
 
-def appliers(stateful_set: Object) -> Iterator[tuple[str, str, str]]:
+def appliers(stateful_set: Resource) -> Iterator[tuple[str, str, str]]:
     """Yield each tool that would undo an edit, its sign, and how to pause it.
 
     With client-side apply such a tool owns no field, but it marks the object.
     """
-    metadata = stateful_set["metadata"]
-    marks = (metadata.get("labels") or {}) | (metadata.get("annotations") or {})
-    signs = [*marks, *(each.get("manager", "") for each in metadata.get("managedFields") or [])]
+    marks = stateful_set.labels | stateful_set.annotations
+    signs = [*marks, *(entry.manager for entry in stateful_set.managed_fields)]
     for tool, (prefixes, pause) in APPLIERS.items():
         if found := [sign for sign in signs if sign.startswith(prefixes)]:
             own = {key.rpartition("/")[2]: value for key, value in marks.items() if key.startswith(prefixes)}

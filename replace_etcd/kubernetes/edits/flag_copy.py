@@ -6,10 +6,11 @@ ConfigMap that the new member needs to restart. If restarting a pod at the end w
 the pod keeps using the copy. That pod then becomes the owner, and Kubernetes deletes both together.
 """
 
-from replace_etcd.cluster import CONFIG_MAP, POD, STATEFUL_SET, Object
+from replace_etcd.cluster import CONFIG_MAP, POD, STATEFUL_SET
 from replace_etcd.errors import Conflict, Forbidden, Invalid, PreconditionFailed
 from replace_etcd.kubernetes.edits.patches import ChangePermit
 from replace_etcd.kubernetes.edits.stateful_set import flag_in_pod, flag_of, pods_of, stateful_set_name
+from replace_etcd.kubernetes.objects import ConfigMap
 from replace_etcd.kubernetes.shapes.flag_in_config_map import COPY_OF, copied_from, needs_copy, with_existing
 from replace_etcd.kubernetes.shapes.pod_template import owner_reference
 from replace_etcd.models.target import ReplacementTarget
@@ -38,8 +39,8 @@ async def ensure_flag_copy(tools: Toolbox, permit: ChangePermit, target: Replace
         if found is None:
             await tools.cluster.create(CONFIG_MAP, wanted, target.user_cluster)
         else:
-            version = {"resourceVersion": found["metadata"]["resourceVersion"]}
-            await tools.cluster.replace(CONFIG_MAP, wanted | {"metadata": wanted["metadata"] | version})
+            version = {"resourceVersion": found.resource_version}
+            await tools.cluster.replace(CONFIG_MAP, wanted.with_metadata(version))
     except (Conflict, Forbidden, Invalid):  # the refused request has changed nothing
         permit.settled()
         raise
@@ -57,20 +58,19 @@ async def release_flag_copy(tools: Toolbox, target: ReplacementTarget) -> None:
     if flag_of(stateful_set, target) == target.flag.existing:
         return  # somebody has pointed the template at the copy, so it is still needed
     pods = await pods_of(tools, stateful_set)
-    using = [pod["metadata"] for pod in pods if flag_in_pod(pod, target) == target.flag.existing]
-    users = [owner_reference(POD, each["name"], each["uid"]) for each in using]
-    metadata = found["metadata"]
+    using = [pod for pod in pods if flag_in_pod(pod, target) == target.flag.existing]
+    users = [owner_reference(POD, pod.name, pod.uid) for pod in using]
     if users:
-        await tools.cluster.replace(CONFIG_MAP, found | {"metadata": metadata | {"ownerReferences": users}})
+        await tools.cluster.replace(CONFIG_MAP, found.with_metadata({"ownerReferences": users}))
     else:
-        await tools.cluster.delete(CONFIG_MAP, metadata["name"], target.user_cluster, uid=metadata["uid"])
+        await tools.cluster.delete(CONFIG_MAP, found.name, target.user_cluster, uid=found.uid)
 
 
-def copy_of(original: Object, target: ReplacementTarget) -> Object:
+def copy_of(original: ConfigMap, target: ReplacementTarget) -> ConfigMap:
     """Return the manifest of the copy: all of the original's data, with the initial cluster state `existing`."""
     owner = owner_reference(STATEFUL_SET, stateful_set_name(target), target.stateful_set_uid)
-    binary = {"binaryData": original["binaryData"]} if "binaryData" in original else {}
-    return {
+    binary = {"binaryData": original.binary_data} if original.binary_data else {}
+    manifest = {
         "apiVersion": CONFIG_MAP.api_version,
         "kind": CONFIG_MAP.kind,
         "metadata": {
@@ -79,11 +79,12 @@ def copy_of(original: Object, target: ReplacementTarget) -> Object:
             "annotations": {COPY_OF: target.flag.original},
             "ownerReferences": [owner],
         },
-        "data": with_existing(original.get("data") or {}, target.flag),
+        "data": with_existing(original.data, target.flag),
         **binary,
     }
+    return ConfigMap(manifest)
 
 
-def _is_same(found: Object, wanted: Object) -> bool:
-    same_data = all(found.get(part) == wanted.get(part) for part in ("data", "binaryData"))
-    return same_data and found["metadata"].get("ownerReferences") == wanted["metadata"]["ownerReferences"]
+def _is_same(found: ConfigMap, wanted: ConfigMap) -> bool:
+    same_data = found.data == wanted.data and found.binary_data == wanted.binary_data
+    return same_data and found.owners == wanted.owners

@@ -11,8 +11,9 @@ from typing import Any
 
 from pydantic import TypeAdapter, ValidationError
 
-from replace_etcd.cluster import FIELD_MANAGER, Object, Patch
-from replace_etcd.kubernetes.edits.patches import added, annotations_of, replaced
+from replace_etcd.cluster import FIELD_MANAGER, Patch
+from replace_etcd.kubernetes.edits.patches import added, replaced
+from replace_etcd.kubernetes.objects import Object, PodTemplate, Resource, StatefulSet, UpdateStrategy
 from replace_etcd.kubernetes.shapes.template_edits import is_applied
 from replace_etcd.models.commands import ours
 from replace_etcd.models.repair import Edit
@@ -26,56 +27,56 @@ ROLLING = "RollingUpdate"
 MAY_BE_SUSPENDED = ("livenessProbe", "readinessProbe", "startupProbe", "lifecycle", "env")
 
 
-def former_strategy(stateful_set: Object) -> Object:
+def former_strategy(stateful_set: StatefulSet) -> UpdateStrategy:
     """Return the strategy that rolls pods out, now or before a run; empty if the owner has chosen `OnDelete`."""
-    strategies = (stateful_set["spec"].get("updateStrategy"), _noted(stateful_set, FORMER))
-    return next((each for each in strategies if isinstance(each, dict) and each.get("type") == ROLLING), {})
+    noted = _noted(stateful_set, FORMER)
+    strategies = (stateful_set.update_strategy, UpdateStrategy(noted if isinstance(noted, dict) else {}))
+    return next((strategy for strategy in strategies if strategy.type == ROLLING), UpdateStrategy())
 
 
-def is_halted(stateful_set: Object) -> bool:
+def is_halted(stateful_set: StatefulSet) -> bool:
     """Whether a run has stopped rollouts, and has not restored the strategy."""
-    return stateful_set["spec"].get("updateStrategy") == ON_DELETE and bool(former_strategy(stateful_set))
+    return stateful_set.update_strategy.json == ON_DELETE and bool(former_strategy(stateful_set))
 
 
-def suspended_in(stateful_set: Object) -> list[Edit]:
+def suspended_in(stateful_set: StatefulSet) -> list[Edit]:
     """Return the suspensions that are still in effect. Somebody else may have set a field since."""
-    template = stateful_set["spec"]["template"]
-    return [each for each in _noted_edits(stateful_set) or [] if _is_in_effect(template, each)]
+    return [edit for edit in _noted_edits(stateful_set) or [] if _is_in_effect(stateful_set.template, edit)]
 
 
-def has_unreadable_note(stateful_set: Object) -> bool:
+def has_unreadable_note(stateful_set: StatefulSet) -> bool:
     """Whether somebody has damaged the note of the suspensions, so that no run can put those fields back."""
     return _noted_edits(stateful_set) is None
 
 
-def _noted_edits(stateful_set: Object) -> list[Edit] | None:
+def _noted_edits(stateful_set: StatefulSet) -> list[Edit] | None:
     try:
-        return TypeAdapter(list[Edit]).validate_json(annotations_of(stateful_set).get(SUSPENDED, "[]"))
+        return TypeAdapter(list[Edit]).validate_json(stateful_set.annotations.get(SUSPENDED, "[]"))
     except ValidationError:
         return None
 
 
-def _is_in_effect(template: Object, edit: Edit) -> bool:
-    names = [each["name"] for each in template["spec"]["containers"]]
+def _is_in_effect(template: PodTemplate, edit: Edit) -> bool:
+    names = template.container_names
     match edit.path:
         case ["spec", "containers", name, field, *_] if name in names and field in MAY_BE_SUSPENDED:
             with suppress(AttributeError):  # the path goes on below a plain value
-                return is_applied(template, edit) and not edit.config_map
+                return is_applied(template.json, edit) and not edit.config_map
     return False
 
 
-def halting(stateful_set: Object, suspended: Sequence[Edit] | None = None) -> Patch:
+def halting(stateful_set: StatefulSet, suspended: Sequence[Edit] | None = None) -> Patch:
     """Return the patch that stops rollouts; with `suspended`, it also notes these edits in place of earlier edits."""
-    notes: Object = {FORMER: former_strategy(stateful_set)}
+    notes: Object = {FORMER: former_strategy(stateful_set).json}
     if suspended is not None:
         notes[SUSPENDED] = [each.model_dump(mode="json") for each in suspended]
-    is_stopped = stateful_set["spec"].get("updateStrategy") == ON_DELETE
+    is_stopped = stateful_set.update_strategy.json == ON_DELETE
     return [*noting(stateful_set, notes), *([] if is_stopped else [added("/spec/updateStrategy", ON_DELETE)])]
 
 
-def resuming(stateful_set: Object) -> Patch:
+def resuming(stateful_set: StatefulSet) -> Patch:
     """Return the patch that restores the strategy. The controller then restarts each pod with an earlier template."""
-    strategy = [replaced("/spec/updateStrategy", former_strategy(stateful_set))]
+    strategy = [replaced("/spec/updateStrategy", former_strategy(stateful_set).json)]
     return [*noting(stateful_set, {FORMER: None}), *(strategy if is_halted(stateful_set) else [])]
 
 
@@ -85,12 +86,12 @@ def way_to_resume(namespace: str, name: str) -> WayOut:
     return WayOut.of("once every member is healthy, finish the rollout", command)
 
 
-def noting(stateful_set: Object, notes: Object) -> Patch:
+def noting(stateful_set: StatefulSet, notes: Object) -> Patch:
     """Return the patch that writes these annotations as JSON, and removes those without a value.
 
     The patch may be printed, so it repeats no other annotation: that of `kubectl apply` has the whole manifest.
     """
-    present = annotations_of(stateful_set)
+    present = stateful_set.annotations
     wanted = {key: json.dumps(value, separators=(",", ":")) for key, value in notes.items() if value}
     if not present:
         return [added(ANNOTATIONS, wanted)] if wanted else []
@@ -102,15 +103,15 @@ def noting(stateful_set: Object, notes: Object) -> Patch:
     ]
 
 
-def disowning(found: Object | None) -> Patch:
+def disowning(found: Resource | None) -> Patch:
     """Return the patch after which we own no field, so that a server-side apply, as by Helm 4, has no conflict."""
-    entries = (found or {}).get("metadata", {}).get("managedFields") or []
-    others = [each for each in entries if each.get("manager") != FIELD_MANAGER]
-    return [] if others == entries else [replaced("/metadata/managedFields", others or [{}])]
+    entries = found.managed_fields if found else []
+    others = [entry.json for entry in entries if entry.manager != FIELD_MANAGER]
+    return [] if len(others) == len(entries) else [replaced("/metadata/managedFields", others or [{}])]
 
 
-def _noted(stateful_set: Object, key: str) -> Any:
+def _noted(stateful_set: StatefulSet, key: str) -> Any:
     try:
-        return json.loads(annotations_of(stateful_set).get(key, "null"))
+        return json.loads(stateful_set.annotations.get(key, "null"))
     except (ValueError, RecursionError):
         return None

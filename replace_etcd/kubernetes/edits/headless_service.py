@@ -7,9 +7,10 @@ change from a Service that always has the field.
 
 import json
 
-from replace_etcd.cluster import SERVICE, Object, Patch
+from replace_etcd.cluster import SERVICE, Patch
 from replace_etcd.errors import PreconditionFailed
 from replace_etcd.kubernetes.edits.patches import ChangePermit, added, guarded_patch, touch, untouch
+from replace_etcd.kubernetes.objects import Object, Service
 from replace_etcd.models.commands import Kubectl
 from replace_etcd.models.recovery import Target
 from replace_etcd.models.target import ReplacementTarget
@@ -20,14 +21,9 @@ ALL_PODS = "publishNotReadyAddresses"
 OURS = "replace-etcd/names-all-pods"
 
 
-def publishes_all_pods(service: Object) -> bool:
-    """Whether the Service publishes the DNS names of pods that are not Ready."""
-    return service["spec"].get(ALL_PODS) is True
-
-
-def is_ours_to_restore(service: Object) -> bool:
+def is_ours_to_restore(service: Service) -> bool:
     """Whether a replacement has set `publishNotReadyAddresses` on the Service, and so has to remove it."""
-    return OURS in (service["metadata"].get("annotations") or {})
+    return OURS in service.annotations
 
 
 async def publish_all_pods(tools: Toolbox, permit: ChangePermit, target: Target) -> None:
@@ -56,7 +52,7 @@ async def must_publish_all_pods(tools: Toolbox, target: ReplacementTarget) -> No
     is_set_later = target.is_removed or (target.procedure.holds_pod and target.volume_to_leave)
     if (name := target.service_to_widen) and not is_set_later:
         found = await tools.cluster.get(SERVICE, name, target.user_cluster)
-        if found is None or not publishes_all_pods(found):
+        if found is None or not found.publishes_all_pods:
             raise PreconditionFailed(
                 f"somebody reverted Service {name}: {ALL_PODS} is not set, so the new member would have no DNS name"
             )
@@ -82,19 +78,19 @@ def _by_kubectl(target: ReplacementTarget, merged: Object) -> Kubectl:
     return Kubectl(namespace=target.user_cluster, words=words)
 
 
-def _widened(found: Object | None) -> Patch:
-    if found is None or publishes_all_pods(found):
+def _widened(found: Service | None) -> Patch:
+    if found is None or found.publishes_all_pods:
         return []
-    annotations = {**(found["metadata"].get("annotations") or {}), OURS: "true"}
+    annotations = {**found.annotations, OURS: "true"}
     return [added("/metadata/annotations", annotations), added(f"/spec/{ALL_PODS}", True)]
 
 
-def _restored(found: Object | None) -> Patch:
+def _restored(found: Service | None) -> Patch:
     if found is None:
         return []
     if not is_ours_to_restore(found):
         return [touch(found)]
     annotation = OURS.replace("/", "~1")
-    of_spec = [f"/spec/{ALL_PODS}"] if publishes_all_pods(found) else []
+    of_spec = [f"/spec/{ALL_PODS}"] if found.publishes_all_pods else []
     paths = [f"/metadata/annotations/{annotation}", *of_spec]
     return [{"op": "remove", "path": path} for path in paths]

@@ -6,15 +6,10 @@ StatefulSet, and no PodDisruptionBudget counts the pod as healthy.
 
 from contextlib import suppress
 
-from replace_etcd.cluster import POD, Object, Patch, gone
+from replace_etcd.cluster import POD, Patch, gone
 from replace_etcd.errors import Conflict, NotYet
-from replace_etcd.kubernetes.edits.patches import (
-    ChangePermit,
-    added,
-    annotations_of,
-    guarded_delete,
-    guarded_patch,
-)
+from replace_etcd.kubernetes.edits.patches import ChangePermit, added, guarded_delete, guarded_patch
+from replace_etcd.kubernetes.objects import Pod
 from replace_etcd.kubernetes.waits import wait_for
 from replace_etcd.toolbox import Toolbox
 
@@ -23,20 +18,20 @@ WHY_HELD = "replace-etcd/why-held"
 STOP_SECONDS = 60.0
 
 
-async def hold(tools: Toolbox, permit: ChangePermit, pod: Object, why: str = "") -> None:
+async def hold(tools: Toolbox, permit: ChangePermit, pod: Pod, why: str = "") -> None:
     """Stop this pod, and never its successor; `NotYet` if the pod has gone before it could be held.
 
     `why` becomes an annotation, for whoever finds the pod terminating.
     """
-    name, namespace, uid = (pod["metadata"][key] for key in ("name", "namespace", "uid"))
-    is_gone = gone(uid)
+    name, namespace = pod.name, pod.namespace
+    is_gone = gone(pod.uid)
 
-    def with_finalizer(found: Object | None) -> Patch:
+    def with_finalizer(found: Pod | None) -> Patch:
         # Kubernetes refuses a new finalizer once the pod terminates.
-        if not found or is_gone(found) or has_finalizer(found) or "deletionTimestamp" in found["metadata"]:
+        if not found or is_gone(found) or has_finalizer(found) or found.is_terminating:
             return []
-        explained = [added("/metadata/annotations", annotations_of(found) | {WHY_HELD: why})] if why else []
-        return [added("/metadata/finalizers", [*_finalizers(found), FINALIZER]), *explained]
+        explained = [added("/metadata/annotations", found.annotations | {WHY_HELD: why})] if why else []
+        return [added("/metadata/finalizers", [*found.finalizers, FINALIZER]), *explained]
 
     now = await guarded_patch(tools, permit, POD, name, namespace, change=with_finalizer, found=pod)
     if not (is_gone(now) or is_held(now)):
@@ -53,26 +48,23 @@ async def hold(tools: Toolbox, permit: ChangePermit, pod: Object, why: str = "")
 async def release(tools: Toolbox, permit: ChangePermit, name: str, namespace: str) -> None:
     """Let a held pod go, so that the StatefulSet creates the next one. Any other pod is not changed."""
 
-    def without_finalizer(found: Object | None) -> Patch:
+    def without_finalizer(found: Pod | None) -> Patch:
         if found is None or not has_finalizer(found):
             return []
-        patch = [added("/metadata/finalizers", [each for each in _finalizers(found) if each != FINALIZER])]
-        if WHY_HELD in annotations_of(found):  # the pod stays if the hold was interrupted before the deletion
+        others = [finalizer for finalizer in found.finalizers if finalizer != FINALIZER]
+        patch = [added("/metadata/finalizers", others)]
+        if WHY_HELD in found.annotations:  # the pod stays if the hold was interrupted before the deletion
             patch.append({"op": "remove", "path": "/metadata/annotations/" + WHY_HELD.replace("/", "~1")})
         return patch
 
     await guarded_patch(tools, permit, POD, name, namespace, change=without_finalizer)
 
 
-def has_finalizer(pod: Object | None) -> bool:
+def has_finalizer(pod: Pod | None) -> bool:
     """Whether the pod is held, or about to be."""
-    return pod is not None and FINALIZER in _finalizers(pod)
+    return pod is not None and FINALIZER in pod.finalizers
 
 
-def is_held(pod: Object | None) -> bool:
+def is_held(pod: Pod | None) -> bool:
     """Whether only the finalizer keeps the pod. The kubelet sets the grace period to 0 when the containers are gone."""
-    return pod is not None and has_finalizer(pod) and pod["metadata"].get("deletionGracePeriodSeconds") == 0
-
-
-def _finalizers(pod: Object) -> list[str]:
-    return pod["metadata"].get("finalizers") or []
+    return pod is not None and has_finalizer(pod) and pod.deletion_grace_seconds == 0

@@ -1,8 +1,9 @@
 """Keeps the PersistentVolume that a member leaves when its claim is deleted."""
 
-from replace_etcd.cluster import VOLUME, Object, Patch
+from replace_etcd.cluster import VOLUME, Patch
 from replace_etcd.errors import NotYet
 from replace_etcd.kubernetes.edits.patches import ChangePermit, added, guarded_patch, replaced, tested
+from replace_etcd.kubernetes.objects import PersistentVolume
 from replace_etcd.kubernetes.placement.storage import KEPT_FOR, RETAIN
 from replace_etcd.toolbox import Toolbox
 
@@ -12,10 +13,10 @@ POLICY = "persistentVolumeReclaimPolicy"
 async def keep_volume(tools: Toolbox, permit: ChangePermit, name: str, claim: str, node: str) -> None:
     """Set the volume's reclaim policy to Retain, so that it outlives its claim; annotate the original policy."""
 
-    def decide(found: Object | None) -> Patch:
+    def decide(found: PersistentVolume | None) -> Patch:
         if found is None:
             return []
-        policy, annotations = found["spec"][POLICY], found["metadata"].get("annotations") or {}
+        policy, annotations = found.reclaim_policy, found.annotations
         why = (
             f"{claim} until its member left this volume on {node}; its reclaim policy was {policy}."
             " Delete this volume when nobody needs its data."
@@ -31,7 +32,7 @@ async def keep_volume(tools: Toolbox, permit: ChangePermit, name: str, claim: st
 
     await guarded_patch(tools, permit, VOLUME, name, None, change=decide)
     volume = await tools.cluster.get(VOLUME, name)
-    if volume is not None and volume["spec"][POLICY] != RETAIN:
+    if volume is not None and volume.reclaim_policy != RETAIN:
         raise NotYet(
             f"somebody reverted the reclaim policy of PersistentVolume {name}, so its claim was not deleted"
         )

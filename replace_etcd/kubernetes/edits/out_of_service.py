@@ -9,47 +9,48 @@ confirmation that the machine is off.
 Each replacement that needs the taint has an annotation with the reason, and the last one removes the taint.
 """
 
-from replace_etcd.cluster import Object, Patch
-from replace_etcd.kubernetes.edits.patches import added, annotations_of
+from replace_etcd.cluster import Patch
+from replace_etcd.kubernetes.edits.patches import added
 from replace_etcd.kubernetes.kubectl_commands import kubectl
+from replace_etcd.kubernetes.objects import Node, Object, Taint
 from replace_etcd.models.way_out import WayOut
 
 KEY = "node.kubernetes.io/out-of-service"
-OUR_TAINT = {"key": KEY, "value": "replace-etcd", "effect": "NoSchedule"}
+OUR_TAINT = Taint({"key": KEY, "value": "replace-etcd", "effect": "NoSchedule"})
 TAINT_PREFIX = "replace-etcd/off."
 
 
-def is_out_of_service(node: Object) -> bool:
+def is_out_of_service(node: Node) -> bool:
     """Whether the node has the taint, whoever has set it."""
-    return any(taint["key"] == KEY for taint in _taints(node))
+    return any(taint.key == KEY for taint in node.taints)
 
 
-def taint_holders(node: Object) -> set[str]:
+def taint_holders(node: Node) -> set[str]:
     """Return the user clusters whose replacements need the taint."""
-    return {key.removeprefix(TAINT_PREFIX) for key in annotations_of(node) if key.startswith(TAINT_PREFIX)}
+    return {key.removeprefix(TAINT_PREFIX) for key in node.annotations if key.startswith(TAINT_PREFIX)}
 
 
-def taint(node: Object, user_cluster: str, reason: str) -> Patch:
+def taint(node: Node, user_cluster: str, reason: str) -> Patch:
     """Return the patch that sets the taint for this user cluster; empty if it is set, also by somebody else."""
-    if is_out_of_service(node) and (OUR_TAINT not in _taints(node) or user_cluster in taint_holders(node)):
+    if is_out_of_service(node) and (OUR_TAINT not in node.taints or user_cluster in taint_holders(node)):
         return []
     return [
-        added("/metadata/annotations", {**annotations_of(node), TAINT_PREFIX + user_cluster: reason}),
-        added("/spec/taints", [*_other_taints(node), OUR_TAINT]),
+        added("/metadata/annotations", {**node.annotations, TAINT_PREFIX + user_cluster: reason}),
+        added("/spec/taints", [*_other_taints(node), OUR_TAINT.json]),
     ]
 
 
-def untaint(node: Object, user_cluster: str) -> Patch:
+def untaint(node: Node, user_cluster: str) -> Patch:
     """Return the patch that removes this user cluster's annotation, and with the last annotation the taint."""
     if user_cluster not in taint_holders(node):
         return []
-    kept = {key: value for key, value in annotations_of(node).items() if key != TAINT_PREFIX + user_cluster}
+    kept = {key: value for key, value in node.annotations.items() if key != TAINT_PREFIX + user_cluster}
     return [added("/metadata/annotations", kept), *taint_removal(node, user_cluster)]
 
 
-def taint_removal(node: Object, user_cluster: str) -> Patch:
+def taint_removal(node: Node, user_cluster: str) -> Patch:
     """Return the patch that removes the taint, if it is ours and only this user cluster needs it."""
-    if taint_holders(node) == {user_cluster} and OUR_TAINT in _taints(node):
+    if taint_holders(node) == {user_cluster} and OUR_TAINT in node.taints:
         return [added("/spec/taints", _other_taints(node))]
     return []
 
@@ -64,9 +65,5 @@ def way_to_detach(node: str) -> WayOut:
     )
 
 
-def _taints(node: Object) -> list[Object]:
-    return node["spec"].get("taints") or []
-
-
-def _other_taints(node: Object) -> list[Object]:
-    return [each for each in _taints(node) if each != OUR_TAINT]
+def _other_taints(node: Node) -> list[Object]:
+    return [taint.json for taint in node.taints if taint != OUR_TAINT]

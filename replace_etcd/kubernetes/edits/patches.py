@@ -8,15 +8,16 @@ is recomputed only if the resourceVersion has changed.
 from collections.abc import Callable, Sequence
 from typing import Protocol
 
-from replace_etcd.cluster import Kind, Object, Patch
+from replace_etcd.cluster import Kind, Patch
 from replace_etcd.errors import Conflict, Forbidden, Invalid
+from replace_etcd.kubernetes.objects import Object, R, Resource, StatefulSet
 from replace_etcd.kubernetes.shapes.template_edits import applied, pointer_to
 from replace_etcd.models.repair import Edit
 from replace_etcd.toolbox import Toolbox
 
 TRIES = 8
 TOUCHED = "replace-etcd/touched"
-Change = Callable[[Object | None], Patch]
+Change = Callable[[R | None], Patch]
 
 
 class ChangePermit(Protocol):
@@ -64,9 +65,9 @@ def added(path: str, value: object) -> dict[str, object]:
     return {"op": "add", "path": path, "value": value}
 
 
-def as_patch(stateful_set: Object, edits: Sequence[Edit]) -> Patch:
+def as_patch(stateful_set: StatefulSet, edits: Sequence[Edit]) -> Patch:
     """Return edits of the pod template as a patch for a person, which fails if a field has changed meanwhile."""
-    template, operations = stateful_set["spec"]["template"], list[Object]()
+    template, operations = stateful_set.template.json, list[Object]()
     for edit in edits:
         pointer = f"/spec/template{pointer_to(template, edit)}"
         if edit.before is None:
@@ -80,19 +81,14 @@ def as_patch(stateful_set: Object, edits: Sequence[Edit]) -> Patch:
     return operations
 
 
-def annotations_of(found: Object) -> dict[str, str]:
-    """Return the annotations of an object."""
-    return found["metadata"].get("annotations") or {}
-
-
-def touch(found: Object) -> dict[str, object]:
+def touch(found: Resource) -> dict[str, object]:
     """Return a JSON patch operation that adds a harmless annotation, only to change the resourceVersion."""
-    return added("/metadata/annotations", annotations_of(found) | {TOUCHED: "1"})
+    return added("/metadata/annotations", found.annotations | {TOUCHED: "1"})
 
 
-def untouch(found: Object | None) -> Patch:
+def untouch(found: Resource | None) -> Patch:
     """Return the patch that removes the annotation of `touch`."""
-    if not found or TOUCHED not in annotations_of(found):
+    if not found or TOUCHED not in found.annotations:
         return []
     return [{"op": "remove", "path": "/metadata/annotations/" + TOUCHED.replace("/", "~1")}]
 
@@ -100,13 +96,13 @@ def untouch(found: Object | None) -> Patch:
 async def guarded_patch(
     tools: Toolbox,
     permit: ChangePermit,
-    kind: Kind,
+    kind: Kind[R],
     name: str,
     namespace: str | None,
     *,
-    change: Change,
-    found: Object | None = None,
-) -> Object | None:
+    change: Change[R],
+    found: R | None = None,
+) -> R | None:
     """Apply the patch that `change` computes for the object, if it is not empty, and return the resulting object.
 
     `change` receives None if the object does not exist. If `change` raises, nothing has been sent. A caller that has
@@ -118,7 +114,7 @@ async def guarded_patch(
         operations = change(found)
         if found is None or not operations:
             return found
-        version = found["metadata"]["resourceVersion"]
+        version = found.resource_version
         await permit.check_before_change()
         try:
             guard = tested("/metadata/resourceVersion", version)
@@ -127,7 +123,7 @@ async def guarded_patch(
             permit.settled()  # the refused patch has changed nothing
             tries -= 1
             found = await tools.cluster.get(kind, name, namespace)
-            if not tries or (found is not None and found["metadata"]["resourceVersion"] == version):
+            if not tries or (found is not None and found.resource_version == version):
                 raise
         except Forbidden:
             permit.settled()
@@ -138,13 +134,12 @@ async def guarded_patch(
 
 
 async def guarded_delete(
-    tools: Toolbox, permit: ChangePermit, kind: Kind, found: Object, *, grace: int | None = None
+    tools: Toolbox, permit: ChangePermit, kind: Kind[Resource], found: Resource, *, grace: int | None = None
 ) -> None:
     """Delete this object, and never its successor: `Conflict` if the name has another UID by now."""
-    name, namespace, uid = (found["metadata"][key] for key in ("name", "namespace", "uid"))
     await permit.check_before_change()
     try:
-        await tools.cluster.delete(kind, name, namespace, uid=uid, grace=grace)
+        await tools.cluster.delete(kind, found.name, found.namespace, uid=found.uid, grace=grace)
     except Conflict:
         permit.settled()
         raise

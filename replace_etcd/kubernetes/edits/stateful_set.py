@@ -7,12 +7,13 @@ The new member's pod is restarted once, to get the original flag, and a hook tha
 replacement at that moment. A pod runs the hook of its own spec, so the pod that is created during the edit has none.
 """
 
-from replace_etcd.cluster import POD, STATEFUL_SET, Object, Patch
+from replace_etcd.cluster import POD, STATEFUL_SET, Patch
 from replace_etcd.errors import PreconditionFailed
 from replace_etcd.kubernetes import kubectl_commands
 from replace_etcd.kubernetes.edits.halted_rollout import FORMER, noting, way_to_resume
 from replace_etcd.kubernetes.edits.held_pod import has_finalizer
 from replace_etcd.kubernetes.edits.patches import added, replaced
+from replace_etcd.kubernetes.objects import Object, Pod, StatefulSet, UpdateStrategy
 from replace_etcd.kubernetes.ordinals import is_below_partition
 from replace_etcd.kubernetes.shapes.flag_in_config_map import flag_in_config_map_of, is_in_config_map
 from replace_etcd.kubernetes.shapes.pod_template import flag_text_in, read_pointer, template_digest
@@ -32,20 +33,18 @@ def stateful_set_name(target: ReplacementTarget) -> str:
     return target.stateful_set
 
 
-async def read_stateful_set(tools: Toolbox, target: ReplacementTarget) -> Object:
+async def read_stateful_set(tools: Toolbox, target: ReplacementTarget) -> StatefulSet:
     """Read the target's StatefulSet; raise `PreconditionFailed` if it was deleted or re-created."""
     name = stateful_set_name(target)
     return must_match_target(await tools.cluster.get(STATEFUL_SET, name, target.user_cluster), target)
 
 
-def must_match_target(found: Object | None, target: ReplacementTarget) -> Object:
+def must_match_target(found: StatefulSet | None, target: ReplacementTarget) -> StatefulSet:
     """Return the StatefulSet if it has the target's UID; otherwise raise `PreconditionFailed`.
 
     A procedure that edits nothing also accepts a successor, as after `kubectl delete --cascade=orphan`.
     """
-    if found is None or (
-        target.procedure.uses_template and found["metadata"]["uid"] != target.stateful_set_uid
-    ):
+    if found is None or (target.procedure.uses_template and found.uid != target.stateful_set_uid):
         raise PreconditionFailed(
             f"the StatefulSet of {target.user_cluster} was deleted or re-created since the plan was made"
         )
@@ -69,12 +68,12 @@ def way_to_roll_out(target: ReplacementTarget) -> WayOut:
     return way_to_resume(target.user_cluster, target.stateful_set)
 
 
-def noting_strategy(found: Object, target: ReplacementTarget) -> Patch:
+def noting_strategy(found: StatefulSet, target: ReplacementTarget) -> Patch:
     """Return the patch that notes the strategy which a replacement cannot restore, so that a repair does."""
     return noting(found, {FORMER: target.update_strategy}) if strategy_restoring_patch(found, target) else []
 
 
-def flag_restoring_patch(found: Object, target: ReplacementTarget) -> Patch:
+def flag_restoring_patch(found: StatefulSet, target: ReplacementTarget) -> Patch:
     """Return the patch that restores the flag and sets `OnDelete`; empty unless the flag still has our value."""
     operations = restore_hooks(target.flag, found)
     if flag_of(found, target) == target.flag.existing != target.flag.original:
@@ -82,9 +81,9 @@ def flag_restoring_patch(found: Object, target: ReplacementTarget) -> Patch:
     return [*operations, replaced("/spec/updateStrategy", ON_DELETE)] if operations else []
 
 
-def strategy_restoring_patch(found: Object, target: ReplacementTarget) -> Patch:
+def strategy_restoring_patch(found: StatefulSet, target: ReplacementTarget) -> Patch:
     """Return the patch that restores the update strategy; empty unless the strategy is still our `OnDelete`."""
-    if found["spec"]["updateStrategy"] == ON_DELETE != target.update_strategy:
+    if found.update_strategy.json == ON_DELETE != target.update_strategy:
         return [replaced("/spec/updateStrategy", target.update_strategy)]
     return []
 
@@ -95,7 +94,7 @@ async def must_be_edited(tools: Toolbox, target: ReplacementTarget) -> None:
     Before the member is removed, that error rolls the replacement back.
     """
     found = await read_stateful_set(tools, target)
-    strategy = found["spec"]["updateStrategy"]
+    strategy = found.update_strategy.json
     # Without a claim, the flag and the hooks are edited only after the removal.
     has_flag = flag_of(found, target) == target.flag.existing or not target.data_volume.follows_replica
     if target.procedure.uses_template and (not has_flag or strategy != strategy_during_replacement(target)):
@@ -113,53 +112,46 @@ async def must_be_edited(tools: Toolbox, target: ReplacementTarget) -> None:
         )
 
 
-async def pods_of(tools: Toolbox, stateful_set: Object) -> list[Object]:
+async def pods_of(tools: Toolbox, stateful_set: StatefulSet) -> list[Pod]:
     """Read the pods that the StatefulSet owns, sorted by name."""
-    labels = stateful_set["spec"]["selector"].get("matchLabels") or {}
+    labels = stateful_set.selector.labels
     selector = ",".join(f"{k}={v}" for k, v in labels.items())
-    pods = await tools.cluster.find(POD, stateful_set["metadata"]["namespace"], labels=selector)
+    pods = await tools.cluster.find(POD, stateful_set.namespace, labels=selector)
     return owned_pods(pods, stateful_set)
 
 
-def owned_pods(pods: list[Object], stateful_set: Object) -> list[Object]:
+def owned_pods(pods: list[Pod], stateful_set: StatefulSet) -> list[Pod]:
     """Return those of the pods that the StatefulSet owns, sorted by name.
 
     A held pod counts by its name: a StatefulSet that was created again adopts no pod that is terminating.
     """
-    metadata = stateful_set["metadata"]
 
-    def is_owned(pod: Object) -> bool:
+    def is_owned(pod: Pod) -> bool:
         if has_finalizer(pod):
-            return bool(pod["metadata"]["name"].rpartition("-")[0] == metadata["name"])
-        return any(owner["uid"] == metadata["uid"] for owner in pod["metadata"].get("ownerReferences") or [])
+            return pod.name.rpartition("-")[0] == stateful_set.name
+        return any(owner.uid == stateful_set.uid for owner in pod.owners)
 
-    return sorted(filter(is_owned, pods), key=lambda pod: str(pod["metadata"]["name"]))
-
-
-def revision_of(pod: Object) -> str | None:
-    """Return the name of the ControllerRevision from which the pod was created."""
-    return (pod["metadata"].get("labels") or {}).get("controller-revision-hash")
+    return sorted(filter(is_owned, pods), key=lambda pod: pod.name)
 
 
-def has_other_revision(pod: Object, stateful_set: Object) -> bool:
+def has_other_revision(pod: Pod, stateful_set: StatefulSet) -> bool:
     """Whether the pod's revision differs from the template's. Equal templates share one ControllerRevision."""
-    return bool(revision_of(pod) != stateful_set["status"].get("updateRevision"))
+    return pod.revision != stateful_set.update_revision
 
 
-def would_restart(pod: Object, stateful_set: Object, strategy: Object) -> bool:
+def would_restart(pod: Pod, stateful_set: StatefulSet, strategy: UpdateStrategy) -> bool:
     """Whether the StatefulSet controller would restart the pod under this update strategy."""
-    name = pod["metadata"]["name"]
-    is_reached = strategy != ON_DELETE and not is_below_partition(name, stateful_set, strategy)
+    is_reached = strategy.json != ON_DELETE and not is_below_partition(pod.name, stateful_set, strategy)
     return is_reached and has_other_revision(pod, stateful_set)
 
 
-def flag_of(stateful_set: Object, target: ReplacementTarget) -> str | None:
+def flag_of(stateful_set: StatefulSet, target: ReplacementTarget) -> str | None:
     """Return the text at the place of `--initial-cluster-state` in the pod template."""
-    value: str | None = read_pointer(stateful_set, target.flag.path)
+    value: str | None = read_pointer(stateful_set.json, target.flag.path)
     return value
 
 
-def flag_in_pod(pod: Object, target: ReplacementTarget) -> str | None:
+def flag_in_pod(pod: Pod, target: ReplacementTarget) -> str | None:
     """Return the text of `--initial-cluster-state` in a pod.
 
     The container is found by name, because an admission webhook may have added containers and variables. A survivor
@@ -171,24 +163,24 @@ def flag_in_pod(pod: Object, target: ReplacementTarget) -> str | None:
         text = flag_in_config_map_of(pod, target.container, target.flag)
     else:
         text = flag_text_in(pod, target.container) or None
-    if text != target.flag.existing and any(
-        each.pod_uid == pod["metadata"].get("uid") for each in target.survivors
-    ):
+    if text != target.flag.existing and any(survivor.pod_uid == pod.uid for survivor in target.survivors):
         return target.flag.original
     return text
 
 
-def suspend_hooks(flag: FlagPlace, found: Object | None = None) -> Patch:
+def suspend_hooks(flag: FlagPlace, found: StatefulSet | None = None) -> Patch:
     """Return the operations that take the hooks out; given the StatefulSet, only those that it has as planned."""
     hooks = flag.lifecycles.items()
-    unchanged = [pointer for pointer, hook in hooks if found is None or read_pointer(found, pointer) == hook]
+    unchanged = [
+        pointer for pointer, hook in hooks if found is None or read_pointer(found.json, pointer) == hook
+    ]
     return [added(pointer, flag.without_hook(pointer)) for pointer in unchanged]
 
 
-def restore_hooks(flag: FlagPlace, found: Object | None = None) -> Patch:
+def restore_hooks(flag: FlagPlace, found: StatefulSet | None = None) -> Patch:
     """Return the operations that put the hooks back; given the StatefulSet, not where somebody else has edited them."""
     return [
         added(pointer, lifecycle)
         for pointer, lifecycle in flag.lifecycles.items()
-        if found is None or read_pointer(found, pointer) == flag.without_hook(pointer)
+        if found is None or read_pointer(found.json, pointer) == flag.without_hook(pointer)
     ]

@@ -11,12 +11,10 @@ from collections.abc import Iterator
 from dataclasses import dataclass, field
 from decimal import Decimal
 
-from replace_etcd.cluster import Object
-from replace_etcd.kubernetes.placement.resources import demands, has_ended, lasting_containers, total
+from replace_etcd.kubernetes.objects import Node, PersistentVolume, Pod, PodTemplate, SpreadConstraint, Taint
+from replace_etcd.kubernetes.placement.resources import demands, total
 from replace_etcd.kubernetes.placement.scheduling import (
     CORDON,
-    labels_of,
-    required,
     selects,
     unmet_selectors,
     untolerated_taints,
@@ -40,23 +38,28 @@ class Obstacle:
     """A reason why a pod cannot run on a node, with the `taint` to remove or the `labels` to add if that fixes it."""
 
     reason: str
-    taint: Object | None = None
+    taint: Taint | None = None
     labels: dict[str, str] = field(default_factory=dict)
 
 
 def obstacles_on(
-    node: Object, pod: Object, *, others: list[Object], nodes: list[Object], volume: Object | None = None
+    node: Node,
+    pod: PodTemplate,
+    *,
+    others: list[Pod],
+    nodes: list[Node],
+    volume: PersistentVolume | None = None,
 ) -> list[Obstacle]:
     """Return the reasons why the pod cannot run on the node.
 
     `others` are the known pods that will remain, and `nodes` the known nodes; unknown pods and nodes cause no obstacle.
     Pod affinity and topology spread need complete lists, and are checked by `obstacles_in_cluster`.
     """
-    name = node["metadata"]["name"]
-    staying = [other for other in others if not has_ended(other)]
+    name = node.name
+    staying = [other for other in others if not other.has_ended]
     # The scheduler preempts pods of a lower priority, so those pods are no obstacle.
-    here = [other for other in staying if other["spec"].get("nodeName") == name and not _preempts(pod, other)]
-    elsewhere = [other for other in staying if other["spec"].get("nodeName") != name]
+    here = [other for other in staying if other.node_name == name and not _preempts(pod, other)]
+    elsewhere = [other for other in staying if other.node_name != name]
     reasons = [
         *_pressure(pod, node),
         *_resources(pod, node, here),
@@ -64,75 +67,64 @@ def obstacles_on(
         *_anti_affinity(pod, node, [*here, *elsewhere], nodes),
     ]
     if volume is not None and not volume_fits(volume, node):
-        reasons.append(f"the node affinity of PersistentVolume {volume['metadata']['name']} excludes {name}")
+        reasons.append(f"the node affinity of PersistentVolume {volume.name} excludes {name}")
     return [*_taints(pod, node), *_selectors(pod, node), *map(Obstacle, reasons)]
 
 
 def obstacles_in_cluster(
-    node: Object, pod: Object, *, others: list[Object], nodes: list[Object]
+    node: Node, pod: PodTemplate, *, others: list[Pod], nodes: list[Node]
 ) -> list[Obstacle]:
     """Return the obstacles from pod affinity and topology spread, given all nodes and all pods of the namespace."""
-    staying = [other for other in others if not has_ended(other)]
+    staying = [other for other in others if not other.has_ended]
     reasons = [*_affinity(pod, node, staying, nodes), *_spread(pod, node, staying, nodes)]
     return [Obstacle(reason) for reason in reasons]
 
 
-def format_taint(taint: Object) -> str:
+def format_taint(taint: Taint) -> str:
     """Format a taint in the syntax of `kubectl taint`."""
-    value = f"={taint['value']}" if taint.get("value") else ""
-    return f"{taint['key']}{value}:{taint['effect']}"
+    value = f"={taint.value}" if taint.value else ""
+    return f"{taint.key}{value}:{taint.effect}"
 
 
-def _taints(pod: Object, node: Object) -> Iterator[Obstacle]:
+def _taints(pod: PodTemplate, node: Node) -> Iterator[Obstacle]:
     for taint in untolerated_taints(pod, node):
-        if taint["key"] in CHECKED_SEPARATELY:
+        if taint.key in CHECKED_SEPARATELY:
             continue
-        reason = (
-            f"{node['metadata']['name']} has the taint {format_taint(taint)}, which the pod does not tolerate"
-        )
-        if condition := SET_BY_CONDITION.get(taint["key"]):  # Kubernetes would set the taint again at once
-            message = _condition(node, condition).get("message")
+        reason = f"{node.name} has the taint {format_taint(taint)}, which the pod does not tolerate"
+        if condition := SET_BY_CONDITION.get(taint.key):  # Kubernetes would set the taint again at once
+            message = node.condition(condition).message
             yield Obstacle(f"{reason} ({condition}: {message})" if message else reason)
         else:
             yield Obstacle(reason, taint=taint)
 
 
-def _pressure(pod: Object, node: Object) -> Iterator[str]:
+def _pressure(pod: PodTemplate, node: Node) -> Iterator[str]:
     """Yield the node's pressure conditions, under which the kubelet rejects non-critical pods despite tolerations."""
-    reported = {SET_BY_CONDITION.get(taint["key"]) for taint in untolerated_taints(pod, node)}
+    reported = {SET_BY_CONDITION.get(taint.key) for taint in untolerated_taints(pod, node)}
     for name in ("DiskPressure", "PIDPressure"):
-        condition = _condition(node, name)
-        is_critical = (pod["spec"].get("priority") or 0) >= CRITICAL_PRIORITY
-        if condition.get("status") == "True" and name not in reported and not is_critical:
-            yield f"{node['metadata']['name']} has the condition {name}, under which its kubelet rejects new pods"
+        is_critical = pod.priority >= CRITICAL_PRIORITY
+        if node.condition(name).is_true and name not in reported and not is_critical:
+            yield f"{node.name} has the condition {name}, under which its kubelet rejects new pods"
 
 
-def _condition(node: Object, name: str) -> Object:
-    conditions = (node.get("status") or {}).get("conditions") or []
-    return next((each for each in conditions if each["type"] == name), {})
-
-
-def _selectors(pod: Object, node: Object) -> Iterator[Obstacle]:
-    name, spec = node["metadata"]["name"], pod["spec"]
-    wanted = spec.get("nodeSelector") or {}
-    if lacking := {key: value for key, value in wanted.items() if labels_of(node).get(key) != value}:
+def _selectors(pod: PodTemplate, node: Node) -> Iterator[Obstacle]:
+    name, wanted = node.name, pod.node_selector
+    if lacking := {key: value for key, value in wanted.items() if node.labels.get(key) != value}:
         listed = ", ".join(f"{key}={value}" for key, value in lacking.items())
         # Never suggest overwriting a label that has another value: it describes the node.
-        addable = lacking if lacking.keys().isdisjoint(labels_of(node)) else {}
+        addable = lacking if lacking.keys().isdisjoint(node.labels) else {}
         yield Obstacle(f"{name} lacks {listed}, which the pod's node selector requires", labels=addable)
     if "its node affinity" in unmet_selectors(pod, node):
-        terms = json.dumps(required(spec, "nodeAffinity")["nodeSelectorTerms"])
+        terms = json.dumps([term.json for term in pod.affinity.node_terms])
         yield Obstacle(f"{name} does not match the pod's node affinity {terms}")
 
 
-def _preempts(pod: Object, other: Object) -> bool:
-    spec = pod["spec"]
-    is_higher = (spec.get("priority") or 0) > (other["spec"].get("priority") or 0)
-    return is_higher and spec.get("preemptionPolicy") != "Never"
+def _preempts(pod: PodTemplate, other: Pod) -> bool:
+    return pod.priority > other.priority and pod.preemption_policy != "Never"
 
 
-def _resources(pod: Object, node: Object, here: list[Object]) -> Iterator[str]:
-    allocatable = (node.get("status") or {}).get("allocatable")
+def _resources(pod: PodTemplate, node: Node, here: list[Pod]) -> Iterator[str]:
+    allocatable = node.allocatable
     if not allocatable:
         return
     taken = total(demands(other) for other in here)
@@ -141,7 +133,7 @@ def _resources(pod: Object, node: Object, here: list[Object]) -> Iterator[str]:
         if amount > free:
             yield (
                 f"Insufficient {resource}: the pod requests {_format_amount(resource, amount)},"
-                f" and {node['metadata']['name']} has {_format_amount(resource, free)} free without the old pod"
+                f" and {node.name} has {_format_amount(resource, free)} free without the old pod"
             )
 
 
@@ -152,7 +144,7 @@ def _format_amount(resource: str, amount: Decimal) -> str:
     return f"{amount / 2**20:.0f}Mi" if is_bytes else f"{amount:.0f}"
 
 
-def _host_ports(pod: Object, here: list[Object]) -> Iterator[str]:
+def _host_ports(pod: PodTemplate, here: list[Pod]) -> Iterator[str]:
     for address, port in _ports(pod):
         for other in here:
             addresses = {theirs for theirs, same in _ports(other) if same == port}
@@ -160,85 +152,87 @@ def _host_ports(pod: Object, here: list[Object]) -> Iterator[str]:
                 yield f"pod {_full_name(other)} has the host port {port}"
 
 
-def _ports(pod: Object) -> Iterator[tuple[str, str]]:
+def _ports(pod: PodTemplate) -> Iterator[tuple[str, str]]:
     """Yield the host IP and the `port/protocol` of each host port of the pod."""
-    for container in lasting_containers(pod["spec"]):
-        for port in container.get("ports") or []:
-            number = port["containerPort"] if pod["spec"].get("hostNetwork") else port.get("hostPort")
+    for container in pod.lasting_containers:
+        for port in container.ports:
+            number = port.container_port if pod.uses_host_network else port.host_port
             if number:
-                yield port.get("hostIP") or ALL_ADDRESSES, f"{number}/{port.get('protocol', 'TCP')}"
+                yield port.host_ip or ALL_ADDRESSES, f"{number}/{port.protocol}"
 
 
-def _anti_affinity(pod: Object, node: Object, others: list[Object], nodes: list[Object]) -> Iterator[str]:
+def _anti_affinity(pod: PodTemplate, node: Node, others: list[Pod], nodes: list[Node]) -> Iterator[str]:
     labels = _labels_by_node(nodes) if others else {}
     for other in others:
-        there = labels.get(other["spec"].get("nodeName"), {})
+        there = labels.get(other.node_name, {})
         for owner, selected in ((pod, other), (other, pod)):
-            for term in required(owner["spec"], "podAntiAffinity") or []:
-                key = term["topologyKey"]
-                if key in there and there[key] == labels_of(node).get(key) and selects(term, owner, selected):
+            for term in owner.affinity.excluded_pods:
+                key = term.topology_key
+                if key in there and there[key] == node.labels.get(key) and selects(term, owner, selected):
                     whose = f"{'the' if owner is pod else 'that'} pod's anti-affinity excludes"
                     yield f"pod {_full_name(other)} runs in {key}={there[key]}, and {whose} this domain"
 
 
-def _affinity(pod: Object, node: Object, others: list[Object], nodes: list[Object]) -> Iterator[str]:
-    terms = required(pod["spec"], "podAffinity") or []
+def _affinity(pod: PodTemplate, node: Node, others: list[Pod], nodes: list[Node]) -> Iterator[str]:
+    terms = pod.affinity.required_pods
     if not terms:
         return
-    own = [pod["metadata"].get("namespace")]
-    if any(term.get("namespaceSelector") is not None or term.get("namespaces", own) != own for term in terms):
+    own = [pod.namespace]
+    if any(term.namespace_selector is not None or (term.namespaces or own) != own for term in terms):
         return  # the pods of other namespaces are not known
     labels = _labels_by_node(nodes)
-    placed = [other for other in others if other["spec"].get("nodeName") in labels]
+    placed = [other for other in others if other.node_name in labels]
     selected = [other for other in placed if all(selects(term, pod, other) for term in terms)]
-    companions = [labels[other["spec"]["nodeName"]] for other in selected]
+    companions = [labels[other.node_name] for other in selected]
     is_the_first = not companions and all(selects(term, pod, pod) for term in terms)
     for term in terms:
-        key = term["topologyKey"]
-        value = labels_of(node).get(key)
+        key = term.topology_key
+        value = node.labels.get(key)
         if value is None or not (is_the_first or any(each.get(key) == value for each in companions)):
-            selector = json.dumps(term.get("labelSelector"))
+            selector = json.dumps(term.selector)
             yield f"the pod's affinity requires a pod {selector} in the same {key}, and there is none"
 
 
-def _spread(pod: Object, node: Object, others: list[Object], nodes: list[Object]) -> Iterator[str]:
-    constraints = pod["spec"].get("topologySpreadConstraints") or []
-    hard = [each for each in constraints if each["whenUnsatisfiable"] == "DoNotSchedule"]
-    keys = {each["topologyKey"] for each in hard}
-    if lacking := sorted(keys - labels_of(node).keys()):
-        yield f"{node['metadata']['name']} lacks the label {', '.join(lacking)} of the pod's topology spread"
+def _spread(pod: PodTemplate, node: Node, others: list[Pod], nodes: list[Node]) -> Iterator[str]:
+    hard = [
+        constraint
+        for constraint in pod.spread_constraints
+        if constraint.when_unsatisfiable == "DoNotSchedule"
+    ]
+    keys = {constraint.topology_key for constraint in hard}
+    if lacking := sorted(keys - node.labels.keys()):
+        yield f"{node.name} lacks the label {', '.join(lacking)} of the pod's topology spread"
         return
     for constraint in hard:
-        key = constraint["topologyKey"]
+        key = constraint.topology_key
         domains = {
-            each["metadata"]["name"]: labels_of(each)[key]
-            for each in nodes
-            if each is node or (keys <= labels_of(each).keys() and _is_eligible(constraint, pod, each))
+            candidate.name: candidate.labels[key]
+            for candidate in nodes
+            if candidate is node
+            or (keys <= candidate.labels.keys() and _is_eligible(constraint, pod, candidate))
         }
-        staying = [other for other in others if not other["metadata"].get("deletionTimestamp")]
+        staying = [other for other in others if not other.is_terminating]
         counted = [other for other in staying if selects(constraint, pod, other)]
-        pods = Counter(domains.get(other["spec"].get("nodeName")) for other in counted)
+        pods = Counter(domains.get(other.node_name) for other in counted)
         counts = [pods[domain] for domain in set(domains.values())]
-        fewest = min(counts) if len(counts) >= (constraint.get("minDomains") or 1) else 0
-        skew = pods[labels_of(node)[key]] + selects(constraint, pod, pod) - fewest
-        if skew > constraint["maxSkew"]:
+        fewest = min(counts) if len(counts) >= constraint.min_domains else 0
+        skew = pods[node.labels[key]] + selects(constraint, pod, pod) - fewest
+        if skew > constraint.max_skew:
             yield (
                 f"the pod's topology spread over {key} would have a skew of {skew},"
-                f" and its maxSkew is {constraint['maxSkew']}"
+                f" and its maxSkew is {constraint.max_skew}"
             )
 
 
-def _is_eligible(constraint: Object, pod: Object, node: Object) -> bool:
+def _is_eligible(constraint: SpreadConstraint, pod: PodTemplate, node: Node) -> bool:
     """Whether the node's topology domain is eligible for a spread constraint."""
-    by_affinity = constraint.get("nodeAffinityPolicy") == "Ignore" or not unmet_selectors(pod, node)
-    return by_affinity and (
-        constraint.get("nodeTaintsPolicy") != "Honor" or not untolerated_taints(pod, node)
-    )
+    by_affinity = constraint.node_affinity_policy == "Ignore" or not unmet_selectors(pod, node)
+    return by_affinity and (constraint.node_taints_policy != "Honor" or not untolerated_taints(pod, node))
 
 
-def _labels_by_node(nodes: list[Object]) -> dict[str, dict[str, str]]:
-    return {node["metadata"]["name"]: labels_of(node) for node in nodes}
+def _labels_by_node(nodes: list[Node]) -> dict[str, dict[str, str]]:
+    return {node.name: node.labels for node in nodes}
 
 
-def _full_name(pod: Object) -> str:
-    return f"{pod['metadata'].get('namespace')}/{pod['metadata']['name']}"
+def _full_name(pod: PodTemplate) -> str:
+    return f"{pod.namespace}/{pod.name}"

@@ -8,36 +8,24 @@ from collections import defaultdict
 from collections.abc import Iterable
 from decimal import Decimal
 
-from replace_etcd.cluster import Object
+from replace_etcd.kubernetes.objects import Container, Pod, PodTemplate, ResourceQuota
 from replace_etcd.kubernetes.quantity import quantity
 
 Amounts = dict[str, Decimal]
 _EXCEEDED = re.compile(r"exceeded quota: \S+, requested: (\S+), used: (\S+), limited: (\S+)")
 
 
-def has_ended(pod: Object) -> bool:
-    """Whether the pod is in a terminal phase, in which neither the scheduler nor a quota counts it."""
-    return (pod.get("status") or {}).get("phase") in ("Succeeded", "Failed")
-
-
-def lasting_containers(spec: Object) -> list[Object]:
-    """Return the containers that run as long as the pod does: the regular ones and the sidecars."""
-    sidecars = [each for each in spec.get("initContainers") or [] if each.get("restartPolicy") == "Always"]
-    return [*sidecars, *(spec.get("containers") or [])]
-
-
-def demands(pod: Object, field: str = "requests") -> Amounts:
+def demands(pod: PodTemplate, field: str = "requests") -> Amounts:
     """Return the pod's effective `requests` or `limits`."""
-    spec = pod["spec"]
-    peaks = [total(_stated(each, field) for each in lasting_containers(spec))]
+    peaks = [total(_stated(container, field) for container in pod.lasting_containers)]
     sidecars: Amounts = {}
-    for container in spec.get("initContainers") or []:
+    for container in pod.init_containers:
         peaks.append(total([sidecars, _stated(container, field)]))
-        if container.get("restartPolicy") == "Always":
+        if container.is_sidecar:
             sidecars = peaks[-1]
     highest = {name: max(peak.get(name, Decimal()) for peak in peaks) for name in total(peaks)}
-    of_pod = _amounts((spec.get("resources") or {}).get(field))
-    return total([highest | of_pod, _amounts(spec.get("overhead"))])
+    of_pod = _amounts(pod.resources.quantities(field))
+    return total([highest | of_pod, _amounts(pod.overhead)])
 
 
 def total(parts: Iterable[Amounts]) -> Amounts:
@@ -49,7 +37,7 @@ def total(parts: Iterable[Amounts]) -> Amounts:
     return dict(sums)
 
 
-def growth(pod: Object, former: Object) -> Amounts:
+def growth(pod: PodTemplate, former: PodTemplate) -> Amounts:
     """Return what the pod requests beyond the requests of the former pod."""
     room = demands(former)
     more = {name: amount - room.get(name, 0) for name, amount in demands(pod).items()}
@@ -61,27 +49,24 @@ def exceeds_quota(refusal: str) -> bool:
     return bool(_EXCEEDED.search(refusal))
 
 
-def exceeded_in(quota: Object, coming: Iterable[Object], leaving: Iterable[Object]) -> list[str]:
+def exceeded_in(quota: ResourceQuota, coming: Iterable[Pod], leaving: Iterable[Pod]) -> list[str]:
     """Return the limits of a ResourceQuota that the `coming` pods exceed once the `leaving` pods are gone.
 
     Only the API server judges a quota with scopes.
     """
-    if quota["spec"].get("scopes") or quota["spec"].get("scopeSelector"):
+    if quota.scopes or quota.scope_selector:
         return []
-    status = quota.get("status") or {}
-    used, needed, freed = (
-        _amounts(status.get("used")),
-        total(map(_charged, coming)),
-        total(map(_charged, leaving)),
-    )
+    used = _amounts(quota.used)
+    needed = total(map(_charged, coming))
+    freed = total(map(_charged, leaving))
     return [
         f"{name}={limit}"
-        for name, limit in (status.get("hard") or {}).items()
+        for name, limit in quota.hard.items()
         if needed.get(name) and used.get(name, 0) - freed.get(name, 0) + needed[name] > quantity(limit)
     ]
 
 
-def fits_quota_without(refusal: str, leaving: Iterable[Object], *, only_stop: bool = False) -> bool:
+def fits_quota_without(refusal: str, leaving: Iterable[Pod], *, only_stop: bool = False) -> bool:
     """Whether the error is an exceeded ResourceQuota that will have enough room once the `leaving` pods are gone.
 
     If the pods `only_stop`, as a held pod does, their objects stay, and `count/pods` still counts them.
@@ -96,24 +81,23 @@ def fits_quota_without(refusal: str, leaving: Iterable[Object], *, only_stop: bo
     return all(used[name] - freed.get(name, 0) + requested[name] <= limited[name] for name in requested)
 
 
-def _charged(pod: Object) -> Amounts:
+def _charged(pod: Pod) -> Amounts:
     """Return the pod's quota usage, under each resource name that a ResourceQuota can use."""
     charged = {"count/pods": Decimal(1)}
-    if not has_ended(pod):
+    if not pod.has_ended:
         charged |= {"pods": Decimal(1), **demands(pod)}
         for field in ("requests", "limits"):
             charged |= {f"{field}.{name}": amount for name, amount in demands(pod, field).items()}
     return charged
 
 
-def _stated(container: Object, field: str) -> Amounts:
+def _stated(container: Container, field: str) -> Amounts:
     """Return a container's requests or limits.
 
     A missing request defaults to the limit. The API server applies that default to pods, but not to templates.
     """
-    resources = container.get("resources") or {}
-    return _amounts(resources.get("limits")) | _amounts(resources.get(field))
+    return _amounts(container.resources.limits) | _amounts(container.resources.quantities(field))
 
 
-def _amounts(written: Object | None) -> Amounts:
-    return {name: quantity(text) for name, text in (written or {}).items()}
+def _amounts(written: dict[str, str]) -> Amounts:
+    return {name: quantity(text) for name, text in written.items()}

@@ -7,9 +7,20 @@ on a node; no obstacle does not prove that it can. `node_fit` has the filters th
 
 import math
 from collections.abc import Callable
-from typing import Any
 
-from replace_etcd.cluster import Object
+from replace_etcd.kubernetes.objects import (
+    AffinityTerm,
+    LabelSelector,
+    Node,
+    NodeSelector,
+    PersistentVolume,
+    Pod,
+    PodSelection,
+    PodTemplate,
+    Requirement,
+    Taint,
+    Toleration,
+)
 
 HOSTNAME = "kubernetes.io/hostname"
 NAMESPACE_NAME = "kubernetes.io/metadata.name"
@@ -29,127 +40,119 @@ Domain = tuple[str, str]
 """A node label and its value: a topology domain, in the terms of anti-affinity."""
 
 
-def obstacles(pod: Object, node: Object, volume: Object | None, excluded: set[Domain]) -> list[str]:
+def obstacles(
+    pod: PodTemplate, node: Node, volume: PersistentVolume | None, excluded: set[Domain]
+) -> list[str]:
     """Return the reasons why the pod cannot run on the node; `excluded` is the result of `excluded_domains`."""
     found = []
     if volume is not None and not volume_fits(volume, node):
         found.append("the volume's node affinity")
     found += unmet_selectors(pod, node)
-    if any(labels_of(node).get(key) == value for key, value in excluded):
+    if any(node.labels.get(key) == value for key, value in excluded):
         found.append("its anti-affinity")
-    return found + [f"the taint {taint['key']}" for taint in untolerated_taints(pod, node)]
+    return found + [f"the taint {taint.key}" for taint in untolerated_taints(pod, node)]
 
 
-def unmet_selectors(pod: Object, node: Object) -> list[str]:
+def unmet_selectors(pod: PodTemplate, node: Node) -> list[str]:
     """Return which of the pod's node selector and node affinity the node does not match."""
-    spec, found = pod["spec"], []
-    if not (spec.get("nodeSelector") or {}).items() <= labels_of(node).items():
+    found = []
+    if not pod.node_selector.items() <= node.labels.items():
         found.append("its node selector")
-    if not _matches_node(required(spec, "nodeAffinity"), node):
+    if not _matches_node(pod.affinity.required_nodes, node):
         found.append("its node affinity")
     return found
 
 
-def excluded_domains(pod: Object, others: list[Object], nodes: list[Object]) -> set[Domain]:
+def excluded_domains(pod: PodTemplate, others: list[Pod], nodes: list[Node]) -> set[Domain]:
     """Return the topology domains that the pod's required anti-affinity excludes; computed once for all nodes."""
-    labels = {node["metadata"]["name"]: labels_of(node) for node in nodes}
+    labels = {node.name: node.labels for node in nodes}
     found = set()
-    for term in required(pod["spec"], "podAntiAffinity") or []:
-        key = term["topologyKey"]
+    for term in pod.affinity.excluded_pods:
+        key = term.topology_key
         for other in others:
-            value = labels.get(other["spec"].get("nodeName") or "", {}).get(key)
+            value = labels.get(other.node_name, {}).get(key)
             if value is not None and selects(term, pod, other):
                 found.add((key, value))
     return found
 
 
-def selects(term: Object, owner: Object, other: Object) -> bool:
+def selects(term: PodSelection, owner: PodTemplate, other: PodTemplate) -> bool:
     """Whether an affinity term or a spread constraint of the pod `owner` selects the other pod.
 
     Only the name of a namespace is known, so a namespace selector that uses other labels selects nothing.
     """
-    namespace, by_labels = other["metadata"].get("namespace", ""), term.get("namespaceSelector")
+    rule = AffinityTerm(
+        term
+    )  # a spread constraint selects like a term without namespaces and mismatching keys
+    namespace, by_labels = other.namespace, rule.namespace_selector
     if by_labels is None:
-        in_scope = namespace in (term.get("namespaces") or [owner["metadata"].get("namespace", "")])
+        in_scope = namespace in (rule.namespaces or [owner.namespace])
     else:
-        keys = {each["key"] for each in by_labels.get("matchExpressions") or []}
-        in_scope = namespace in (term.get("namespaces") or []) or (
+        keys = {expression.key for expression in by_labels.expressions}
+        in_scope = namespace in rule.namespaces or (
             keys <= {NAMESPACE_NAME} and matches_labels(by_labels, {NAMESPACE_NAME: namespace})
         )
-    own, theirs = labels_of(owner), labels_of(other)
+    own, theirs = owner.labels, other.labels
     return (
         in_scope
-        and term.get("labelSelector") is not None
-        and matches_labels(term["labelSelector"], theirs)
-        and all(theirs.get(key) == own[key] for key in term.get("matchLabelKeys") or [] if key in own)
-        and all(theirs.get(key) != own[key] for key in term.get("mismatchLabelKeys") or [] if key in own)
+        and rule.selector is not None
+        and matches_labels(rule.selector, theirs)
+        and all(theirs.get(key) == own[key] for key in rule.match_label_keys if key in own)
+        and all(theirs.get(key) != own[key] for key in rule.mismatch_label_keys if key in own)
     )
 
 
-def volume_fits(volume: Object, node: Object) -> bool:
+def volume_fits(volume: PersistentVolume, node: Node) -> bool:
     """Whether a PersistentVolume can be used on a node; a volume without node affinity can be used on any node."""
-    return _matches_node((volume["spec"].get("nodeAffinity") or {}).get("required"), node)
+    return _matches_node(volume.required_nodes, node)
 
 
-def soft_anti_affinity(pod: Object) -> bool:
+def soft_anti_affinity(pod: PodTemplate) -> bool:
     """Whether the pod's anti-affinity is only a preference, so that it may start beside another member."""
-    return not required(pod["spec"], "podAntiAffinity")
+    return not pod.affinity.excluded_pods
 
 
-def required(spec: Object, kind: str) -> Any:
-    """Return the required part of `nodeAffinity`, `podAffinity` or `podAntiAffinity`; None if there is none."""
-    affinity = (spec.get("affinity") or {}).get(kind) or {}
-    return affinity.get("requiredDuringSchedulingIgnoredDuringExecution")
-
-
-def _matches_node(selector: Object | None, node: Object) -> bool:
+def _matches_node(selector: NodeSelector | None, node: Node) -> bool:
     """Whether all requirements of at least one term match the node."""
     if selector is None:
         return True
-    name = {"metadata.name": node["metadata"]["name"]}
+    name = {"metadata.name": node.name}
     return any(
-        _all_match(term.get("matchExpressions") or [], labels_of(node))
-        and _all_match(term.get("matchFields") or [], name)
-        for term in selector["nodeSelectorTerms"]
-        if term.get("matchExpressions") or term.get("matchFields")
+        _all_match(term.expressions, node.labels) and _all_match(term.fields, name)
+        for term in selector.terms
+        if term.expressions or term.fields
     )
 
 
-def _all_match(requirements: list[Object], labels: dict[str, str]) -> bool:
-    return all(_COMPARE[r["operator"]](labels.get(r["key"]), r.get("values") or []) for r in requirements)
+def _all_match(requirements: list[Requirement], labels: dict[str, str]) -> bool:
+    return all(_COMPARE[rule.operator](labels.get(rule.key), rule.operands) for rule in requirements)
 
 
-def matches_labels(selector: Object, labels: dict[str, str]) -> bool:
+def matches_labels(selector: LabelSelector, labels: dict[str, str]) -> bool:
     """Whether a label selector selects an object with these labels; an empty one selects all."""
-    exact = (selector.get("matchLabels") or {}).items()
-    expressions = selector.get("matchExpressions") or []
-    return all(labels.get(key) == value for key, value in exact) and _all_match(expressions, labels)
+    has_labels = all(labels.get(key) == value for key, value in selector.labels.items())
+    return has_labels and _all_match(selector.expressions, labels)
 
 
-def untolerated_taints(pod: Object, node: Object) -> list[Object]:
+def untolerated_taints(pod: PodTemplate, node: Node) -> list[Taint]:
     """Return the taints without a toleration; a cordon counts as one even before its taint is set."""
-    taints = [taint for taint in node["spec"].get("taints") or [] if taint["effect"] in BLOCKING_EFFECTS]
-    cordon = {"key": CORDON, "effect": "NoSchedule"}
-    if node["spec"].get("unschedulable") and not any(taint["key"] == cordon["key"] for taint in taints):
-        taints.append(cordon)
-    tolerations = pod["spec"].get("tolerations") or []
-    return [taint for taint in taints if not any(_tolerates(each, taint) for each in tolerations)]
+    taints = [taint for taint in node.taints if taint.effect in BLOCKING_EFFECTS]
+    if node.is_cordoned and not any(taint.key == CORDON for taint in taints):
+        taints.append(Taint({"key": CORDON, "effect": "NoSchedule"}))
+    return [
+        taint for taint in taints if not any(_tolerates(toleration, taint) for toleration in pod.tolerations)
+    ]
 
 
-def _tolerates(toleration: Object, taint: Object) -> bool:
-    if toleration.get("effect") not in (None, "", taint["effect"]):
+def _tolerates(toleration: Toleration, taint: Taint) -> bool:
+    if toleration.effect not in ("", taint.effect):
         return False
-    if toleration.get("operator") == "Exists":
-        return toleration.get("key") in (None, "", taint["key"])
-    same = toleration.get("key") == taint["key"]
-    if toleration.get("operator") in ("Gt", "Lt"):
-        return same and _COMPARE[toleration["operator"]](taint.get("value"), [toleration["value"]])
-    return same and (toleration.get("value") or "") == (taint.get("value") or "")
-
-
-def labels_of(found: Object) -> dict[str, str]:
-    """Return the labels of an object."""
-    return found["metadata"].get("labels") or {}
+    if toleration.operator == "Exists":
+        return toleration.key in ("", taint.key)
+    same = toleration.key == taint.key
+    if toleration.operator in ("Gt", "Lt"):
+        return same and _COMPARE[toleration.operator](taint.value, [toleration.value])
+    return same and toleration.value == taint.value
 
 
 def _number(text: str | None) -> float:

@@ -5,7 +5,8 @@ root. The record owns the Pod, so that Kubernetes deletes both together: at the 
 manual clean-up.
 """
 
-from replace_etcd.cluster import CONFIG_MAP, Object
+from replace_etcd.cluster import CONFIG_MAP
+from replace_etcd.kubernetes.objects import Pod, Resource
 from replace_etcd.kubernetes.pods import utility_pod
 from replace_etcd.kubernetes.shapes.pod_template import owner_reference
 from replace_etcd.models.recovery import Target
@@ -25,14 +26,14 @@ def access_in_client_pod(target: Target, settings: Settings) -> EtcdctlAccess:
     return utility_pod.access_in_utility_pod(target, settings)
 
 
-def client_pod(target: Target, settings: Settings, record: Object) -> Object:
+def client_pod(target: Target, settings: Settings, record: Resource) -> Pod:
     """Return the manifest of the client Pod, which may run on any node that accepts etcd's pods."""
-    owner = owner_reference(CONFIG_MAP, record["metadata"]["name"], record["metadata"]["uid"])
+    owner = owner_reference(CONFIG_MAP, record.name, record.uid)
     owner["controller"] = True  # so that `kubectl drain` evicts it: it is created again when it is needed
     container = {
         "name": CONTAINER,
         **utility_pod.common_container_fields(target, settings),
-        "env": utility_pod.credentials_of_client(target),
+        "env": [variable.json for variable in utility_pod.credentials_of_client(target)],
         "volumeMounts": utility_pod.certificate_mounts(target, settings),
     }
     spec = {
@@ -46,21 +47,17 @@ def client_pod(target: Target, settings: Settings, record: Object) -> Object:
     )
 
 
-def is_owned_by_record(pod: Object, settings: Settings) -> bool:
+def is_owned_by_record(pod: Pod, settings: Settings) -> bool:
     """Whether a replacement has created the Pod."""
-    owners = pod["metadata"].get("ownerReferences") or []
-    return any((owner["kind"], owner["name"]) == ("ConfigMap", settings.record) for owner in owners)
+    return any((owner.kind, owner.name) == ("ConfigMap", settings.record) for owner in pod.owners)
 
 
-def can_be_used(pod: Object, target: Target) -> bool:
+def can_be_used(pod: Pod, target: Target) -> bool:
     """Whether an existing client Pod is Ready or starting, and mounts the Secret named in the plan.
 
     A Pod that is Running but has not started has a container that has exited.
     """
-    volumes = pod["spec"].get("volumes") or []
-    secrets = [
-        volume["secret"]["secretName"] for volume in volumes if volume["name"] == utility_pod.CLIENT_VOLUME
-    ]
-    is_pending = pod["status"].get("phase", "Pending") == "Pending"
-    starts = is_pending and not pod["metadata"].get("deletionTimestamp")
+    secrets = [volume.secret.name for volume in pod.volumes if volume.name == utility_pod.CLIENT_VOLUME]
+    is_pending = pod.phase in ("", "Pending")
+    starts = is_pending and not pod.is_terminating
     return secrets == [target.client_secret] and (utility_pod.has_started(pod) or starts)

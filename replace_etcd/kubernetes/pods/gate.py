@@ -6,13 +6,12 @@ no shell in etcd's image and no knowledge of its entrypoint, and a mesh's proxy 
 gate, and passes the member list and the new member's ID.
 """
 
-from replace_etcd.cluster import Object, Patch
-from replace_etcd.kubernetes.edits.patches import added, annotations_of
-from replace_etcd.kubernetes.placement.resources import has_ended
+from replace_etcd.cluster import Patch
+from replace_etcd.kubernetes.edits.patches import added
+from replace_etcd.kubernetes.objects import Container, ContainerStatus, Object, Pod, Termination
 from replace_etcd.kubernetes.pods.learner_pod import initial_cluster
-from replace_etcd.kubernetes.pods.new_pod import all_containers, names_of
 from replace_etcd.kubernetes.pods.trial_pod import START_FAILURES
-from replace_etcd.kubernetes.pods.utility_pod import CONTAINER, statuses_of
+from replace_etcd.kubernetes.pods.utility_pod import CONTAINER
 from replace_etcd.models.plan import Member
 
 NEW_MEMBER = "replace-etcd/new-member"
@@ -26,12 +25,12 @@ SCRATCH_VOLUME = "replace-etcd-snapshot"
 GATE = {"name": SCRATCH_VOLUME, "mountPath": "/replace-etcd-gate", "subPathExpr": PASSED_ID}
 
 
-def behind_gate(container: Object) -> Object:
+def behind_gate(container: Container) -> Object:
     """Return the fields that put the container behind the gate. The kubelet tries every other mount first."""
     passed = [_from_annotation(GATE_VARIABLE, NEW_MEMBER), _from_annotation(MEMBERS_VARIABLE, MEMBERS)]
     return {
-        "env": [*passed, *(container.get("env") or [])],
-        "volumeMounts": [*(container.get("volumeMounts") or []), GATE],
+        "env": [*passed, *(variable.json for variable in container.env)],
+        "volumeMounts": [*(mount.json for mount in container.mounts), GATE],
     }
 
 
@@ -42,77 +41,77 @@ def _from_annotation(variable: str, annotation: str) -> Object:
     }
 
 
-def is_closed(pod: Object) -> bool:
+def is_closed(pod: Pod) -> bool:
     """Whether the Pod has a gate that has not been opened."""
-    return any(map(_is_gated, pod["spec"]["containers"])) and NEW_MEMBER not in annotations_of(pod)
+    return any(map(_is_gated, pod.containers)) and NEW_MEMBER not in pod.annotations
 
 
-def opening(pod: Object, new: Member, members: list[Member]) -> Patch:
+def opening(pod: Pod, new: Member, members: list[Member]) -> Patch:
     """Return the patch that lets the `new` member start."""
     passed = {NEW_MEMBER: new.id, MEMBERS: initial_cluster(members)}
-    return [added("/metadata/annotations", annotations_of(pod) | passed)]
+    return [added("/metadata/annotations", pod.annotations | passed)]
 
 
-def is_unused(pod: Object) -> bool:
+def is_unused(pod: Pod) -> bool:
     """Whether the Pod can still do the utility Pod's work: its utility container has never ended."""
-    is_over = end_of_utility_container(pod) or has_ended(pod) or "deletionTimestamp" in pod["metadata"]
+    is_over = end_of_utility_container(pod) or pod.has_ended or pod.is_terminating
     return is_closed(pod) and not is_over
 
 
-def awaited_containers(pod: Object, own: Object) -> list[str]:
+def awaited_containers(pod: Pod, own: Pod) -> list[str]:
     """Return the containers that have yet to get as far as they can before the removal; `own` has the template."""
-    statuses = statuses_of(pod)
-    is_init_container = CONTAINER not in names_of(pod["spec"]["containers"])
-    containers = [] if is_init_container else pod["spec"]["containers"]
-    of_template = names_of(own["spec"]["containers"])
-    awaited = [] if "running" in statuses.get(CONTAINER, {}).get("state", {}) else [CONTAINER]
+    is_init_container = CONTAINER not in pod.container_names
+    containers = [] if is_init_container else pod.containers
+    of_template = own.container_names
+    awaited = [] if pod.container(CONTAINER).is_running else [CONTAINER]
     for container in containers:
-        status = statuses.get(container["name"], {})
+        status = pod.container(container.name)
         if _is_gated(container):
             has_arrived = _is_at_gate(status)
-        elif container["name"] in of_template:  # such a sidecar may need etcd, to be ready or even to run
+        elif container.name in of_template:  # such a sidecar may need etcd, to be ready or even to run
             has_arrived = _has_run(status)
         else:
-            has_arrived = container["name"] == CONTAINER or bool(status.get("ready"))
+            has_arrived = container.name == CONTAINER or status.is_ready
         if not has_arrived:
-            awaited.append(container["name"])
+            awaited.append(container.name)
     return awaited
 
 
-def failed_containers(pod: Object) -> list[str]:
+def failed_containers(pod: Pod) -> list[str]:
     """Return the init containers that crash, and the containers that something other than the gate stops."""
-    initial = names_of(pod["spec"].get("initContainers") or [])
+    initial = {container.name for container in pod.init_containers}
     failed = []
-    for name, status in statuses_of(pod).items():
-        reason = (status.get("state", {}).get("waiting") or {}).get("reason")
-        crashes = name in initial and reason == "CrashLoopBackOff" and status["restartCount"] > 1
+    for status in pod.all_statuses:
+        reason = status.waiting.reason
+        crashes = status.name in initial and reason == "CrashLoopBackOff" and status.restarts > 1
         if crashes or (reason in START_FAILURES and not _is_at_gate(status)):
-            failed.append(name)
+            failed.append(status.name)
     return failed
 
 
-def end_of_utility_container(pod: Object) -> Object:
+def end_of_utility_container(pod: Pod) -> Termination:
     """Return how the utility container has last ended, as it does in an image without a shell; empty if it has not."""
-    status = statuses_of(pod).get(CONTAINER, {})
-    ended: Object = status.get("state", {}).get("terminated") or status.get("lastState", {}).get("terminated")
-    return ended or {}
+    return pod.container(CONTAINER).last_termination
 
 
-def containers_past_the_gate(pod: Object) -> list[str]:
+def containers_past_the_gate(pod: Pod) -> list[str]:
     """Return the containers that have run in spite of the gate, or whose gate a webhook has removed."""
-    statuses = statuses_of(pod)
-    gated = [each for each in all_containers(pod["spec"]) if GATE_VARIABLE in names_of(each.get("env") or [])]
-    return [each["name"] for each in gated if _has_run(statuses.get(each["name"], {})) or not _is_gated(each)]
+    gated = [container for container in pod.all_containers if GATE_VARIABLE in container.env_values]
+    return [
+        container.name
+        for container in gated
+        if _has_run(pod.container(container.name)) or not _is_gated(container)
+    ]
 
 
-def _is_gated(container: Object) -> bool:
-    return any(mount.get("subPathExpr") == PASSED_ID for mount in container.get("volumeMounts") or [])
+def _is_gated(container: Container) -> bool:
+    return any(mount.sub_path_expression == PASSED_ID for mount in container.mounts)
 
 
-def _is_at_gate(status: Object) -> bool:
+def _is_at_gate(status: ContainerStatus) -> bool:
     """The kubelet says "missing value for" the variable."""
-    return GATE_VARIABLE in (status.get("state", {}).get("waiting") or {}).get("message", "")
+    return GATE_VARIABLE in status.waiting.message
 
 
-def _has_run(status: Object) -> bool:
-    return bool(status.get("lastState") or status.get("state", {}).keys() & {"running", "terminated"})
+def _has_run(status: ContainerStatus) -> bool:
+    return status.has_previous_state or status.is_running or status.has_terminated

@@ -8,16 +8,13 @@ import posixpath
 import re
 import shlex
 
-from replace_etcd.cluster import Object
+from replace_etcd.kubernetes.objects import Container, EnvVar, NotFound, Pod
 from replace_etcd.kubernetes.pods.trial_pod import image_trial, owner_of_trial
 from replace_etcd.kubernetes.shapes.config_maps import ORIGIN, config_file_in
 from replace_etcd.kubernetes.shapes.etcdctl_access import ROOT_PASSWORD
 from replace_etcd.kubernetes.shapes.known_shapes import has_start_scripts
 from replace_etcd.kubernetes.shapes.pod_template import (
     ETCD_IN_SCRIPT,
-    NotFound,
-    arguments,
-    container_in,
     option,
     script_with_etcd,
     without_comments,
@@ -37,43 +34,39 @@ _OF_SHELL = re.compile(r"\$\{(\w+)\}|\$(\w+)")
 _OF_KUBELET = re.compile(r"\$\((\w+)\)")
 
 
-def isolated_pod(pod: Object, target: ReplacementTarget, settings: Settings, node: str) -> Object:
+def isolated_pod(pod: Pod, target: ReplacementTarget, settings: Settings, node: str) -> Pod:
     """Return the trial Pod for a member's next `pod`, as started; `NotFound` if etcd's options are not known."""
-    name, own = pod["metadata"]["name"], container_in(pod["spec"], target.container)
+    name, own = pod.name, pod.container_spec(target.container)
     if file := config_file_in(own):
         raise NotFound(f"etcd takes its options from {file}, whose text is not known")
     options = _isolating_options(own, name)
     variables = _variables(own, name, options)
     program, *flags = _command_line(own)
     flags = _without(options, flags)
-    _must_be_known(flags, {variable["name"] for variable in variables})
+    _must_be_known(flags, {variable.name for variable in variables})
 
     owner = owner_of_trial(target.claim, target.claim_uid, target.node, target.node_uid)
     trial = image_trial(pod, target, settings, node=node, owner=owner)
-    spec = trial["spec"]
-    etcd = container_in(spec, target.container)
-    etcd |= {
+    etcd = trial.container_spec(target.container).with_mount({"name": VOLUME, "mountPath": f"/{VOLUME}"})
+    fields = {
         "command": [program, *flags],
-        "env": variables,
-        "volumeMounts": [*etcd["volumeMounts"], {"name": VOLUME, "mountPath": f"/{VOLUME}"}],
+        "env": [variable.json for variable in variables],
         "readinessProbe": {"httpGet": {"path": "/health", "port": HEALTH_PORT}, "periodSeconds": 1},
     }
-    spec |= {
-        "containers": [etcd],
-        "volumes": [*spec["volumes"], {"name": VOLUME, "emptyDir": {}}],
-        "hostNetwork": False,
-        "enableServiceLinks": pod["spec"].get("enableServiceLinks", True),
-    }
-    trial["metadata"]["name"] = f"{settings.utility_name_prefix}-start-trial"
-    return trial
+    return (
+        trial.with_containers([etcd.with_fields(fields)])
+        .with_volume({"name": VOLUME, "emptyDir": {}})
+        .with_spec({"hostNetwork": False, "enableServiceLinks": pod.has_service_links})
+        .with_metadata({"name": f"{settings.utility_name_prefix}-start-trial"})
+    )
 
 
-def exports_options(container: Object) -> bool:
+def exports_options(container: Container) -> bool:
     """Whether a script in the command line may give etcd variables, which the trial Pod lacks."""
-    return any(_EXPORTS.search(without_comments(word)) for word in arguments(container))
+    return any(_EXPORTS.search(without_comments(word)) for word in container.command_line)
 
 
-def _isolating_options(container: Object, name: str) -> dict[str, str]:
+def _isolating_options(container: Container, name: str) -> dict[str, str]:
     """The URLs keep their scheme, so that etcd loads its certificates. etcd ignores an empty variable."""
 
     def on_loopback(urls: str, port: int) -> str:
@@ -96,27 +89,27 @@ def _isolating_options(container: Object, name: str) -> dict[str, str]:
     }
 
 
-def _variables(container: Object, name: str, options: dict[str, str]) -> list[Object]:
+def _variables(container: Container, name: str, options: dict[str, str]) -> list[EnvVar]:
     """Options are set as variables, because only those override `envFrom`. etcd would log root's password."""
     ours = {f"ETCD_{key.upper().replace('-', '_')}": value for key, value in options.items()}
     ours |= {"HOSTNAME": name} | dict.fromkeys(ROOT_PASSWORD, "")
-    variables: list[Object] = [{"name": key, "value": value} for key, value in ours.items()]
-    for variable in container.get("env") or []:
-        if variable["name"] in ours:
+    variables = [EnvVar({"name": key, "value": value}) for key, value in ours.items()]
+    for variable in container.env:
+        if variable.name in ours:
             continue
-        if ((variable.get("valueFrom") or {}).get("fieldRef") or {}).get("fieldPath") == "metadata.name":
-            variables.append({"name": variable["name"], "value": name})
+        if variable.field_path == "metadata.name":
+            variables.append(EnvVar({"name": variable.name, "value": name}))
         else:
-            variables.append({key: value for key, value in variable.items() if key != ORIGIN})
+            variables.append(EnvVar({key: value for key, value in variable.json.items() if key != ORIGIN}))
     return variables
 
 
-def _command_line(container: Object) -> list[str]:
+def _command_line(container: Container) -> list[str]:
     """Return etcd and its flags. A container without a command is tried with the etcd on its PATH."""
     if place := script_with_etcd(container):
         field, position = place
-        return _last_start_in(container[field][position])
-    words = [*filter(None, arguments(container))]
+        return _last_start_in(container.words(field)[position])
+    words = [*filter(None, container.command_line)]
     if words and posixpath.basename(words[0]) == "etcd":
         return words
     if not words or words[0].startswith("-"):

@@ -7,7 +7,7 @@ Without a script, etcd's image may have no shell, and an init container writes t
 
 import copy
 
-from replace_etcd.cluster import Object
+from replace_etcd.kubernetes.objects import Container, EnvVar, Object, Pod
 from replace_etcd.kubernetes.pods.utility_pod import common_container_fields
 from replace_etcd.kubernetes.shapes.config_maps import CONFIG_FILE_VARIABLE, config_file_in
 from replace_etcd.kubernetes.shapes.pod_template import ETCD_IN_SCRIPT, mount_of_file, script_with_etcd
@@ -34,49 +34,45 @@ _MERGE_AND_START = (
 )
 
 
-def join_with_config_file(
-    spec: Object, etcd: Object, members: str, target: Target, settings: Settings
-) -> None:
-    """Edit the spec of the learner Pod, whose container `etcd` reads a config file."""
-    variables = [*(etcd.get("env") or []), {"name": MEMBERS, "value": members}]
+def join_with_config_file(pod: Pod, members: str, target: Target, settings: Settings) -> Pod:
+    """Return the learner Pod, whose etcd reads a config file, with the second file."""
+    etcd = pod.container_spec(target.container)
+    variables = [*(variable.json for variable in etcd.env), {"name": MEMBERS, "value": members}]
     if place := script_with_etcd(etcd):
         field, position = place
-        script = etcd[field][position]
-        etcd[field][position] = ETCD_IN_SCRIPT.sub(rf'\g<before>sh -c "${WRAPPER}" sh \g<etcd>', script)
-        etcd["env"] = [*variables, {"name": WRAPPER, "value": _MERGE_AND_START}]
+        words = etcd.words(field)
+        words[position] = ETCD_IN_SCRIPT.sub(rf'\g<before>sh -c "${WRAPPER}" sh \g<etcd>', words[position])
+        wrapper = {"name": WRAPPER, "value": _MERGE_AND_START}
+        etcd = etcd.with_fields({field: words, "env": [*variables, wrapper]})
     else:
         path = config_file_in(etcd)
-        writer = _writer(etcd, path, variables, common_container_fields(target, settings))
-        spec["initContainers"] = [*(spec.get("initContainers") or []), writer]
-        for field in etcd.keys() & {"command", "args"}:
-            etcd[field] = [word.replace(path, MERGED_FILE) for word in etcd[field]]
-        etcd["env"] = [
-            {"name": CONFIG_FILE_VARIABLE, "value": MERGED_FILE}
-            if each["name"] == CONFIG_FILE_VARIABLE
-            else each
-            for each in etcd.get("env") or []
-        ]
-    spec["volumes"] = [*(spec.get("volumes") or []), {"name": NAME, "emptyDir": {}}]
-    etcd["volumeMounts"] = [*(etcd.get("volumeMounts") or []), MOUNT]
+        writer = _writer(etcd, path, variables, Container(common_container_fields(target, settings)))
+        others = [container.json for container in pod.init_containers]
+        pod = pod.with_spec({"initContainers": [*others, writer]})
+        for field in etcd.only("command", "args"):
+            etcd = etcd.with_fields({field: [word.replace(path, MERGED_FILE) for word in etcd.words(field)]})
+        merged = EnvVar({"name": CONFIG_FILE_VARIABLE, "value": MERGED_FILE})
+        etcd = etcd.with_env(merged if variable.name == merged.name else variable for variable in etcd.env)
+    return pod.with_container(etcd.with_mount(MOUNT)).with_volume({"name": NAME, "emptyDir": {}})
 
 
-def has_fixed_members(pod: Object) -> bool:
+def has_fixed_members(pod: Pod) -> bool:
     """Whether an init container has written the members into the file, so that no gate can pass them later."""
-    return any(each["name"] == NAME for each in pod["spec"].get("initContainers") or [])
+    return any(container.name == NAME for container in pod.init_containers)
 
 
-def _writer(etcd: Object, path: str, variables: list[Object], of_our_pods: Object) -> Object:
+def _writer(etcd: Container, path: str, variables: list[Object], of_our_pods: Container) -> Object:
     """Return the init container. It reads the file as etcd's user, and with etcd's resources it needs no more room."""
-    context = of_our_pods.get("securityContext", {}) | (etcd.get("securityContext") or {})
+    mount = mount_of_file(etcd, path)
     writer = {
         "name": NAME,
-        "image": of_our_pods["image"],
-        "imagePullPolicy": of_our_pods["imagePullPolicy"],
+        "image": of_our_pods.image,
+        "imagePullPolicy": of_our_pods.image_pull_policy,
         "command": ["/bin/sh", "-c", f"file=$1; {_MERGE}", "sh", path],
         "env": variables,
-        "envFrom": etcd.get("envFrom") or [],
-        "volumeMounts": [*filter(None, [mount_of_file(etcd, path)]), MOUNT],
-        "securityContext": context,
-        "resources": etcd.get("resources") or {},
+        "envFrom": [source.json for source in etcd.env_from],
+        "volumeMounts": [mount.json, MOUNT] if mount else [MOUNT],
+        "securityContext": of_our_pods.security_context.json | etcd.security_context.json,
+        "resources": etcd.resources.json,
     }
     return copy.deepcopy(writer)

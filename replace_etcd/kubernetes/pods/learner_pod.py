@@ -9,14 +9,14 @@ import copy
 import json
 import re
 
-from replace_etcd.cluster import POD, Object
-from replace_etcd.kubernetes.placement.resources import has_ended
+from replace_etcd.cluster import POD
+from replace_etcd.kubernetes.objects import Container, EnvVar, Object, Pod
 from replace_etcd.kubernetes.pods.joining_config_file import join_with_config_file
-from replace_etcd.kubernetes.pods.new_pod import ADMITTED_SCC, REQUIRED_SCC, all_containers
+from replace_etcd.kubernetes.pods.new_pod import ADMITTED_SCC, REQUIRED_SCC
 from replace_etcd.kubernetes.pods.utility_pod import NEVER, node_affinity, pod_manifest
 from replace_etcd.kubernetes.shapes.config_maps import config_file_in
 from replace_etcd.kubernetes.shapes.known_shapes import MEMBER_ID_FILE, RUN_ETCD
-from replace_etcd.kubernetes.shapes.pod_template import container_in, option, owner_reference
+from replace_etcd.kubernetes.shapes.pod_template import option, owner_reference
 from replace_etcd.models.plan import Member
 from replace_etcd.models.recovery import Target
 from replace_etcd.settings import Settings
@@ -50,49 +50,52 @@ def initial_cluster(members: list[Member]) -> str:
 
 
 def learner_pod(
-    own: Object,
-    held: Object,
+    own: Pod,
+    held: Pod,
     target: Target,
     settings: Settings,
     *,
     members: list[Member],
     script_id: str = "",
-) -> Object:
+) -> Pod:
     """Return the Pod for a member that is added already. A drain that has evicted its earlier Pod does not stop it."""
     pod = copy_of_member(own, held, target, settings, members=initial_cluster(members), script_id=script_id)
-    pod["spec"]["tolerations"] = [*(pod["spec"].get("tolerations") or []), ON_CORDONED_NODE]
-    return pod
+    tolerations = [toleration.json for toleration in pod.tolerations]
+    return pod.with_spec({"tolerations": [*tolerations, ON_CORDONED_NODE]})
 
 
 def copy_of_member(
-    own: Object, held: Object, target: Target, settings: Settings, *, members: str, script_id: str
-) -> Object:
+    own: Pod, held: Pod, target: Target, settings: Settings, *, members: str, script_id: str
+) -> Pod:
     """Return the Pod for the pod `own` that the StatefulSet would create, which no webhook has changed yet.
 
     The `held` pod is the owner, so the Pod cannot outlive the hold. `members` is the value of `--initial-cluster`. A
     `script_id` is the new member's ID, if the image has start scripts.
     """
-    name = held["metadata"]["name"]
-    spec = _with_name_of_member(own["spec"], name)
-    etcd = container_in(spec, target.container)
-    _disarm_probes_and_hooks(spec, etcd)
+    name = held.name
+    spec = _with_name_of_member(own.spec, name)
+    _disarm_probes_and_hooks(spec, own.container_index(target.container))
+    pod = Pod({"spec": spec})
+    etcd = pod.container_spec(target.container)
     has_config_file = bool(config_file_in(etcd))
     if script_id:
         script = f"{_LEAVE_ID}; {_RUN_ETCD}" if has_config_file else WITHOUT_SCRIPTS
-        etcd |= {"command": ["bash", "-c", script, "bash", script_id], "args": []}
-    _set_option(etcd, "initial-cluster-state", "existing")
+        etcd = etcd.with_fields({"command": ["bash", "-c", script, "bash", script_id], "args": []})
+    etcd = _set_option(etcd, "initial-cluster-state", "existing")
     if not option(etcd, "discovery-srv"):
-        _set_option(etcd, "initial-cluster", members)
+        etcd = _set_option(etcd, "initial-cluster", members)
+    pod = pod.with_container(etcd)
     if has_config_file:
-        join_with_config_file(spec, etcd, members, target, settings)
+        pod = join_with_config_file(pod, members, target, settings)
+    spec = pod.spec
     _place_on_node(spec, held)
 
-    annotations = dict(own["metadata"]["annotations"])
+    annotations = own.annotations
     if has_same_template(own, held):
-        _copy_security_contexts(spec, held["spec"])
-    if constraint := (held["metadata"].get("annotations") or {}).get(ADMITTED_SCC):
+        _copy_security_contexts(spec, held)
+    if constraint := held.annotations.get(ADMITTED_SCC):
         annotations.setdefault(REQUIRED_SCC, constraint)
-    labels = {key: value for key, value in own["metadata"]["labels"].items() if key != REVISION}
+    labels = {key: value for key, value in own.labels.items() if key != REVISION}
     return pod_manifest(
         learner_pod_name(name),
         target,
@@ -100,13 +103,13 @@ def copy_of_member(
         spec,
         labels=labels | {LABEL: name},
         annotations=annotations,
-        ownerReferences=[owner_reference(POD, name, held["metadata"]["uid"])],
+        ownerReferences=[owner_reference(POD, name, held.uid)],
     )
 
 
-def has_same_template(own: Object, held: Object) -> bool:
+def has_same_template(own: Pod, held: Pod) -> bool:
     """Whether the held pod was made from the template of the member's next pod."""
-    return bool((held["metadata"].get("labels") or {}).get(REVISION) == own["metadata"]["labels"][REVISION])
+    return held.revision == own.labels[REVISION]
 
 
 def _with_name_of_member(own: Object, name: str) -> Object:
@@ -118,9 +121,14 @@ def _with_name_of_member(own: Object, name: str) -> Object:
     return spec
 
 
-def _disarm_probes_and_hooks(spec: Object, etcd: Object) -> None:
+def _containers_to_edit(spec: Object) -> list[Object]:
+    return [*(spec.get("initContainers") or []), *spec["containers"]]
+
+
+def _disarm_probes_and_hooks(spec: Object, index_of_etcd: int) -> None:
     """A hook may remove the member, and a probe may kill a learner that is still receiving its snapshot."""
-    for container in all_containers(spec):
+    etcd = spec["containers"][index_of_etcd]
+    for container in _containers_to_edit(spec):
         container.pop("lifecycle", None)
         if "livenessProbe" in container:
             container["livenessProbe"]["initialDelaySeconds"] = NEVER
@@ -128,16 +136,16 @@ def _disarm_probes_and_hooks(spec: Object, etcd: Object) -> None:
         etcd["startupProbe"]["initialDelaySeconds"] = NEVER
 
 
-def _place_on_node(spec: Object, held: Object) -> None:
+def _place_on_node(spec: Object, held: Pod) -> None:
     """Let the scheduler place the Pod on the held pod's node, so that the scheduler also preempts for the Pod.
 
     Before Kubernetes 1.27 a held pod does not end. The scheduler then keeps its room for it, and lets it repel the Pod.
     """
     spec.pop("schedulingGates", None)
-    node = held["spec"].get("nodeName")
+    node = held.node_name
     if not node:
         return
-    if not has_ended(held):
+    if not held.has_ended:
         spec["nodeName"] = node
         return
     ((field, by_name),) = node_affinity(node)["nodeAffinity"].items()
@@ -147,24 +155,28 @@ def _place_on_node(spec: Object, held: Object) -> None:
         term["matchFields"] = [*(term.get("matchFields") or []), *wanted["matchFields"]]
 
 
-def _copy_security_contexts(spec: Object, admitted: Object) -> None:
+def _copy_security_contexts(spec: Object, admitted: Pod) -> None:
     """Admission may choose the user by who creates a pod, and the member's own pod has to read the learner's files."""
-    containers = {each["name"]: each for each in all_containers(admitted)}
-    pairs = [(spec, admitted), *((each, containers.get(each["name"], {})) for each in all_containers(spec))]
-    for ours, theirs in pairs:
-        if theirs.get("securityContext"):
-            ours["securityContext"] = copy.deepcopy(theirs["securityContext"])
+    if admitted.security_context:
+        spec["securityContext"] = copy.deepcopy(admitted.security_context.json)
+    contexts = {container.name: container.security_context for container in admitted.all_containers}
+    for container in _containers_to_edit(spec):
+        if context := contexts.get(Container(container).name):
+            container["securityContext"] = copy.deepcopy(context.json)
 
 
-def _set_option(container: Object, name: str, value: str) -> None:
+def _set_option(container: Container, name: str, value: str) -> Container:
     """Set an option wherever the command line sets or computes it, or else as a variable: etcd refuses both."""
     variable, flag = f"ETCD_{name.upper().replace('-', '_')}", rf"(?<![\w-])--?{name}"
     setting = re.compile(rf"({flag}(?:=|[ \t]+)|(?<![\w$]){variable}=){_VALUE}")
     is_flag, previous = False, ""
-    for words in (container.get("command") or [], container.get("args") or []):
+    fields = {field: container.words(field) for field in ("command", "args") if container.words(field)}
+    for words in fields.values():
         for position, word in enumerate(words):
             words[position] = value if re.fullmatch(flag, previous) else setting.sub(rf"\g<1>{value}", word)
             is_flag, previous = is_flag or bool(re.search(rf"{flag}(?![\w-])", word)), word
-    if not is_flag:
-        others = [each for each in container.get("env") or [] if each["name"] != variable]
-        container["env"] = [{"name": variable, "value": value}, *others]
+    container = container.with_fields(fields)
+    if is_flag:
+        return container
+    others = [entry for entry in container.env if entry.name != variable]
+    return container.with_env([EnvVar({"name": variable, "value": value}), *others])

@@ -6,10 +6,11 @@ import time
 from collections.abc import AsyncIterator
 from contextlib import asynccontextmanager, suppress
 
-from replace_etcd.cluster import EVENT, POD, Condition, Object, gone
+from replace_etcd.cluster import EVENT, POD, Condition, gone
 from replace_etcd.errors import Conflict, Forbidden, Invalid, NotYet, PodRefused
 from replace_etcd.kubernetes.edits.patches import UNFENCED, ChangePermit, guarded_delete
-from replace_etcd.kubernetes.pods.utility_pod import CONTAINER, has_started, statuses_of, where_to_copy
+from replace_etcd.kubernetes.objects import ContainerStatus, Event, Pod, StatusCondition, Termination, Waiting
+from replace_etcd.kubernetes.pods.utility_pod import CONTAINER, has_started, where_to_copy
 from replace_etcd.kubernetes.waits import wait_for
 from replace_etcd.models.failure import Failure
 from replace_etcd.models.way_out import WayOut
@@ -26,12 +27,10 @@ _QUOTA = re.compile(r"(?:exceeded|status unknown for) quota: ([^\s,]+)")
 _NO_PERMISSION = "cannot create resource"
 
 
-async def create(
-    tools: Toolbox, permit: ChangePermit, *manifests: Object, waits_for_quota: bool = True
-) -> Object:
+async def create(tools: Toolbox, permit: ChangePermit, *manifests: Pod, waits_for_quota: bool = True) -> Pod:
     """Create the first of these arrangements of one Pod that is admitted; `PodRefused` if none is."""
     deadline = time.monotonic() + (QUOTA_SECONDS if waits_for_quota else 0)
-    name = manifests[0]["metadata"]["name"]
+    name = manifests[0].name
     while True:
         try:
             for manifest in manifests[:-1]:
@@ -51,10 +50,10 @@ async def create(
         await asyncio.sleep(PAUSE_SECONDS)
 
 
-async def _send(tools: Toolbox, permit: ChangePermit, manifest: Object) -> Object:
+async def _send(tools: Toolbox, permit: ChangePermit, manifest: Pod) -> Pod:
     await permit.check_before_change()
     try:
-        pod = await tools.cluster.create(POD, manifest, manifest["metadata"]["namespace"])
+        pod = await tools.cluster.create(POD, manifest, manifest.namespace)
     except (Conflict, Forbidden, Invalid):
         permit.settled()
         raise
@@ -62,12 +61,12 @@ async def _send(tools: Toolbox, permit: ChangePermit, manifest: Object) -> Objec
     return pod
 
 
-async def until(tools: Toolbox, pod: Object, condition: Condition, goal: str, seconds: float) -> Object:
+async def until(tools: Toolbox, pod: Pod, condition: Condition[Pod], goal: str, seconds: float) -> Pod:
     """Return the Pod once the condition holds; `NotYet` with the obstacle. `goal` follows the Pod's name."""
-    name, namespace, uid = (pod["metadata"][key] for key in ("name", "namespace", "uid"))
-    is_gone = gone(uid)
+    name, namespace = pod.name, pod.namespace
+    is_gone = gone(pod.uid)
 
-    def is_decided(found: Object | None) -> bool:
+    def is_decided(found: Pod | None) -> bool:
         return is_gone(found) or condition(found)
 
     try:
@@ -82,107 +81,94 @@ async def until(tools: Toolbox, pod: Object, condition: Condition, goal: str, se
     return found
 
 
-async def until_started(tools: Toolbox, pod: Object, seconds: float) -> Object:
+async def until_started(tools: Toolbox, pod: Pod, seconds: float) -> Pod:
     """Return the Pod once it runs. A failed pull is waited out, because the kubelet tries again."""
     return await until(tools, pod, has_started, "has started", seconds)
 
 
-def has_started_or_failed(pod: Object | None) -> bool:
+def has_started_or_failed(pod: Pod | None) -> bool:
     """The condition of a wait that does not wait for the kubelet's next try."""
     return has_started(pod) or failure_of(pod) is not None
 
 
-def failure_of(pod: Object | None) -> Failure | None:
+def failure_of(pod: Pod | None) -> Failure | None:
     """Return why a container has exited or cannot start, or why the Pod has failed; None while it may start."""
-    status: Object = (pod or {}).get("status") or {}
-    for container in status.get("containerStatuses") or []:
-        state = container.get("state") or {}
-        if (state.get("waiting") or {}).get("reason") in (*NOT_PULLED, *NOT_CREATED, "CrashLoopBackOff"):
-            return obstacle_of(pod, container["name"])
-        if state.get("terminated") and container["name"] == CONTAINER:
-            return reason_of_end(state["terminated"])
-    return reason_of_end(status) if status.get("phase") == "Failed" else None
+    if pod is None:
+        return None
+    for container in pod.container_statuses:
+        if container.waiting.reason in (*NOT_PULLED, *NOT_CREATED, "CrashLoopBackOff"):
+            return obstacle_of(pod, container.name)
+        if container.terminated and container.name == CONTAINER:
+            return reason_of_end(container.terminated)
+    if pod.phase == "Failed":
+        return reason_of_end(Termination({"reason": pod.reason, "message": pod.message}))
+    return None
 
 
-def reason_of_end(ended: Object) -> Failure:
+def reason_of_end(ended: Termination) -> Failure:
     """Return Kubernetes' words about a container that has terminated, or about a Pod that has failed."""
-    said = ended.get("message") or f"exit code {ended.get('exitCode')}"
-    return Failure(cause=ended.get("reason") or "Error", said=said)
+    return Failure(cause=ended.reason or "Error", said=ended.message or f"exit code {ended.exit_code}")
 
 
-def obstacle_of(pod: Object | None, container: str = "") -> Failure:
+def obstacle_of(pod: Pod | None, container: str = "") -> Failure:
     """Return Kubernetes' reason why this or the first container has not started, with a remedy if one is known."""
-    status = (pod or {}).get("status") or {}
-    statuses = status.get("containerStatuses") or []
-    if pod and container:
-        statuses = [statuses_of(pod)[container]]
-    waiting = (statuses[0].get("state") or {}).get("waiting") if statuses else None
+    pod = pod or Pod()
+    status = pod.container(container) if container else next(iter(pod.container_statuses), ContainerStatus())
+    waiting = status.waiting
     if not waiting:  # the scheduler or the kubelet may have refused the Pod
-        scheduled = [each for each in status.get("conditions") or [] if each["type"] == "PodScheduled"]
-        refusal: Object = next((each for each in (status, *scheduled) if each.get("message")), {})
-        return _reason_of(refusal)
-    if waiting.get("reason") == "ContainerCreating" and not waiting.get("message"):
-        volumes = (pod or {})["spec"].get("volumes") or []
-        secrets = [volume["secret"]["secretName"] for volume in volumes if "secret" in volume]
+        refusal = pod if pod.message else pod.condition("PodScheduled")
+        return _reason_of(refusal) if refusal.message else Failure(cause="")
+    if waiting.reason == "ContainerCreating" and not waiting.message:
+        secrets = [volume.secret.name for volume in pod.volumes if volume.secret]
         among = f", among them Secret {', '.join(secrets)}" if secrets else ""
         return Failure(cause=f"ContainerCreating: the Pod may be waiting for its volumes{among}")
-    if waiting.get("reason") in NOT_PULLED and container in ("", CONTAINER):
-        return _reason_of(waiting).with_remedies(WayOut.of(where_to_copy(statuses[0]["image"])))
+    if waiting.reason in NOT_PULLED and container in ("", CONTAINER):
+        return _reason_of(waiting).with_remedies(WayOut.of(where_to_copy(status.image)))
     return _reason_of(waiting)
 
 
-def _reason_of(state: Object) -> Failure:
-    reason = state.get("reason") or ""
-    message = state.get("message") or ""
-    return Failure(cause=reason, said=message) if reason else Failure(cause=message)
+def _reason_of(state: Waiting | Pod | StatusCondition | Event) -> Failure:
+    return Failure(cause=state.reason, said=state.message) if state.reason else Failure(cause=state.message)
 
 
-async def _explained(tools: Toolbox, pod: Object | None) -> Failure:
+async def _explained(tools: Toolbox, pod: Pod | None) -> Failure:
     """A failed mount and an unfinished pull show only in Events."""
     obstacle = obstacle_of(pod)
     if pod is None or obstacle.said:
         return obstacle
     events = await events_of(tools, pod)
-    last = max(
-        events, key=lambda each: (each.get("type") == "Warning", each["metadata"]["name"]), default=None
-    )
+    last = max(events, key=lambda event: (event.type == "Warning", event.name), default=None)
     return Failure.of(obstacle, _reason_of(last) if last else "")
 
 
-async def events_of(tools: Toolbox, pod: Object) -> list[Object]:
+async def events_of(tools: Toolbox, pod: Pod) -> list[Event]:
     """Return the Events of a pod; none if they may not be listed."""
-    metadata = pod["metadata"]
     with suppress(Forbidden):
-        return await tools.cluster.find(
-            EVENT, metadata["namespace"], fields=f"involvedObject.uid={metadata['uid']}"
-        )
+        return await tools.cluster.find(EVENT, pod.namespace, fields=f"involvedObject.uid={pod.uid}")
     return []
 
 
 async def delete(
     tools: Toolbox,
     permit: ChangePermit,
-    pod: Object,
+    pod: Pod,
     *,
     grace: int | None = None,
     seconds: float = GONE_SECONDS,
 ) -> None:
     """Delete this pod, never its successor, and wait until the pod is gone."""
-    name, namespace, uid = (pod["metadata"][key] for key in ("name", "namespace", "uid"))
     with suppress(Conflict):  # the name belongs to another pod by now
         await guarded_delete(tools, permit, POD, pod, grace=grace)
-    await wait_for(tools, (POD, name, namespace), gone(uid), f"pod {name} is gone", seconds)
+    await wait_for(tools, (POD, pod.name, pod.namespace), gone(pod.uid), f"pod {pod.name} is gone", seconds)
 
 
-async def discard(tools: Toolbox, pod: Object) -> None:
+async def discard(tools: Toolbox, pod: Pod) -> None:
     """Delete a trial Pod at once. No fence is needed, because such a Pod changes nothing."""
     await guarded_delete(tools, UNFENCED, POD, pod, grace=0)
 
 
 @asynccontextmanager
-async def temporary(
-    tools: Toolbox, *manifests: Object, waits_for_quota: bool = False
-) -> AsyncIterator[Object]:
+async def temporary(tools: Toolbox, *manifests: Pod, waits_for_quota: bool = False) -> AsyncIterator[Pod]:
     """Keep a trial Pod during the block."""
     pod = await create(tools, UNFENCED, *manifests, waits_for_quota=waits_for_quota)
     try:

@@ -9,12 +9,11 @@ from contextlib import suppress
 from dataclasses import dataclass, replace
 from datetime import datetime
 
-from replace_etcd.cluster import CLAIM, NODE, POD, VOLUME, Object
+from replace_etcd.cluster import CLAIM, NODE, POD, VOLUME
 from replace_etcd.errors import Forbidden
-from replace_etcd.kubernetes.ordinals import first_ordinal
-from replace_etcd.kubernetes.placement.nodes import node_is_ready, node_of_volume
-from replace_etcd.kubernetes.placement.scheduling import HOSTNAME, labels_of
-from replace_etcd.kubernetes.shapes.pod_template import is_ready
+from replace_etcd.kubernetes.objects import ContainerStatus, Object, Pod
+from replace_etcd.kubernetes.placement.nodes import node_of_volume
+from replace_etcd.kubernetes.placement.scheduling import HOSTNAME
 from replace_etcd.runtime.gather import gather
 from replace_etcd.toolbox import Toolbox
 
@@ -39,7 +38,7 @@ class MemberPod:
     """Why the pod is not Ready; empty if it is Ready."""
     since: datetime | None
     revision: str
-    pod: Object | None = None
+    pod: Pod | None = None
     """The whole pod if it is not Ready, since a diagnosis needs it; otherwise only its name, node and state."""
 
 
@@ -52,18 +51,6 @@ class MemberPods:
 
     pods: dict[PodName, MemberPod]
     forbidden: frozenset[str]
-
-
-def pod_names(stateful_set: Object) -> list[str]:
-    """Return the names that the pods of a StatefulSet have, whether they exist or not."""
-    first, replicas = first_ordinal(stateful_set), stateful_set["spec"].get("replicas", 1)
-    return [f"{stateful_set['metadata']['name']}-{first + n}" for n in range(replicas)]
-
-
-def claim_names(stateful_set: Object, pod: str) -> list[str]:
-    """Return the names of the claims that the StatefulSet makes for a pod."""
-    templates = stateful_set["spec"].get("volumeClaimTemplates") or []
-    return [f"{template['metadata']['name']}-{pod}" for template in templates]
 
 
 async def read_member_pods(
@@ -84,7 +71,7 @@ async def read_member_pods(
         for labels in wanted:
             async for page in tools.cluster.pages(POD, namespace, labels=labels or None):
                 for pod in page:
-                    name = pod["metadata"]["namespace"], pod["metadata"]["name"]
+                    name = pod.namespace, pod.name
                     if name in containers:
                         found = _read_pod(pod, containers[name])
                         pods[name] = replace(found, pod=pod) if whole else found
@@ -110,8 +97,7 @@ async def read_ready_nodes(tools: Toolbox) -> dict[str, bool] | None:
     try:
         async for page in tools.cluster.pages(NODE):
             for node in page:
-                host = labels_of(node).get(HOSTNAME)
-                nodes |= dict.fromkeys({node["metadata"]["name"], host} - {None}, node_is_ready(node))
+                nodes |= dict.fromkeys([node.name, node.labels.get(HOSTNAME, node.name)], node.is_ready)
     except Forbidden:
         return None
     return nodes
@@ -145,43 +131,40 @@ async def find_lost_nodes(
 
 async def _only_node_of(tools: Toolbox, namespace: str, name: str) -> str:
     claim = await tools.cluster.get(CLAIM, name, namespace)
-    bound = claim["spec"].get("volumeName") if claim else None
+    bound = claim.volume_name if claim else None
     volume = await tools.cluster.get(VOLUME, bound) if bound else None
     return node_of_volume(volume, claim) if volume and claim else ""
 
 
-def _read_pod(pod: Object, container: str) -> MemberPod:
-    status, ready = pod.get("status") or {}, is_ready(pod)
-    conditions = {each["type"]: each for each in status.get("conditions") or []}
-    statuses = {each["name"]: each for each in status.get("containerStatuses") or []}
-    state = (statuses.get(container) or {}).get("state") or {}
-    since = (conditions.get("Ready") or {}).get("lastTransitionTime")
+def _read_pod(pod: Pod, container: str) -> MemberPod:
+    ready = pod.is_ready
+    status = pod.container(container)
     return MemberPod(
-        node=pod["spec"].get("nodeName") or "",
+        node=pod.node_name,
         ready=ready,
-        running="running" in state,
-        why="" if ready else _why_not_ready(pod, state, conditions)[:LONGEST_REASON],
-        since=datetime.fromisoformat(since) if since and not ready else None,
-        revision=labels_of(pod).get("controller-revision-hash", ""),
-        pod=_trimmed_pod(pod, conditions["Ready"], {"name": container, "state": state}) if ready else pod,
+        running=status.is_running,
+        why="" if ready else _why_not_ready(pod, status)[:LONGEST_REASON],
+        since=None if ready else pod.condition("Ready").changed_at,
+        revision=pod.revision or "",
+        pod=_trimmed_pod(pod, {"name": container, "state": status.state}) if ready else pod,
     )
 
 
-def _trimmed_pod(pod: Object, ready: Object, container_status: Object) -> Object:
-    metadata = {key: pod["metadata"].get(key) for key in ("name", "uid")}
-    spec = {"nodeName": pod["spec"].get("nodeName")}
-    status = {"conditions": [ready], "containerStatuses": [container_status]}
-    return {"metadata": metadata, "spec": spec, "status": status}
+def _trimmed_pod(pod: Pod, container_status: Object) -> Pod:
+    metadata = {"name": pod.name, "uid": pod.uid}
+    status = {"conditions": [pod.condition("Ready").json], "containerStatuses": [container_status]}
+    return Pod({"metadata": metadata, "spec": {"nodeName": pod.node_name}, "status": status})
 
 
-def _why_not_ready(pod: Object, state: Object, conditions: Object) -> str:
+def _why_not_ready(pod: Pod, status: ContainerStatus) -> str:
     """Return the most fundamental reason why the pod is not Ready, quoting Kubernetes."""
-    if pod["metadata"].get("deletionTimestamp"):
+    if pod.is_terminating:
         return "its pod is being deleted"
-    scheduled = conditions.get("PodScheduled")
-    if scheduled and scheduled["status"] != "True":
-        return f"its pod is not scheduled: {scheduled.get('message') or scheduled.get('reason') or 'no reason given'}"
-    for kind in ("waiting", "terminated"):
-        if kind in state:
-            return f"its container is {kind}: {state[kind].get('reason') or 'no reason given'}"
+    scheduled = pod.condition("PodScheduled")
+    if scheduled and not scheduled.is_true:
+        return f"its pod is not scheduled: {scheduled.message or scheduled.reason or 'no reason given'}"
+    if status.is_waiting:
+        return f"its container is waiting: {status.waiting.reason or 'no reason given'}"
+    if status.has_terminated:
+        return f"its container is terminated: {status.terminated.reason or 'no reason given'}"
     return "its pod is not Ready"

@@ -8,17 +8,11 @@ is never released, and its reclaim policy never applies.
 import asyncio
 from dataclasses import dataclass
 
-from replace_etcd.cluster import CLAIM, POD, VOLUME, Kind, Object, Patch
+from replace_etcd.cluster import CLAIM, POD, VOLUME, Kind, Patch
 from replace_etcd.errors import NotYet, PreconditionFailed
 from replace_etcd.kubernetes.edits.kept_volume import POLICY
-from replace_etcd.kubernetes.edits.patches import (
-    ChangePermit,
-    added,
-    annotations_of,
-    guarded_delete,
-    guarded_patch,
-    replaced,
-)
+from replace_etcd.kubernetes.edits.patches import ChangePermit, added, guarded_delete, guarded_patch, replaced
+from replace_etcd.kubernetes.objects import Claim, PersistentVolume, Pod, R, Resource
 from replace_etcd.kubernetes.pods import lifecycle
 from replace_etcd.kubernetes.pods.volume_trial import is_of_volume_trial, volume_trial_name
 from replace_etcd.kubernetes.waits import until_gone
@@ -39,22 +33,23 @@ class NextVolume:
     permit: ChangePermit
     target: ReplacementTarget
 
-    async def pod(self) -> Object | None:
+    async def pod(self) -> Pod | None:
         """Read the trial's Pod."""
         return await self._own(POD, volume_trial_name(self.target, self.tools.settings))
 
-    async def claim(self) -> Object | None:
+    async def claim(self) -> Claim | None:
         """Read the trial's claim."""
         return await self._own(CLAIM, self.target.trial_claim)
 
-    async def create(self, kind: Kind, manifest: Object) -> Object:
+    async def create(self, kind: Kind[R], manifest: R) -> R:
         """Create the trial's claim or Pod; `PreconditionFailed` if somebody else's object has the name."""
-        name = manifest["metadata"]["name"]
+        name = manifest.name
         found = await self.tools.cluster.get(kind, name, self.target.user_cluster)
         if found is not None and not is_of_volume_trial(found):
             raise PreconditionFailed(f"there is a {kind.kind} {name} that this replacement did not create")
         if found is None and kind is POD:
-            return await lifecycle.create(self.tools, self.permit, manifest, waits_for_quota=False)
+            pod = await lifecycle.create(self.tools, self.permit, Pod(manifest), waits_for_quota=False)
+            return kind.view(pod)
         if found is None:
             await self.permit.check_before_change()
             found = await self.tools.cluster.create(kind, manifest, self.target.user_cluster)
@@ -64,14 +59,14 @@ class NextVolume:
     async def borrow_reserved(self) -> None:
         """Reserve for the trial's claim the volumes that are reserved for the member's next claim."""
         for volume in await self._referring_to(self.target.claim):
-            if not volume["spec"]["claimRef"].get("uid"):
-                noted = annotations_of(volume) | {WAS_RESERVED: self.target.claim}
+            if not volume.claim.uid:
+                noted = volume.annotations | {WAS_RESERVED: self.target.claim}
                 await self._refer(volume, self.target.trial_claim, noted)
 
     async def pass_on(self) -> None:
         """Reserve the trial's volume for the member's next claim, and begin to delete the trial."""
         for volume in await self._referring_to(self.target.trial_claim):
-            if volume["spec"]["claimRef"].get("uid"):
+            if volume.claim.uid:
                 await self._refer(volume, self.target.claim, _without_note(volume))
         await self._delete(POD, await self.pod())
         await self._delete(CLAIM, await self.claim())
@@ -88,15 +83,14 @@ class NextVolume:
             each for each in await self._referring_to(self.target.trial_claim) if not _is_provisioned(each)
         ]
         for volume in volumes:
-            await self._refer(volume, annotations_of(volume).get(WAS_RESERVED, ""), _without_note(volume))
-        return [volume["metadata"]["name"] for volume in volumes]
+            await self._refer(volume, volume.annotations.get(WAS_RESERVED, ""), _without_note(volume))
+        return [volume.name for volume in volumes]
 
     async def delete_pod(self) -> None:
         """Delete the trial's Pod, and wait until it is gone."""
         if pod := await self.pod():
             await self._delete(POD, pod)
-            place = (pod["metadata"][key] for key in ("name", "namespace", "uid"))
-            await until_gone(self.tools, POD, *place, seconds=GONE_SECONDS)
+            await until_gone(self.tools, POD, pod.name, pod.namespace, pod.uid, seconds=GONE_SECONDS)
 
     async def until_deleted(self) -> None:
         """Wait until the trial's Pod and claim are gone. The claim is polled, which needs no permission to watch."""
@@ -112,48 +106,47 @@ class NextVolume:
         """Let only a volume that was provisioned for the trial be deleted with the trial's claim."""
         for volume in await self._referring_to(self.target.trial_claim):
             if not _is_provisioned(volume):
-                await self._refer(volume, self.target.trial_claim, annotations_of(volume))
-            elif volume["spec"][POLICY] != "Delete":
+                await self._refer(volume, self.target.trial_claim, volume.annotations)
+            elif volume.reclaim_policy != "Delete":
                 await self._patch(volume, [replaced(f"/spec/{POLICY}", "Delete")])
 
-    async def _referring_to(self, claim: str) -> list[Object]:
-        wanted = {"namespace": self.target.user_cluster, "name": claim}
+    async def _referring_to(self, claim: str) -> list[PersistentVolume]:
+        wanted = (self.target.user_cluster, claim)
         volumes = await self.tools.cluster.find(VOLUME)
-        return [each for each in volumes if wanted.items() <= (each["spec"].get("claimRef") or {}).items()]
+        return [volume for volume in volumes if (volume.claim.namespace, volume.claim.name) == wanted]
 
-    async def _refer(self, volume: Object, claim: str, annotations: dict[str, str]) -> None:
+    async def _refer(self, volume: PersistentVolume, claim: str, annotations: dict[str, str]) -> None:
         """Reserve the volume for the next claim of this name; without a name, for none."""
         reference = {"namespace": self.target.user_cluster, "name": claim}
-        if volume["spec"]["claimRef"] == reference:
+        if volume.claim.json == reference:
             return
         change = (
             replaced("/spec/claimRef", reference) if claim else {"op": "remove", "path": "/spec/claimRef"}
         )
         await self._patch(volume, [change, added("/metadata/annotations", annotations)])
 
-    async def _patch(self, volume: Object, operations: Patch) -> None:
-        def decide(found: Object | None) -> Patch:
-            if found is not None and found["spec"].get("claimRef") != volume["spec"]["claimRef"]:
-                raise NotYet(f"the claim of PersistentVolume {found['metadata']['name']} has just changed")
+    async def _patch(self, volume: PersistentVolume, operations: Patch) -> None:
+        def decide(found: PersistentVolume | None) -> Patch:
+            if found is not None and found.claim != volume.claim:
+                raise NotYet(f"the claim of PersistentVolume {found.name} has just changed")
             return operations
 
-        name = volume["metadata"]["name"]
-        await guarded_patch(self.tools, self.permit, VOLUME, name, None, change=decide, found=volume)
+        await guarded_patch(self.tools, self.permit, VOLUME, volume.name, None, change=decide, found=volume)
 
-    async def _own(self, kind: Kind, name: str) -> Object | None:
+    async def _own(self, kind: Kind[R], name: str) -> R | None:
         found = await self.tools.cluster.get(kind, name, self.target.user_cluster)
         return found if found is not None and is_of_volume_trial(found) else None
 
-    async def _delete(self, kind: Kind, found: Object | None) -> None:
-        if found is not None and "deletionTimestamp" not in found["metadata"]:
+    async def _delete(self, kind: Kind[Resource], found: Resource | None) -> None:
+        if found is not None and not found.is_terminating:
             await guarded_delete(self.tools, self.permit, kind, found)
 
 
-def _is_provisioned(volume: Object) -> bool:
+def _is_provisioned(volume: PersistentVolume) -> bool:
     """Whether the volume was created for its claim. A provisioner names such a volume after the claim's UID."""
-    uid = volume["spec"]["claimRef"].get("uid")
-    return bool(uid) and uid in volume["metadata"]["name"]
+    uid = volume.claim.uid
+    return bool(uid) and uid in volume.name
 
 
-def _without_note(volume: Object) -> dict[str, str]:
-    return {key: value for key, value in annotations_of(volume).items() if key != WAS_RESERVED}
+def _without_note(volume: PersistentVolume) -> dict[str, str]:
+    return {key: value for key, value in volume.annotations.items() if key != WAS_RESERVED}

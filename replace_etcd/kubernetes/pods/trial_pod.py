@@ -12,18 +12,12 @@ import posixpath
 from collections.abc import AsyncIterator, Iterator
 from contextlib import asynccontextmanager
 
-from replace_etcd.cluster import CLAIM, NODE, POD, Condition, Object
+from replace_etcd.cluster import CLAIM, NODE, POD, Condition
 from replace_etcd.errors import NotStarted
+from replace_etcd.kubernetes.objects import Container, ContainerStatus, Object, Pod, Termination
 from replace_etcd.kubernetes.pods import lifecycle
 from replace_etcd.kubernetes.pods.lifecycle import NOT_CREATED, NOT_PULLED
-from replace_etcd.kubernetes.pods.new_pod import all_containers
-from replace_etcd.kubernetes.pods.utility_pod import (
-    mounts_data,
-    pod_manifest,
-    statuses_of,
-    unused_probes,
-    utility_pod,
-)
+from replace_etcd.kubernetes.pods.utility_pod import mounts_data, pod_manifest, unused_probes, utility_pod
 from replace_etcd.kubernetes.shapes.pod_template import owner_reference
 from replace_etcd.models.recovery import Target
 from replace_etcd.models.target import UNSEEN, ReplacementTarget
@@ -86,14 +80,14 @@ def owner_of_trial(claim: str, claim_uid: str, node: str, node_uid: str) -> Obje
     return owner | {"controller": True}
 
 
-def trial_pod(target: ReplacementTarget, settings: Settings) -> Object:
+def trial_pod(target: ReplacementTarget, settings: Settings) -> Pod:
     """Return the manifest of the trial Pod, with the utility Pod's node, image, user and, if possible, volume."""
     owner = owner_of_trial(target.claim, target.claim_uid, target.node, target.node_uid)
-    spec = utility_pod(target.model_copy(update={"member_labels": {}}), settings, RUN, 0)["spec"]
-    (container,) = spec["containers"]
-    volume = spec["volumes"][0] if can_mount_volume(target) else {"name": "data", "emptyDir": {}}
-    spec |= {
-        "containers": [container | {"volumeMounts": container["volumeMounts"][:1]}],
+    utility = utility_pod(target.model_copy(update={"member_labels": {}}), settings, RUN, 0)
+    (container,) = utility.containers
+    volume = utility.volumes[0].json if can_mount_volume(target) else {"name": "data", "emptyDir": {}}
+    spec = utility.spec | {
+        "containers": [container.json | {"volumeMounts": [container.mounts[0].json]}],
         "volumes": [volume],
         "restartPolicy": "Never",
         "activeDeadlineSeconds": LIFE_SECONDS + seconds_to_read(target.database_bytes),
@@ -104,15 +98,15 @@ def trial_pod(target: ReplacementTarget, settings: Settings) -> Object:
     return pod_manifest(name, target, settings, spec, labels={LABEL: "image"}, ownerReferences=[owner])
 
 
-def is_trial(pod: Object) -> bool:
+def is_trial(pod: Pod) -> bool:
     """Whether this is a trial Pod."""
-    return LABEL in (pod["metadata"].get("labels") or {})
+    return LABEL in pod.labels
 
 
-def must_run(pod: Object) -> None:
+def must_run(pod: Pod) -> None:
     """Raise `NotStarted` if the trial Pod has failed."""
     if failure := lifecycle.failure_of(pod):
-        raise NotStarted(failure.prefixed(f"pod {pod['metadata']['name']} does not run"))
+        raise NotStarted(failure.prefixed(f"pod {pod.name} does not run"))
 
 
 async def delete_left_over(tools: Toolbox, name: str, namespace: str) -> None:
@@ -124,11 +118,11 @@ async def delete_left_over(tools: Toolbox, name: str, namespace: str) -> None:
 
 @asynccontextmanager
 async def started(
-    tools: Toolbox, manifest: Object, ends: Condition = lambda _: False
-) -> AsyncIterator[Object]:
+    tools: Toolbox, manifest: Pod, ends: Condition[Pod] = lambda _: False
+) -> AsyncIterator[Pod]:
     """Create the Pod, yield it once it runs, has failed or `ends` the wait, and delete it; `NotYet` on a timeout."""
 
-    def is_decided(found: Object | None) -> bool:
+    def is_decided(found: Pod | None) -> bool:
         return lifecycle.has_started_or_failed(found) or ends(found)
 
     async with lifecycle.temporary(tools, manifest) as pod:
@@ -136,56 +130,53 @@ async def started(
 
 
 async def outcome_of(
-    tools: Toolbox, *manifests: Object, condition: Condition, waits_for_quota: bool = False
-) -> Object:
+    tools: Toolbox, *manifests: Pod, condition: Condition[Pod], waits_for_quota: bool = False
+) -> Pod:
     """Run the first of these trial Pods that is admitted, and return the Pod as it was when the condition held."""
-    metadata = manifests[0]["metadata"]
-    await delete_left_over(tools, metadata["name"], metadata["namespace"])
+    await delete_left_over(tools, manifests[0].name, manifests[0].namespace)
     async with lifecycle.temporary(tools, *manifests, waits_for_quota=waits_for_quota) as pod:
         return await lifecycle.until(tools, pod, condition, "has a result", START_SECONDS)
 
 
-def unproved_images(pod: Object, old: Object, node: str) -> dict[str, str]:
+def unproved_images(pod: Pod, old: Pod, node: str) -> dict[str, str]:
     """Return the containers that need a trial, each with the reason why the old pod does not prove that it starts."""
-    had = {each["name"]: each.get("image") for each in all_containers(old["spec"])}
-    statuses, found = statuses_of(old), {}
-    for container in all_containers(pod["spec"]):
-        name, image = container["name"], container["image"]
-        if old["spec"].get("nodeName") != node or had.get(name) != image or not _has_run(statuses.get(name)):
+    had = {container.name: container.image for container in old.all_containers}
+    found = {}
+    for container in pod.all_containers:
+        name, image = container.name, container.image
+        if old.node_name != node or had.get(name) != image or not _has_run(old.container(name)):
             found[name] = f"the old pod does not show that {image} runs on {node}"
-        elif container.get("imagePullPolicy") == "Always":
+        elif container.image_pull_policy == "Always":
             found[name] = f"{image} is pulled for each start"
     return found
 
 
-def _has_run(status: Object | None) -> bool:
-    state, last = (status or {}).get("state") or {}, (status or {}).get("lastState") or {}
-    if (state.get("waiting") or {}).get("reason") in START_FAILURES:
+def _has_run(status: ContainerStatus) -> bool:
+    if status.waiting.reason in START_FAILURES:
         return False
-    ended = state.get("terminated") or last.get("terminated")
-    return "running" in state or (ended is not None and ended.get("reason") not in NOT_RUN)
+    ended = status.last_termination
+    return status.is_running or (bool(ended) and ended.reason not in NOT_RUN)
 
 
-def image_trial(pod: Object, target: Target, settings: Settings, *, node: str, owner: Object) -> Object:
+def image_trial(pod: Pod, target: Target, settings: Settings, *, node: str, owner: Object) -> Pod:
     """Return the manifest of the image trial Pod for the new `pod`; init containers become regular containers."""
-    spec, etcd = pod["spec"], target.container
-    volumes = [volume for volume in spec["volumes"] if not _WITHOUT_DATA.isdisjoint(volume)]
-    kept = {volume["name"] for volume in volumes}
+    volumes = [volume for volume in pod.volumes if volume.source_type in _WITHOUT_DATA]
+    kept = {volume.name for volume in volumes}
     containers = [
         {
-            **{field: each[field] for field in _COPIED_CONTAINER_FIELDS if field in each},
-            "command": version_command(each) if each["name"] == etcd else [NO_PROGRAM],
-            "volumeMounts": [mount for mount in each.get("volumeMounts") or [] if mount["name"] in kept],
+            **container.only(*_COPIED_CONTAINER_FIELDS),
+            "command": version_command(container) if container.name == target.container else [NO_PROGRAM],
+            "volumeMounts": [mount.json for mount in container.mounts if mount.name in kept],
             "terminationMessagePolicy": "FallbackToLogsOnError",
             **unused_probes(),
         }
-        for each in all_containers(spec)
+        for container in pod.all_containers
     ]
     trial = {
-        **{field: spec[field] for field in _COPIED_POD_FIELDS if field in spec},
+        **pod.spec_fields(*_COPIED_POD_FIELDS),
         "nodeName": node,  # another replacement may have cordoned the node
         "containers": containers,
-        "volumes": volumes,
+        "volumes": [volume.json for volume in volumes],
         "restartPolicy": "Never",
         "automountServiceAccountToken": False,
         "activeDeadlineSeconds": LIFE_SECONDS,
@@ -194,54 +185,53 @@ def image_trial(pod: Object, target: Target, settings: Settings, *, node: str, o
     return pod_manifest(name, target, settings, trial, labels={LABEL: "template"}, ownerReferences=[owner])
 
 
-def version_command(container: Object) -> list[str]:
+def version_command(container: Container) -> list[str]:
     """Return `etcd --version` if the container runs etcd directly, and otherwise `etcdctl version`."""
-    program = (container.get("command") or [""])[0]
+    program = (container.command or [""])[0]
     return [program, "--version"] if posixpath.basename(program) == "etcd" else ["etcdctl", "version"]
 
 
-def without_requests(trial: Object) -> Object:
+def without_requests(trial: Pod) -> Pod:
     """Return the trial Pod with resource requests of zero, so that it fits on the node beside the old pod."""
     containers = []
-    for each in trial["spec"]["containers"]:
-        resources = each.get("resources") or {}
-        stated = {*(resources.get("requests") or {}), *(resources.get("limits") or {})}
+    for container in trial.containers:
+        resources = container.resources
+        stated = {*resources.requests, *resources.limits}
         zero = dict.fromkeys(stated & {"cpu", "memory", "ephemeral-storage"}, "0")
-        requests = {**(resources.get("requests") or {}), **zero}
-        containers.append({**each, "resources": {**resources, "requests": requests}})
-    return {**trial, "spec": {**trial["spec"], "containers": containers}}
+        requests = resources.requests | zero
+        containers.append(container.with_fields({"resources": resources.json | {"requests": requests}}))
+    return trial.with_containers(containers)
 
 
-def has_result(trial: Object | None) -> bool:
+def has_result(trial: Pod | None) -> bool:
     """Whether every container of the trial has ended or cannot start, or the kubelet has rejected the Pod."""
-    if trial is None or (trial.get("status") or {}).get("phase") == "Failed":
+    if trial is None or trial.phase == "Failed":
         return True
-    return all(_result(trial, each["name"]) for each in _own_containers(trial))
+    return all(_result(trial, container.name) for container in _own_containers(trial))
 
 
-def failures(trial: Object) -> Iterator[str]:
+def failures(trial: Pod) -> Iterator[str]:
     """Yield Kubernetes' reason for each container of the trial Pod that could not start."""
-    status = trial.get("status") or {}
-    if status.get("phase") == "Failed" and status.get("reason"):
-        yield f"the kubelet rejects the pod: {status['reason']}: {status.get('message', '')}"
+    if trial.phase == "Failed" and trial.reason:
+        yield f"the kubelet rejects the pod: {trial.reason}: {trial.message}"
         return
     for container in _own_containers(trial):
-        result = _result(trial, container["name"])
-        message = str(result.get("message") or "").strip()[-300:]
-        is_expected = container["command"] == [NO_PROGRAM] and ("exitCode" in result or NO_PROGRAM in message)
-        if result.get("exitCode") != 0 and not is_expected:
-            detail = message or f"exit code {result.get('exitCode')}"
-            yield f"container {container['name']} ({container['image']}): {result.get('reason', 'no status')}: {detail}"
+        result = _result(trial, container.name)
+        message = result.message.strip()[-300:]
+        has_exited = result.exit_code is not None
+        is_expected = container.command == [NO_PROGRAM] and (has_exited or NO_PROGRAM in message)
+        if result.exit_code != 0 and not is_expected:
+            detail = message or f"exit code {result.exit_code}"
+            yield f"container {container.name} ({container.image}): {result.reason or 'no status'}: {detail}"
 
 
-def _own_containers(trial: Object) -> list[Object]:
+def _own_containers(trial: Pod) -> list[Container]:
     """Return the containers of the trial, without those that a webhook has added."""
-    containers = trial["spec"]["containers"]
     of_a_trial = (NO_PROGRAM, "--version", "version")
-    return [each for each in containers if (each.get("command") or [""])[-1] in of_a_trial]
+    return [container for container in trial.containers if (container.command or [""])[-1] in of_a_trial]
 
 
-def _result(trial: Object, container: str) -> Object:
-    state = statuses_of(trial).get(container, {}).get("state") or {}
-    waiting: Object = state.get("waiting") or {}
-    return waiting if waiting.get("reason") in START_FAILURES else state.get("terminated") or {}
+def _result(trial: Pod, container: str) -> Termination:
+    """A container that cannot start has a result without an exit code."""
+    status = trial.container(container)
+    return Termination(status.waiting) if status.waiting.reason in START_FAILURES else status.terminated

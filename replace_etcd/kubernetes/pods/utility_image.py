@@ -9,7 +9,16 @@ import re
 from collections.abc import Awaitable, Callable, Iterable
 from typing import Any
 
-from replace_etcd.cluster import Object
+from replace_etcd.kubernetes.objects import (
+    Container,
+    LabelSelector,
+    Object,
+    Pod,
+    PodSecurityContext,
+    PodTemplate,
+    Resource,
+    StatefulSet,
+)
 from replace_etcd.kubernetes.placement.scheduling import matches_labels
 from replace_etcd.kubernetes.quantity import QUANTITY, quantity
 from replace_etcd.kubernetes.shapes.known_shapes import KUBECEPTION, recognise
@@ -32,57 +41,59 @@ NOT_ADMITTED = WayOut.of(
 ).then_start_again()
 
 
-def pod_fields(template: Object) -> Object:
+def pod_fields(template: PodTemplate) -> Object:
     """Return the fields of the template's spec on which admission, scheduling and the pull of an image depend."""
-    return {name: template[name] for name in OF_POD if template.get(name) not in (None, "")}
+    return {name: value for name, value in template.spec_fields(*OF_POD).items() if value not in (None, "")}
 
 
-def pod_labels(stateful_set: Object, policies: Iterable[Object]) -> dict[str, str]:
+def pod_labels(stateful_set: StatefulSet, policies: Iterable[Resource]) -> dict[str, str]:
     """Return the keys of etcd's labels, which admission policies may require.
 
     A label that selects etcd's pods gets another value, unless one of these NetworkPolicies needs etcd's value. Even
     then it does, if the Pod could otherwise keep a member from being scheduled.
     """
-    template = stateful_set["spec"]["template"]
-    own: dict[str, str] = template.get("metadata", {}).get("labels") or {}
+    template = stateful_set.template
+    own = template.labels
 
-    def keys_in(value: Any, field: str) -> set[str]:
-        if isinstance(value, dict) and value.get(field) and matches_labels(value[field], own):
-            expressions = value[field].get("matchExpressions") or []
-            return {*(value[field].get("matchLabels") or {}), *(each["key"] for each in expressions)}
+    def keys_in(value: object, field: str) -> set[str]:
+        selector = LabelSelector(value.get(field) or {}) if isinstance(value, dict) else None
+        if selector and matches_labels(selector, own):
+            return {*selector.labels, *(expression.key for expression in selector.expressions)}
         parts = value.values() if isinstance(value, dict) else value if isinstance(value, list) else ()
         return {key for part in parts for key in keys_in(part, field)}
 
-    apart = (template["spec"].get("affinity") or {}).get("podAntiAffinity") or {}
-    repelling = keys_in(apart.get("requiredDuringSchedulingIgnoredDuringExecution"), "labelSelector")
-    selecting = keys_in(stateful_set["spec"], "selector") - keys_in([*policies], "podSelector")
+    repelling = keys_in([term.json for term in template.affinity.excluded_pods], "labelSelector")
+    needed = keys_in([policy.json for policy in policies], "podSelector")
+    selecting = keys_in(stateful_set.spec, "selector") - needed
     return own | dict.fromkeys(own.keys() & (selecting | repelling), "replace-etcd")
 
 
-def security_contexts(of_pod: Object, container: Object, *, as_root: bool = True) -> dict[str, Object]:
+def security_contexts(
+    of_pod: PodSecurityContext, container: Container, *, as_root: bool = True
+) -> dict[str, Object]:
     """Return the security contexts of etcd's pod and container.
 
     With `as_root`, the container runs as root if the contexts name no user and do not forbid root.
     """
-    own = container.get("securityContext") or {}
-    both = of_pod | own
-    if as_root and "runAsUser" not in both and not both.get("runAsNonRoot"):
+    own = container.security_context.json
+    both = of_pod.with_fields(own)
+    if as_root and both.user is None and not both.is_non_root:
         own = own | {"runAsUser": ROOT}
-    return {"pod": of_pod, "container": own}
+    return {"pod": of_pod.json, "container": own}
 
 
-def resource_choices(template: Object, container: Object, refusals: str = "") -> list[Object]:
+def resource_choices(template: PodTemplate, container: Container, refusals: str = "") -> list[Object]:
     """Return the `resources` to try for a Pod of ours until one is admitted: the smallest first, etcd's own last.
 
     A request of zero satisfies a ResourceQuota that requires requests, and fits into a full quota and onto a full node.
     The bounds of a LimitRange are parsed from the `refusals` of earlier choices, because the worker has no permission
     to list LimitRanges.
     """
-    of_pod, of_container = template.get("resources") or {}, container.get("resources") or {}
+    of_pod, of_container = template.resources, container.resources
     own = {
         part: {
             name: amount
-            for name, amount in ((of_pod.get(part) or {}) | (of_container.get(part) or {})).items()
+            for name, amount in (of_pod.quantities(part) | of_container.quantities(part)).items()
             if name in (*SMALL, "ephemeral-storage")
         }
         for part in ("requests", "limits")
@@ -104,11 +115,11 @@ def resource_choices(template: Object, container: Object, refusals: str = "") ->
 
 
 def utility_image_fields(
-    stateful_set: Object,
-    container: Object,
-    pods: Iterable[Object],
+    stateful_set: StatefulSet,
+    container: Container,
+    pods: Iterable[Pod],
     settings: Settings,
-    policies: Iterable[Object] = (),
+    policies: Iterable[Resource] = (),
     *,
     has_tools: bool = False,
 ) -> dict[str, Any]:
@@ -116,29 +127,27 @@ def utility_image_fields(
 
     `policies` are the NetworkPolicies of the namespace, and `has_tools` says that etcd's image has our tools.
     """
-    template, product = stateful_set["spec"]["template"]["spec"], recognise(stateful_set, container)[0].name
-    of_settings = stateful_set["metadata"]["name"] == settings.stateful_set
+    template, product = stateful_set.template, recognise(stateful_set, container)[0].name
+    of_settings = stateful_set.name == settings.stateful_set
     is_of_vendor = product == KUBECEPTION or (of_settings and not product)
     # If the template sets no user, the vendor's etcd and utility images share one, and other etcd images run as root.
     is_set = "utility_image" in settings.model_fields_set
     is_own = has_tools and not is_set
-    of_pod = template.get("securityContext") or {}
-    contexts = security_contexts(of_pod, container, as_root=not (is_of_vendor or is_own))
-    image = settings.utility_image if is_set else container["image"] if is_own else PUBLIC_UTILITY_IMAGE
-    statuses = [each for pod in pods for each in (pod.get("status") or {}).get("containerStatuses") or []]
+    contexts = security_contexts(template.security_context, container, as_root=not (is_of_vendor or is_own))
+    image = settings.utility_image if is_set else container.image if is_own else PUBLIC_UTILITY_IMAGE
     # A kubelet reports the user of a container from Kubernetes 1.33 on.
-    users = [each.get("user", {}).get("linux") for each in statuses if each["name"] == container["name"]]
+    users = [pod.container(container.name).user for pod in pods]
     return {
         "utility_image": "" if is_of_vendor else image,
         "security_contexts": contexts if any(contexts.values()) else {},
         "pod_fields": pod_fields(template),
-        "image_user": next((int(user["uid"]) for user in users if user), ROOT),
+        "image_user": next((user for user in users if user is not None), ROOT),
         "pod_labels": pod_labels(stateful_set, policies),
     }
 
 
 async def smallest_admitted(
-    template: Object, container: Object, refusal_of: Callable[[Object], Awaitable[str]]
+    template: PodTemplate, container: Container, refusal_of: Callable[[Object], Awaitable[str]]
 ) -> tuple[Object, str]:
     """Return the smallest `resources` that a dry run admits, and ""; or else the first choice and its refusal."""
     tried, refusals = list[Object](), list[str]()

@@ -7,7 +7,15 @@ import posixpath
 from collections.abc import Sequence
 from typing import Any
 
-from replace_etcd.cluster import Object
+from replace_etcd.kubernetes.objects import (
+    Container,
+    ContainerStatus,
+    EnvVar,
+    Object,
+    Pod,
+    SecurityContext,
+    Volume,
+)
 from replace_etcd.kubernetes.placement.scheduling import HOSTNAME
 from replace_etcd.kubernetes.shapes.data_directory import reaches_data
 from replace_etcd.kubernetes.shapes.etcdctl_access import PASSWORD_FILE, documented_access
@@ -56,7 +64,7 @@ def mounts_data(target: ReplacementTarget) -> bool:
     return target.data_volume.outlives_pod and not target.volume_to_leave
 
 
-def uses_data(pod: Object, target: ReplacementTarget) -> bool:
+def uses_data(pod: Pod, target: ReplacementTarget) -> bool:
     """Whether the pod may use the directories that the wipe empties."""
     return reaches_data(pod, target.data_volume, [target.data_path, target.log_path], node=target.node)
 
@@ -71,10 +79,10 @@ def access_in_utility_pod(target: Target, settings: Settings) -> EtcdctlAccess:
     return (target.etcdctl or documented_access(settings)).model_copy(update=update)
 
 
-def credentials_of_client(target: Target) -> list[Object]:
+def credentials_of_client(target: Target) -> list[EnvVar]:
     """Return the variable that names the file with root's password, if `client_secret` has one."""
     file = f"{CLIENT_DIRECTORY}/{target.client_password_key}"
-    return [{"name": PASSWORD_FILE, "value": file}] if target.client_password_key else []
+    return [EnvVar({"name": PASSWORD_FILE, "value": file})] if target.client_password_key else []
 
 
 def utility_pod(
@@ -82,8 +90,8 @@ def utility_pod(
     settings: Settings,
     run: str,
     generation: int,
-    credentials: Sequence[Object] = (),
-) -> Object:
+    credentials: Sequence[EnvVar] = (),
+) -> Pod:
     """Return the manifest of the Pod that mounts the failed member's volume on its node, which may be cordoned.
 
     If that volume is abandoned on a dead node, the Pod runs on a survivor's node and serves only for the snapshot.
@@ -92,7 +100,7 @@ def utility_pod(
     container = {
         "name": CONTAINER,
         **common_container_fields(target, settings),
-        "env": [*variables_of_guards(run), *credentials],
+        "env": [*variables_of_guards(run), *(variable.json for variable in credentials)],
         "volumeMounts": [
             {"name": "data", "mountPath": DATA},
             *certificate_mounts(target, settings),
@@ -131,10 +139,10 @@ def labels_of_run(run: str, generation: int) -> dict[str, str]:
     return {RUN_LABEL: run, "replace-etcd/generation": str(generation)}
 
 
-def has_source(volume: Object, source: Object) -> bool:
+def has_source(volume: Volume, source: Object) -> bool:
     """Whether a Pod's volume has this source, apart from fields that are empty or that the API server has added."""
     return all(
-        volume.get(kind, {}).get(key, "") == value
+        volume.json.get(kind, {}).get(key, "") == value
         for kind, fields in source.items()
         for key, value in fields.items()
     )
@@ -145,7 +153,7 @@ def takes_place_of_member(target: ReplacementTarget) -> bool:
     return bool(target.member_labels) and not target.volume_to_leave
 
 
-def pod_manifest(name: str, target: Target, settings: Settings, spec: Object, **metadata: Any) -> Object:
+def pod_manifest(name: str, target: Target, settings: Settings, spec: Object, **metadata: Any) -> Pod:
     """Return the manifest of a Pod of ours. It is never Ready, so no budget counts it as a healthy member."""
     metadata |= {
         "name": name,
@@ -153,29 +161,21 @@ def pod_manifest(name: str, target: Target, settings: Settings, spec: Object, **
         "labels": target.pod_labels | settings.pod_labels | metadata.get("labels", {}),
         "annotations": metadata.get("annotations", {}) | LEFT_ALONE | settings.pod_annotations,
     }
-    gates = [{"conditionType": "replace-etcd/never-ready"}]
-    return {"apiVersion": "v1", "kind": "Pod", "metadata": metadata, "spec": spec | {"readinessGates": gates}}
+    gated = spec | {"readinessGates": [{"conditionType": "replace-etcd/never-ready"}]}
+    return Pod({"apiVersion": "v1", "kind": "Pod", "metadata": metadata, "spec": gated})
 
 
-def has_started(pod: Object | None) -> bool:
+def has_started(pod: Pod | None) -> bool:
     """Whether all containers of a Pod of ours run, and its node reports that."""
-    if pod is None or pod["metadata"].get("deletionTimestamp"):
+    if pod is None or pod.is_terminating:
         return False
-    statuses = statuses_of(pod)
-    return all(_has_started(each, statuses.get(each["name"], {})) for each in pod["spec"]["containers"])
+    return all(_has_started(container, pod.container(container.name)) for container in pod.containers)
 
 
-def _has_started(container: Object, status: Object) -> bool:
+def _has_started(container: Container, status: ContainerStatus) -> bool:
     """A container of ours can be used before its first probe; an injected proxy has to be ready."""
-    is_ours = (container.get("livenessProbe") or {}).get("initialDelaySeconds") == NEVER
-    return "running" in (status.get("state") or {}) if is_ours else bool(status.get("ready"))
-
-
-def statuses_of(pod: Object) -> dict[str, Object]:
-    """Return the statuses of a pod's containers and init containers, by name."""
-    status = pod.get("status") or {}
-    both = [*(status.get("initContainerStatuses") or []), *(status.get("containerStatuses") or [])]
-    return {each["name"]: each for each in both}
+    is_ours = container.liveness_probe.initial_delay_seconds == NEVER
+    return status.is_running if is_ours else status.is_ready
 
 
 def unused_probes() -> Object:
@@ -201,7 +201,8 @@ def common_pod_fields(target: Target) -> Object:
 def common_container_fields(target: Target, settings: Settings) -> Object:
     """Return the container fields that all our Pods share. They run as etcd's user, to read and delete its files."""
     context = target.security_contexts.get("container", {})
-    if target.image_user and "runAsUser" not in target.security_contexts.get("pod", {}) | context:
+    both = SecurityContext(target.security_contexts.get("pod", {}) | context)
+    if target.image_user and both.user is None:
         context = context | {"runAsUser": target.image_user}
     return {
         "image": target.utility_image or settings.utility_image,

@@ -6,9 +6,9 @@ treats like the member's pod. It lacks the member's labels, because the old pod 
 
 import copy
 
-from replace_etcd.cluster import Object
-from replace_etcd.kubernetes.placement.resources import demands, lasting_containers
-from replace_etcd.kubernetes.placement.scheduling import HOSTNAME, labels_of, required
+from replace_etcd.kubernetes.objects import Claim, Node, NodeSelectorTerm, Object, Pod, Resource, StatefulSet
+from replace_etcd.kubernetes.placement.resources import demands
+from replace_etcd.kubernetes.placement.scheduling import HOSTNAME
 from replace_etcd.kubernetes.pods.trial_pod import RUN
 from replace_etcd.kubernetes.pods.utility_pod import pod_manifest, utility_pod, utility_pod_name
 from replace_etcd.models.target import ReplacementTarget
@@ -16,6 +16,7 @@ from replace_etcd.settings import Settings
 
 LABEL = "replace-etcd/next-volume"
 POD_NAME = "statefulset.kubernetes.io/pod-name"
+REQUIRED = "requiredDuringSchedulingIgnoredDuringExecution"
 SCHEDULING_FIELDS = ("nodeSelector", "tolerations", "priorityClassName", "runtimeClassName", "schedulerName")
 
 
@@ -24,30 +25,32 @@ def volume_trial_name(target: ReplacementTarget, settings: Settings) -> str:
     return f"{utility_pod_name(target, settings)}-volume"
 
 
-def is_of_volume_trial(found: Object) -> bool:
+def is_of_volume_trial(found: Resource) -> bool:
     """Whether replace-etcd has created this claim or Pod to try a volume."""
-    return LABEL in labels_of(found)
+    return LABEL in found.labels
 
 
-def claim_from_template(stateful_set: Object, replica: str, name: str) -> Object | None:
+def claim_from_template(stateful_set: StatefulSet, replica: str, name: str) -> Claim | None:
     """Return the replica's claim as the StatefulSet controller creates it; None if that claim has no template."""
-    for template in stateful_set["spec"].get("volumeClaimTemplates") or []:
-        if name == f"{template['metadata']['name']}-{replica}":
+    for template in stateful_set.claim_templates:
+        if name == f"{template.name}-{replica}":
             metadata = {
                 "name": name,
-                "namespace": stateful_set["metadata"]["namespace"],
-                "labels": labels_of(template),
-                "annotations": template["metadata"].get("annotations") or {},
+                "namespace": stateful_set.namespace,
+                "labels": template.labels,
+                "annotations": template.annotations,
             }
-            return {"metadata": metadata, "spec": template["spec"]}
+            return Claim({"metadata": metadata, "spec": template.spec})
     return None
 
 
-def trial_claim(own: Object, target: ReplacementTarget, settings: Settings) -> Object:
+def trial_claim(own: Claim, target: ReplacementTarget, settings: Settings) -> Claim:
     """Return the manifest of the trial's claim, given the member's `own` next claim."""
-    labels = target.pod_labels | settings.pod_labels | labels_of(own) | {LABEL: target.replica}
-    metadata = own["metadata"] | {"name": target.trial_claim, "labels": labels}
-    return {"apiVersion": "v1", "kind": "PersistentVolumeClaim", "metadata": metadata, "spec": own["spec"]}
+    labels = target.pod_labels | settings.pod_labels | own.labels | {LABEL: target.replica}
+    metadata = own.metadata | {"name": target.trial_claim, "labels": labels}
+    return Claim(
+        {"apiVersion": "v1", "kind": "PersistentVolumeClaim", "metadata": metadata, "spec": own.spec}
+    )
 
 
 def on_trial_claim(target: ReplacementTarget) -> ReplacementTarget:
@@ -62,15 +65,15 @@ def on_trial_claim(target: ReplacementTarget) -> ReplacementTarget:
 
 
 def volume_trial_pod(
-    own: Object, target: ReplacementTarget, settings: Settings, places: list[Object], *, takes_room: bool
-) -> Object:
+    own: Pod, target: ReplacementTarget, settings: Settings, places: list[Node], *, takes_room: bool
+) -> Pod:
     """Return the Pod that runs on one of the `places`, by the rules of the member's `own` next pod.
 
     If it `takes_room`, it has that pod's requests and host ports, and keeps them for the member.
     """
-    spec = utility_pod(on_trial_claim(target), settings, RUN, 0)["spec"]
+    spec = utility_pod(on_trial_claim(target), settings, RUN, 0).spec
     spec = {field: value for field, value in spec.items() if field not in (*SCHEDULING_FIELDS, "nodeName")}
-    spec |= {field: own["spec"][field] for field in SCHEDULING_FIELDS if field in own["spec"]}
+    spec |= own.spec_fields(*SCHEDULING_FIELDS)
     spec["affinity"] = _affinity(own, target, places)
     if takes_room:
         spec["containers"][0] |= _room_of(own)
@@ -78,32 +81,35 @@ def volume_trial_pod(
     return pod_manifest(name, target, settings, spec, labels={LABEL: target.replica})
 
 
-def _affinity(own: Object, target: ReplacementTarget, places: list[Object]) -> Object:
+def _affinity(own: Pod, target: ReplacementTarget, places: list[Node]) -> Object:
     """Return the member's affinity, which ignores the old pod, and prefers any node to the old one.
 
     `places` stands for the rules that select the member's labels: the topology spread, and other pods' anti-affinity.
     """
-    affinity: Object = copy.deepcopy(own["spec"].get("affinity") or {})
+    affinity = copy.deepcopy(own.affinity.json)
     not_the_old_pod = {"key": POD_NAME, "operator": "NotIn", "values": [target.replica]}
-    for term in required({"affinity": affinity}, "podAntiAffinity") or []:
-        if (selector := term.get("labelSelector")) is not None:
-            selector["matchExpressions"] = [*(selector.get("matchExpressions") or []), not_the_old_pod]
+    for position, rule in enumerate(own.affinity.excluded_pods):
+        if rule.selector is not None:
+            expressions = [*(expression.json for expression in rule.selector.expressions), not_the_old_pod]
+            affinity["podAntiAffinity"][REQUIRED][position]["labelSelector"]["matchExpressions"] = expressions
 
-    hosts = [labels_of(node).get(HOSTNAME) for node in places]
+    hosts = [node.labels.get(HOSTNAME) for node in places]
     among_places = [{"key": HOSTNAME, "operator": "In", "values": hosts}] if all(hosts) else []
-    terms = (required({"affinity": affinity}, "nodeAffinity") or {}).get("nodeSelectorTerms") or [{}]
-    for term in terms:
-        term["matchExpressions"] = [*(term.get("matchExpressions") or []), *among_places]
+    terms = [
+        term.json
+        | {"matchExpressions": [*(expression.json for expression in term.expressions), *among_places]}
+        for term in own.affinity.node_terms or [NodeSelectorTerm()]
+    ]
     of_nodes = affinity.setdefault("nodeAffinity", {})
-    if among_places:
-        of_nodes["requiredDuringSchedulingIgnoredDuringExecution"] = {"nodeSelectorTerms": terms}
+    if among_places or own.affinity.node_terms:
+        of_nodes[REQUIRED] = {"nodeSelectorTerms": terms}
     elsewhere = {"matchFields": [{"key": "metadata.name", "operator": "NotIn", "values": [target.node]}]}
     preferred = of_nodes.setdefault("preferredDuringSchedulingIgnoredDuringExecution", [])
     preferred.append({"weight": 100, "preference": elsewhere})
     return affinity
 
 
-def _room_of(own: Object) -> Object:
+def _room_of(own: Pod) -> Object:
     """Return the fields with which one container takes as much of a node as the whole pod does."""
     room: Object = {}
     if requests := demands(own):
@@ -112,7 +118,7 @@ def _room_of(own: Object) -> Object:
             "requests": {name: f"{amount:f}" for name, amount in requests.items()},
             "limits": {name: f"{amount:f}" for name, amount in limits.items()},
         }
-    ports = [port for each in lasting_containers(own["spec"]) for port in each.get("ports") or []]
-    if on_host := [port | {"name": ""} for port in ports if port.get("hostPort")]:
+    ports = [port for container in own.lasting_containers for port in container.ports]
+    if on_host := [port.json | {"name": ""} for port in ports if port.host_port]:
         room["ports"] = on_host
     return room

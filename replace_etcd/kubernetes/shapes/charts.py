@@ -8,10 +8,10 @@ from collections.abc import Callable, Sequence
 from itertools import takewhile
 from typing import NamedTuple
 
-from replace_etcd.cluster import Object
+from replace_etcd.kubernetes.objects import Container, EnvVar, Object, PodTemplate, StatefulSet
 from replace_etcd.kubernetes.shapes.known_shapes import BITNAMI, recognise
 from replace_etcd.kubernetes.shapes.pod_template import option
-from replace_etcd.kubernetes.shapes.template_edits import applied, value_at
+from replace_etcd.kubernetes.shapes.template_edits import applied, edited_template
 from replace_etcd.models.repair import Edit
 
 MOVED = "Bitnami has moved its images to the repository bitnamilegacy, where they get no updates"
@@ -60,7 +60,7 @@ def successor_of(image: str, pull_error: str, on_node: Sequence[str] = ()) -> st
     return mirrored if mirrored in on_node or _NOT_FOUND.search(pull_error) else ""
 
 
-def _of_bitnami(template: Object, container: Object, edit: Edit) -> Object:
+def _of_bitnami(template: PodTemplate, container: Container, edit: Edit) -> Object:
     other_images = {"global.security.allowInsecureImages": True}
     match edit.path[1:]:
         case ["containers", _, "image"]:
@@ -68,22 +68,23 @@ def _of_bitnami(template: Object, container: Object, edit: Edit) -> Object:
         case ["initContainers", "volume-permissions", "image"]:
             return {"volumePermissions.image": Image.of(edit.after)._asdict(), **other_images}
         case ["containers", _, "env", name, *_] if not _OF_BITNAMI_CHART.fullmatch(name):
-            return _extra_variables(container["env"], name)
+            return _extra_variables(container.env, name)
         case ["containers", _, "livenessProbe" | "startupProbe" as probe, *_]:
-            return {f"{probe}.enabled": False, f"custom{probe[0].upper()}{probe[1:]}": container.get(probe)}
+            custom = container.probe(probe).json or None
+            return {f"{probe}.enabled": False, f"custom{probe[0].upper()}{probe[1:]}": custom}
         case ["securityContext", *_]:
-            return {"podSecurityContext.fsGroup": value_at(template, ["spec", "securityContext", "fsGroup"])}
+            return {"podSecurityContext.fsGroup": template.security_context.fs_group}
     return _of_every_chart(template, container, edit)
 
 
-def _extra_variables(variables: Sequence[Object], name: str) -> Object:
+def _extra_variables(variables: Sequence[EnvVar], name: str) -> Object:
     """A variable that stands among the chart's own has come from somewhere else, so no value is known for it."""
-    extra = [*takewhile(lambda each: not _OF_BITNAMI_CHART.fullmatch(each["name"]), variables[::-1])][::-1]
-    is_among_own = any(each["name"] == name and each not in extra for each in variables)
-    return {} if is_among_own else {"extraEnvVars": extra}
+    extra = [*takewhile(lambda variable: not _OF_BITNAMI_CHART.fullmatch(variable.name), variables[::-1])]
+    is_among_own = any(variable.name == name and variable not in extra for variable in variables)
+    return {} if is_among_own else {"extraEnvVars": [variable.json for variable in reversed(extra)]}
 
 
-def _of_kamaji(template: Object, container: Object, edit: Edit) -> Object:
+def _of_kamaji(template: PodTemplate, container: Container, edit: Edit) -> Object:
     match edit.path[1:]:
         case ["containers", _, "image"]:
             registry, repository, tag = Image.of(edit.after)
@@ -93,38 +94,43 @@ def _of_kamaji(template: Object, container: Object, edit: Edit) -> Object:
                 "quotaBackendBytes": option(container, "quota-backend-bytes")
             }  # Helm reads a number as a float
         case ["containers", _, "livenessProbe", *_]:
-            return {"livenessProbe": container.get("livenessProbe")}
+            return {"livenessProbe": container.liveness_probe.json or None}
     return _of_every_chart(template, container, edit)
 
 
-def _of_every_chart(template: Object, container: Object, edit: Edit) -> Object:
+def _of_every_chart(template: PodTemplate, container: Container, edit: Edit) -> Object:
     match edit.path[1:]:
         case ["containers", _, "resources", *_]:
-            return {"resources": container.get("resources")}
+            return {"resources": None} | container.only("resources")
         case ["tolerations", *_]:
-            return {"tolerations": template["spec"].get("tolerations")}
+            return {"tolerations": None} | template.spec_fields("tolerations")
     return {}
 
 
-CHARTS: dict[str, Callable[[Object, Object, Edit], Object]] = {BITNAMI: _of_bitnami, "Kamaji": _of_kamaji}
+CHARTS: dict[str, Callable[[PodTemplate, Container, Edit], Object]] = {
+    BITNAMI: _of_bitnami,
+    "Kamaji": _of_kamaji,
+}
 """For each chart, the values for one edit, by their dotted names; none if no value is known to make that edit."""
 
 
-def values_for(stateful_set: Object, container: Object, edits: Sequence[Edit]) -> tuple[Object, list[Edit]]:
+def values_for(
+    stateful_set: StatefulSet, container: Container, edits: Sequence[Edit]
+) -> tuple[Object, list[Edit]]:
     """Return the values with which the chart makes these edits, and the edits for which no value is known."""
     chart = CHARTS.get(recognise(stateful_set, container)[0].name)
-    template = applied(stateful_set["spec"]["template"], [edit for edit in edits if not edit.config_map])
-    edited = value_at(template, ["spec", "containers", container["name"]])
+    template = edited_template(stateful_set.template, [edit for edit in edits if not edit.config_map])
+    edited = template.find_container(container.name)
     values, others = list[Edit](), list[Edit]()
     for edit in edits:
-        is_of_sidecar = edit.path[1:2] == ["containers"] and edit.path[2:3] != [container["name"]]
+        is_of_sidecar = edit.path[1:2] == ["containers"] and edit.path[2:3] != [container.name]
         found = chart(template, edited, edit) if chart and not (edit.config_map or is_of_sidecar) else {}
         values += [Edit(path=name.split("."), after=value) for name, value in found.items()]
         others += [] if found else [edit]
     return applied({}, values), others
 
 
-def notes_on_values(stateful_set: Object, container: Object, edits: Sequence[Edit]) -> list[str]:
+def notes_on_values(stateful_set: StatefulSet, container: Container, edits: Sequence[Edit]) -> list[str]:
     """The objects show neither whether another chart includes this chart, nor which value has set the registry."""
     if recognise(stateful_set, container)[0].name != BITNAMI:
         return []
@@ -133,11 +139,10 @@ def notes_on_values(stateful_set: Object, container: Object, edits: Sequence[Edi
     return [BELOW_ETCD, GLOBAL_REGISTRY] if has_moved else [BELOW_ETCD]
 
 
-def helm_release_of(stateful_set: Object) -> str:
+def helm_release_of(stateful_set: StatefulSet) -> str:
     """Return the name of the Helm release that owns the StatefulSet; empty if there is none."""
-    metadata = stateful_set["metadata"]
-    labels = metadata.get("labels") or {}
-    if name := (metadata.get("annotations") or {}).get("meta.helm.sh/release-name"):
-        return str(name)
+    labels = stateful_set.labels
+    if name := stateful_set.annotations.get("meta.helm.sh/release-name"):
+        return name
     is_of_helm = "Helm" in (labels.get("app.kubernetes.io/managed-by"), labels.get("heritage"))
     return str(labels.get("app.kubernetes.io/instance") or labels.get("release") or "") if is_of_helm else ""

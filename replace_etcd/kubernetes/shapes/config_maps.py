@@ -2,8 +2,8 @@
 
 The container takes variables through `envFrom` and `configMapKeyRef`. It may also take all options from a file in a
 volume, named by `--config-file`, or from a file that a script of the pod renders; etcd then ignores every other flag
-and variable. `as_started` returns a copy of the spec with all of these options in `env`. That copy is only for reading:
-its indices differ from the template's.
+and variable. `as_started` returns a copy of the template with all of these options in `env`. That copy is only for
+reading: its indices differ from the template's.
 """
 
 import posixpath
@@ -14,8 +14,9 @@ from typing import Any
 
 import yaml
 
-from replace_etcd.cluster import CONFIG_MAP, AdminCluster, Object
+from replace_etcd.cluster import CONFIG_MAP, AdminCluster
 from replace_etcd.errors import Forbidden
+from replace_etcd.kubernetes.objects import ConfigMap, Container, EnvVar, Object, P, Pod, PodTemplate
 from replace_etcd.kubernetes.shapes.etcdctl_access import ROOT_PASSWORD
 from replace_etcd.kubernetes.shapes.known_shapes import (
     CONFIG_FILE_OF_SCRIPTS,
@@ -25,9 +26,6 @@ from replace_etcd.kubernetes.shapes.known_shapes import (
 from replace_etcd.kubernetes.shapes.pod_template import (
     ETCD_IN_SCRIPT,
     SHELLS,
-    arguments,
-    container_in,
-    container_index,
     expand,
     mount_of_file,
     option,
@@ -68,6 +66,12 @@ class Origin:
         return f"key {self.key} of ConfigMap {self.config_map}"
 
 
+def origin_of(variable: EnvVar) -> Origin | None:
+    """Return the source that `as_started` has noted; None if that is the template itself, or is not known."""
+    origin: Origin | None = variable.json.get(ORIGIN)
+    return origin
+
+
 @dataclass
 class ConfigMaps:
     """The ConfigMaps that were read, by name, and for the others the reason why they could not be read.
@@ -75,7 +79,7 @@ class ConfigMaps:
     If each pod has its own config file, the file of `first_pod` represents all of them.
     """
 
-    found: dict[str, Object] = field(default_factory=dict)
+    found: dict[str, ConfigMap] = field(default_factory=dict)
     unread: dict[str, str] = field(default_factory=dict)
     forbidden: set[str] = field(default_factory=set)
     first_pod: str = ""
@@ -84,7 +88,7 @@ class ConfigMaps:
     def data(self, name: str) -> Mapping[str, str] | None:
         """Return the data of a ConfigMap; None if the ConfigMap was not read."""
         found = self.found.get(name)
-        return None if found is None else found.get("data") or {}
+        return None if found is None else found.data
 
     async def read(self, cluster: AdminCluster, namespace: str, names: Iterable[str]) -> None:
         """Read the named ConfigMaps, except those that were requested before."""
@@ -106,87 +110,82 @@ class ConfigMaps:
 async def read_config_maps(
     cluster: AdminCluster,
     namespace: str,
-    specs: Iterable[Object],
+    templates: Iterable[PodTemplate],
     container: str,
     *,
     first_pod: str,
     known: ConfigMaps | None = None,
 ) -> ConfigMaps:
-    """Read the ConfigMaps that the container names in the specs of a template and its pods, except the `known` ones."""
+    """Read the ConfigMaps that the container names in a template and its pods, except the `known` ones."""
     config_maps = replace(known or ConfigMaps(), first_pod=first_pod, namespace=namespace)
-    for spec in specs:
-        if not any(each["name"] == container for each in spec["containers"]):
+    for template in templates:
+        if container not in template.container_names:
             continue
-        await config_maps.read(cluster, namespace, names_in(spec, container, volumes=False))
-        if script := _script_file(spec, container_in(spec, container)):
+        await config_maps.read(cluster, namespace, names_in(template, container, volumes=False))
+        if script := _script_file(template, template.container_spec(container)):
             await config_maps.read(cluster, namespace, [script.config_map])
-        etcd = _with_variables(_with_script(spec, container_in(spec, container), config_maps), 0, config_maps)
+        etcd = _with_variables(
+            _with_script(template, template.container_spec(container), config_maps), 0, config_maps
+        )
         if path := _path_of_config_file(etcd):
-            for each in [etcd, *_init_containers_beside(spec, etcd, path)]:
-                await config_maps.read(cluster, namespace, _names_of(spec, each, volumes=True))
+            for reader in [etcd, *_init_containers_beside(template, etcd, path)]:
+                await config_maps.read(cluster, namespace, _names_of(template, reader, volumes=True))
     return config_maps
 
 
-def names_in(spec: Object, container: str, *, volumes: bool = True) -> list[str]:
+def names_in(template: PodTemplate, container: str, *, volumes: bool = True) -> list[str]:
     """Return the names of the ConfigMaps that a container uses, in a template or a pod."""
-    return _names_of(spec, container_in(spec, container), volumes=volumes)
+    return _names_of(template, template.container_spec(container), volumes=volumes)
 
 
-def _names_of(spec: Object, part: Object, *, volumes: bool) -> list[str]:
-    sources = [source.get("configMapRef") for source in part.get("envFrom") or []]
-    sources += [(entry.get("valueFrom") or {}).get("configMapKeyRef") for entry in part.get("env") or []]
+def _names_of(template: PodTemplate, part: Container, *, volumes: bool) -> list[str]:
+    names = [source.config_map.name for source in part.env_from]
+    names += [variable.config_map_key.name for variable in part.env]
     if volumes:
-        mounted = {mount["name"] for mount in part.get("volumeMounts") or []}
-        sources += [each.get("configMap") for each in spec.get("volumes") or [] if each["name"] in mounted]
-    return list(dict.fromkeys(source["name"] for source in sources if source))
+        mounted = {mount.name for mount in part.mounts}
+        names += [volume.config_map.name for volume in template.volumes if volume.name in mounted]
+    return list(dict.fromkeys(filter(None, names)))
 
 
-def as_started(spec: Object, name: str, config_maps: ConfigMaps, pod: str = "") -> Object:
-    """Return a copy of the spec of a template, or of a `pod`, with all known options in the container's `env`."""
-    index = container_index(spec, name)
-    container = _with_variables(spec["containers"][index], index, config_maps)
-    return _with_container(spec, index, _with_config_file(spec, container, config_maps, pod))
+def as_started(template: P, name: str, config_maps: ConfigMaps, pod: str = "") -> P:
+    """Return a copy of a template, or of a `pod`, with all known options in the container's `env`."""
+    container = _with_variables(template.container_spec(name), template.container_index(name), config_maps)
+    return template.with_container(_with_config_file(template, container, config_maps, pod))
 
 
-def with_visible_config_file(pod: Object, name: str, config_maps: ConfigMaps) -> Object:
+def with_visible_config_file(pod: Pod, name: str, config_maps: ConfigMaps) -> Pod:
     """Return a pod that does the same, and whose spec alone shows whether and how etcd gets a config file."""
-    spec = pod["spec"]
-    index = container_index(spec, name)
-    etcd = _with_script(spec, spec["containers"][index], config_maps)
-    resolved = _with_variables(etcd, index, config_maps)
-    if not (config_file_in(resolved) or _config_file(spec, resolved, config_maps, pod["metadata"]["name"])):
+    etcd = _with_script(pod, pod.container_spec(name), config_maps)
+    resolved = _with_variables(etcd, pod.container_index(name), config_maps)
+    if not (config_file_in(resolved) or _config_file(pod, resolved, config_maps, pod.name)):
         return pod
     if not config_file_in(etcd):
-        others = [each for each in etcd.get("env") or [] if each["name"] != CONFIG_FILE_VARIABLE]
-        variable = {"name": CONFIG_FILE_VARIABLE, "value": _path_of_config_file(resolved)}
-        etcd = etcd | {"env": [*others, variable]}
-    return pod | {"spec": _with_container(spec, index, etcd)}
+        others = [variable for variable in etcd.env if variable.name != CONFIG_FILE_VARIABLE]
+        path = EnvVar({"name": CONFIG_FILE_VARIABLE, "value": _path_of_config_file(resolved)})
+        etcd = etcd.with_env([*others, path])
+    return pod.with_container(etcd)
 
 
-def _with_container(spec: Object, index: int, container: Object) -> Object:
-    return {**spec, "containers": [*spec["containers"][:index], container, *spec["containers"][index + 1 :]]}
-
-
-def spec_as_started(owner: Object, name: str, config_maps: ConfigMaps, pod: str = "") -> Object:
-    """Like `as_started`, for a whole template or pod: variables from its labels and annotations are resolved too."""
-    metadata, spec = owner.get("metadata") or {}, owner["spec"]
+def spec_as_started(owner: P, name: str, config_maps: ConfigMaps, pod: str = "") -> P:
+    """Like `as_started`, and variables from the labels and annotations of the template or pod are resolved too."""
     containers = [
-        {**each, "env": [_from_metadata(entry, metadata) for entry in each.get("env") or []]}
-        for each in spec["containers"]
+        container.with_env(_from_metadata(variable, owner) for variable in container.env)
+        for container in owner.containers
     ]
-    return as_started({**spec, "containers": containers}, name, config_maps, pod)
+    return as_started(owner.with_containers(containers), name, config_maps, pod)
 
 
-def _from_metadata(entry: Object, metadata: Object) -> Object:
-    path = ((entry.get("valueFrom") or {}).get("fieldRef") or {}).get("fieldPath", "")
-    found = _OF_METADATA.fullmatch(path)
-    if found and found[2] == _POD_NAME_LABEL:
-        return {**entry, "valueFrom": {"fieldRef": {"fieldPath": "metadata.name"}}}
-    value = (metadata.get(found[1]) or {}).get(found[2]) if found else None
-    return entry if value is None else {"name": entry["name"], "value": value}
+def _from_metadata(variable: EnvVar, owner: PodTemplate) -> EnvVar:
+    found = _OF_METADATA.fullmatch(variable.field_path)
+    if not found:
+        return variable
+    if found[2] == _POD_NAME_LABEL:
+        return variable.with_fields({"valueFrom": {"fieldRef": {"fieldPath": "metadata.name"}}})
+    value = (owner.labels if found[1] == "labels" else owner.annotations).get(found[2])
+    return variable if value is None else EnvVar({"name": variable.name, "value": value})
 
 
-def _with_variables(container: Object, index: int, config_maps: ConfigMaps) -> Object:
+def _with_variables(container: Container, index: int, config_maps: ConfigMaps) -> Container:
     """Return the container with the variables from ConfigMaps resolved into `env`.
 
     `env` overrides `envFrom`, and a later `envFrom` source overrides an earlier source. A source that was not read
@@ -195,106 +194,112 @@ def _with_variables(container: Object, index: int, config_maps: ConfigMaps) -> O
     base = f"/spec/template/spec/containers/{index}"
     variables: dict[str, Object] = {}
     unread = []
-    for position, source in enumerate(container.get("envFrom") or []):
-        reference = source.get("configMapRef") or {}
-        data = config_maps.data(reference.get("name", ""))
+    for position, source in enumerate(container.env_from):
+        data = config_maps.data(source.config_map.name)
         if data is None:
-            unread.append(source)
-            variables = {each: {**entry, ORIGIN: None} for each, entry in variables.items()}
+            unread.append(source.json)
+            variables = {name: {**entry, ORIGIN: None} for name, entry in variables.items()}
             continue
         pointer = f"{base}/envFrom/{position}/configMapRef/name"
         for key, value in data.items():
-            origin = Origin(pointer, reference["name"], key)
-            variable = source.get("prefix", "") + key
+            origin = Origin(pointer, source.config_map.name, key)
+            variable = source.prefix + key
             variables[variable] = {"name": variable, "value": value, ORIGIN: origin}
-    for position, entry in enumerate(container.get("env") or []):
-        reference = (entry.get("valueFrom") or {}).get("configMapKeyRef") or {}
-        of_key = (config_maps.data(reference.get("name", "")) or {}).get(reference.get("key", ""))
-        variables.pop(entry["name"], None)  # keep the order: a variable can refer only to earlier variables
-        variables[entry["name"]] = entry
+    for position, entry in enumerate(container.env):
+        reference = entry.config_map_key
+        of_key = (config_maps.data(reference.name) or {}).get(reference.key)
+        variables.pop(entry.name, None)  # keep the order: a variable can refer only to earlier variables
+        variables[entry.name] = entry.json
         if of_key is not None:
             pointer = f"{base}/env/{position}/valueFrom/configMapKeyRef/name"
-            origin = Origin(pointer, reference["name"], reference["key"])
-            variables[entry["name"]] = {"name": entry["name"], "value": of_key, ORIGIN: origin}
-    return {**container, "envFrom": unread, "env": list(variables.values())}
+            origin = Origin(pointer, reference.name, reference.key)
+            variables[entry.name] = {"name": entry.name, "value": of_key, ORIGIN: origin}
+    return container.with_fields({"envFrom": unread, "env": list(variables.values())})
 
 
-def _with_config_file(spec: Object, container: Object, config_maps: ConfigMaps, pod: str) -> Object:
+def _with_config_file(
+    template: PodTemplate, container: Container, config_maps: ConfigMaps, pod: str
+) -> Container:
     """Replace all options with those of the config file, unless there is none, or its text is not known."""
     of_pod = pod or config_maps.first_pod or _ANY_POD
-    found = _config_file(spec, _with_script(spec, container, config_maps), config_maps, of_pod)
+    found = _config_file(template, _with_script(template, container, config_maps), config_maps, of_pod)
     if found is None:
         return container
     origin, in_file = found
     kept = (*ROOT_PASSWORD, *VARIABLES_OF_SCRIPTS)
     others = [
-        each for each in container["env"] if not each["name"].startswith("ETCD_") or each["name"] in kept
+        variable.json
+        for variable in container.env
+        if not variable.name.startswith("ETCD_") or variable.name in kept
     ]
     options = [
         # Each pod's file is assumed to equal the first pod's, except for the pod's name.
         {
             "name": name,
             "value": value if pod or name == _NAMES_OF_ALL else value.replace(of_pod, "$(HOSTNAME)"),
+            ORIGIN: origin,
         }
         for name, value in in_file.items()
     ]
     words: Object = {
-        part: [_EXPORTED.sub("", _OPTIONS.sub("", word)) for word in container[part]]
-        for part in ("command", "args")
-        if part in container
+        part: [_EXPORTED.sub("", _OPTIONS.sub("", word)) for word in container.words(part)]
+        for part in container.only("command", "args")
     }
-    return {**container, **words, "env": [*others, *({**each, ORIGIN: origin} for each in options)]}
+    return container.with_fields({**words, "env": [*others, *options]})
 
 
-def config_file_in(container: Object) -> str:
+def config_file_in(container: Container) -> str:
     """Return the path of the config file that the container's command line or variables name; empty if none."""
-    exported = _EXPORTED.search(" ".join(arguments(container)))
+    exported = _EXPORTED.search(" ".join(container.command_line))
     return (option(container, CONFIG_FILE) or (exported[1] if exported else "")).rstrip(";&\"'")
 
 
-def _path_of_config_file(container: Object) -> str:
+def _path_of_config_file(container: Container) -> str:
     has_default = has_start_scripts(container) and mount_of_file(container, CONFIG_FILE_OF_SCRIPTS)
     return config_file_in(container) or (CONFIG_FILE_OF_SCRIPTS if has_default else "")
 
 
 def _config_file(
-    spec: Object, etcd: Object, config_maps: ConfigMaps, pod: str
+    template: PodTemplate, etcd: Container, config_maps: ConfigMaps, pod: str
 ) -> tuple[Origin, dict[str, str]] | None:
     """Return the origin and the options of etcd's config file, from a ConfigMap or else as a script renders it."""
     if not (path := _path_of_config_file(etcd)):
         return None
-    origin = _file(spec, etcd, expand(path, etcd, pod, ""), pod)
+    origin = _file(template, etcd, expand(path, etcd, pod, ""), pod)
     if origin and (text := _text_of(origin, config_maps)) is not None:
         return origin, options_of(text)
     scripts = [
-        _with_variables(_with_script(spec, each, config_maps), 0, config_maps)
-        for each in _init_containers_beside(spec, etcd, path)
+        _with_variables(_with_script(template, container, config_maps), 0, config_maps)
+        for container in _init_containers_beside(template, etcd, path)
     ]
     scripts += [etcd] if script_with_etcd(etcd) else []
     return _rendered(
-        spec, [Script.of(each, pod, config_maps.namespace) for each in scripts], config_maps, pod
+        template,
+        [Script.of(container, pod, config_maps.namespace) for container in scripts],
+        config_maps,
+        pod,
     )
 
 
-def _init_containers_beside(spec: Object, etcd: Object, path: str) -> list[Object]:
+def _init_containers_beside(template: PodTemplate, etcd: Container, path: str) -> list[Container]:
     """Return the init containers that mount the volume on which etcd has this file."""
     mount = mount_of_file(etcd, path)
     return [
-        each
-        for each in spec.get("initContainers") or []
-        if mount and any(own["name"] == mount["name"] for own in each.get("volumeMounts") or [])
+        container
+        for container in template.init_containers
+        if mount and any(own.name == mount.name for own in container.mounts)
     ]
 
 
 def _rendered(
-    spec: Object, scripts: list[Script], config_maps: ConfigMaps, pod: str
+    template: PodTemplate, scripts: list[Script], config_maps: ConfigMaps, pod: str
 ) -> tuple[Origin, dict[str, str]] | None:
     """Return the options that the scripts write, one after the other; None unless the result is plausible."""
     texts: list[tuple[Origin, str]] = []
     for script in scripts:
-        files = filter(None, (_file(spec, script.container, path, pod) for path in script.paths))
+        files = filter(None, (_file(template, script.container, path, pod) for path in script.paths))
         texts += [(each, _text_of(each, config_maps) or "") for each in files]
-        in_script = Origin("", "", script.container["name"], is_file=True)
+        in_script = Origin("", "", script.container.name, is_file=True)
         texts += [(in_script, text) for text in script.own_texts]
         texts = [(origin, script.rendered(text)) for origin, text in texts]
     parts = [(origin, options_of(text)) for origin, text in texts]
@@ -316,41 +321,46 @@ def _is_plausible(options: Mapping[str, str], pod: str) -> bool:
     return is_known and (pod in own or "$" in own)
 
 
-def _script_file(spec: Object, container: Object) -> Origin | None:
+def _script_file(template: PodTemplate, container: Container) -> Origin | None:
     """Return the file of a ConfigMap that the container runs without arguments, by itself or with a shell."""
-    *shell, path = arguments(container) or [""]
+    *shell, path = container.command_line or [""]
     has_only_a_shell = all(posixpath.basename(word) in SHELLS or word == "-c" for word in shell)
-    return _file(spec, container, path, "") if has_only_a_shell and re.fullmatch(r"/[\w./-]+", path) else None
+    return (
+        _file(template, container, path, "")
+        if has_only_a_shell and re.fullmatch(r"/[\w./-]+", path)
+        else None
+    )
 
 
-def _with_script(spec: Object, container: Object, config_maps: ConfigMaps) -> Object:
+def _with_script(template: PodTemplate, container: Container, config_maps: ConfigMaps) -> Container:
     """Return the container with the text of its script file in its command, if that script may render a config file."""
-    origin = _script_file(spec, container)
+    origin = _script_file(template, container)
     text = (origin and _text_of(origin, config_maps)) or ""
-    first = arguments(container)[0] if text else ""
+    first = container.command_line[0] if text else ""
     interpreter = _INTERPRETER.match(text)
     shell = interpreter[1] if interpreter else first
     starts_with_flags = ETCD_IN_SCRIPT.search(text) and not (CONFIG_FILE in text or config_file_in(container))
     if posixpath.basename(shell) not in SHELLS or starts_with_flags:
         return container
-    return container | {"command": [shell, "-c", re.sub(r"\$(?=[$(])|(?<=\$)\$", "$$", text)], "args": []}
+    script = re.sub(r"\$(?=[$(])|(?<=\$)\$", "$$", text)
+    return container.with_fields({"command": [shell, "-c", script], "args": []})
 
 
 def _text_of(origin: Origin, config_maps: ConfigMaps) -> str | None:
     return (config_maps.data(origin.config_map) or {}).get(origin.key)
 
 
-def _file(spec: Object, container: Object, path: str, pod: str) -> Origin | None:
+def _file(template: PodTemplate, container: Container, path: str, pod: str) -> Origin | None:
     """Return the ConfigMap and the key of a file in the container; None if it is on another kind of volume."""
     mount = mount_of_file(container, path)
-    for position, volume in enumerate(spec.get("volumes") or []):
-        if mount is None or volume["name"] != mount["name"] or "configMap" not in volume:
+    for position, volume in enumerate(template.volumes):
+        if mount is None or volume.name != mount.name or not volume.config_map:
             continue
-        below = expand(mount.get("subPathExpr") or mount.get("subPath") or "", container, pod, "")
-        file = posixpath.normpath(posixpath.join(below, posixpath.relpath(path, mount["mountPath"])))
-        items = {item["path"]: item["key"] for item in volume["configMap"].get("items") or []}
+        below = expand(mount.sub_path_expression or mount.sub_path, container, pod, "")
+        file = posixpath.normpath(posixpath.join(below, posixpath.relpath(path, mount.path)))
+        items = {item.path: item.key for item in volume.config_map.files}
         pointer = f"/spec/template/spec/volumes/{position}/configMap/name"
-        return Origin(pointer, volume["configMap"]["name"], items.get(file, file), is_file=True)
+        return Origin(pointer, volume.config_map.name, items.get(file, file), is_file=True)
     return None
 
 
@@ -389,14 +399,14 @@ class Variables:
     unread: list[str] = field(default_factory=list)
 
 
-def variables_of(container: Object, config_maps: ConfigMaps) -> Variables:
+def variables_of(container: Container, config_maps: ConfigMaps) -> Variables:
     """Return where each variable is set; `env` overrides `envFrom`. Secrets are not read."""
     variables = Variables()
-    for source in container.get("envFrom") or []:
-        if secret := source.get("secretRef"):
-            variables.unread.append(f"Secret {secret['name']}")
+    for source in container.env_from:
+        if source.secret:
+            variables.unread.append(f"Secret {source.secret.name}")
             continue
-        name, prefix = source["configMapRef"]["name"], source.get("prefix", "")
+        name, prefix = source.config_map.name, source.prefix
         if name in config_maps.forbidden:
             variables.unread.append(f"ConfigMap {name}")
         keys = config_maps.data(name) or {}
@@ -405,6 +415,6 @@ def variables_of(container: Object, config_maps: ConfigMaps) -> Variables:
     return variables
 
 
-def in_template(container: Object) -> dict[str, Variable]:
+def in_template(container: Container) -> dict[str, Variable]:
     """Return the variables of the container's own `env`."""
-    return {entry["name"]: Variable(position) for position, entry in enumerate(container.get("env") or [])}
+    return {entry.name: Variable(position) for position, entry in enumerate(container.env)}

@@ -3,16 +3,9 @@
 import posixpath
 from dataclasses import dataclass
 
-from replace_etcd.cluster import Object
+from replace_etcd.kubernetes.objects import Container, NotFound, PodTemplate, StatefulSet, VolumeMount
 from replace_etcd.kubernetes.shapes.known_shapes import data_directory
-from replace_etcd.kubernetes.shapes.pod_template import (
-    NotFound,
-    container_in,
-    expand,
-    is_outside,
-    option,
-    uses_claim,
-)
+from replace_etcd.kubernetes.shapes.pod_template import expand, is_outside, option
 from replace_etcd.models.data_volume import Claim, DataVolume, EmptyDir, HostPath
 
 
@@ -25,7 +18,7 @@ class DataLocation:
     """Where a member's data is."""
 
     volume: DataVolume
-    mount: Object
+    mount: VolumeMount
     """The etcd container's mount of the volume."""
     data_path: str
     """The data directory as a path below the root of the volume, `.` for the root itself."""
@@ -35,13 +28,13 @@ class DataLocation:
     """That path if the WAL is in the data directory, but not at its default place."""
 
 
-def locate_data(pod: Object, container_name: str) -> DataLocation:
+def locate_data(pod: PodTemplate, container_name: str) -> DataLocation:
     """Return where the data of the pod's etcd is; raise `NotFound` with the reason if it cannot be replaced there.
 
     The error is `LogElsewhere` if the WAL is on another volume: the wipe would miss it, and a new member does not start
     with the WAL of an earlier member.
     """
-    container = container_in(pod["spec"], container_name)
+    container = pod.container_spec(container_name)
     directory = data_directory_in_container(pod, container_name)
     mount = _mount_of(container, directory)
     if mount is None:
@@ -58,18 +51,17 @@ def locate_data(pod: Object, container_name: str) -> DataLocation:
     return DataLocation(volume, mount, data_path, "", "" if is_default else log_path)
 
 
-def must_be_of_one_replica(stateful_set: Object, location: DataLocation) -> None:
+def must_be_of_one_replica(stateful_set: StatefulSet, location: DataLocation) -> None:
     """Raise `NotFound` if the data is on a claim that the pod template names, which all replicas then share."""
-    spec, name = stateful_set["spec"], location.mount["name"]
-    templates = [each["metadata"]["name"] for each in spec.get("volumeClaimTemplates") or []]
+    has_template = any(template.name == location.mount.name for template in stateful_set.claim_templates)
     volume = location.volume
-    if isinstance(volume, Claim) and name not in templates and uses_claim(spec["template"], volume.name):
+    if isinstance(volume, Claim) and not has_template and volume.name in stateful_set.template.claim_names:
         raise NotFound(
             f"all replicas share claim {volume}, so the utility Pod would mount the survivors' data, too"
         )
 
 
-def data_ends_with_pod(pod: Object | None, container_name: str) -> bool:
+def data_ends_with_pod(pod: PodTemplate | None, container_name: str) -> bool:
     """Whether the data is known to be deleted with the pod, so that a replacement cannot keep it."""
     try:
         return pod is not None and not locate_data(pod, container_name).volume.outlives_pod
@@ -77,21 +69,21 @@ def data_ends_with_pod(pod: Object | None, container_name: str) -> bool:
         return False
 
 
-def data_directory_in_container(pod: Object, container_name: str) -> str:
+def data_directory_in_container(pod: PodTemplate, container_name: str) -> str:
     """Return the data directory's path in the etcd container; raise `NotFound` if the spec does not determine it."""
-    container = container_in(pod["spec"], container_name)
+    container = pod.container_spec(container_name)
     return _absolute(pod, container, data_directory(container), "--data-dir")
 
 
-def reaches_data(pod: Object, volume: DataVolume, paths: list[str], *, node: str) -> bool:
+def reaches_data(pod: PodTemplate, volume: DataVolume, paths: list[str], *, node: str) -> bool:
     """Whether the pod may use one of these directories of the volume, which is mounted on `node`.
 
     A pod that mounts a parent directory of the node counts only if the data directory of its own etcd overlaps: members
     may share a hostPath with a directory each, and monitoring agents mount the node's root.
     """
     if isinstance(volume, Claim):
-        return uses_claim(pod, volume.name)
-    if not isinstance(volume, HostPath) or pod["spec"].get("nodeName") != node:
+        return volume.name in pod.claim_names
+    if not isinstance(volume, HostPath) or pod.node_name != node:
         return False
     ours = [posixpath.normpath(posixpath.join(volume.path, path)) for path in paths if path]
     mounted, of_etcd = _directories_of_node(pod)
@@ -100,99 +92,96 @@ def reaches_data(pod: Object, volume: DataVolume, paths: list[str], *, node: str
     )
 
 
-def _directories_of_node(pod: Object) -> tuple[list[str], list[str]]:
+def _directories_of_node(pod: PodTemplate) -> tuple[list[str], list[str]]:
     """Return the node's directories that the pod mounts, and those in which an etcd of the pod keeps data.
 
     A path with an unknown variable is cut off before that variable, so that it covers every possible value.
     """
-    spec = pod["spec"]
-    of_node = [each for each in spec.get("volumes") or [] if "hostPath" in each]
-    roots = {each["name"]: each["hostPath"]["path"] for each in of_node}
+    roots = {volume.name: volume.host_path for volume in pod.volumes if volume.is_host_path}
     mounted, of_etcd = [], []
-    for container in (*(spec.get("initContainers") or []), *spec["containers"]) if roots else ():
+    for container in pod.all_containers if roots else ():
         named = filter(None, (data_directory(container), option(container, "wal-dir")))
         directories = [posixpath.normpath(_expanded(pod, container, each)) for each in named]
-        for mount in container.get("volumeMounts") or []:
-            if mount["name"] in roots:
-                mounted.append(_on_node(pod, container, mount, roots[mount["name"]], mount["mountPath"]))
+        for mount in container.mounts:
+            if mount.name in roots:
+                mounted.append(_on_node(pod, container, mount, roots[mount.name], mount.path))
         for directory in (each for each in directories if each.startswith("/")):
-            if (inner := _mount_of(container, directory)) and inner["name"] in roots:
-                of_etcd.append(_on_node(pod, container, inner, roots[inner["name"]], directory))
+            if (inner := _mount_of(container, directory)) and inner.name in roots:
+                of_etcd.append(_on_node(pod, container, inner, roots[inner.name], directory))
     return mounted, of_etcd
 
 
-def _on_node(pod: Object, container: Object, mount: Object, root: str, directory: str) -> str:
-    below = posixpath.relpath(directory, mount["mountPath"])
+def _on_node(pod: PodTemplate, container: Container, mount: VolumeMount, root: str, directory: str) -> str:
+    below = posixpath.relpath(directory, mount.path)
     known, variable, _ = posixpath.join(root, _sub_path(pod, container, mount), below).partition("$")
     return posixpath.normpath(posixpath.dirname(known) if variable else known)
 
 
-def _mount_of(container: Object, directory: str) -> Object | None:
+def _mount_of(container: Container, directory: str) -> VolumeMount | None:
     """Return the innermost mount that contains the directory."""
-    mounts: list[Object] = container.get("volumeMounts") or []
-    around = [mount for mount in mounts if not is_outside(directory, mount["mountPath"])]
-    return max(around, key=lambda each: len(posixpath.normpath(each["mountPath"])), default=None)
+    around = [mount for mount in container.mounts if not is_outside(directory, mount.path)]
+    return max(around, key=lambda mount: len(posixpath.normpath(mount.path)), default=None)
 
 
-def _volume_of(pod: Object, mount: Object, directory: str) -> DataVolume:
-    name = mount["name"]
-    volume: Object = next((each for each in pod["spec"].get("volumes") or [] if each["name"] == name), {})
-    if claim := volume.get("persistentVolumeClaim"):
-        return Claim(name=claim["claimName"])
-    if host := volume.get("hostPath"):
-        return HostPath(path=posixpath.normpath(host["path"]), type=host.get("type") or "")
-    if (empty := volume.get("emptyDir")) is not None:
-        in_memory = empty.get("medium") == "Memory"
-        return EmptyDir(name=name, in_memory=in_memory, size_limit=str(empty.get("sizeLimit") or ""))
+def _volume_of(pod: PodTemplate, mount: VolumeMount, directory: str) -> DataVolume:
+    name = mount.name
+    volume = pod.volume(name)
+    if volume.claim_name:
+        return Claim(name=volume.claim_name)
+    if volume.host_path:
+        return HostPath(path=posixpath.normpath(volume.host_path), type=volume.host_path_type)
+    if volume.is_empty_dir:
+        return EmptyDir(
+            name=name, in_memory=volume.medium == "Memory", size_limit=str(volume.size_limit or "")
+        )
     where = f"--data-dir {directory} is on volume {name}"
-    if "ephemeral" in volume:
+    if volume.is_ephemeral:
         raise NotFound(
             f"{where}, a generic ephemeral volume: only the deletion of the pod would show whether the next pod gets"
             " a volume, and whether that volume is empty"
         )
-    kind = next((key for key in volume if key != "name"), None)
-    if kind is None:
+    kind = volume.source_type
+    if not kind:
         raise NotFound(f"{where}, which the pod does not have")
     raise NotFound(
         f"{where} of the type {kind}, of which it is not known which other pods have the same files"
     )
 
 
-def _log_path(pod: Object, container: Object, of_data: Object, volume: DataVolume) -> str:
+def _log_path(pod: PodTemplate, container: Container, of_data: VolumeMount, volume: DataVolume) -> str:
     value = option(container, "wal-dir")
     if not value:
         return ""
     try:
         directory = _absolute(pod, container, value, "--wal-dir")
         mount = _mount_of(container, directory)
-        if mount is not None and mount["name"] == of_data["name"]:
+        if mount is not None and mount.name == of_data.name:
             return _path_on_volume(pod, container, mount, directory)
     except NotFound as error:
         raise LogElsewhere(str(error)) from error
     raise LogElsewhere(f"--wal-dir {directory} is not on the volume of the data directory, {volume}")
 
 
-def _path_on_volume(pod: Object, container: Object, mount: Object, directory: str) -> str:
+def _path_on_volume(pod: PodTemplate, container: Container, mount: VolumeMount, directory: str) -> str:
     path = _sub_path(pod, container, mount)
     if "$" in path:
-        raise NotFound(f"subPathExpr {path!r} of the mount {mount['mountPath']} has an unknown variable")
-    return posixpath.normpath(posixpath.join(path, posixpath.relpath(directory, mount["mountPath"])))
+        raise NotFound(f"subPathExpr {path!r} of the mount {mount.path} has an unknown variable")
+    return posixpath.normpath(posixpath.join(path, posixpath.relpath(directory, mount.path)))
 
 
-def _absolute(pod: Object, container: Object, value: str | None, name: str) -> str:
+def _absolute(pod: PodTemplate, container: Container, value: str | None, name: str) -> str:
     """Return the directory with its variables expanded; raise `NotFound` if it is relative or has unknown variables."""
     path = _expanded(pod, container, value or "")
     if not path.startswith("/") or "$" in path:
-        raise NotFound(f"{name} of container {container['name']} is {value!r}, which is not an absolute path")
+        raise NotFound(f"{name} of container {container.name} is {value!r}, which is not an absolute path")
     return posixpath.normpath(path)
 
 
-def _sub_path(pod: Object, container: Object, mount: Object) -> str:
-    if expression := mount.get("subPathExpr"):
-        return _expanded(pod, container, expression)
-    return str(mount.get("subPath") or ".")
+def _sub_path(pod: PodTemplate, container: Container, mount: VolumeMount) -> str:
+    if mount.sub_path_expression:
+        return _expanded(pod, container, mount.sub_path_expression)
+    return mount.sub_path or "."
 
 
-def _expanded(pod: Object, container: Object, text: str) -> str:
-    metadata = pod.get("metadata") or {}
-    return expand(text, container, metadata.get("name", ""), metadata.get("namespace", ""))
+def _expanded(pod: PodTemplate, container: Container, text: str) -> str:
+    return expand(text, container, pod.name, pod.namespace)

@@ -8,7 +8,7 @@ import re
 from collections.abc import Collection, Iterator
 from urllib.parse import urlsplit
 
-from replace_etcd.cluster import Object
+from replace_etcd.kubernetes.objects import Container, EnvVar, Object
 from replace_etcd.kubernetes.shapes.known_shapes import has_start_scripts
 from replace_etcd.kubernetes.shapes.pod_template import expand, is_switched_on, option
 from replace_etcd.models.target import EtcdctlAccess
@@ -46,7 +46,7 @@ def documented_access(settings: Settings) -> EtcdctlAccess:
     return EtcdctlAccess(endpoint=settings.client_endpoint, **files)
 
 
-def accesses(container: Object, settings: Settings, namespace: str) -> list[EtcdctlAccess]:
+def accesses(container: Container, settings: Settings, namespace: str) -> list[EtcdctlAccess]:
     """Return the candidates for endpoint and TLS files that the container's spec suggests, the most likely first.
 
     There are several endpoints because the server certificate may name `localhost` or the pod, but not 127.0.0.1. There
@@ -54,7 +54,7 @@ def accesses(container: Object, settings: Settings, namespace: str) -> list[Etcd
     clients too.
     """
     documented = documented_access(settings)
-    names = [each["name"] for each in credentials_of(container)]
+    names = [variable.name for variable in credentials_of(container)]
     logs_in_as_root = CREDENTIALS[0] not in names and any(name in ROOT_PASSWORD for name in names)
     update: Object = {"clear": _variables(container, TYPED), "logs_in_as_root": logs_in_as_root}
     update["by_shell"] = has_start_scripts(container)
@@ -74,13 +74,13 @@ def accesses(container: Object, settings: Settings, namespace: str) -> list[Etcd
     return [documented.model_copy(update=choice) for choice in choices]
 
 
-def without_env(access: EtcdctlAccess, container: Object, seen: Collection[str] = ()) -> EtcdctlAccess:
+def without_env(access: EtcdctlAccess, container: Container, seen: Collection[str] = ()) -> EtcdctlAccess:
     """Adapt the access to an image without the `env` program: each variable that exists takes the place of our option.
 
     `seen` has the variables that `etcdctl` has named in its errors; they may come from a Secret or from the image. The
     variables that remain in `clear` cannot be used.
     """
-    values = {each["name"]: each.get("value") for each in container.get("env") or []}
+    values = container.env_values
     variables = dict.fromkeys([*values, *seen])
     names = [name.removeprefix(VARIABLE) for name in variables if name.startswith(VARIABLE)]
     passed = (*TYPED, *SKIP_VERIFY) if access.skips_verification else TYPED
@@ -103,23 +103,23 @@ def _seconds(duration: str | None) -> float:
     return sum(float(number) * SECONDS_OF[unit] for number, unit in parts)
 
 
-def credentials_of(container: Object) -> list[Object]:
+def credentials_of(container: Container) -> list[EnvVar]:
     """Return the variables with which `etcdctl` logs in."""
-    return [each for each in container.get("env") or [] if each["name"] in (*CREDENTIALS, *ROOT_PASSWORD)]
+    return [variable for variable in container.env if variable.name in (*CREDENTIALS, *ROOT_PASSWORD)]
 
 
-def password_file(container: Object) -> str:
+def password_file(container: Container) -> str:
     """Return the file with root's password; empty if there is none."""
-    files = [each.get("value") for each in credentials_of(container) if each["name"] == PASSWORD_FILE]
+    files = [variable.value for variable in credentials_of(container) if variable.name == PASSWORD_FILE]
     return next(filter(None, files), "")
 
 
-def option_in_any_pod(container: Object, name: str, namespace: str) -> str:
+def option_in_any_pod(container: Container, name: str, namespace: str) -> str:
     """Return an option of etcd with its variables expanded, and `POD` for the pod's name; empty if it is not set."""
     return expand(option(container, name) or "", container, POD, namespace)
 
 
-def _files_of_peers(container: Object, own: dict[str, str], namespace: str) -> list[dict[str, str]]:
+def _files_of_peers(container: Container, own: dict[str, str], namespace: str) -> list[dict[str, str]]:
     """Return the peer certificate as a second candidate, if etcd's server certificate is the first and has its CA."""
     of_etcd = {name: option_in_any_pod(container, flag, namespace) for name, flag in OF_ETCD.items()}
     of_peers = {name: option_in_any_pod(container, flag, namespace) for name, flag in OF_PEERS.items()}
@@ -128,7 +128,7 @@ def _files_of_peers(container: Object, own: dict[str, str], namespace: str) -> l
     return [own | of_peers] if is_other and usable and of_peers["cacert"] == of_etcd["cacert"] else []
 
 
-def _files(container: Object, settings: Settings, namespace: str) -> dict[str, str]:
+def _files(container: Container, settings: Settings, namespace: str) -> dict[str, str]:
     """Return the certificate and key from the first source that has both, and the CA from the first that has a CA."""
     sources = [
         {
@@ -147,22 +147,21 @@ def _files(container: Object, settings: Settings, namespace: str) -> dict[str, s
     return {name: file for name, file in found.items() if getattr(settings, SETTINGS[name]) is None}
 
 
-def _sources(container: Object) -> Iterator[dict[str, str | None]]:
-    values = {each["name"]: each.get("value") for each in container.get("env") or []}
+def _sources(container: Container) -> Iterator[dict[str, str | None]]:
+    values = container.env_values
     yield {name: values.get(VARIABLE + name.upper()) for name in DOCUMENTED}
     for probe in _probes(container):
         yield {name: option(probe, name) for name in DOCUMENTED}
     yield {name: option(container, flag) for name, flag in OF_ETCD.items()}
 
 
-def _probes(container: Object) -> list[Object]:
+def _probes(container: Container) -> list[Container]:
     """Return the probes that run `etcdctl`, as containers with a command."""
-    probes = [container.get(f"{kind}Probe") or {} for kind in ("readiness", "liveness", "startup")]
-    commands = [(probe.get("exec") or {}).get("command") or [] for probe in probes]
-    return [{"command": command} for command in commands if "etcdctl" in " ".join(command)]
+    probes = (container.readiness_probe, container.liveness_probe, container.startup_probe)
+    return [Container({"command": probe.command}) for probe in probes if "etcdctl" in " ".join(probe.command)]
 
 
-def _endpoints(container: Object, namespace: str) -> Iterator[str]:
+def _endpoints(container: Container, namespace: str) -> Iterator[str]:
     """Yield the client URLs of the container's member: first the listen URLs, then the advertised URLs."""
     listens = _urls(container, "listen-client-urls", namespace)
     for host in LOOPBACK[:2]:
@@ -175,20 +174,20 @@ def _endpoints(container: Object, namespace: str) -> Iterator[str]:
         yield from (url for url in _urls(container, "advertise-client-urls", namespace) if POD in url)
 
 
-def _serves_without_tls(container: Object, namespace: str) -> bool:
+def _serves_without_tls(container: Container, namespace: str) -> bool:
     urls = _urls(container, "listen-client-urls", namespace)
     urls += _urls(container, "advertise-client-urls", namespace)
     return bool(urls) and all(url.startswith("http://") for url in urls)
 
 
-def _urls(container: Object, name: str, namespace: str) -> list[str]:
+def _urls(container: Container, name: str, namespace: str) -> list[str]:
     urls = option_in_any_pod(container, name, namespace).split(",")
     return [url for url in urls if url.startswith("http") and "$" not in url]
 
 
-def _variables(container: Object, passed: Collection[str]) -> list[str]:
+def _variables(container: Container, passed: Collection[str]) -> list[str]:
     """Return the `ETCDCTL_*` variables to unset; with `envFrom`, all that could conflict with our options."""
-    named = [each["name"] for each in container.get("env") or [] if each["name"].startswith(VARIABLE)]
-    if container.get("envFrom"):
+    named = [variable.name for variable in container.env if variable.name.startswith(VARIABLE)]
+    if container.env_from:
         named += [VARIABLE + name for name in passed]
     return [name for name in dict.fromkeys(named) if name not in CREDENTIALS]

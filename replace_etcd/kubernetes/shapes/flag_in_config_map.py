@@ -7,7 +7,7 @@ each pod shows which of the two ConfigMaps the pod started with.
 
 import re
 
-from replace_etcd.cluster import Object
+from replace_etcd.kubernetes.objects import ConfigMap, Container, EnvVar, NotFound, PodTemplate
 from replace_etcd.kubernetes.shapes.config_maps import (
     ORIGIN,
     ConfigMaps,
@@ -15,16 +15,9 @@ from replace_etcd.kubernetes.shapes.config_maps import (
     as_started,
     names_in,
     options_of,
+    origin_of,
 )
-from replace_etcd.kubernetes.shapes.pod_template import (
-    STATES,
-    VARIABLE,
-    FlagNotSet,
-    NotFound,
-    container_in,
-    find_flag,
-    read_pointer,
-)
+from replace_etcd.kubernetes.shapes.pod_template import STATES, VARIABLE, FlagNotSet, find_flag, read_pointer
 from replace_etcd.models.failure import as_line
 from replace_etcd.models.flag import FlagPlace
 from replace_etcd.models.target import ReplacementTarget
@@ -57,50 +50,49 @@ def needs_copy(target: ReplacementTarget) -> bool:
     return is_in_config_map(target.flag) and target.flag.original != target.flag.existing
 
 
-def copied_from(config_map: Object | None) -> str:
+def copied_from(config_map: ConfigMap | None) -> str:
     """Return the name of the original if this ConfigMap is a copy that a replacement made; otherwise empty."""
-    annotations = ((config_map or {}).get("metadata") or {}).get("annotations") or {}
-    return str(annotations.get(COPY_OF, ""))
+    return config_map.annotations.get(COPY_OF, "") if config_map else ""
 
 
-def find_flag_anywhere(spec: Object, container: str, config_maps: ConfigMaps, copy: str) -> FlagPlace:
+def find_flag_anywhere(
+    template: PodTemplate, container: str, config_maps: ConfigMaps, copy: str
+) -> FlagPlace:
     """Return where `--initial-cluster-state` is set: in the pod template, or in a ConfigMap that the template uses."""
-    started = as_started(spec, container, config_maps)
-    part = container_in(started, container)
-    entry: Object = next((each for each in part["env"] if each["name"] == VARIABLE), {})
-    origins = [each[ORIGIN] for each in part["env"] if each.get(ORIGIN)]
-    if in_script := next((each for each in origins if not each.config_map), None):
+    started = as_started(template, container, config_maps)
+    part = started.container_spec(container)
+    entry = next((variable for variable in part.env if variable.name == VARIABLE), EnvVar())
+    origins = [*filter(None, map(origin_of, part.env))]
+    if in_script := next((origin for origin in origins if not origin.config_map), None):
         raise NotFound(f"the state is in {in_script}, which cannot be edited")
-    if isinstance(origin := entry.get(ORIGIN), Origin) and entry["value"] not in STATES:
-        wrong = f"{origin} has {entry['value']!r} as the initial cluster state"
+    if (origin := origin_of(entry)) and entry.value not in STATES:
+        wrong = f"{origin} has {entry.value!r} as the initial cluster state"
         raise WrongConfigMap(wrong, origin.config_map)
     try:
         place = find_flag(started, container)
     except NotFound as error:
-        files = [each[ORIGIN] for each in part["env"] if getattr(each.get(ORIGIN), "is_file", False)]
+        files = [origin for origin in origins if origin.is_file]
         if files:
             raise WrongConfigMap(
                 f"{files[0]} does not set initial-cluster-state", files[0].config_map
             ) from error
         reasons = [str(error), *config_maps.unread.values(), *_missing_keys(part, config_maps)]
         raise type(error)(as_line(*reasons)) from error
-    found = read_pointer({"spec": {"template": {"spec": started}}}, place.pointer.removesuffix("/value"))
-    origin = found.get(ORIGIN) if isinstance(found, dict) else None
-    if isinstance(found, dict) and ORIGIN in found and origin is None:
-        kinds = {"configMapRef": "ConfigMap", "secretRef": "Secret"}
-        unread = [
-            f"{kinds[ref]} {each[ref]['name']}" for each in part["envFrom"] for ref in kinds if ref in each
-        ]
-        raise FlagNotSet(f"{', '.join(unread)} was not read, and may set {found['name']} again")
-    if not isinstance(origin, Origin):
-        return find_flag(spec, container)
+    found = read_pointer({"spec": {"template": started.json}}, place.pointer.removesuffix("/value"))
+    variable = EnvVar(found if isinstance(found, dict) else {})
+    origin = origin_of(variable)
+    if origin is None and ORIGIN in variable.json:
+        unread = [source.description for source in part.env_from]
+        raise FlagNotSet(f"{', '.join(unread)} was not read, and may set {variable.name} again")
+    if origin is None:
+        return find_flag(template, container)
     return _place(origin, config_maps, copy if place.original == "new" else origin.config_map)
 
 
-def _missing_keys(container: Object, config_maps: ConfigMaps) -> list[str]:
-    references = [(entry.get("valueFrom") or {}).get("configMapKeyRef") for entry in container["env"]]
-    existing = [each for each in references if each and config_maps.data(each["name"]) is not None]
-    return [f"ConfigMap {each['name']} has no key {each['key']}" for each in existing]
+def _missing_keys(container: Container, config_maps: ConfigMaps) -> list[str]:
+    references = [variable.config_map_key for variable in container.env if variable.config_map_key]
+    existing = [reference for reference in references if config_maps.data(reference.name) is not None]
+    return [f"ConfigMap {reference.name} has no key {reference.key}" for reference in existing]
 
 
 def _place(origin: Origin, config_maps: ConfigMaps, existing: str) -> FlagPlace:
@@ -111,10 +103,10 @@ def _place(origin: Origin, config_maps: ConfigMaps, existing: str) -> FlagPlace:
     return FlagPlace(pointer=f"{origin.pointer}#{origin.key}", original=origin.config_map, existing=existing)
 
 
-def flag_in_config_map_of(pod: Object, container: str, flag: FlagPlace) -> str | None:
+def flag_in_config_map_of(pod: PodTemplate, container: str, flag: FlagPlace) -> str | None:
     """Return the name of the ConfigMap that a pod started with: the copy, the original, or None for neither."""
     try:
-        names = names_in(pod["spec"], container)
+        names = names_in(pod, container)
     except NotFound:
         return None
     return next((name for name in (flag.existing, flag.original) if name in names), None)

@@ -8,9 +8,8 @@ import re
 from collections.abc import Callable
 from dataclasses import replace
 
-from replace_etcd.cluster import Object
-from replace_etcd.kubernetes.ordinals import first_pod
-from replace_etcd.kubernetes.shapes.config_maps import ORIGIN, ConfigMaps, config_file_in, spec_as_started
+from replace_etcd.kubernetes.objects import Container, NotFound, Pod, StatefulSet
+from replace_etcd.kubernetes.shapes.config_maps import ConfigMaps, config_file_in, origin_of, spec_as_started
 from replace_etcd.kubernetes.shapes.data_directory import locate_data, must_be_of_one_replica
 from replace_etcd.kubernetes.shapes.etcdctl_access import option_in_any_pod
 from replace_etcd.kubernetes.shapes.flag_in_config_map import find_flag_anywhere
@@ -26,9 +25,6 @@ from replace_etcd.kubernetes.shapes.known_shapes import (
 )
 from replace_etcd.kubernetes.shapes.pod_template import (
     FlagNotSet,
-    NotFound,
-    arguments,
-    container_in,
     etcd_container,
     expand,
     option,
@@ -43,39 +39,39 @@ HAS_SCRIPTS = "the image has the start scripts that add a member, which only `pl
 _FLAG = re.compile(r"(?:^|\s)--?(?:name|data-dir|cert-file|(?:initial|listen|advertise)-[a-z-]+)(?=[=\s]|$)")
 
 
-def read_etcd(stateful_set: Object, config_maps: ConfigMaps | None = None) -> HostedEtcd | None:
+def read_etcd(stateful_set: StatefulSet, config_maps: ConfigMaps | None = None) -> HostedEtcd | None:
     """Describe the etcd that a StatefulSet runs; None if none of its containers runs etcd.
 
     Options that come from ConfigMaps are known only if `config_maps` is given.
     """
-    in_template = _etcd_container(stateful_set["spec"]["template"]["spec"]["containers"])
+    in_template = _etcd_container(stateful_set.template.containers)
     if in_template is None:
         return None
-    config_maps = config_maps or ConfigMaps(namespace=stateful_set["metadata"]["namespace"])
-    as_written, template = stateful_set, stateful_set["spec"]["template"]
-    spec = spec_as_started(template, in_template["name"], config_maps)
-    stateful_set = {**as_written, "spec": {**as_written["spec"], "template": {**template, "spec": spec}}}
-    container = container_in(spec, in_template["name"])
-    metadata, replicas = stateful_set["metadata"], stateful_set["spec"].get("replicas", 1)
-    namespace = metadata["namespace"]
+    config_maps = config_maps or ConfigMaps(namespace=stateful_set.namespace)
+    as_written = stateful_set
+    started = spec_as_started(as_written.template, in_template.name, config_maps)
+    stateful_set = as_written.with_template(started)
+    container = started.container_spec(in_template.name)
+    replicas = stateful_set.replicas
+    namespace = stateful_set.namespace
     shape, evidence = recognise(stateful_set, container)
     if shape.join_method is JoinMethod.IMAGE and (lacking := why_not_adding(stateful_set, container)):
         shape, evidence = _without_adding(shape), [*evidence, f"but {lacking}"]
     data, no_data = _data(stateful_set, container)
     managed = f"{shape.name} manages it; its own way: {shape.own_way}" if shape.own_way else ""
     is_in_place = shape.name != KUBECEPTION and not why_not_in_place(
-        as_written, in_template["name"], config_maps
+        as_written, in_template.name, config_maps
     )
     return HostedEtcd(
         namespace=namespace,
-        name=metadata["name"],
+        name=stateful_set.name,
         replicas=replicas,
-        container=container["name"],
+        container=container.name,
         flags_from=_flags_from(in_template),
         client_certificates=_certificates(container, namespace, ""),
         peer_certificates=_certificates(container, namespace, "peer-"),
         client_urls=_listed(container, namespace, "advertise-client-urls"),
-        peer_urls=_peer_urls(container, namespace, first_pod(stateful_set)),
+        peer_urls=_peer_urls(container, namespace, stateful_set.first_pod),
         data=data,
         recognised_as=shape.name,
         evidence=evidence,
@@ -87,17 +83,16 @@ def read_etcd(stateful_set: Object, config_maps: ConfigMaps | None = None) -> Ho
         else "",
         why_not=managed
         or too_few(replicas)
-        or ("" if is_in_place else _why_flag_is_missing(as_written, in_template["name"], shape, config_maps))
+        or ("" if is_in_place else _why_flag_is_missing(as_written, in_template.name, shape, config_maps))
         or no_data,
     )
 
 
-def why_not_in_place(stateful_set: Object, name: str, config_maps: ConfigMaps) -> str:
+def why_not_in_place(stateful_set: StatefulSet, name: str, config_maps: ConfigMaps) -> str:
     """Return why the manifest rules out a replacement in place; empty if it does not."""
-    template = stateful_set["spec"]["template"]
-    spec = spec_as_started(template, name, config_maps)
-    container, started = container_in(spec, name), stateful_set["spec"] | {"template": {"spec": spec}}
-    data, _ = _data(stateful_set | {"spec": started}, container)
+    started = spec_as_started(stateful_set.template, name, config_maps)
+    container = started.container_spec(name)
+    data, _ = _data(stateful_set.with_template(started), container)
     if data and data.volume.startswith("emptyDir"):
         return f"the data is in {data.volume}, which no other Pod can mount"
     if not accepts_learners(stateful_set, container) or has_start_scripts(container):
@@ -110,22 +105,22 @@ def why_not_in_place(stateful_set: Object, name: str, config_maps: ConfigMaps) -
             else ""
         )
     try:
-        find_flag_anywhere(template["spec"], name, config_maps, "")
+        find_flag_anywhere(stateful_set.template, name, config_maps, "")
     except NotFound as error:
-        words = " ".join(map(without_comments, arguments(container))).split()
+        words = " ".join(map(without_comments, container.command_line)).split()
         runs_etcd = not words or words[0].startswith("-") or "etcd" in map(posixpath.basename, words)
         if not runs_etcd:
             return f"a Pod of ours could not set the state to existing: {error}"
     return ""
 
 
-def has_config_file(container: Object) -> bool:
+def has_config_file(container: Container) -> bool:
     """Whether etcd takes its options from a file, and so ignores its flags and variables."""
-    origins = (entry.get(ORIGIN) for entry in container.get("env") or [])
+    origins = map(origin_of, container.env)
     return bool(option(container, "config-file")) or any(origin and origin.is_file for origin in origins)
 
 
-def _relies_on_scripts(stateful_set: Object, container: Object, shape: KnownShape) -> bool:
+def _relies_on_scripts(stateful_set: StatefulSet, container: Container, shape: KnownShape) -> bool:
     """Whether only the image could add the member, because the template has no flag for replace-etcd to edit."""
     has_flag = option(container, "initial-cluster-state")
     return (
@@ -146,75 +141,70 @@ def _without_adding(shape: KnownShape) -> KnownShape:
     return replace(shape, join_method=JoinMethod.ADDED)
 
 
-def _etcd_container(containers: list[Object]) -> Object | None:
+def _etcd_container(containers: list[Container]) -> Container | None:
     """Return the container with flags that only etcd has; otherwise the container whose program or name is etcd.
 
     The name is the last resort, for an entrypoint or a launcher that starts etcd with flags that the template lacks.
     """
-    signs: list[Callable[[Object], bool]] = [
-        lambda one: any(option(one, name) for name in ONLY_ETCD_HAS),
-        lambda one: posixpath.basename((arguments(one) or [""])[0]) == "etcd",
-        lambda one: one["name"] in NAMES,
+    signs: list[Callable[[Container], bool]] = [
+        lambda container: any(option(container, name) for name in ONLY_ETCD_HAS),
+        lambda container: posixpath.basename((container.command_line or [""])[0]) == "etcd",
+        lambda container: container.name in NAMES,
     ]
-    return next((one for sign in signs for one in containers if sign(one)), None)
+    return next((container for sign in signs for container in containers if sign(container)), None)
 
 
-def container_name(stateful_set: Object, preferred: str) -> str:
+def container_name(stateful_set: StatefulSet, preferred: str) -> str:
     """Return the name of the etcd container.
 
     That is `preferred` if it exists, otherwise the container with `--initial-cluster-state`, otherwise the container
     that runs etcd.
     """
-    spec = stateful_set["spec"]["template"]["spec"]
     try:
-        return etcd_container(spec, preferred)
+        return etcd_container(stateful_set.template, preferred)
     except FlagNotSet:
-        found = _etcd_container(spec["containers"])
+        found = _etcd_container(stateful_set.template.containers)
         if found is None:
             raise
-        return str(found["name"])
+        return found.name
 
 
-def is_of_runbook(stateful_set: Object, usual_name: str) -> bool:
+def is_of_runbook(stateful_set: StatefulSet, usual_name: str) -> bool:
     """Whether the vendor's runbook applies: the StatefulSet is kubeception's, or an unknown one called `usual_name`."""
     etcd = read_etcd(stateful_set) if stateful_set else None
     if etcd is None or not etcd.recognised_as:
-        return not stateful_set or bool(stateful_set["metadata"]["name"] == usual_name)
+        return not stateful_set or stateful_set.name == usual_name
     return etcd.recognised_as == KUBECEPTION
 
 
-def is_etcd_pod(pod: Object, name: str) -> bool:
+def is_etcd_pod(pod: Pod, name: str) -> bool:
     """Whether the pod belongs to a StatefulSet with this name, or to any other StatefulSet that runs etcd."""
-    if re.fullmatch(rf"{re.escape(name)}-\d+", pod["metadata"]["name"]):
+    if re.fullmatch(rf"{re.escape(name)}-\d+", pod.name):
         return True
-    owners = pod["metadata"].get("ownerReferences") or []
-    in_stateful_set = any(owner["kind"] == "StatefulSet" and owner.get("controller") for owner in owners)
-    return in_stateful_set and _etcd_container(pod["spec"].get("containers") or []) is not None
+    in_stateful_set = any(owner.kind == "StatefulSet" and owner.is_controller for owner in pod.owners)
+    return in_stateful_set and _etcd_container(pod.containers) is not None
 
 
-def _flags_from(container: Object) -> list[str]:
+def _flags_from(container: Container) -> list[str]:
     """Return every source of etcd's flags that the template names."""
     found = []
     for field in ("command", "args"):
-        words = [word for word in container.get(field) or [] if _FLAG.search(word)]
+        words = [word for word in container.words(field) if _FLAG.search(word)]
         if words:
             found.append(f"a script in {field}" if any(" " in word.strip() for word in words) else field)
-    if any(variable["name"].startswith("ETCD_") for variable in container.get("env") or []):
+    if any(variable.name.startswith("ETCD_") for variable in container.env):
         found.append("variables")
-    for source in container.get("envFrom") or []:
-        for kind in ("configMap", "secret"):
-            if reference := source.get(f"{kind}Ref"):
-                found.append(f"{kind[0].upper()}{kind[1:]} {reference['name']}")
+    found += [source.description for source in container.env_from]
     if file := option(container, "config-file"):
         found.append(f"config file {file}")
     return found
 
 
-def _listed(container: Object, namespace: str, name: str) -> list[str]:
+def _listed(container: Container, namespace: str, name: str) -> list[str]:
     return [each for each in option_in_any_pod(container, name, namespace).split(",") if each]
 
 
-def _certificates(container: Object, namespace: str, prefix: str) -> Certificates:
+def _certificates(container: Container, namespace: str, prefix: str) -> Certificates:
     return Certificates(
         certificate=option_in_any_pod(container, f"{prefix}cert-file", namespace),
         key=option_in_any_pod(container, f"{prefix}key-file", namespace),
@@ -222,7 +212,7 @@ def _certificates(container: Object, namespace: str, prefix: str) -> Certificate
     )
 
 
-def _peer_urls(container: Object, namespace: str, first: str) -> list[str]:
+def _peer_urls(container: Container, namespace: str, first: str) -> list[str]:
     """Return the advertised peer URLs; without that flag, derive them from `first` in `--initial-cluster`."""
     if own := _listed(container, namespace, "initial-advertise-peer-urls"):
         return own
@@ -234,33 +224,33 @@ def _host(url: str) -> str:
     return url.partition("://")[2].partition(".")[0]
 
 
-def _data(stateful_set: Object, container: Object) -> tuple[DataDirectory | None, str]:
+def _data(stateful_set: StatefulSet, container: Container) -> tuple[DataDirectory | None, str]:
     """Return etcd's data directory, or else the reason why no member can be replaced on its volume."""
-    templates = [each["metadata"]["name"] for each in stateful_set["spec"].get("volumeClaimTemplates") or []]
+    templates = [template.name for template in stateful_set.claim_templates]
     try:
-        found = locate_data(_pod(stateful_set, templates), container["name"])
+        found = locate_data(_pod(stateful_set, templates), container.name)
         must_be_of_one_replica(stateful_set, found)
     except NotFound as error:
         return None, str(error)
     is_claim = found.volume.follows_replica
     return DataDirectory(
-        path=expand(data_directory(container) or "", container, POD, stateful_set["metadata"]["namespace"]),
-        claim_template=found.mount["name"] if is_claim else "",
+        path=expand(data_directory(container) or "", container, POD, stateful_set.namespace),
+        claim_template=found.mount.name if is_claim else "",
         volume="" if is_claim else str(found.volume),
-        mount=found.mount["mountPath"],
+        mount=found.mount.path,
         path_on_volume=found.data_path,
     ), ""
 
 
-def _pod(stateful_set: Object, claim_templates: list[str]) -> Object:
+def _pod(stateful_set: StatefulSet, claim_templates: list[str]) -> Pod:
     """Return a pod as the StatefulSet controller would create it, with a volume for each claim template."""
-    spec = stateful_set["spec"]["template"]["spec"]
+    template = stateful_set.template
     claims = [
         {"name": name, "persistentVolumeClaim": {"claimName": f"{name}-{POD}"}} for name in claim_templates
     ]
-    others = [volume for volume in spec.get("volumes") or [] if volume["name"] not in claim_templates]
-    metadata = {"name": POD, "namespace": stateful_set["metadata"]["namespace"]}
-    return {"metadata": metadata, "spec": {**spec, "volumes": [*claims, *others]}}
+    others = [volume.json for volume in template.volumes if volume.name not in claim_templates]
+    metadata = {"name": POD, "namespace": stateful_set.namespace}
+    return Pod({"metadata": metadata, "spec": {**template.spec, "volumes": [*claims, *others]}})
 
 
 def too_few(replicas: int) -> str:
@@ -272,12 +262,12 @@ def too_few(replicas: int) -> str:
 
 
 def _why_flag_is_missing(
-    stateful_set: Object, container: str, shape: KnownShape, config_maps: ConfigMaps
+    stateful_set: StatefulSet, container: str, shape: KnownShape, config_maps: ConfigMaps
 ) -> str:
     if shape.join_method is JoinMethod.IMAGE:
         return ""
     try:
-        find_flag_anywhere(stateful_set["spec"]["template"]["spec"], container, config_maps, "")
+        find_flag_anywhere(stateful_set.template, container, config_maps, "")
     except NotFound as error:
         return str(error)
     return ""

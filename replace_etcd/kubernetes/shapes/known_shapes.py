@@ -22,8 +22,8 @@ import re
 from collections.abc import Iterator
 from dataclasses import dataclass
 
-from replace_etcd.cluster import Object
-from replace_etcd.kubernetes.shapes.pod_template import VARIABLE, arguments, option, without_comments
+from replace_etcd.kubernetes.objects import Container, StatefulSet
+from replace_etcd.kubernetes.shapes.pod_template import VARIABLE, option, without_comments
 from replace_etcd.models.discovery import JoinMethod
 
 KUBECEPTION = "kubeception"
@@ -151,7 +151,7 @@ SHAPES = (
 )
 
 
-def recognise(stateful_set: Object, container: Object) -> tuple[KnownShape, list[str]]:
+def recognise(stateful_set: StatefulSet, container: Container) -> tuple[KnownShape, list[str]]:
     """Return the first product that matches, with all its matching signs; a nameless shape if no product matches."""
     for shape in SHAPES:
         if signs := list(_signs(shape, stateful_set, container)):
@@ -159,105 +159,97 @@ def recognise(stateful_set: Object, container: Object) -> tuple[KnownShape, list
     return KnownShape(""), []
 
 
-def client_secret(stateful_set: Object, container: Object) -> str:
+def client_secret(stateful_set: StatefulSet, container: Container) -> str:
     """Return the name that the product gives the Secret with root's certificate; empty if it has no such Secret."""
     shape, _ = recognise(stateful_set, container)
-    volumes = stateful_set["spec"]["template"]["spec"].get("volumes") or []
-    sources = [source for volume in volumes for source in volume.get("projected", {}).get("sources") or []]
-    name = stateful_set["metadata"]["name"]
-    if any("secret" in source for source in sources):
+    name = stateful_set.name
+    if any(source.secret for volume in stateful_set.template.volumes for source in volume.projections):
         return shape.issued_client_secret.format(stateful_set=name)[:63].removesuffix(
             "-"
         )  # as the chart does
     return shape.client_secret.format(stateful_set=name)
 
 
-def why_not_adding(stateful_set: Object, container: Object) -> str:
+def why_not_adding(stateful_set: StatefulSet, container: Container) -> str:
     """Return why the template of a product with `JoinMethod.IMAGE` would not add the new member; empty if it would."""
     shape, _ = recognise(stateful_set, container)
     if shape.name == BITNAMI:
         return _why_bitnami_does_not_add(container)
     if shape.command:
         return "" if _command(shape, container) else f"its command does not run {shape.command}"
-    init_containers = stateful_set["spec"]["template"]["spec"].get("initContainers") or []
-    scripts = [without_comments(word) for each in init_containers for word in arguments(each)]
+    init_containers = stateful_set.template.init_containers
+    scripts = [without_comments(word) for init in init_containers for word in init.command_line]
     return "" if re.search(r"\bmember\s+add\b", " ".join(scripts)) else "no init container runs `member add`"
 
 
-def accepts_learners(stateful_set: Object, container: Object) -> bool:
+def accepts_learners(stateful_set: StatefulSet, container: Container) -> bool:
     """Whether a pod can start as a learner: nothing else adds members, or only scripts that can be skipped do."""
     shape, _ = recognise(stateful_set, container)
     return shape.join_method is JoinMethod.ADDED or shape.name == BITNAMI
 
 
-def expects_entrypoint(stateful_set: Object, container: Object) -> bool:
+def expects_entrypoint(stateful_set: StatefulSet, container: Container) -> bool:
     """Whether the template is written for the bitnami entrypoint scripts, and does not override the entrypoint."""
     return recognise(stateful_set, container)[0].name == BITNAMI and _keeps_entrypoint(container)
 
 
-def has_start_scripts(container: Object) -> bool:
+def has_start_scripts(container: Container) -> bool:
     """Whether the container alone shows that it is written for the scripts in `ENTRYPOINT`, and lets them run."""
-    return "ETCD_ON_K8S" in _names(container.get("env")) and _keeps_entrypoint(container)
+    return "ETCD_ON_K8S" in container.env_values and _keeps_entrypoint(container)
 
 
-def usual_start(container: Object) -> list[str]:
+def usual_start(container: Container) -> list[str]:
     """Return the command line of a container that is written for the scripts in `ENTRYPOINT`."""
-    return (
-        arguments(container) if container.get("command") else [_START, *(container.get("args") or [RUN_ETCD])]
-    )
+    return container.command_line if container.command else [_START, *(container.args or [RUN_ETCD])]
 
 
-def is_on(container: Object, name: str) -> bool:
+def is_on(container: Container, name: str) -> bool:
     """Whether the scripts take one of their options for true; `start-from-snapshot` is ETCD_START_FROM_SNAPSHOT."""
     return (option(container, name) or "").lower() in ("yes", "true", "1")
 
 
-def _keeps_entrypoint(container: Object) -> bool:
-    return not container.get("command") or SCRIPTS in " ".join(arguments(container))
+def _keeps_entrypoint(container: Container) -> bool:
+    return not container.command or SCRIPTS in " ".join(container.command_line)
 
 
-def _why_bitnami_does_not_add(container: Object) -> str:
-    variables = {entry["name"]: entry for entry in container.get("env") or []}
+def _why_bitnami_does_not_add(container: Container) -> str:
+    variables = container.env_values
     if not _keeps_entrypoint(container):
         return "its command replaces the image's entrypoint"
-    if variables["ETCD_ON_K8S"].get("value", "yes").lower() not in ("yes", "true", "1"):
+    on_kubernetes = variables["ETCD_ON_K8S"]
+    if on_kubernetes is not None and on_kubernetes.lower() not in ("yes", "true", "1"):
         return "ETCD_ON_K8S is off"
-    if VARIABLE in variables and variables[VARIABLE].get("value") != "existing":
+    if VARIABLE in variables and variables[VARIABLE] != "existing":
         return f"{VARIABLE} is not `existing` in the template"
     return ""
 
 
-def data_directory(container: Object) -> str | None:
+def data_directory(container: Container) -> str | None:
     """Return the etcd container's data directory: from `--data-dir`, or the fixed path of a known launcher."""
     launchers = [shape for shape in SHAPES if shape.data_directory and _command(shape, container)]
     return option(container, "data-dir") or next((shape.data_directory for shape in launchers), None)
 
 
-def _signs(shape: KnownShape, stateful_set: Object, container: Object) -> Iterator[str]:
-    metadata, template = stateful_set["metadata"], stateful_set["spec"]["template"]
-    for owner in metadata.get("ownerReferences") or []:
-        if shape.owner and owner["apiVersion"].partition("/")[0] == shape.owner:
-            yield f"owner {owner['kind']} {owner['name']} ({shape.owner})"
+def _signs(shape: KnownShape, stateful_set: StatefulSet, container: Container) -> Iterator[str]:
+    template = stateful_set.template
+    for owner in stateful_set.owners:
+        if shape.owner and owner.api_version.partition("/")[0] == shape.owner:
+            yield f"owner {owner.kind} {owner.name} ({shape.owner})"
     key, value = shape.label
-    labels = [each.get("labels") or {} for each in (metadata, template.get("metadata") or {})]
-    if key and any(each.get(key) == value for each in labels):
+    if key and value in (stateful_set.labels.get(key), template.labels.get(key)):
         yield f"label {key}: {value}"
-    if shape.init_container in _names(template["spec"].get("initContainers")):
+    if shape.init_container and any(init.name == shape.init_container for init in template.init_containers):
         yield f"init container {shape.init_container}"
     if command := _command(shape, container):
         yield f"command {command[:LONGEST]}"
-    if shape.variable in _names(container.get("env")):
+    if shape.variable and shape.variable in container.env_values:
         yield f"variable {shape.variable}"
-    if shape.called in (metadata["name"], container["name"]):
+    if shape.called and shape.called in (stateful_set.name, container.name):
         yield f"name {shape.called}"
 
 
-def _command(shape: KnownShape, container: Object) -> str:
+def _command(shape: KnownShape, container: Container) -> str:
     if not shape.command:
         return ""
     in_a_path = re.compile(rf"(?<!/){re.escape(shape.command)}")
-    return next(filter(in_a_path.search, " ".join(arguments(container)).split()), "")
-
-
-def _names(items: list[Object] | None) -> list[str]:
-    return [item["name"] for item in items or []]
+    return next(filter(in_a_path.search, " ".join(container.command_line).split()), "")

@@ -15,7 +15,16 @@ import re
 from collections.abc import Iterator
 from typing import Any
 
-from replace_etcd.cluster import Kind, Object
+from replace_etcd.cluster import Kind
+from replace_etcd.kubernetes.objects import (
+    Container,
+    NotFound,
+    Object,
+    PodTemplate,
+    Resource,
+    StatefulSet,
+    VolumeMount,
+)
 from replace_etcd.kubernetes.quantity import quantity
 from replace_etcd.models.flag import FlagPlace
 
@@ -37,56 +46,38 @@ ETCD_IN_SCRIPT = re.compile(
 SHELLS = ("sh", "bash", "ash", "dash")
 
 
-class NotFound(ValueError):
-    """The pod template lacks something that the replacement needs; the message says what."""
-
-
 class FlagNotSet(NotFound):
     """The flag is not in the template: it may come from a ConfigMap or Secret, or be left out."""
 
 
-def container_index(pod_spec: Object, name: str) -> int:
-    """Return the index of the container in the pod."""
-    names = [container["name"] for container in pod_spec["containers"]]
-    if name not in names:
-        raise NotFound(f"the pod template has no container {name!r}, only {', '.join(names)}")
-    return names.index(name)
+def memory_limit(container: Container | PodTemplate) -> int:
+    """Return the limit of a container, or of a whole pod, in bytes; 0 without a limit."""
+    return int(quantity(container.resources.limits.get("memory", 0)))
 
 
-def memory_limit(container: Object) -> int:
-    """Return the limit of a container, or of a whole pod's spec, in bytes; 0 without a limit."""
-    return int(quantity(((container.get("resources") or {}).get("limits") or {}).get("memory", 0)))
-
-
-def container_in(pod_spec: Object, name: str) -> Object:
-    """Return the container with this name."""
-    container: Object = pod_spec["containers"][container_index(pod_spec, name)]
-    return container
-
-
-def etcd_container(pod_spec: Object, preferred: str) -> str:
+def etcd_container(template: PodTemplate, preferred: str) -> str:
     """Return the name of etcd's container: `preferred` if it exists, else the only container with the flag."""
-    names = [container["name"] for container in pod_spec["containers"]]
+    names = template.container_names
     if preferred in names:
         return preferred
-    with_flag = [container["name"] for container in pod_spec["containers"] if _has_flag(container)]
+    with_flag = [container.name for container in template.containers if _has_flag(container)]
     if len(with_flag) != 1:
         raise (NotFound if with_flag else FlagNotSet)(
             f"the pod template has no container {preferred!r}, only {', '.join(names)},"
             f" of which {', '.join(with_flag) or 'none'} has {FLAG}"
         )
-    return str(with_flag[0])
+    return with_flag[0]
 
 
-def _has_flag(container: Object) -> bool:
-    in_variable = any(variable["name"] == VARIABLE for variable in container.get("env") or [])
-    return in_variable or any(_mentions(token) for token in arguments(container))
+def _has_flag(container: Container) -> bool:
+    in_variable = any(variable.name == VARIABLE for variable in container.env)
+    return in_variable or any(_mentions(token) for token in container.command_line)
 
 
-def find_flag(template_spec: Object, container: str) -> FlagPlace:
+def find_flag(template: PodTemplate, container: str) -> FlagPlace:
     """Locate `--initial-cluster-state`: its JSON pointer in the StatefulSet, its text, and the edited text."""
-    index = container_index(template_spec, container)
-    part = template_spec["containers"][index]
+    index = template.container_index(container)
+    part = template.containers[index]
     if file := option(part, "config-file"):
         raise NotFound(
             f"container {container} has --config-file {file}, with which etcd ignores flags and variables"
@@ -103,19 +94,19 @@ def find_flag(template_spec: Object, container: str) -> FlagPlace:
     return places[0]
 
 
-def nothing_to_edit(template_spec: Object, container: str) -> FlagPlace:
+def nothing_to_edit(template: PodTemplate, container: str) -> FlagPlace:
     """Return a placeholder for the flag, for images that choose the initial cluster state themselves.
 
     The placeholder points to the container's name and has the same text before and after, so editing it changes
     nothing.
     """
-    pointer = f"/spec/template/spec/containers/{container_index(template_spec, container)}/name"
+    pointer = f"/spec/template/spec/containers/{template.container_index(container)}/name"
     return FlagPlace(pointer=pointer, original=container, existing=container)
 
 
-def _in_command_line(container: Object, base: str) -> Iterator[FlagPlace]:
+def _in_command_line(container: Container, base: str) -> Iterator[FlagPlace]:
     for field in ("command", "args"):
-        tokens: list[str] = container.get(field) or []
+        tokens = container.words(field)
         for position, token in enumerate(tokens):
             for mention in _mentions(token):
                 after = tokens[position + 1] if position + 1 < len(tokens) else ""
@@ -146,7 +137,7 @@ def _mentions(token: str) -> list[re.Match[str]]:
     ]
 
 
-def _in_named_variable(container: Object, base: str, text: str) -> list[FlagPlace]:
+def _in_named_variable(container: Container, base: str, text: str) -> list[FlagPlace]:
     """Find the variable that the command line names as the flag's value."""
     shown = text.split("\n", maxsplit=1)[0][:80]
     named = _BY_NAME.match(text)
@@ -158,22 +149,18 @@ def _in_named_variable(container: Object, base: str, text: str) -> list[FlagPlac
     return places
 
 
-def _in_variable(container: Object, base: str, name: str) -> list[FlagPlace]:
+def _in_variable(container: Container, base: str, name: str) -> list[FlagPlace]:
     return [
-        FlagPlace(pointer=f"{base}/env/{position}/value", original=variable["value"], existing="existing")
-        for position, variable in enumerate(container.get("env") or [])
-        if variable["name"] == name and variable.get("value") in STATES
+        FlagPlace(pointer=f"{base}/env/{position}/value", original=variable.value, existing="existing")
+        for position, variable in enumerate(container.env)
+        if variable.name == name and variable.value in STATES
     ]
 
 
-def _not_searched(container: Object) -> str:
+def _not_searched(container: Container) -> str:
     """Return the part of a message that lists the variables and sources defined outside the pod template."""
-    env = container.get("env") or []
-    others = [each["name"] for each in env if "configMapKeyRef" in (each.get("valueFrom") or {})]
-    others += [
-        (source.get("configMapRef") or source.get("secretRef") or {}).get("name", "a source")
-        for source in container.get("envFrom") or []
-    ]
+    others = [variable.name for variable in container.env if variable.config_map_key]
+    others += [(source.config_map or source.secret).name or "a source" for source in container.env_from]
     return f"; not searched, because they are not in the template: {', '.join(others)}" if others else ""
 
 
@@ -199,11 +186,11 @@ def in_pod(flag: FlagPlace) -> str:
     return flag.path.removeprefix("/spec/template")
 
 
-def template_digest(stateful_set: Object, flag: FlagPlace) -> str:
+def template_digest(stateful_set: StatefulSet, flag: FlagPlace) -> str:
     """Return a hash of the pod template that ignores the edit: `--initial-cluster-state` and suspended hooks."""
-    if read_pointer(stateful_set, flag.path) is None:
+    if read_pointer(stateful_set.json, flag.path) is None:
         return "the flag is at another place"
-    template: Object = copy.deepcopy({"spec": {"template": stateful_set["spec"]["template"]}})
+    template: Object = copy.deepcopy({"spec": {"template": stateful_set.template.json}})
     write_pointer(template, flag.path, flag.existing)
     for pointer, lifecycle in flag.lifecycles.items():
         if read_pointer(template, pointer) == lifecycle:
@@ -211,15 +198,15 @@ def template_digest(stateful_set: Object, flag: FlagPlace) -> str:
     return hashlib.sha256(json.dumps(template, sort_keys=True).encode()).hexdigest()[:16]
 
 
-def flag_text_in(pod: Object, container: str) -> str:
+def flag_text_in(pod: PodTemplate, container: str) -> str:
     """Return the text that sets `--initial-cluster-state` in a pod; empty if there is none."""
     try:
-        return find_flag(pod["spec"], container).original
-    except (NotFound, KeyError):
+        return find_flag(pod, container).original
+    except NotFound:
         return ""
 
 
-def expand(text: str, container: Object, pod: str, namespace: str) -> str:
+def expand(text: str, container: Container, pod: str, namespace: str) -> str:
     """Replace `$(POD_NAME)` and the like, as a kubelet or a shell does; unknown variables stay as they are.
 
     https://kubernetes.io/docs/tasks/inject-data-application/define-interdependent-environment-variables/
@@ -230,37 +217,31 @@ def expand(text: str, container: Object, pod: str, namespace: str) -> str:
     def value(match: re.Match[str]) -> str:
         return known.get(match[1] or match[2] or match[3], match[0])
 
-    for variable in container.get("env") or []:
-        field = ((variable.get("valueFrom") or {}).get("fieldRef") or {}).get("fieldPath")
-        if field in fields:
-            known[variable["name"]] = fields[field]
-        elif "value" in variable:
-            known[variable["name"]] = _REFERENCE.sub(value, variable["value"])
+    for variable in container.env:
+        if variable.field_path in fields:
+            known[variable.name] = fields[variable.field_path]
+        elif variable.value is not None:
+            known[variable.name] = _REFERENCE.sub(value, variable.value)
     return _REFERENCE.sub(value, text)
 
 
-def arguments(container: Object) -> list[str]:
-    """Return the command line of a container."""
-    return [*(container.get("command") or []), *(container.get("args") or [])]
-
-
-def script_with_etcd(container: Object) -> tuple[str, int] | None:
+def script_with_etcd(container: Container) -> tuple[str, int] | None:
     """Return the field and the position of the shell script in the command line that starts etcd."""
     has_shell = False
     for field in ("command", "args"):
-        for position, word in enumerate(container.get(field) or []):
+        for position, word in enumerate(container.words(field)):
             if has_shell and " " in word.strip() and ETCD_IN_SCRIPT.search(word):
                 return field, position
             has_shell = has_shell or posixpath.basename(word) in SHELLS
     return None
 
 
-def option(container: Object, name: str) -> str | None:
+def option(container: Container, name: str) -> str | None:
     """Return the value of an etcd option, from the command line or its variable.
 
     Of a repeated flag or variable, the last counts. A script may have several commands, so there the first flag counts.
     """
-    words = arguments(container)
+    words = container.command_line
     tokens = [token.lstrip("\"'") for token in " ".join(words).split()]
     in_order = [*enumerate(tokens)]
     for position, token in [*(each for each in reversed(in_order) if each[1] in words), *in_order]:
@@ -269,22 +250,21 @@ def option(container: Object, name: str) -> str | None:
             after = tokens[position + 1] if position + 1 < len(tokens) else None
             return value.strip("\"'") or (after and after.strip("\"'"))
     variable = "ETCD_" + name.upper().replace("-", "_")
-    return {each["name"]: each.get("value") for each in container.get("env") or []}.get(variable)
+    return container.env_values.get(variable)
 
 
-def is_switched_on(container: Object, name: str) -> bool:
+def is_switched_on(container: Container, name: str) -> bool:
     """Whether a boolean option of etcd is on. As a flag it needs no value, and `option` then returns the next word."""
-    words = [word.strip("\"'") for word in " ".join(arguments(container)).split()]
+    words = [word.strip("\"'") for word in " ".join(container.command_line).split()]
     is_flag = f"--{name}" in words or f"-{name}" in words
     value = expand(option(container, name) or "", container, "", "")
     return is_flag or value.lower() in ("true", "t", "1")
 
 
-def mount_of_file(container: Object, file: str) -> Object | None:
+def mount_of_file(container: Container, file: str) -> VolumeMount | None:
     """Return the innermost mount that contains the file."""
-    mounts: list[Object] = container.get("volumeMounts") or []
-    around = [mount for mount in mounts if not is_outside(file, mount["mountPath"])]
-    return max(around, key=lambda each: len(each["mountPath"]), default=None)
+    around = [mount for mount in container.mounts if not is_outside(file, mount.path)]
+    return max(around, key=lambda mount: len(mount.path), default=None)
 
 
 def is_outside(path: str, directory: str) -> bool:
@@ -292,28 +272,18 @@ def is_outside(path: str, directory: str) -> bool:
     return posixpath.relpath(path, posixpath.normpath(directory)).partition("/")[0] == ".."
 
 
-def uses_claim(pod: Object, claim: str) -> bool:
-    """Whether the pod mounts the claim."""
-    volumes = pod["spec"].get("volumes") or []
-    return any(volume.get("persistentVolumeClaim", {}).get("claimName") == claim for volume in volumes)
-
-
-def is_ready(pod: Object | None) -> bool:
-    """Whether the pod's Ready condition is true and the pod is not being deleted."""
-    if pod is None or pod["metadata"].get("deletionTimestamp"):
-        return False
-    conditions = pod.get("status", {}).get("conditions") or []
-    return any(c["type"] == "Ready" and c["status"] == "True" for c in conditions)
-
-
-def owner_reference(kind: Kind, name: str, uid: str) -> Object:
+def owner_reference(kind: Kind[Resource], name: str, uid: str) -> Object:
     """Return the entry of `ownerReferences` that names this object."""
     return {"apiVersion": kind.api_version, "kind": kind.kind, "name": name, "uid": uid}
 
 
-def containers_with_hook(stateful_set: Object) -> Iterator[tuple[str, Object]]:
+def containers_with_hook(stateful_set: StatefulSet) -> Iterator[tuple[str, Container]]:
     """Yield the JSON pointer of each `lifecycle` with a preStop hook, and its container; sidecars are included."""
-    for field in ("containers", "initContainers"):
-        for index, container in enumerate(stateful_set["spec"]["template"]["spec"].get(field) or []):
-            if (container.get("lifecycle") or {}).get("preStop"):
+    template = stateful_set.template
+    for field, containers in (
+        ("containers", template.containers),
+        ("initContainers", template.init_containers),
+    ):
+        for index, container in enumerate(containers):
+            if container.pre_stop:
                 yield f"/spec/template/spec/{field}/{index}/lifecycle", container

@@ -10,7 +10,7 @@ import math
 import re
 from urllib.parse import urlsplit
 
-from replace_etcd.cluster import Object
+from replace_etcd.kubernetes.objects import Container, Object, Probe
 from replace_etcd.kubernetes.shapes.pod_template import option
 
 LIVENESS, READINESS, STARTUP = "livenessProbe", "readinessProbe", "startupProbe"
@@ -24,90 +24,86 @@ _STOPS_GRPC = re.compile(r"stop.?grpc.?service.?on.?defrag", re.IGNORECASE)
 _PORT = re.compile(r":(\d+)$")
 
 
-def needs_quorum(container: Object, name: str) -> bool:
+def needs_quorum(container: Container, name: str) -> bool:
     """Whether the probe fails on a member that has started, and has not found a quorum."""
-    probe = container.get(name) or {}
-    if request := probe.get("httpGet") or probe.get("grpc"):
-        url = urlsplit(request.get("path", ""))
+    probe = container.probe(name)
+    if probe.is_http or probe.is_grpc:
+        url = urlsplit(probe.http_path)
         is_linearizable = url.path == "/readyz" or (
             url.path == "/health" and "serializable=true" not in url.query
         )
-        return is_linearizable or _port_of(container, request) == client_port(container)
+        port = _port_of(container, probe.http_port or probe.grpc_port)
+        return is_linearizable or port == client_port(container)
     return bool(_ASKS_A_MEMBER.search(_text_of(probe)))
 
 
-def fails_during_alarm(container: Object, name: str) -> bool:
+def fails_during_alarm(container: Container, name: str) -> bool:
     """Whether the probe fails while the database is full."""
-    text = _text_of(container.get(name) or {})
+    text = _text_of(container.probe(name))
     return bool(_ASKS_FOR_HEALTH.search(text)) and "exclude=NOSPACE" not in text
 
 
-def seconds_until_killed(container: Object) -> float:
+def seconds_until_killed(container: Container) -> float:
     """Return for how long the member may answer no read before its liveness probe can end the container."""
-    probe = container.get(LIVENESS) or {}
-    reports_by_grpc = probe.get("grpc") and _STOPS_GRPC.search(str(container))
-    if not (probe.get("httpGet") or reports_by_grpc or _ASKS_A_MEMBER.search(_text_of(probe))):
+    probe = container.liveness_probe
+    reports_by_grpc = probe.is_grpc and _STOPS_GRPC.search(str(container.json))
+    if not (probe.is_http or reports_by_grpc or _ASKS_A_MEMBER.search(_text_of(probe))):
         return math.inf
-    timeout = probe.get("timeoutSeconds", 1)
-    return float(
-        timeout + (probe.get("failureThreshold", 3) - 1) * max(timeout, probe.get("periodSeconds", 10))
-    )
+    timeout = probe.timeout_seconds
+    return float(timeout + (probe.failure_threshold - 1) * max(timeout, probe.period_seconds))
 
 
-def seconds_of_failures(container: Object, name: str) -> int:
+def seconds_of_failures(container: Container, name: str) -> int:
     """Return for how long a probe may fail at once, as during an alarm, before it ends the container."""
-    probe = container[name]
-    return int((probe.get("failureThreshold", 3) - 1) * probe.get("periodSeconds", 10))
+    probe = container.probe(name)
+    return (probe.failure_threshold - 1) * probe.period_seconds
 
 
-def that_wait_for_quorum(container: Object) -> list[str]:
+def that_wait_for_quorum(container: Container) -> list[str]:
     """Return the probes because of which a pod that has started is not Ready without a quorum."""
     return [name for name in BLOCKING if needs_quorum(container, name)]
 
 
-def seconds_until_ready(container: Object) -> float:
+def seconds_until_ready(container: Container) -> float:
     """Return after how many seconds each probe that makes the pod Ready has had its turn."""
-    probes = [container[name] for name in BLOCKING if container.get(name)]
-    return float(sum(each.get("initialDelaySeconds", 0) + each.get("periodSeconds", 10) for each in probes))
+    probes = filter(None, map(container.probe, BLOCKING))
+    return float(sum(probe.initial_delay_seconds + probe.period_seconds for probe in probes))
 
 
-def ignoring_alarm(container: Object, name: str) -> Object:
+def ignoring_alarm(container: Container, name: str) -> Object:
     """Return the strategic merge patch after which the probe passes while the database is full."""
-    if request := container[name].get("httpGet"):
-        separator = "&" if "?" in request["path"] else "?"
-        return {"httpGet": {"path": f"{request['path']}{separator}exclude=NOSPACE"}}
+    probe = container.probe(name)
+    if probe.is_http:
+        separator = "&" if "?" in probe.http_path else "?"
+        return {"httpGet": {"path": f"{probe.http_path}{separator}exclude=NOSPACE"}}
     return {"exec": None, "tcpSocket": {"port": client_port(container)}}
 
 
-def passes_after_start(container: Object, name: str) -> bool:
+def passes_after_start(container: Container, name: str) -> bool:
     """Whether the probe only connects to the client port, which every member that has started allows."""
-    connection = (container.get(name) or {}).get("tcpSocket") or {}
-    return bool(connection) and _port_of(container, connection) == client_port(container)
+    return _port_of(container, container.probe(name).tcp_port) == client_port(container)
 
 
-def can_pass(proved: Object, container: Object, name: str) -> bool:
+def can_pass(proved: Container, container: Container, name: str) -> bool:
     """Whether a probe asks what that of the `proved` container asks, apart from a query, or only connects."""
 
-    def request_of(probe: Object) -> list[object]:
-        http = probe.get("httpGet") or {}
-        without_query = http | {"path": http.get("path", "").partition("?")[0]}
-        return [without_query, probe.get("exec"), probe.get("grpc"), probe.get("tcpSocket")]
+    def request_of(probe: Probe) -> list[object]:
+        without_query = probe.http_request | {"path": probe.http_path.partition("?")[0]}
+        return [without_query, probe.command, probe.grpc_request, probe.tcp_request]
 
-    is_alike = request_of(proved.get(name) or {}) == request_of(container[name])
+    is_alike = request_of(proved.probe(name)) == request_of(container.probe(name))
     return is_alike or passes_after_start(container, name)
 
 
-def client_port(container: Object) -> int:
+def client_port(container: Container) -> int:
     """Return the first port on which etcd listens for clients."""
     found = _PORT.search((option(container, "listen-client-urls") or "").split(",")[0])
     return int(found[1]) if found else CLIENT_PORT
 
 
-def _port_of(container: Object, request: Object) -> object:
-    named = {each.get("name"): each["containerPort"] for each in container.get("ports") or []}
-    return named.get(request["port"], request["port"])
+def _port_of(container: Container, port: int | str | None) -> int | str | None:
+    return next((named.container_port for named in container.ports if named.name == port), port)
 
 
-def _text_of(probe: Object) -> str:
-    words = (probe.get("exec") or {}).get("command") or []
-    return " ".join([(probe.get("httpGet") or {}).get("path", ""), *words])
+def _text_of(probe: Probe) -> str:
+    return " ".join([probe.http_path, *probe.command])

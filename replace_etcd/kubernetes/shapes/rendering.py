@@ -12,8 +12,8 @@ from collections.abc import Iterator
 from dataclasses import dataclass
 from typing import Self
 
-from replace_etcd.cluster import Object
-from replace_etcd.kubernetes.shapes.pod_template import arguments, expand, without_comments
+from replace_etcd.kubernetes.objects import Container, EnvVar
+from replace_etcd.kubernetes.shapes.pod_template import expand, without_comments
 
 _HERE_DOCUMENT = re.compile(
     r"<<-?[ \t]*[\"'\\]?(?P<end>\w+)[\"']?(?P<rest>[^\n]*)\n(?P<body>.*?)^[ \t]*(?P=end)[ \t]*$",
@@ -32,7 +32,7 @@ _IN_BASIC_PATTERN = re.compile(r"\\(?P<escaped>.)|(?P<special>^\^|\$$|\[[^]]+\]|
 class Script:
     """What one container runs, for one pod."""
 
-    container: Object
+    container: Container
     """With the script's own variables in `env`."""
     words: list[str]
     here_documents: list[str]
@@ -40,17 +40,17 @@ class Script:
     namespace: str
 
     @classmethod
-    def of(cls, container: Object, pod: str, namespace: str) -> Self:
+    def of(cls, container: Container, pod: str, namespace: str) -> Self:
         """Read the container's command line. A variable that the script sets twice has no known value."""
-        text = "\n".join(arguments(container)).replace("$$", "$")
+        text = "\n".join(container.command_line).replace("$$", "$")
         text = _OF_KUBELET.sub(r"${\1}", _HOSTNAME.sub("${HOSTNAME}", text))
         here_documents = [textwrap.dedent(each["body"]) for each in _HERE_DOCUMENT.finditer(text)]
         words = _words(without_comments(_HERE_DOCUMENT.sub(r"\g<rest>", text)).replace("\\\n", " "))
         assigned = [found.groups() for word in words if (found := _ASSIGNMENT.fullmatch(word))]
         times = Counter(name for name, _ in assigned)
-        variables = [*(container.get("env") or []), *({"name": n, "value": value} for n, value in assigned)]
-        known = [each for each in variables if times[each["name"]] < 2]
-        return cls(container | {"env": known}, words, here_documents, pod, namespace)
+        variables = [*container.env, *(EnvVar({"name": name, "value": value}) for name, value in assigned)]
+        known = [variable for variable in variables if times[variable.name] < 2]
+        return cls(container.with_env(known), words, here_documents, pod, namespace)
 
     @property
     def paths(self) -> list[str]:

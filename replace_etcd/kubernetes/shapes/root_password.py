@@ -2,7 +2,7 @@
 
 import re
 
-from replace_etcd.cluster import Object
+from replace_etcd.kubernetes.objects import Container, EnvSource, EnvVar, PodTemplate
 from replace_etcd.kubernetes.shapes.certificate_volumes import secret_key_of
 from replace_etcd.kubernetes.shapes.etcdctl_access import (
     CREDENTIALS,
@@ -12,64 +12,64 @@ from replace_etcd.kubernetes.shapes.etcdctl_access import (
 )
 
 _REFERENCE = re.compile(r"\$\((\w+)\)")
-_BY_KEY = {"secretRef": "secretKeyRef", "configMapRef": "configMapKeyRef"}
 
 
-def login_variables(container: Object) -> list[Object]:
+def login_variables(container: Container) -> list[EnvVar]:
     """Return the variables with which `etcdctl` logs in."""
     return variables_named(container, *CREDENTIALS, *ROOT_PASSWORD)
 
 
-def variables_named(container: Object, *wanted: str) -> list[Object]:
+def variables_named(container: Container, *wanted: str) -> list[EnvVar]:
     """Return these variables of a container, and the variables that their values refer to.
 
     The keys of a Secret are not known, so each `envFrom` becomes an optional reference for each name. As in the
     container, a later entry wins.
     """
-    own = container.get("env") or []
+    own = container.env
     names = {*wanted}
     for variable in reversed(own):  # a value can refer only to earlier variables
-        if variable["name"] in names:
-            names.update(_REFERENCE.findall(variable.get("value", "")))
-    inherited = [each for source in container.get("envFrom") or [] for each in _by_key(source, sorted(names))]
-    return [*inherited, *(each for each in own if each["name"] in names)]
+        if variable.name in names:
+            names.update(_REFERENCE.findall(variable.value or ""))
+    inherited = [variable for source in container.env_from for variable in _by_key(source, sorted(names))]
+    return [*inherited, *(variable for variable in own if variable.name in names)]
 
 
-def _by_key(source: Object, names: list[str]) -> list[Object]:
-    prefix = source.get("prefix", "")
+def _by_key(source: EnvSource, names: list[str]) -> list[EnvVar]:
+    prefix = source.prefix
     keys = {name: name.removeprefix(prefix) for name in names if name.startswith(prefix) and name != prefix}
     return [
-        {"name": name, "valueFrom": {by_key: {"name": source[kind]["name"], "key": key, "optional": True}}}
-        for kind, by_key in _BY_KEY.items()
-        if kind in source
+        EnvVar({"name": name, "valueFrom": {by_key: {"name": reference.name, "key": key, "optional": True}}})
+        for by_key, reference in (("secretKeyRef", source.secret), ("configMapKeyRef", source.config_map))
+        if reference
         for name, key in keys.items()
     ]
 
 
-def may_have_password(container: Object) -> bool:
+def may_have_password(container: Container) -> bool:
     """Whether the container has a variable for a login, or takes its variables from a Secret."""
     return bool(credentials_of(container) or inherited_secrets(container))
 
 
-def inherited_secrets(container: Object) -> list[str]:
+def inherited_secrets(container: Container) -> list[str]:
     """Return the Secrets of which every key is a variable of the container."""
-    return [each["secretRef"]["name"] for each in container.get("envFrom") or [] if "secretRef" in each]
+    return [source.secret.name for source in container.env_from if source.secret]
 
 
-def secret_with_password(pod_spec: Object, container: Object) -> str:
+def secret_with_password(template: PodTemplate, container: Container) -> str:
     """Return NAME/KEY of the Secret from which the container takes root's password; empty if none is certain."""
-    if (file := password_file(container)) and (mounted := secret_key_of(pod_spec, container, file)):
+    if (file := password_file(container)) and (mounted := secret_key_of(template, container, file)):
         return f"{mounted.secret}/{mounted.key}"
-    own = [each for each in credentials_of(container) if each["name"] in ROOT_PASSWORD]
-    references = filter(None, ((each.get("valueFrom") or {}).get("secretKeyRef") for each in own))
-    return next((f"{each['name']}/{each['key']}" for each in references), "")
+    references = [
+        variable.secret_key for variable in credentials_of(container) if variable.name in ROOT_PASSWORD
+    ]
+    return next((f"{reference.name}/{reference.key}" for reference in references if reference), "")
 
 
-def password_source(pod_spec: Object, container: Object) -> str:
+def password_source(template: PodTemplate, container: Container) -> str:
     """Name what has the container's password, such as "Secret etcd"."""
-    references = [(each.get("valueFrom") or {}).get("secretKeyRef") for each in login_variables(container)]
-    named = [each["name"] for each in references if each and not each.get("optional")]
-    if (file := password_file(container)) and (mounted := secret_key_of(pod_spec, container, file)):
+    references = [variable.secret_key for variable in login_variables(container) if variable.secret_key]
+    named = [reference.name for reference in references if not reference.is_optional]
+    if (file := password_file(container)) and (mounted := secret_key_of(template, container, file)):
         named.append(mounted.secret)
-    secrets = dict.fromkeys(named or [each["name"] for each in references if each])
+    secrets = dict.fromkeys(named or [reference.name for reference in references])
     return f"Secret {' or '.join(secrets)}" if secrets else "the pod template"

@@ -9,7 +9,7 @@ import json
 from collections.abc import Iterable, Iterator, Sequence
 from typing import Any
 
-from replace_etcd.cluster import Object
+from replace_etcd.kubernetes.objects import Object, PodTemplate
 from replace_etcd.models.repair import Edit
 
 Path = Sequence[str]
@@ -75,6 +75,11 @@ def applied(document: Object, edits: Iterable[Edit]) -> Object:
             parent = value_at(parent, [step]) if isinstance(parent, list) else parent.setdefault(step, {})
         _set(parent, last, copy.deepcopy(edit.after), edit.position)
     return document
+
+
+def edited_template(template: PodTemplate, edits: Iterable[Edit]) -> PodTemplate:
+    """Return a copy of the pod template with these edits `applied`."""
+    return PodTemplate(applied(template.json, edits))
 
 
 def _set(parent: Any, name: str, value: Any, position: int) -> None:
