@@ -4,6 +4,7 @@ A name may be added. None may be removed, and nothing that was optional may beco
 """
 
 import json
+from pathlib import Path
 
 BELOW = " > "
 
@@ -69,8 +70,8 @@ def _above(name):
     return name.rpartition(BELOW)[0]
 
 
-CORRECTED = ("changed", "lost", "approved")
-"""The lines of an audit's summary that 0.5.0 made from the steps' texts. They stay lists of text."""
+CORRECTED = json.loads(Path(__file__).with_name("corrected_summaries.json").read_bytes())
+"""The values of `changed`, `lost` and `approved` that 0.5.0 and 0.6.0 derived wrongly, each with today's value."""
 WITHDRAWN = {"evidence": ["not recorded"], "occasion": "with the data on the volumes"}
 """What the audit of 0.6.0 said of a repair, although the evidence was recorded, and no volume was read."""
 
@@ -80,7 +81,7 @@ def changes(released, now, place, *, values=False):
     if isinstance(released, dict) and isinstance(now, dict):
         for name, value in released.items():
             if name in now:
-                is_corrected = name in CORRECTED and (place == "csv" or place.endswith(".summary"))
+                is_corrected = {"released": value, "corrected": now[name]} in CORRECTED
                 is_corrected |= (name, value) in WITHDRAWN.items()
                 yield from changes(value, now[name], f"{place}.{name}", values=values and not is_corrected)
             else:
