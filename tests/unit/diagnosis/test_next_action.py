@@ -3,7 +3,7 @@
 from dataclasses import replace
 
 import pytest
-from hypothesis import HealthCheck, example, given, settings
+from hypothesis import HealthCheck, given, settings
 from hypothesis import strategies as st
 
 from replace_etcd.diagnosis.next_action import assess
@@ -63,31 +63,38 @@ def runs_in(commands):
     return {name for name in names if name.startswith(("start", "recover"))}
 
 
-@settings(max_examples=300, derandomize=True, deadline=None, suppress_health_check=list(HealthCheck))
+@pytest.mark.parametrize("in_place", [False, True])
+@pytest.mark.parametrize("size", [3, 4, 5, 7])
+@settings(max_examples=40, derandomize=True, deadline=None, suppress_health_check=list(HealthCheck))
 @given(
-    fates=st.sampled_from([3, 3, 4, 5, 5, 7]).flatmap(
-        lambda size: st.lists(FATES, min_size=size, max_size=size)
-    ),
+    data=st.data(),
     beyond=st.sampled_from([None, None, None, None, "with claim", "without claim"]),
     alarm=st.none()
     | st.none()
     | st.tuples(st.sampled_from(["a0", "a1", "f"]), st.sampled_from(["NOSPACE", "CORRUPT"])),
-    in_place=st.booleans(),
 )
-@example(
-    fates=["healthy", "healthy", "healthy", "learner", "removed"], beyond=None, alarm=None, in_place=True
+def test_the_advised_command_never_refuses_with_other_advice(size, in_place, data, beyond, alarm):
+    fates = data.draw(st.lists(FATES, min_size=size, max_size=size))
+    assert_commands_agree(fates, beyond, alarm, in_place)
+
+
+@pytest.mark.parametrize(
+    ("fates", "alarm", "in_place"),
+    [
+        (["healthy", "healthy", "healthy", "learner", "removed"], None, True),
+        (["healthy", "own data", "own cluster"], None, False),
+        (["healthy", "damaged", "learner"], None, False),
+        (["healthy", "differs", "damaged"], None, True),
+        (["healthy", "damaged", "healthy", "damaged", "healthy"], None, False),
+        (["healthy", "damaged", "healthy", "damaged", "healthy"], None, True),
+        (["healthy", "damaged", "healthy"], ("f", "NOSPACE"), True),
+    ],
 )
-@example(fates=["healthy", "own data", "own cluster"], beyond=None, alarm=None, in_place=False)
-@example(fates=["healthy", "damaged", "learner"], beyond=None, alarm=None, in_place=False)
-@example(fates=["healthy", "differs", "damaged"], beyond=None, alarm=None, in_place=True)
-@example(
-    fates=["healthy", "damaged", "healthy", "damaged", "healthy"], beyond=None, alarm=None, in_place=False
-)
-@example(
-    fates=["healthy", "damaged", "healthy", "damaged", "healthy"], beyond=None, alarm=None, in_place=True
-)
-@example(fates=["healthy", "damaged", "healthy"], beyond=None, alarm=("f", "NOSPACE"), in_place=True)
-def test_the_advised_command_never_refuses_with_other_advice(fates, beyond, alarm, in_place):
+def test_the_commands_agree_in_rare_situations(fates, alarm, in_place):
+    assert_commands_agree(fates, None, alarm, in_place)
+
+
+def assert_commands_agree(fates, beyond, alarm, in_place):
     observed = observation(fates, beyond, alarm)
     action = assess(observed, procedure=procedure_for(in_place=in_place)).next
     start, recover = refusals_of_start(observed, in_place), refusals_of_recover(observed, fates, in_place)
