@@ -4,7 +4,7 @@ No other module but `worker.py` knows such a name, and the product itself never 
 names are public. These tables are imported with the package, so they import other modules only when an old method runs.
 """
 
-from replace_etcd.compat import activities, clients, preflight, workflows
+from replace_etcd.compat import activities, clients, plain_json, preflight, workflows
 from replace_etcd.runtime.aliases import OldNames, ReleasedModules
 
 KEYWORDS = {
@@ -21,7 +21,14 @@ KEYWORDS = {
     "who": "key",
     "word": "reason",
 }
-NAMES = OldNames(keywords=KEYWORDS) | activities.NAMES | clients.NAMES | preflight.NAMES | workflows.NAMES
+NAMES = (
+    OldNames(keywords=KEYWORDS)
+    | activities.NAMES
+    | clients.NAMES
+    | plain_json.NAMES
+    | preflight.NAMES
+    | workflows.NAMES
+)
 
 
 class Hook(ReleasedModules):

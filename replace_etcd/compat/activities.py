@@ -195,7 +195,7 @@ NAMES = OldNames(
             "give_up_copy": "release_flag_copy",
         },
         "replace_etcd.kubernetes.headless_service": {
-            "names_all_pods": "publishes_all_pods",
+            "names_all_pods": "replace_etcd.compat.plain_json.publishes_all_pods",
             "name_all_pods": "publish_all_pods",
             "name_ready_pods": "restore_headless_service",
         },

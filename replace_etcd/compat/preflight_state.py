@@ -4,13 +4,12 @@ from contextlib import AsyncExitStack
 from dataclasses import dataclass, field
 from typing import Any
 
-from replace_etcd.cluster import Object
 from replace_etcd.etcd.client_pod import TrialClient
 from replace_etcd.etcd.etcdctl import MemberStatus, joins_as_learner
+from replace_etcd.kubernetes.objects import Container, Object, Pod, StatefulSet
 from replace_etcd.kubernetes.shapes.config_maps import ConfigMaps, spec_as_started
 from replace_etcd.kubernetes.shapes.etcdctl_access import credentials_of
 from replace_etcd.kubernetes.shapes.hosted_etcd import is_of_runbook
-from replace_etcd.kubernetes.shapes.pod_template import container_in
 from replace_etcd.models.data_volume import PodVolume
 from replace_etcd.models.etcd_diagnosis import Cause, EtcdDiagnosis
 from replace_etcd.models.flag import FlagPlace
@@ -152,24 +151,23 @@ class PreflightState:
     @property
     def stateful_set_name(self) -> str:
         """The name of the StatefulSet; until the StatefulSet is found, the name to try first."""
-        found: str | None = self.stateful_set.get("metadata", {}).get("name")
+        found = StatefulSet(self.stateful_set).name
         return found or self.request.stateful_set or self.tools.settings.stateful_set
 
     @property
     def is_vendors(self) -> bool:
         """Whether the vendor's runbook is written for this etcd."""
-        return is_of_runbook(self.stateful_set, self.tools.settings.stateful_set)
+        return is_of_runbook(StatefulSet(self.stateful_set), self.tools.settings.stateful_set)
 
     @property
-    def etcd_container(self) -> Object:
+    def etcd_container(self) -> Container:
         """The etcd container of the pod template, with the options from ConfigMaps merged in. Only for reading."""
-        template = spec_as_started(self.stateful_set["spec"]["template"], self.container, self.config_maps)
-        return container_in(template, self.container)
+        template = spec_as_started(StatefulSet(self.stateful_set).template, self.container, self.config_maps)
+        return template.container_spec(self.container)
 
     def as_started(self, pod: str) -> Object:
         """Return the pod, with the options from ConfigMaps merged into its etcd container. Only for reading."""
-        found = self.pods[pod]
-        return {**found, "spec": spec_as_started(found, self.container, self.config_maps, pod)}
+        return spec_as_started(Pod(self.pods[pod]), self.container, self.config_maps, pod).json
 
     @property
     def cause(self) -> Cause | None:
@@ -195,8 +193,7 @@ class PreflightState:
     @property
     def voters(self) -> int:
         """How many voters there are after the replacement."""
-        replicas: int = self.stateful_set["spec"]["replicas"]
-        return replicas - len(self.pods_without_member)
+        return StatefulSet(self.stateful_set).replicas - len(self.pods_without_member)
 
     def joins_as_learner(self, version: str) -> bool:
         """Whether replace-etcd adds the new member as a learner.
