@@ -135,6 +135,7 @@ lint: $(VENV)/.ready
 	@$(BIN)/ruff format --check .
 	@$(BIN)/mypy
 	@$(BIN)/lint-imports
+	@$(BIN)/python -m tests.unit.repository.untyped_reads
 	@$(FETCH) --optional shellcheck
 	@$(BIN)/python -m tests.unit.shell
 
