@@ -3,14 +3,14 @@
 from collections.abc import Callable
 from enum import StrEnum
 
-from replace_etcd.cluster import Object
 from replace_etcd.errors import NotYet, PreconditionFailed, ReplacementError
 from replace_etcd.etcd.command_results import CommandOutcome, OutcomeKind
 from replace_etcd.etcd.etcdctl import MemberStatus, same_member
 from replace_etcd.etcd.health import CLOSE_RAFT_INDEXES, ClusterHealth, unplanned_members
 from replace_etcd.etcd.quorum import quorum, tolerance_while_replacing
+from replace_etcd.kubernetes.objects import DisruptionBudget, Node, Pod
 from replace_etcd.kubernetes.placement.node_fit import obstacles_on
-from replace_etcd.kubernetes.placement.nodes import is_planned_node, node_is_ready
+from replace_etcd.kubernetes.placement.nodes import is_planned_node
 from replace_etcd.kubernetes.placement.storage import volume_problem
 from replace_etcd.kubernetes.pods.learner_pod import learner_pod_name
 from replace_etcd.kubernetes.pods.utility_pod import uses_data
@@ -129,7 +129,7 @@ def deviations_of_objects(
 
 
 def must_protect_quorum(
-    target: ReplacementTarget, procedure: PlannedProcedure, budget: Object | None
+    target: ReplacementTarget, procedure: PlannedProcedure, budget: DisruptionBudget | None
 ) -> None:
     """Raise `NotYet` if the target relies on its PDB as it is, and the PDB does not protect the quorum."""
     if procedure.relies_on_budget(target) and not keeps_quorum(budget, target.voters):
@@ -146,15 +146,15 @@ def _must_be_allowed(reason_of_stop: str | None) -> None:
 def _must_have_claim(target: ReplacementTarget, procedure: PlannedProcedure, seen: PlannedObjects) -> None:
     """The claim has the planned UID, and is not being deleted."""
     claim = known(seen.claim)
-    if target.claim and (claim is None or claim["metadata"]["uid"] != target.claim_uid):
+    if target.claim and (claim is None or claim.uid != target.claim_uid):
         raise PreconditionFailed(f"claim {target.claim} was deleted or re-created since the plan")
-    if claim and claim["metadata"].get("deletionTimestamp"):
+    if claim and claim.is_terminating:
         raise PreconditionFailed(f"claim {target.claim} is being deleted")
     procedure.must_know_volume(seen.volume)
 
 
 def _must_have_node(
-    target: ReplacementTarget, procedure: PlannedProcedure, node: Object | None, moment: Moment
+    target: ReplacementTarget, procedure: PlannedProcedure, node: Node | None, moment: Moment
 ) -> None:
     """The node has the planned UID, is as the procedure needs it, and is still Ready if it was."""
     if target.node_uid != UNSEEN and not is_planned_node(node, target):
@@ -163,52 +163,50 @@ def _must_have_node(
         return
     if not target.leaves_ready_node:
         procedure.must_have_node(target, node, before_removal=moment is Moment.REMOVAL)
-    if target.node_ready and not node_is_ready(node):
+    if target.node_ready and not node.is_ready:
         raise NotYet(f"node {target.node} is not Ready any more")
 
 
 def _must_have_pods(
-    target: ReplacementTarget, procedure: PlannedProcedure, pods: list[Object], utility: str, moment: Moment
+    target: ReplacementTarget, procedure: PlannedProcedure, pods: list[Pod], utility: str, moment: Moment
 ) -> None:
     """No survivor was recreated or is being deleted, and no other pod uses the data.
 
     A stopped replica has no pod that can run, and a pod without a claim is still the pod of the plan.
     """
-    pod = next((each for each in pods if each["metadata"]["name"] == target.replica), None)
+    pod = next((pod for pod in pods if pod.name == target.replica), None)
     if is_stopped(target, moment):
         procedure.must_be_stopped(target, pod)
-    elif not target.data_volume.follows_replica and (pod is None or pod["metadata"]["uid"] != target.pod_uid):
+    elif not target.data_volume.follows_replica and (pod is None or pod.uid != target.pod_uid):
         raise PreconditionFailed(f"pod {target.replica} was deleted or re-created since the plan")
     ours = (target.replica, learner_pod_name(target.replica), utility)
-    users = [each["metadata"] for each in pods if uses_data(each, target)]
-    strangers = [
-        each for each in users if each["name"] not in ours and each["uid"] != target.stray_utility_uid
-    ]
-    others = [f"pod {each['name']} uses {target.data_volume}" for each in strangers]
+    users = [user for user in pods if uses_data(user, target)]
+    strangers = [user for user in users if user.name not in ours and user.uid != target.stray_utility_uid]
+    others = [f"pod {stranger.name} uses {target.data_volume}" for stranger in strangers]
     if wrong := [*_changed_survivors(pods, target), *others]:
         raise PreconditionFailed(Failure.of(*wrong))
 
 
-def _changed_survivors(pods: list[Object], target: ReplacementTarget) -> list[str]:
-    found = {pod["metadata"]["name"]: pod["metadata"] for pod in pods}
+def _changed_survivors(pods: list[Pod], target: ReplacementTarget) -> list[str]:
+    by_name = {pod.name: pod for pod in pods}
     wrong = []
     for survivor in target.survivors:
-        metadata = found.get(survivor.pod)
-        if metadata is None or metadata["uid"] != survivor.pod_uid:
+        pod = by_name.get(survivor.pod)
+        if pod is None or pod.uid != survivor.pod_uid:
             wrong.append(f"survivor {survivor.pod} was restarted")
-        elif metadata.get("deletionTimestamp"):
+        elif pod.is_terminating:
             wrong.append(f"survivor {survivor.pod} is being deleted")
     return wrong
 
 
-def problems_of_new_pod(seen: PlannedObjects, pod: Object, others: list[Object], refused: str) -> list[str]:
+def problems_of_new_pod(seen: PlannedObjects, pod: Pod, others: list[Pod], refused: str) -> list[str]:
     """Return why the new pod could not start beside the `others`; `refused` is the answer to its dry run."""
     node = known(seen.node)
     volume = None if isinstance(seen.volume, FailedRead) else seen.volume
     is_read = seen.volume_name and not isinstance(seen.volume, FailedRead)
     problems = [volume_problem(seen.volume_name, volume)] if is_read else []
     problems += [f"the new pod is not admitted: {refused}"] if refused else []
-    if node and node_is_ready(node):
+    if node and node.is_ready:
         found = obstacles_on(node, pod, others=others, nodes=[node], volume=volume)
         problems += [f"the new pod cannot be scheduled: {each.reason}" for each in found]
     return problems

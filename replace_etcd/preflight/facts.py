@@ -4,17 +4,26 @@ from collections.abc import Collection, Iterable
 from dataclasses import dataclass, field, replace
 from typing import Any, Self
 
-from replace_etcd.cluster import Object
 from replace_etcd.diagnosis.restarts import in_pod
 from replace_etcd.etcd.client import BY_HAND_SECONDS
 from replace_etcd.etcd.etcdctl import MemberStatus
 from replace_etcd.kubernetes.kubectl_commands import afterwards
+from replace_etcd.kubernetes.objects import (
+    Claim,
+    Container,
+    DisruptionBudget,
+    Node,
+    Object,
+    Pod,
+    Resource,
+    StatefulSet,
+)
 from replace_etcd.kubernetes.pods.utility_image import utility_image_fields
 from replace_etcd.kubernetes.shapes.config_maps import ConfigMaps, spec_as_started
 from replace_etcd.kubernetes.shapes.hosted_etcd import is_of_runbook
-from replace_etcd.kubernetes.shapes.pod_template import container_in
+from replace_etcd.models import data_volume
 from replace_etcd.models.commands import Command, EtcdctlInPod
-from replace_etcd.models.data_volume import Claim, DataVolume, PodVolume
+from replace_etcd.models.data_volume import DataVolume, PodVolume
 from replace_etcd.models.etcd_diagnosis import Cause, EtcdDiagnosis
 from replace_etcd.models.phase import PAST_THE_REMOVAL, Phase
 from replace_etcd.models.plan import Check, DrainedPod, Evidence, Member, Resume, Verdict
@@ -55,64 +64,57 @@ class Unfinished:
 class Manifest:
     """The StatefulSet as it is written, with its ConfigMaps and its pods."""
 
-    stateful_set: Object
+    stateful_set: StatefulSet
     container: str = ""
     """The name of the etcd container; empty if that container was not found."""
     config_maps: ConfigMaps = field(default_factory=ConfigMaps)
     """The ConfigMaps from which etcd takes options."""
-    pods: dict[str, Object] = field(default_factory=dict)
+    pods: dict[str, Pod] = field(default_factory=dict)
     is_vendors: bool = False
     """Whether the vendor's runbook is written for this etcd."""
 
     @classmethod
-    def of(cls, stateful_set: Object, settings: Settings) -> Self:
+    def of(cls, stateful_set: StatefulSet, settings: Settings) -> Self:
         """Return the manifest of a StatefulSet whose ConfigMaps and pods were not read yet."""
         return cls(stateful_set, is_vendors=is_of_runbook(stateful_set, settings.stateful_set))
 
     @property
     def name(self) -> str:
         """The name of the StatefulSet."""
-        return str(self.stateful_set["metadata"]["name"])
+        return self.stateful_set.name
 
     @property
     def namespace(self) -> str:
         """The namespace of the StatefulSet."""
-        return str(self.stateful_set["metadata"]["namespace"])
+        return self.stateful_set.namespace
 
     @property
     def replicas(self) -> int:
         """The size of the StatefulSet."""
-        return int(self.stateful_set["spec"]["replicas"])
+        return self.stateful_set.replicas
 
     @property
-    def pod_spec(self) -> Object:
-        """The spec of the pod template."""
-        spec: Object = self.stateful_set["spec"]["template"]["spec"]
-        return spec
-
-    @property
-    def etcd_container(self) -> Object:
+    def etcd_container(self) -> Container:
         """The etcd container of the pod template, with the options from ConfigMaps merged in. Only for reading."""
-        template = spec_as_started(self.stateful_set["spec"]["template"], self.container, self.config_maps)
-        return container_in(template, self.container)
+        template = spec_as_started(self.stateful_set.template, self.container, self.config_maps)
+        return template.container_spec(self.container)
 
     @property
     def objects(self) -> Observation:
         """The same objects as an observation, without the members' answers."""
         return of_objects(self.stateful_set, self.container, self.config_maps, self.pods)
 
-    def with_pods(self, pods: dict[str, Object]) -> Self:
+    def with_pods(self, pods: dict[str, Pod]) -> Self:
         """Return the manifest with further pods, or with newer versions of its pods."""
         return replace(self, pods=self.pods | pods)
 
-    def pods_of(self, survivors: list[Survivor]) -> dict[str, Object]:
+    def pods_of(self, survivors: list[Survivor]) -> dict[str, Pod]:
         """Return the survivors' pods, by name."""
         return {survivor.pod: self.pods[survivor.pod] for survivor in survivors}
 
-    def as_started(self, pod: str) -> Object:
+    def as_started(self, pod: str) -> Pod:
         """Return the pod, with the options from ConfigMaps merged into its etcd container. Only for reading."""
-        found = self.pods[pod]
-        return {**found, "spec": spec_as_started(found, self.container, self.config_maps, pod)}
+        return spec_as_started(self.pods[pod], self.container, self.config_maps, pod)
 
     def way_to_edit(self, sentence: str, *commands: Command) -> WayOut:
         """Return a remedy that edits the pod template under `OnDelete`, with the reminder to restore the strategy."""
@@ -135,20 +137,18 @@ class Budget:
 
     name: str = ""
     """The name for a temporary PDB, if no PDB exists."""
-    found: Object | None = None
+    found: DisruptionBudget | None = None
 
 
 @dataclass(frozen=True)
 class PodNeeds:
     """What decides the image and the labels of our own Pods."""
 
-    policies: list[Object] = field(default_factory=list)
+    policies: list[Resource] = field(default_factory=list)
     """The NetworkPolicies of the namespace."""
     image_has_tools: bool = False
 
-    def target_fields(
-        self, manifest: Manifest, running: Iterable[Object], settings: Settings
-    ) -> dict[str, Any]:
+    def target_fields(self, manifest: Manifest, running: Iterable[Pod], settings: Settings) -> dict[str, Any]:
         """Return the target's fields that describe our Pods. etcd has run in the pods `running`."""
         return utility_image_fields(
             manifest.stateful_set,
@@ -295,7 +295,7 @@ class Volume:
 
     data_path: str = ""
     log_path: str = ""
-    claim: Object = field(default_factory=dict)
+    claim: Claim = field(default_factory=Claim)
     """Empty if the data is on no claim, or if the claim is gone."""
     pod_volume: PodVolume | None = None
     """The hostPath or emptyDir that has the data, if no claim has it."""
@@ -308,7 +308,7 @@ class Volume:
     @property
     def kind(self) -> DataVolume:
         """The volume as a target describes it."""
-        return self.pod_volume or Claim(name=self.claim.get("metadata", {}).get("name", ""))
+        return self.pod_volume or data_volume.Claim(name=self.claim.name)
 
     @property
     def ends_with_pod(self) -> bool:
@@ -320,7 +320,7 @@ class Volume:
 class ReplicaNode:
     """The node of the failed pod. For a node that is deleted or may not be read, `found` has little but the name."""
 
-    found: Object
+    found: Node
     is_ready: bool = True
     lease: str = ""
     """When the kubelet last renewed its Lease; empty for a Ready node, whose Lease keeps changing."""
@@ -329,7 +329,7 @@ class ReplicaNode:
     @property
     def name(self) -> str:
         """The name of the node."""
-        return str(self.found["metadata"]["name"])
+        return self.found.name
 
 
 @dataclass(frozen=True)
@@ -341,7 +341,7 @@ class Placement:
     """The replica's PersistentVolume, if the replica is to start on a new volume."""
     trial_claim: str = ""
     """The claim with which the run tries the new volume."""
-    places: list[Object] = field(default_factory=list)
+    places: list[Node] = field(default_factory=list)
     """The nodes on which the replica could start with a new volume."""
     free_volumes: list[str] = field(default_factory=list)
     drains_node: bool = False

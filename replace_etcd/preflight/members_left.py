@@ -59,7 +59,7 @@ def way_to_add_as_learner(manifest: Manifest, members: Members, first: Failure) 
         kubectl_commands.delete_pod(manifest.namespace, first.replica),
         _promotion(members, first.member),
         kubectl_commands.edit_container(
-            found, manifest.container, command=manifest.etcd_container.get("command")
+            found, manifest.container, command=manifest.etcd_container.command or None
         ),
     ]
     is_lost = data_ends_with_pod(manifest.pods.get(first.replica), manifest.container)

@@ -2,17 +2,16 @@
 
 from dataclasses import replace
 
-from replace_etcd.cluster import Object
 from replace_etcd.kubernetes.kubectl_commands import delete_pod, kubectl
-from replace_etcd.kubernetes.placement.nodes import deleted_node, node_is_ready
-from replace_etcd.kubernetes.placement.scheduling import labels_of, volume_fits
+from replace_etcd.kubernetes.objects import Claim, Node, NotFound, Pod
+from replace_etcd.kubernetes.placement.nodes import deleted_node
+from replace_etcd.kubernetes.placement.scheduling import volume_fits
 from replace_etcd.kubernetes.pods.learner_pod import learner_pod_name
 from replace_etcd.kubernetes.pods.places import has_foreign_cordon
 from replace_etcd.kubernetes.pods.trial_pod import is_trial
 from replace_etcd.kubernetes.pods.utility_pod import RUN_LABEL
 from replace_etcd.kubernetes.shapes.data_directory import locate_data, must_be_of_one_replica
-from replace_etcd.kubernetes.shapes.pod_template import NotFound, uses_claim
-from replace_etcd.models.data_volume import Claim
+from replace_etcd.models import data_volume
 from replace_etcd.models.plan import Check
 from replace_etcd.models.target import UNSEEN
 from replace_etcd.models.way_out import WayOut
@@ -24,7 +23,7 @@ from replace_etcd.preflight.storage.new_volume import OR_MOVE, or_move
 from replace_etcd.settings import Settings
 
 
-def find_volume(manifest: Manifest, replica: str, claims: dict[str, Object]) -> Judged[Volume | None]:
+def find_volume(manifest: Manifest, replica: str, claims: dict[str, Claim]) -> Judged[Volume | None]:
     """Find the volume that holds etcd's data and write-ahead log; None if a member cannot be replaced on it.
 
     If the data's claim is gone, `refuse_missing_claim` has the verdict.
@@ -40,7 +39,7 @@ def find_volume(manifest: Manifest, replica: str, claims: dict[str, Object]) -> 
         return Judged(None, [Check.refuse("volume", str(error), way_out)])
     volume = Volume(location.data_path, location.log_path)
     evidence = f"{location.volume}, data directory {location.data_path!r}"
-    if not isinstance(location.volume, Claim):
+    if not isinstance(location.volume, data_volume.Claim):
         return Judged(replace(volume, pod_volume=location.volume), [Check.ok("volume", evidence)])
     if claim := claims.get(location.volume.name):
         return Judged(replace(volume, claim=claim), [Check.ok("volume", f"claim {evidence}")])
@@ -52,17 +51,17 @@ def refuse_missing_claim(
 ) -> Check:
     """Refuse because the claim that the failed pod mounts for its data does not exist."""
     missing = locate_data(manifest.as_started(failure.replica), manifest.container).volume
-    way_out = way_to_new_claim(members, failure, resumption, {}, is_refused=is_refused)
+    way_out = way_to_new_claim(members, failure, resumption, Claim(), is_refused=is_refused)
     return Check.refuse("volume", f"there is no claim {missing}", way_out)
 
 
 def check_alone_on_claim(
-    manifest: Manifest, replica: str, claim: str, pods: list[Object], utility: str
+    manifest: Manifest, replica: str, claim: str, pods: list[Pod], utility: str
 ) -> Check:
     """Refuse if a pod other than the failed pod, the utility Pod or a trial Pod mounts the claim."""
     own = (replica, learner_pod_name(replica), utility)
-    users = [pod for pod in pods if uses_claim(pod, claim) and not is_trial(pod)]
-    others = [pod["metadata"]["name"] for pod in users if pod["metadata"]["name"] not in own]
+    users = [pod for pod in pods if claim in pod.claim_names and not is_trial(pod)]
+    others = [pod.name for pod in users if pod.name not in own]
     evidence = f"{', '.join(others)} mount {claim}" if others else f"only {replica} mounts {claim}"
     commands = [delete_pod(manifest.namespace, pod) for pod in others if pod not in manifest.pods]
     way_out = WayOut.of("delete those pods first", *commands)
@@ -70,7 +69,7 @@ def check_alone_on_claim(
 
 
 def find_node(
-    pod: Object,
+    pod: Pod,
     procedure: PlannedProcedure,
     around: Surroundings,
     resumption: Resumption,
@@ -82,26 +81,25 @@ def find_node(
 
     If the replica `may_move` to a new volume, its node need not take a pod any more.
     """
-    replica = pod["metadata"]["name"]
+    replica = pod.name
     name = around.node_name or (_any_node_of_volumes(around) if may_move else "")
-    node = next((each for each in around.nodes if each["metadata"]["name"] == name), None)
-    is_scheduled = bool(pod["spec"].get("nodeName"))
+    node = next((node for node in around.nodes if node.name == name), None)
+    is_scheduled = bool(pod.node_name)
     # Only a replacement's own cordon explains why a pod is not scheduled on the Ready node of its volume.
     is_explained = resumption.is_half_done or may_move
-    if not name or (not is_scheduled and node and node_is_ready(node) and not is_explained):
-        conditions = (pod.get("status") or {}).get("conditions") or []
-        said = [each.get("message") for each in conditions if each["type"] == "PodScheduled"]
-        evidence = ": ".join(filter(None, [f"pod {replica} is not on any node", *said]))
+    if not name or (not is_scheduled and node and node.is_ready and not is_explained):
+        said = pod.condition("PodScheduled").message
+        evidence = ": ".join(filter(None, [f"pod {replica} is not on any node", said]))
         return Judged(None, [Check.refuse("node", evidence, f"make the pod schedulable first; {OR_MOVE}")])
     checks = []
     if requested not in (None, name) and not resumption.is_removed:  # after the removal, the pod may move
         omit = f"omit node from the request, or set it to {name}"
         checks.append(Check.refuse("node", f"{replica} is on {name}, not on {requested}", omit))
     if node is None:
-        unseen = {"metadata": {"name": name, "uid": UNSEEN}, "spec": {}}
+        unseen = Node({"metadata": {"name": name, "uid": UNSEEN}, "spec": {}})
         return Judged(ReplicaNode(deleted_node(name) if around.sees_nodes else unseen), checks)
     # The runbook has to cordon a dead node itself.
-    if may_move and has_foreign_cordon(node) and (node_is_ready(node) or not procedure.model.cordons_node):
+    if may_move and has_foreign_cordon(node) and (node.is_ready or not procedure.model.cordons_node):
         return Judged(ReplicaNode(node), checks)
     may_be_ours = procedure.model.cordons_node and resumption.is_half_done and not is_scheduled
     found, verdicts = check_cordon(node, may_be_ours=may_be_ours)
@@ -113,12 +111,12 @@ def _any_node_of_volumes(around: Surroundings) -> str:
     fitting = [
         node for node in around.nodes if all(volume_fits(each, node) for each in around.volumes.values())
     ]
-    return str(max(fitting, key=node_is_ready)["metadata"]["name"]) if fitting else ""
+    return max(fitting, key=lambda node: node.is_ready).name if fitting else ""
 
 
-def check_cordon(node: Object, *, may_be_ours: bool) -> Judged[ReplicaNode]:
+def check_cordon(node: Node, *, may_be_ours: bool) -> Judged[ReplicaNode]:
     """Refuse if the node is cordoned, but not by a replacement. A runbook that was begun by hand counts as ours."""
-    name = node["metadata"]["name"]
+    name = node.name
     is_cordoned = has_foreign_cordon(node)
     if is_cordoned and not may_be_ours:
         sentence = "uncordon the node so that the new member can start there"
@@ -139,17 +137,17 @@ def utility_name(settings: Settings, replica: str) -> str:
 
 
 def check_utility_pod(
-    namespace: str, name: str, pods: list[Object], volume: Volume, resumption: Resumption
+    namespace: str, name: str, pods: list[Pod], volume: Volume, resumption: Resumption
 ) -> Judged[str | None]:
     """Refuse if a pod has the utility Pod's name, unless an unfinished replacement has left it; then return its UID."""
-    pod = next((each for each in pods if each["metadata"]["name"] == name), None)
+    pod = next((pod for pod in pods if pod.name == name), None)
     if pod is None:
         return Judged(None, [Check.ok("utility Pod", f"the pod name {name} is available")])
     # The utility Pod of a run with --new-volume mounts no claim.
-    is_of_a_run = resumption.unfinished.record and RUN_LABEL in labels_of(pod)
-    mounts_claim = volume.claim and uses_claim(pod, volume.claim["metadata"]["name"])
+    is_of_a_run = resumption.unfinished.record and RUN_LABEL in pod.labels
+    mounts_claim = volume.claim and volume.claim.name in pod.claim_names
     if resumption.is_half_done and (is_of_a_run or mounts_claim):
         evidence = f"pod {name} was left by an earlier attempt; it will be deleted and recreated"
-        return Judged(pod["metadata"]["uid"], [Check.warn("utility Pod", evidence)])
+        return Judged(pod.uid, [Check.warn("utility Pod", evidence)])
     way_out = WayOut.of(f"delete pod {name} first", delete_pod(namespace, name))
     return Judged(None, [Check.refuse("utility Pod", f"pod {name} already exists", way_out)])

@@ -1,10 +1,9 @@
 """Reports which replacements hold a node: for the failed pod's node in the plan, and for every node in `doctor`."""
 
-from replace_etcd.cluster import Object
 from replace_etcd.kubernetes.edits import cordon
 from replace_etcd.kubernetes.edits.out_of_service import KEY, TAINT_PREFIX, taint_holders, taint_removal
 from replace_etcd.kubernetes.kubectl_commands import kubectl
-from replace_etcd.kubernetes.placement.nodes import node_is_ready
+from replace_etcd.kubernetes.objects import Node
 from replace_etcd.models.plan import Check
 from replace_etcd.models.way_out import WayOut
 from replace_etcd.preflight.facts import Resumption
@@ -19,17 +18,17 @@ REMEDIES = {
 }
 
 
-def check_node_holders(held: list[tuple[Object, Holder]], resumption: Resumption) -> list[Check]:
+def check_node_holders(held: list[tuple[Node, Holder]], resumption: Resumption) -> list[Check]:
     """Report the other replacements that hold the node. Refuse if a cordon stays that the new pod would wait for."""
     checks = []
     for node, holder in held:
-        blocks = holder.state is HolderState.UNFINISHED and node_is_ready(node)
+        blocks = holder.state is HolderState.UNFINISHED and node.is_ready
         verdict = resumption.refuse_unless_removed if blocks else Check.warn
         checks.append(verdict(NAME, _evidence(node, holder), _remedy(node, holder)))
     return checks
 
 
-def report_holders(held: list[tuple[Object, Holder]]) -> list[Check]:
+def report_holders(held: list[tuple[Node, Holder]]) -> list[Check]:
     """Report every holder of every node."""
     checks = [
         Check.ok(NAME, _evidence(node, holder))
@@ -40,7 +39,7 @@ def report_holders(held: list[tuple[Object, Holder]]) -> list[Check]:
     return checks or [Check.ok(NAME, "every node is free for a replacement")]
 
 
-def _evidence(node: Object, holder: Holder) -> str:
+def _evidence(node: Node, holder: Holder) -> str:
     name = holder.user_cluster
     ways = {
         "locked": cordon.exclusive_holder(node) == name,
@@ -48,24 +47,24 @@ def _evidence(node: Object, holder: Holder) -> str:
         "tainted": name in taint_holders(node),
     }
     how = " and ".join(way for way, applies in ways.items() if applies)
-    return f"the replacement of {name} has {how} {node['metadata']['name']}: {holder.why}"
+    return f"the replacement of {name} has {how} {node.name}: {holder.why}"
 
 
-def _remedy(node: Object, holder: Holder) -> WayOut | str:
+def _remedy(node: Node, holder: Holder) -> WayOut | str:
     if holder.state is HolderState.UNKNOWN:
         return way_to_release(node, holder.user_cluster)
     return REMEDIES[holder.state].format(user_cluster=holder.user_cluster)
 
 
-def way_to_release(node: Object, user_cluster: str) -> WayOut:
+def way_to_release(node: Node, user_cluster: str) -> WayOut:
     """Return the remedy that takes a holder's lock, cordon and taint off the node."""
-    name = node["metadata"]["name"]
+    name = node.name
     keys = [prefix + user_cluster for prefix in (cordon.HOLDER_PREFIX, TAINT_PREFIX, cordon.RUN_PREFIX)]
     keys += [cordon.EXCLUSIVE] if cordon.exclusive_holder(node) == user_cluster else []
     untaint = kubectl("", "taint", "node", name, f"{KEY}:NoSchedule-")
     commands = [untaint] if taint_removal(node, user_cluster) else []
     if set(cordon.cordon_holders(node)) == {cordon.HOLDER_PREFIX + user_cluster}:
         commands.append(kubectl("", "uncordon", name))
-    removals = [f"{key}-" for key in keys if key in node["metadata"]["annotations"]]
+    removals = [f"{key}-" for key in keys if key in node.annotations]
     sentence = f"only if no replacement of {user_cluster} is running or unfinished, release the node"
     return WayOut.of(sentence, *commands, kubectl("", "annotate", "node", name, *removals))

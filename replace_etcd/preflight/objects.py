@@ -1,7 +1,7 @@
 """Preflight, first part: checks the admin cluster, the user cluster, and the Kubernetes objects of its etcd."""
 
-from replace_etcd.cluster import Object
 from replace_etcd.kubernetes import kubectl_commands
+from replace_etcd.kubernetes.objects import ConfigMap, NotFound, Object
 from replace_etcd.kubernetes.shapes.config_maps import in_template
 from replace_etcd.kubernetes.shapes.flag_in_config_map import (
     WrongConfigMap,
@@ -12,8 +12,6 @@ from replace_etcd.kubernetes.shapes.flag_in_config_map import (
 from replace_etcd.kubernetes.shapes.pod_template import (
     VARIABLE,
     FlagNotSet,
-    NotFound,
-    container_in,
     nothing_to_edit,
 )
 from replace_etcd.models.commands import ours
@@ -86,9 +84,9 @@ def way_to_delete_config_map(sentence: str, namespace: str, name: str) -> WayOut
 def check_flag(manifest: Manifest, joining: Joining, copy: str) -> Judged[FlagPlace]:
     """Find `--initial-cluster-state`, unless the image chooses the state. Raises `NotFound`."""
     if not joining.edits_flag:
-        flag = nothing_to_edit(manifest.pod_spec, manifest.container)
+        flag = nothing_to_edit(manifest.stateful_set.template, manifest.container)
         return Judged(flag, [Check.ok(FLAG, "left to the image, and not edited")])
-    flag = find_flag_anywhere(manifest.pod_spec, manifest.container, manifest.config_maps, copy)
+    flag = find_flag_anywhere(manifest.stateful_set.template, manifest.container, manifest.config_maps, copy)
     return Judged(flag, [Check.ok(FLAG, _place_of_flag(flag, manifest.container))])
 
 
@@ -111,7 +109,7 @@ def way_to_set_flag(manifest: Manifest, error: NotFound) -> WayOut:
         )
         sentence = f"{grant}set it as a variable of the container, which overrides any other"
         variable: Object = {"name": VARIABLE, "value": "new"}
-        if VARIABLE in in_template(container_in(manifest.pod_spec, manifest.container)):
+        if VARIABLE in in_template(manifest.stateful_set.template.container_spec(manifest.container)):
             variable["valueFrom"] = None
         commands = [kubectl_commands.edit_container(found, manifest.container, env=[variable])]
     else:
@@ -129,7 +127,7 @@ def _place_of_flag(flag: FlagPlace, container: str) -> str:
     return f"'new' in {place}; edited in a copy, {flag.existing}"
 
 
-def check_copy_of_config_map(found: Object | None, flag: FlagPlace, namespace: str) -> list[Check]:
+def check_copy_of_config_map(found: ConfigMap | None, flag: FlagPlace, namespace: str) -> list[Check]:
     """Refuse if an unrelated ConfigMap has the name that the edited copy of the flag's ConfigMap needs."""
     if found is None or copied_from(found) == flag.original:
         return []

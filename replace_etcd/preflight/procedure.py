@@ -8,8 +8,8 @@ from collections.abc import Collection
 from dataclasses import dataclass, field, replace
 from typing import Any, ClassVar, Self
 
-from replace_etcd.cluster import Object
 from replace_etcd.diagnosis.next_action import assess, runs_learners
+from replace_etcd.kubernetes.objects import Node, PersistentVolume, Pod
 from replace_etcd.models.data_volume import PodVolume
 from replace_etcd.models.flag import FlagPlace
 from replace_etcd.models.plan import Check
@@ -18,9 +18,8 @@ from replace_etcd.models.request import DrainMode, ReplacementRequest
 from replace_etcd.models.target import ReplacementTarget
 from replace_etcd.models.variants import EditPolicy, Joining, joining_for
 from replace_etcd.observation.permissions import Right
-from replace_etcd.observation.planned import Fact
 from replace_etcd.observation.surroundings import Surroundings
-from replace_etcd.observation.value import Observation
+from replace_etcd.observation.value import FailedRead, Observation
 from replace_etcd.preflight.actions import Line
 from replace_etcd.preflight.facts import (
     Budget,
@@ -216,11 +215,11 @@ class PlannedProcedure(ABC):
         """Decide, with the image's start scripts, who adds the new member; None if nothing would add the member."""
 
     @abstractmethod
-    def new_pod(self, manifest: Manifest, replica: str) -> Object:
+    def new_pod(self, manifest: Manifest, replica: str) -> Pod:
         """Return the pod that the StatefulSet will create for the replica."""
 
     @abstractmethod
-    def excuses_refusal(self, refusal: str, failed_pod: Object) -> bool:
+    def excuses_refusal(self, refusal: str, failed_pod: Pod) -> bool:
         """Whether a Pod of ours that a dry run refuses will be admitted when the run creates that Pod."""
 
     # The plan
@@ -254,13 +253,13 @@ class PlannedProcedure(ABC):
         """Whether the PDB cannot be edited and has to protect the quorum as it is, as the member is not yet removed."""
 
     @abstractmethod
-    def must_know_volume(self, volume: Fact) -> None:
+    def must_know_volume(self, volume: PersistentVolume | FailedRead | None) -> None:
         """Raise the error of the PersistentVolume's read, unless the procedure can do without that object."""
 
     @abstractmethod
-    def must_have_node(self, target: ReplacementTarget, node: Object, *, before_removal: bool) -> None:
+    def must_have_node(self, target: ReplacementTarget, node: Node, *, before_removal: bool) -> None:
         """Raise `ReplacementError` unless the node is cordoned or schedulable, as the procedure needs it."""
 
     @abstractmethod
-    def must_be_stopped(self, target: ReplacementTarget, pod: Object | None) -> None:
+    def must_be_stopped(self, target: ReplacementTarget, pod: Pod | None) -> None:
         """Raise `ReplacementError` if the replica's pod can run, although the run has stopped the failed pod."""

@@ -142,7 +142,7 @@ async def _try_new_volume(tools: Toolbox, target: ReplacementTarget, seen: Plann
     """The trial still has its volume mounted, on a node that takes the new pod, and that pod is still admitted."""
     if not target.trial_claim:
         return
-    pods = {pod["metadata"]["name"]: pod for pod in known(seen.pods)}
+    pods = {pod.name: pod for pod in known(seen.pods)}
     trial = pods.get(volume_trial_name(target, tools.settings))
     claim, nodes, stateful_set = await gather(
         read_trial_claim(tools, target), read_nodes(tools), read_stateful_set(tools, target)
@@ -156,12 +156,12 @@ async def _try_new_volume(tools: Toolbox, target: ReplacementTarget, seen: Plann
         as_admitted(tools.cluster, pod), try_admission(tools.cluster, pod, ending)
     )
     staying = [each for each in pods.values() if each not in ending]
-    node = trial["spec"]["nodeName"]
+    node = trial.node_name
     problems = [
         claim_problem(claim),
         admission.refused and f"the new pod is not admitted: {admission.refused}",
     ]
-    if all(each["metadata"]["name"] != node for each in places_for(admitted, nodes, staying)):
+    if all(place.name != node for place in places_for(admitted, nodes, staying)):
         problems.append(f"{node}, which has the new volume, no longer takes the new pod")
     if any(problems):
         raise PreconditionFailed(Failure.of(*problems))
@@ -171,7 +171,7 @@ async def _try_new_pod(
     tools: Toolbox, target: ReplacementTarget, seen: PlannedObjects, moment: Moment
 ) -> None:
     """A trial: a dry run of the new pod. After an eviction, that pod is Pending, and is checked instead."""
-    pods = {pod["metadata"]["name"]: pod for pod in known(seen.pods)}
+    pods = {pod.name: pod for pod in known(seen.pods)}
     pod = pods.pop(target.replica, None)
     utility = pods.pop(pod_with_utility_container(target, tools.settings), None)
     has_stopped = is_stopped(target, moment)
@@ -189,5 +189,5 @@ async def _try_new_pod(
         problems += problems_of_new_pod(seen, pod, [*pods.values()], refused)
     if any(problems):
         raise PreconditionFailed(Failure.of(*problems))
-    if has_stopped and pod is not None and (gates := pod["spec"].get("schedulingGates")):
-        raise NotYet(f"the new pod still has the scheduling gate {', '.join(gate['name'] for gate in gates)}")
+    if has_stopped and pod is not None and (gates := pod.scheduling_gates):
+        raise NotYet(f"the new pod still has the scheduling gate {', '.join(gate.name for gate in gates)}")

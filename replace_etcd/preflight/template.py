@@ -7,14 +7,12 @@ A verdict that depends on a file in the image or on another object is not guesse
 from contextlib import suppress
 from dataclasses import dataclass, replace
 
-from replace_etcd.cluster import Object
 from replace_etcd.errors import Forbidden
-from replace_etcd.kubernetes.ordinals import first_pod
+from replace_etcd.kubernetes.objects import NotFound, StatefulSet
 from replace_etcd.kubernetes.pods.new_pod import new_pod
 from replace_etcd.kubernetes.shapes.data_directory import locate_data
 from replace_etcd.kubernetes.shapes.hosted_etcd import read_etcd
 from replace_etcd.kubernetes.shapes.known_shapes import expects_entrypoint, is_on
-from replace_etcd.kubernetes.shapes.pod_template import NotFound
 from replace_etcd.models.data_volume import Claim, EmptyDir
 from replace_etcd.models.discovery import HostedEtcd
 from replace_etcd.models.failure import as_line
@@ -40,13 +38,13 @@ class Judgement:
     objects: ExaminedObjects
 
 
-async def describe(tools: Toolbox, stateful_set: Object) -> HostedEtcd | None:
+async def describe(tools: Toolbox, stateful_set: StatefulSet) -> HostedEtcd | None:
     """Describe the etcd of a StatefulSet, with the reason why no member can be replaced; None if it runs no etcd."""
     judged = await judge(tools, stateful_set)
     return judged.etcd if judged else None
 
 
-async def judge(tools: Toolbox, stateful_set: Object, *, with_remedy: bool = False) -> Judgement | None:
+async def judge(tools: Toolbox, stateful_set: StatefulSet, *, with_remedy: bool = False) -> Judgement | None:
     """Judge a StatefulSet with the preflight's checks of the manifest and the template; None if it does not run etcd.
 
     A search of hundreds of StatefulSets cannot read all their pods. So the pods are read only to confirm a refusal, and
@@ -89,7 +87,7 @@ def _with_template(objects: ExaminedObjects) -> tuple[ExaminedObjects, list[str]
     """Add the refusals that hold for every member. Also return the conditions that only `plan` can check."""
     if objects.is_fatal:
         return objects, []
-    replica = first_pod(objects.manifest.stateful_set)
+    replica = objects.manifest.stateful_set.first_pod
     manifest = objects.manifest.with_pods({replica: new_pod(objects.manifest.stateful_set, replica)})
     volume = _volume_of(manifest, replica)
     checks = _check_template(manifest, objects.procedure, Failure(replica), volume)

@@ -8,7 +8,7 @@ for a reason such as an upgrade, and a generation that the controller has not ob
 
 import re
 
-from replace_etcd.cluster import Object
+from replace_etcd.kubernetes.objects import StatusCondition, UserCluster
 from replace_etcd.kubernetes.shapes.hosted_etcd import read_etcd
 from replace_etcd.kubernetes.shapes.known_shapes import KUBECEPTION
 from replace_etcd.models.phase import Phase
@@ -30,25 +30,25 @@ WORK = re.compile(
 UNDER_WAY = re.compile(rf"{WORK.pattern}\w*ing$|in_?progress$", re.IGNORECASE)
 
 
-def check_user_cluster(owner: Object | Unread | None) -> list[Check]:
+def check_user_cluster(owner: UserCluster | Unread | None) -> list[Check]:
     """Refuse a user cluster without kubeception, or one that is being upgraded."""
     if owner is None or isinstance(owner, Unread):
         return []
     checks = []
-    release = str(owner["spec"].get("gkeOnPremVersion") or "")
+    release = owner.version
     if (parse_version(release) or NEWEST_RELEASE) > NEWEST_RELEASE:
         evidence = f"the user cluster has release {release}, and kubeception ended with 1.31"
         way_out = (
             "this procedure is for kubeception clusters only: follow the vendor's page for Controlplane V2"
         )
         checks.append(Check.refuse("release of GKE on-prem", evidence, way_out))
-    is_v2 = owner["spec"].get("enableControlplaneV2") is True
+    is_v2 = owner.has_control_plane_v2
     evidence = "Controlplane V2 is enabled" if is_v2 else "kubeception, Controlplane V2 is not enabled"
     way_out = "this procedure is for kubeception clusters only"
     return [*checks, Check.require("user cluster", not is_v2, evidence, way_out), _check_no_upgrade(owner)]
 
 
-def _check_no_upgrade(owner: Object) -> Check:
+def _check_no_upgrade(owner: UserCluster) -> Check:
     """Refuse during an upgrade, when the user cluster's controllers would overwrite every edit of the StatefulSet."""
     if signs := work_under_way(owner):
         return Check.refuse("no upgrade", signs, WayOut.of("wait until it has ended").then_start_again())
@@ -58,7 +58,7 @@ def _check_no_upgrade(owner: Object) -> Check:
     return Check.ok("no upgrade", "neither an upgrade nor a change of the user cluster is under way")
 
 
-def check_owner_is_known(owner: Object | Unread | None, name: str, settings: Settings) -> list[Check]:
+def check_owner_is_known(owner: UserCluster | Unread | None, name: str, settings: Settings) -> list[Check]:
     """Report a missing or unreadable OnPremUserCluster. That matters only for the vendor's etcd."""
     if isinstance(owner, Unread):
         return [Check.refuse("kubeception", f"could not be checked: {owner.why}", GRANT)]
@@ -100,50 +100,41 @@ def parse_version(text: str) -> tuple[int, int] | None:
     return (int(found[1]), int(found[2])) if found else None
 
 
-def work_under_way(owner: Object) -> list[str]:
+def work_under_way(owner: UserCluster) -> list[str]:
     """Return every sign that an upgrade, a change or a deletion is under way."""
-    metadata = owner["metadata"]
-    status = owner.get("status") or {}
     signs = []
-    if metadata.get("deletionTimestamp"):
-        signs.append(f"it is being deleted since {metadata['deletionTimestamp']}")
-    seen = status.get("observedGeneration")
-    wanted = metadata.get("generation")
-    if seen is not None and wanted is not None and seen < wanted:
-        signs.append(f"its controller has observed generation {seen}, not yet {wanted}")
-    return signs + [_text(condition) for condition in _conditions(owner) if _is_work(condition)]
+    if owner.is_terminating:
+        signs.append(f"it is being deleted since {owner.deletion_timestamp}")
+    seen = owner.observed_generation
+    if seen is not None and seen < owner.generation:
+        signs.append(f"its controller has observed generation {seen}, not yet {owner.generation}")
+    return signs + [_text(condition) for condition in owner.conditions if _is_work(condition)]
 
 
-def unclear_conditions(owner: Object) -> list[str]:
+def unclear_conditions(owner: UserCluster) -> list[str]:
     """Return the conditions that neither show nor rule out a change: Unknown, or not Ready for another reason."""
-    conditions = _conditions(owner)
-    if not conditions:
+    if not owner.conditions:
         return ["it reports no conditions"]
     return [
-        _text(c)
-        for c in conditions
-        if not _is_work(c) and (c.get("status") == "Unknown" or (_is_ready(c) and c.get("status") != "True"))
+        _text(condition)
+        for condition in owner.conditions
+        if not _is_work(condition)
+        and (condition.status == "Unknown" or (_is_ready(condition) and not condition.is_true))
     ]
 
 
-def _is_work(condition: Object) -> bool:
-    kind = condition["type"]
-    value = condition.get("status")
-    reason = condition.get("reason") or ""
-    if value == "True":
-        return bool(UNDER_WAY.search(kind))
+def _is_work(condition: StatusCondition) -> bool:
+    reason = condition.reason
+    if condition.is_true:
+        return bool(UNDER_WAY.search(condition.type))
     return _is_ready(condition) and bool(WORK.search(reason)) and not re.search(r"(fail|error)", reason, re.I)
 
 
-def _is_ready(condition: Object) -> bool:
-    return str(condition["type"]).lower() in ("ready", "available", "clusterrunning")
+def _is_ready(condition: StatusCondition) -> bool:
+    return condition.type.lower() in ("ready", "available", "clusterrunning")
 
 
-def _conditions(owner: Object) -> list[Object]:
-    return (owner.get("status") or {}).get("conditions") or []
-
-
-def _text(condition: Object) -> str:
-    stated = f"{condition['type']} is {condition.get('status')}"
-    parts = [stated, condition.get("reason"), condition.get("message")]
+def _text(condition: StatusCondition) -> str:
+    stated = f"{condition.type} is {condition.status or None}"
+    parts = [stated, condition.reason, condition.message]
     return ": ".join(part for part in parts if part)[:300]

@@ -12,7 +12,7 @@ from replace_etcd.kubernetes.shapes.certificate_volumes import (
     secrets_of,
 )
 from replace_etcd.kubernetes.shapes.etcdctl_access import password_file
-from replace_etcd.kubernetes.shapes.pod_template import container_in, mount_of_file
+from replace_etcd.kubernetes.shapes.pod_template import mount_of_file
 from replace_etcd.models.plan import Check
 from replace_etcd.models.request import ReplacementRequest
 from replace_etcd.preflight.facts import CertificateMounts, Judged, Manifest, Members
@@ -85,10 +85,10 @@ def find_certificate_volumes(
 def find_other_volumes(manifest: Manifest, members: Members, pod: str) -> Judged[CertificateMounts] | None:
     """Accept TLS files on volumes of any kind; None if a file is on no volume."""
     access = members.observed.etcdctl
-    container = container_in(manifest.pods[pod]["spec"], manifest.container)
+    container = manifest.pods[pod].container_spec(manifest.container)
     files = [file for file in (access.cacert, access.cert, access.key) if file] if access else []
     mounts = [mount_of_file(container, file) for file in files]
-    names = dict.fromkeys(mount["name"] for mount in mounts if mount)
+    names = dict.fromkeys(mount.name for mount in mounts if mount)
     if not names or None in mounts:
         return None
     evidence = f"none: the new member's Pod has the volume {', '.join(names)}, as the member's own pod does"

@@ -111,7 +111,7 @@ def _are_replaced_together(members: Members, failed: list[Member], unfinished: U
 def _other_member(
     manifest: Manifest, members: Members, unfinished: Unfinished, pod: str, failed: list[Member]
 ) -> OtherMember:
-    uid = manifest.pods[pod]["metadata"]["uid"]
+    uid = manifest.pods[pod].uid
     if earlier := unfinished.target_for(pod):
         return OtherMember.model_validate(dict(earlier) | {"pod_uid": uid})
     listed = next((each for each in failed if belongs_to(each, pod)), None)
@@ -194,7 +194,7 @@ def _survivors(manifest: Manifest, members: Members, replica: str) -> list[Survi
     return [
         Survivor(
             pod=pod,
-            pod_uid=manifest.pods[pod]["metadata"]["uid"],
+            pod_uid=manifest.pods[pod].uid,
             member_id=status.member_id,
             client_urls=urls.get(status.member_id, []),
         )
@@ -253,7 +253,7 @@ def _check_member_matches_pod(manifest: Manifest, failure: Failure) -> Check:
     member = failure.member
     evidence = f"member {member.id} is {member.name or 'not named'} at {', '.join(member.peer_urls)}"
     moving = [url for url in member.peer_urls if is_address(url)]
-    if moving and not manifest.pods[failure.replica]["spec"].get("hostNetwork"):
+    if moving and not manifest.pods[failure.replica].uses_host_network:
         way_out = (
             "the new pod will get a different IP address: give the members peer URLs with host names (etcdctl member"
             " update)"

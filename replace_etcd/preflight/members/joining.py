@@ -11,7 +11,6 @@ from collections import defaultdict
 from replace_etcd.etcd import etcdctl
 from replace_etcd.etcd.etcdctl import MemberStatus
 from replace_etcd.kubernetes.shapes.etcdctl_access import credentials_of
-from replace_etcd.kubernetes.shapes.pod_template import container_in
 from replace_etcd.models.plan import Check, Member
 from replace_etcd.models.request import JoinAs
 from replace_etcd.preflight.facts import Failure, Manifest, Resumption, RootClient
@@ -115,11 +114,11 @@ def _version_problem(manifest: Manifest, survivors: dict[str, MemberStatus]) -> 
     running = []
     for pod, status in survivors.items():
         reported = _minor(status.version)
-        tagged = _minor(container_in(manifest.pods[pod]["spec"], manifest.container)["image"])
+        tagged = _minor(manifest.pods[pod].container_spec(manifest.container).image)
         if reported is None or reported != tagged:
             return ""
         running.append(reported)
-    image = manifest.etcd_container["image"]
+    image = manifest.etcd_container.image
     new = _minor(image)
     if new is None or not running or new >= min(running):
         return ""

@@ -6,8 +6,8 @@ from replace_etcd.diagnosis.membership import initial_cluster_of, peer_urls_of
 from replace_etcd.etcd.etcdctl import belongs_to
 from replace_etcd.kubernetes import kubectl_commands
 from replace_etcd.kubernetes.edits.patches import replaced, tested
-from replace_etcd.kubernetes.shapes.config_maps import ORIGIN
-from replace_etcd.kubernetes.shapes.pod_template import container_index, option
+from replace_etcd.kubernetes.shapes.config_maps import origin_of
+from replace_etcd.kubernetes.shapes.pod_template import option
 from replace_etcd.models.plan import Check, Member
 from replace_etcd.models.way_out import WayOut
 from replace_etcd.preflight.facts import Failure, Manifest
@@ -68,16 +68,18 @@ def check_initial_cluster(
 def way_to_set_initial_cluster(manifest: Manifest, value: str) -> WayOut:
     """Return the remedy that corrects `--initial-cluster` where it is set. Members with data ignore the option."""
     found = manifest.stateful_set
-    index = container_index(manifest.pod_spec, manifest.container)
+    index = found.template.container_index(manifest.container)
     old = option(manifest.etcd_container, "initial-cluster") or ""
     in_command_line = [
         [tested(path, word), replaced(path, word.replace(old, value))]
         for field in ("command", "args")
-        for position, word in enumerate(manifest.pod_spec["containers"][index].get(field) or [])
+        for position, word in enumerate(found.template.containers[index].words(field))
         if old in word and (path := f"/spec/template/spec/containers/{index}/{field}/{position}")
     ]
-    variable = next((each for each in manifest.etcd_container["env"] if each["name"] == _VARIABLE), None)
-    if variable and (origin := variable.get(ORIGIN)):
+    variable = next(
+        (variable for variable in manifest.etcd_container.env if variable.name == _VARIABLE), None
+    )
+    if variable and (origin := origin_of(variable)):
         change = None if origin.is_file else {"data": {origin.key: value}}
         commands = kubectl_commands.edit_config_map(found, origin.config_map, change)
     elif variable:

@@ -3,8 +3,8 @@
 from contextlib import suppress
 
 from replace_etcd.diagnosis.doubts import has_slow_disk
+from replace_etcd.kubernetes.objects import NotFound
 from replace_etcd.kubernetes.shapes.data_directory import locate_data
-from replace_etcd.kubernetes.shapes.pod_template import NotFound
 from replace_etcd.models.data_volume import Claim
 from replace_etcd.models.plan import Check
 from replace_etcd.models.request import ReplacementRequest
@@ -107,4 +107,4 @@ def is_on_next_volume(members: Members, replica: str, resumption: Resumption) ->
 
 def _has_planned_claim(members: Members, target: ReplacementTarget) -> bool:
     claims = members.observed.member(target.replica).claims
-    return any(claim["metadata"]["uid"] == target.claim_uid for claim in claims)
+    return any(claim.uid == target.claim_uid for claim in claims)

@@ -17,7 +17,7 @@ from replace_etcd.kubernetes import kubectl_commands
 from replace_etcd.kubernetes.edits.held_pod import has_finalizer, is_held
 from replace_etcd.kubernetes.shapes.flag_in_config_map import copied_from, is_in_config_map
 from replace_etcd.kubernetes.shapes.known_shapes import expects_entrypoint
-from replace_etcd.kubernetes.shapes.pod_template import container_in, flag_text_in
+from replace_etcd.kubernetes.shapes.pod_template import flag_text_in
 from replace_etcd.models.commands import OtherProgram, ours
 from replace_etcd.models.etcd_diagnosis import Cause
 from replace_etcd.models.flag import FlagPlace
@@ -126,10 +126,10 @@ def is_half_done(
 
 def only_the_flag_differs(manifest: Manifest, pod: str, original: FlagPlace) -> bool:
     """Whether the pod differs from the template only in initial-cluster flags, which a member with data ignores."""
-    of_pod = container_in(manifest.pods[pod]["spec"], manifest.container)
-    of_template = container_in(manifest.pod_spec, manifest.container)
+    of_pod = manifest.pods[pod].container_spec(manifest.container)
+    of_template = manifest.stateful_set.template.container_spec(manifest.container)
     return all(
-        _without_state(of_pod.get(field), original) == _without_state(of_template.get(field), original)
+        _without_state(of_pod.only(field), original) == _without_state(of_template.only(field), original)
         for field in ("image", "command", "args", "env")
     )
 

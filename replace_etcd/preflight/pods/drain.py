@@ -1,7 +1,6 @@
 """Preflight: checks the eviction of the failed pod, the drain of its node, and other user clusters' etcd pods there."""
 
 from replace_etcd.cluster import Eviction
-from replace_etcd.kubernetes.shapes.pod_template import is_ready
 from replace_etcd.models.plan import DRAIN, REPLICA_RECOMMENDED, Check, DrainedPod, introduced
 from replace_etcd.models.request import PdbMode
 from replace_etcd.observation.surroundings import Surroundings
@@ -46,8 +45,8 @@ def check_neighbours(around: Surroundings, node: str, *, is_vendors: bool, will_
     listed = []
     has_unready = False
     for namespace, pods in around.neighbours.items():
-        unready = ", ".join(pod["metadata"]["name"] for pod in pods if not is_ready(pod))
-        on_node = [pod["metadata"]["name"] for pod in pods if pod["spec"].get("nodeName") == node]
+        unready = ", ".join(pod.name for pod in pods if not pod.is_ready)
+        on_node = [pod.name for pod in pods if pod.node_name == node]
         listed += [f"{namespace}/{pod}" + (f" (not Ready: {unready})" if unready else "") for pod in on_node]
         has_unready |= bool(unready and on_node)
     evidence = f"on {node}: {', '.join(listed)}" if listed else f"no etcd of another namespace is on {node}"

@@ -6,25 +6,23 @@ files, and its peers know the member by one name, so such a difference would sho
 
 from urllib.parse import urlsplit
 
-from replace_etcd.cluster import Object
-from replace_etcd.kubernetes.pods.new_pod import all_containers
-from replace_etcd.kubernetes.shapes.pod_template import container_in
+from replace_etcd.kubernetes.objects import Object, Pod
 from replace_etcd.runtime.certificates import is_valid_for, names_in
 
 USER = ("runAsUser", "runAsGroup", "fsGroup")
 IDENTITY = ("hostname", "subdomain", "serviceAccountName")
 
 
-def differences_of_user(ours: Object, own: Object, container: str) -> list[str]:
+def differences_of_user(ours: Pod, own: Pod, container: str) -> list[str]:
     """Describe how the owner of etcd's files would differ between two admitted pods."""
     return _differences(_user_of(ours, container), _user_of(own, container))
 
 
-def differences_of_setting(ours: Object, own: Object, container: str) -> list[str]:
+def differences_of_setting(ours: Pod, own: Pod, container: str) -> list[str]:
     """Describe another name, account or image, and the containers and mounts that only the member's own pod gets."""
     found = _differences(_identity_of(ours, container), _identity_of(own, container))
-    names = {each["name"] for each in all_containers(ours["spec"])}
-    lacking = [each["name"] for each in own["spec"]["containers"] if each["name"] not in names]
+    names = {present.name for present in ours.all_containers}
+    lacking = [name for name in own.container_names if name not in names]
     found += [f"it has no container {name}" for name in lacking]
     unmounted = _mount_paths(own, container) - _mount_paths(ours, container)
     return found + [f"nothing is mounted at {path}" for path in sorted(unmounted)]
@@ -39,19 +37,18 @@ def differences_of_certificate(pem: str, file: str, peer_urls: list[str]) -> lis
     return [f"its peer certificate {file} is for {', '.join(names)}, not for {', '.join(hosts)}"]
 
 
-def _user_of(pod: Object, container: str) -> Object:
-    of_pod = pod["spec"].get("securityContext") or {}
-    context = of_pod | (container_in(pod["spec"], container).get("securityContext") or {})
-    return {field: context.get(field) for field in USER}
+def _user_of(pod: Pod, container: str) -> Object:
+    of_container = pod.container_spec(container).security_context
+    return dict.fromkeys(USER) | pod.security_context.only(*USER) | of_container.only(*USER)
 
 
-def _identity_of(pod: Object, container: str) -> Object:
-    identity = {field: pod["spec"].get(field) for field in IDENTITY}
-    return identity | {"image": container_in(pod["spec"], container)["image"]}
+def _identity_of(pod: Pod, container: str) -> Object:
+    identity = dict.fromkeys(IDENTITY) | pod.spec_fields(*IDENTITY)
+    return identity | {"image": pod.container_spec(container).image}
 
 
-def _mount_paths(pod: Object, container: str) -> set[str]:
-    return {mount["mountPath"] for mount in container_in(pod["spec"], container).get("volumeMounts") or []}
+def _mount_paths(pod: Pod, container: str) -> set[str]:
+    return {mount.path for mount in pod.container_spec(container).mounts}
 
 
 def _differences(ours: Object, own: Object) -> list[str]:

@@ -2,25 +2,23 @@
 
 from datetime import datetime
 
-from replace_etcd.cluster import SECRET, Object
+from replace_etcd.cluster import SECRET
 from replace_etcd.kubernetes import kubectl_commands
 from replace_etcd.kubernetes.edits.held_pod import is_held
 from replace_etcd.kubernetes.edits.stateful_set import has_other_revision
 from replace_etcd.kubernetes.kubectl_commands import kubectl, patch
+from replace_etcd.kubernetes.objects import Node, Pod
 from replace_etcd.kubernetes.ordinals import ordinal_of
 from replace_etcd.kubernetes.placement import node_fit
-from replace_etcd.kubernetes.placement.nodes import node_is_ready
 from replace_etcd.kubernetes.pods.learner_pod import learner_pod_name
 from replace_etcd.kubernetes.pods.new_pod import (
     Admission,
-    all_containers,
     lasting_finalizers,
     overdue_seconds,
     required_keys,
 )
 from replace_etcd.kubernetes.pods.trial_pod import unproved_images
 from replace_etcd.kubernetes.shapes.certificate_volumes import secrets_of
-from replace_etcd.kubernetes.shapes.pod_template import is_ready
 from replace_etcd.models.plan import Check, introduced
 from replace_etcd.models.way_out import WayOut
 from replace_etcd.observation.namespace import References
@@ -59,7 +57,7 @@ def check_old_pod(
     replica = failure.replica
     pod = manifest.pods[replica]
     stateful_set = manifest.stateful_set
-    of_template = (stateful_set["spec"]["template"].get("metadata") or {}).get("finalizers") or []
+    of_template = stateful_set.template.finalizers
     is_overdue = not is_held(pod) and overdue_seconds(pod, now) > OVERDUE_SECONDS
     # No controller is expected to remove a finalizer that the template sets, or that is still on an overdue pod.
     peers = [] if of_template or is_overdue else [*manifest.pods_of(failure.survivors).values()]
@@ -81,9 +79,7 @@ def check_old_pod(
         )
         return resumption.refuse_unless_removed(name, evidence, way_out)
     if is_overdue and node and node.is_ready:
-        evidence = (
-            f"{replica} should have terminated at {pod['metadata']['deletionTimestamp']}, but still exists"
-        )
+        evidence = f"{replica} should have terminated at {pod.deletion_timestamp}, but still exists"
         why = (
             f"check the kubelet's log on {node.name} to see why the pod cannot be stopped; its etcd process may still"
             " be running"
@@ -99,9 +95,9 @@ def check_old_pod(
 
 def pods_to_await(manifest: Manifest, replica: str) -> list[str]:
     """Return the pods that keep the new pod from being created: with `OrderedReady`, lower ordinals must be Ready."""
-    is_ordered = manifest.stateful_set["spec"].get("podManagementPolicy") != "Parallel"
-    lower = [each for each in manifest.pods if is_ordered and ordinal_of(each) < ordinal_of(replica)]
-    return [each for each in lower if not is_ready(manifest.pods[each])]
+    is_ordered = manifest.stateful_set.is_ordered
+    lower = [name for name in manifest.pods if is_ordered and ordinal_of(name) < ordinal_of(replica)]
+    return [name for name in lower if not manifest.pods[name].is_ready]
 
 
 def check_creation(
@@ -114,7 +110,7 @@ def check_creation(
 ) -> Check:
     """Check that the StatefulSet will create the new pod. An alarm keeps the survivors from being Ready."""
     name = "creation of the new pod"
-    if since := manifest.stateful_set["metadata"].get("deletionTimestamp"):
+    if since := manifest.stateful_set.deletion_timestamp:
         evidence = f"StatefulSet {manifest.name} has been terminating since {since}, and creates no pods"
         way_out = WayOut.of("create the StatefulSet again once it is gone").then_start_again()
         return resumption.refuse_unless_removed(name, evidence, way_out)
@@ -145,26 +141,21 @@ def check_admission(answer: Admission, replica: str, resumption: Resumption) -> 
 
 
 def check_scheduler(
-    manifest: Manifest, procedure: PlannedProcedure, pod: Object, resumption: Resumption
+    manifest: Manifest, procedure: PlannedProcedure, pod: Pod, resumption: Resumption
 ) -> list[Check]:
     """Check that a scheduler will handle the new pod.
 
     A custom scheduler or a scheduling gate is accepted only if an etcd pod has already been scheduled with it.
     """
-    spec = pod["spec"]
-    placed = [each for each in manifest.pods.values() if each["spec"].get("nodeName")]
-    scheduler = spec.get("schedulerName") or DEFAULT_SCHEDULER
+    placed = [peer for peer in manifest.pods.values() if peer.node_name]
+    scheduler = pod.scheduler_name or DEFAULT_SCHEDULER
     problems = {}
-    if spec.get("nodeName") and procedure.model.cordons_node:
-        problems["nodeName"] = (
-            f"nodeName {spec['nodeName']}, with which it would start in spite of the cordon"
-        )
-    if scheduler not in (DEFAULT_SCHEDULER, *(each["spec"].get("schedulerName") for each in placed)):
+    if pod.node_name and procedure.model.cordons_node:
+        problems["nodeName"] = f"nodeName {pod.node_name}, with which it would start in spite of the cordon"
+    if scheduler not in (DEFAULT_SCHEDULER, *(peer.scheduler_name for peer in placed)):
         problems["schedulerName"] = f"the scheduler {scheduler}, which has scheduled none of the etcd pods"
-    if spec.get("schedulingGates") and all(
-        has_other_revision(each, manifest.stateful_set) for each in placed
-    ):
-        gates = ", ".join(gate["name"] for gate in spec["schedulingGates"])
+    if pod.scheduling_gates and all(has_other_revision(peer, manifest.stateful_set) for peer in placed):
+        gates = ", ".join(gate.name for gate in pod.scheduling_gates)
         problems["schedulingGates"] = f"the scheduling gate {gates}, which no etcd pod has passed"
     if not problems:
         return []
@@ -174,18 +165,18 @@ def check_scheduler(
     return [resumption.refuse_unless_removed("scheduler of the new pod", evidence, way_out)]
 
 
-def pods_that_stay(old_pod: Object, around: Surroundings, placement: Placement) -> list[Object]:
+def pods_that_stay(old_pod: Pod, around: Surroundings, placement: Placement) -> list[Pod]:
     """Return the known pods that still exist when the new pod is scheduled."""
     on_node = [] if isinstance(around.on_node, Unread) else around.on_node  # `check_neighbours` warns
-    by_uid = {pod["metadata"]["uid"]: pod for pod in (*around.pods, *on_node)}
-    learner = learner_pod_name(old_pod["metadata"]["name"])
-    leaving = {old_pod["metadata"]["uid"], placement.stray_utility_uid}
+    by_uid = {pod.uid: pod for pod in (*around.pods, *on_node)}
+    learner = learner_pod_name(old_pod.name)
+    leaving = {old_pod.uid, placement.stray_utility_uid}
     leaving |= {row.uid for row in placement.drained if row.evict}
-    return [pod for uid, pod in by_uid.items() if uid not in leaving and pod["metadata"]["name"] != learner]
+    return [pod for uid, pod in by_uid.items() if uid not in leaving and pod.name != learner]
 
 
 def check_scheduling(
-    pod: Object, node: ReplicaNode, others: list[Object], nodes: list[Object], resumption: Resumption
+    pod: Pod, node: ReplicaNode, others: list[Pod], nodes: list[Node], resumption: Resumption
 ) -> Check:
     """Check that the pod, as admission has changed it, fits on the failed pod's node beside the `others`."""
     name = "scheduling of the new pod"
@@ -211,7 +202,7 @@ def way_onto_node(node: str, found: list[node_fit.Obstacle]) -> WayOut:
 
 
 def check_references(
-    pod: Object, seen: References, certificates: CertificateMounts, resumption: Resumption
+    pod: Pod, seen: References, certificates: CertificateMounts, resumption: Resumption
 ) -> Judged[list[str]]:
     """Check that the pod's Secrets and ConfigMaps exist; return those that cannot be verified before the removal."""
     name = "Secrets and ConfigMaps of the new pod"
@@ -219,13 +210,13 @@ def check_references(
     of_utility_pod = {*secrets_of(certificates.volumes), certificates.secret}
     missing = []
     unread = []
-    for (kind, each), found in seen.items():
+    for (kind, source), found in seen.items():
         if isinstance(found, Unread):
-            unread += [] if kind == SECRET.kind and each in of_utility_pod else [found.what]
+            unread += [] if kind == SECRET.kind and source in of_utility_pod else [found.what]
         elif found is None:
-            missing.append(f"{kind} {each} does not exist")
-        elif lacking := needed[kind, each].difference(found.get("data") or {}, found.get("binaryData") or {}):
-            missing.append(f"{kind} {each} has no key {', '.join(sorted(lacking))}")
+            missing.append(f"{kind} {source} does not exist")
+        elif lacking := needed[kind, source].difference(found.data, found.binary_data):
+            missing.append(f"{kind} {source} has no key {', '.join(sorted(lacking))}")
     if missing:
         way_out = "restore the missing object or key; until then no etcd pod can start, so do not restart any"
         return Judged(unread, [resumption.refuse_unless_removed(name, missing, way_out)])
@@ -235,16 +226,14 @@ def check_references(
     return Judged(unread, [Check.ok(name, f"every required Secret and ConfigMap exists, {mounted}")])
 
 
-def doubts_about_start(
-    planned: Object, admitted: Object, old_pod: Object, node: str, unread: list[str]
-) -> list[str]:
+def doubts_about_start(planned: Pod, admitted: Pod, old_pod: Pod, node: str, unread: list[str]) -> list[str]:
     """Return why the failed pod does not prove that the new pod's containers start on the node; empty if it does.
 
     `planned` is the pod from the template, and `admitted` is that pod after admission. `unread` names the Secrets and
     ConfigMaps that the worker may not read; only a trial Pod can show that they exist.
     """
     unproved = unproved_images(admitted, old_pod, node)
-    doubts = [unproved[each["name"]] for each in all_containers(planned["spec"]) if each["name"] in unproved]
+    doubts = [unproved[container.name] for container in planned.all_containers if container.name in unproved]
     doubts += [f"{', '.join(unread)} may not be read"] if unread else []
     return [*dict.fromkeys(doubts)]
 
@@ -255,16 +244,14 @@ def report_start_in_learner_pod(replica: str) -> Check:
     return Check.ok(START, f"pod {learner} tries the template before the member is removed")
 
 
-def check_start_without_trial(
-    doubts: list[str], replica: str, node: Object, *, may_try: bool
-) -> Check | None:
+def check_start_without_trial(doubts: list[str], replica: str, node: Node, *, may_try: bool) -> Check | None:
     """Judge the start of the new pod's containers; None if a trial Pod has to settle the doubts."""
-    where = node["metadata"]["name"]
+    where = node.name
     if not doubts:
         return Check.ok(
             START, f"{replica} has run the template's images on {where}, and no registry is needed"
         )
-    if not node_is_ready(node):
+    if not node.is_ready:
         return Check.warn(START, [*doubts, f"no trial Pod can run on {where} while the node is not Ready"])
     if not may_try:
         later = "the replacement tests the template's containers in a trial Pod before it changes anything"

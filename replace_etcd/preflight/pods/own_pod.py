@@ -3,16 +3,13 @@
 from collections.abc import Iterator, Sequence
 from dataclasses import replace
 
-from replace_etcd.cluster import Object
 from replace_etcd.kubernetes.kubectl_commands import kubectl
+from replace_etcd.kubernetes.objects import Container, Node, Pod, ResourceQuota, StatusCondition
 from replace_etcd.kubernetes.placement import node_fit
-from replace_etcd.kubernetes.placement.nodes import node_is_ready
 from replace_etcd.kubernetes.placement.resources import exceeded_in
 from replace_etcd.kubernetes.placement.scheduling import CORDON, untolerated_taints, volume_fits
-from replace_etcd.kubernetes.pods.member_pods import pod_names
-from replace_etcd.kubernetes.pods.new_pod import all_containers, required_keys
+from replace_etcd.kubernetes.pods.new_pod import required_keys
 from replace_etcd.kubernetes.pods.trial_pod import unproved_images
-from replace_etcd.kubernetes.shapes.pod_template import container_in, is_ready
 from replace_etcd.models.failure import Failure
 from replace_etcd.models.in_words import enumerated
 from replace_etcd.models.way_out import WayOut
@@ -36,17 +33,17 @@ UNTRIED = WayOut.of(
 
 def why_not_created(seen: Succession, refusal: str) -> Failure | None:
     """Return why the StatefulSet would not create the pod; `refusal` is the answer to a dry run."""
-    if seen.replica not in pod_names(seen.stateful_set):
+    if seen.replica not in seen.stateful_set.pod_names:
         back = WayOut.of("scale the StatefulSet back")
         return Failure(cause=f"StatefulSet {seen.target.stateful_set} is scaled down", remedies=[back])
     for name, claim in seen.claims.items():
         # The controller creates the claims of a missing pod. A member that has a pod must find its data again.
         if claim is None and seen.present:
             return Failure(cause=f"claim {name} does not exist", remedies=[FIX])
-        if claim and "deletionTimestamp" in claim["metadata"]:
+        if claim and claim.is_terminating:
             remedy = CLAIM_GOES if seen.learner else OWN_CLAIM_GOES
             return Failure(cause=f"claim {name} is being deleted", remedies=[remedy])
-        if claim and (claim.get("status") or {}).get("phase") == "Lost":
+        if claim and claim.phase == "Lost":
             return Failure(cause=f"claim {name} has lost its PersistentVolume", remedies=[FIX])
     if refusal:
         return Failure(cause="the API server would refuse the pod", said=refusal, remedies=[FIX])
@@ -54,37 +51,35 @@ def why_not_created(seen: Succession, refusal: str) -> Failure | None:
 
 
 def why_quota_is_exceeded(
-    admitted: Sequence[Object], leaving: Sequence[Object], quotas: Sequence[Object], refusal: str
+    admitted: Sequence[Pod], leaving: Sequence[Pod], quotas: Sequence[ResourceQuota], refusal: str
 ) -> Failure | None:
     """Judge all pods together. `refusal` is the answer to a dry run, which names only the first exceeded quota."""
-    together = f"the new pods of {enumerated([pod['metadata']['name'] for pod in admitted])} together"
+    together = f"the new pods of {enumerated([pod.name for pod in admitted])} together"
     for quota in quotas:
         if limits := exceeded_in(quota, admitted, leaving):
-            cause = f"{together} exceed {', '.join(limits)} of ResourceQuota {quota['metadata']['name']}"
+            cause = f"{together} exceed {', '.join(limits)} of ResourceQuota {quota.name}"
             return Failure(cause=cause, remedies=[MORE_QUOTA])
     if refusal:
         return Failure(cause=f"{together} exceed a ResourceQuota", said=refusal, remedies=[MORE_QUOTA])
     return None
 
 
-def why_not_scheduled(
-    successions: Sequence[Succession], admitted: Sequence[Object]
-) -> Iterator[Failure | None]:
+def why_not_scheduled(successions: Sequence[Succession], admitted: Sequence[Pod]) -> Iterator[Failure | None]:
     """Place one pod after the other, and yield for each pod why no node takes it beside the earlier pods."""
-    placed, gone = list[Object](), set[str]()
+    placed, gone = list[Pod](), set[str]()
     for seen, pod in zip(successions, admitted, strict=True):
-        staying = [other for other in seen.others if other["metadata"]["uid"] not in gone]
+        staying = [other for other in seen.others if other.uid not in gone]
         node, failure = _place(replace(seen, others=[*staying, *placed]), pod)
         if node:
-            placed.append(pod | {"spec": pod["spec"] | {"nodeName": node}})
-            gone |= {former["metadata"]["uid"] for former in seen.leaving}
+            placed.append(pod.with_spec({"nodeName": node}))
+            gone |= {former.uid for former in seen.leaving}
         yield failure or _why_no_scheduler(seen, pod)
 
 
-def why_trial_not_scheduled(seen: Succession, verdict: Object) -> Failure | None:
+def why_trial_not_scheduled(seen: Succession, verdict: StatusCondition) -> Failure | None:
     """Judge the condition `PodScheduled` of a trial Pod."""
-    said = verdict.get("message", "")
-    if verdict.get("status") != "False" or NO_ROOM_FOR_TRIAL in said:
+    said = verdict.message
+    if verdict.status != "False" or NO_ROOM_FOR_TRIAL in said:
         return None
     remedy = WayOut.of(f"ask an administrator of the cluster to let etcd run on {seen.node} again")
     return Failure(cause="the scheduler finds no node for a trial Pod", said=said, remedies=[remedy])
@@ -95,26 +90,26 @@ def why_references_fail(seen: Succession) -> Failure | None:
     return why_not_started(missing_references(seen.own, seen.references))
 
 
-def missing_references(pod: Object, references: References) -> list[str]:
+def missing_references(pod: Pod, references: References) -> list[str]:
     """Return the Secrets, ConfigMaps and keys of the pod that are known to be missing."""
     needed, missing = required_keys(pod), []
     for (kind, name), found in references.items():
         if found is None:
             missing.append(f"{kind} {name} does not exist")
         elif not isinstance(found, Unread):
-            lacking = needed[kind, name].difference(found.get("data") or {}, found.get("binaryData") or {})
+            lacking = needed[kind, name].difference(found.data, found.binary_data)
             missing += [f"{kind} {name} has no key {key}" for key in sorted(lacking)]
     return missing
 
 
-def is_start_proved(seen: Succession, admitted: Object) -> bool:
+def is_start_proved(seen: Succession, admitted: Pod) -> bool:
     """Whether the running pod has the own pod's images, with all the keys of its Secrets and ConfigMaps."""
     if seen.present is None:
         return False
     proved = required_keys(seen.present)
     has_keys = all(name in proved and keys <= proved[name] for name, keys in required_keys(seen.own).items())
     unproved = unproved_images(admitted, seen.present, seen.node)
-    return has_keys and not any(each["name"] in unproved for each in all_containers(seen.own["spec"]))
+    return has_keys and not any(container.name in unproved for container in seen.own.all_containers)
 
 
 def why_not_started(problems: list[str]) -> Failure | None:
@@ -127,10 +122,10 @@ def why_untried(seen: Succession) -> Failure | None:
     target = seen.target
     if seen.has_planned_template:
         return None
-    wanted = container_in(seen.own["spec"], target.container)
-    members = [pod for pod in seen.others if pod["metadata"]["name"] in target.member_pods and is_ready(pod)]
-    own = [pod for pod in members if pod["metadata"]["namespace"] == target.user_cluster]
-    if any(_has_options(container_in(pod["spec"], target.container), wanted) for pod in own):
+    wanted = seen.own.container_spec(target.container)
+    members = [pod for pod in seen.others if pod.name in target.member_pods and pod.is_ready]
+    own = [pod for pod in members if pod.namespace == target.user_cluster]
+    if any(_has_options(pod.container_spec(target.container), wanted) for pod in own):
         return None
     cause = "etcd's options in the pod template have changed since the plan, and no member has run with them"
     return Failure(cause=cause, remedies=[UNTRIED])
@@ -141,68 +136,67 @@ def way_to_uncordon(node: str) -> WayOut:
     return WayOut.of(f"if {node} may run etcd again, uncordon it", kubectl("", "uncordon", node))
 
 
-def _has_options(container: Object, wanted: Object) -> bool:
+def _has_options(container: Container, wanted: Container) -> bool:
     """A webhook may have added variables to the running container."""
-    has_variables = all(each in container.get("env", []) for each in wanted.get("env", []))
-    return has_variables and all(
-        container.get(each) == wanted.get(each) for each in ("command", "args", "envFrom")
-    )
+    has_variables = all(variable in container.env for variable in wanted.env)
+    fields = ("command", "args", "envFrom")
+    return has_variables and container.only(*fields) == wanted.only(*fields)
 
 
-def _place(seen: Succession, pod: Object) -> tuple[str, Failure | None]:
+def _place(seen: Succession, pod: Pod) -> tuple[str, Failure | None]:
     """Return a node for the pod and its volume, the member's own node if possible; or else the obstacles."""
     nodes = seen.nodes or []
     usable = [node for node in nodes if _has_volume(node, seen)]
-    if bound_to := pod["spec"].get("nodeName"):
-        usable = [node for node in usable if node["metadata"]["name"] == bound_to]
+    if bound_to := pod.node_name:
+        usable = [node for node in usable if node.name == bound_to]
         pod = _for_the_kubelet(pod)
     failures = []
-    for node in sorted(usable, key=lambda node: node["metadata"]["name"] != seen.node):
+    for node in sorted(usable, key=lambda node: node.name != seen.node):
         if (failure := _why_not_on(node, seen, pod, nodes)) is None:
-            return node["metadata"]["name"], None
+            return node.name, None
         failures.append(failure)
-    is_deleted = seen.node and all(node["metadata"]["name"] != seen.node for node in nodes)
+    is_deleted = seen.node and all(node.name != seen.node for node in nodes)
     cause = (
         f"node {seen.node} was deleted" if is_deleted else "no node can run the pod with the member's volume"
     )
     return "", failures[0] if failures else Failure(cause=cause, remedies=[FIX])
 
 
-def _has_volume(node: Object, seen: Succession) -> bool:
+def _has_volume(node: Node, seen: Succession) -> bool:
     """A volume that is not known counts as local to the member's node."""
-    if node["metadata"]["name"] == seen.node:
+    if node.name == seen.node:
         return True
     return all(volume_fits(volume, node) for volume in seen.volumes) if seen.volumes else not seen.node
 
 
-def _for_the_kubelet(pod: Object) -> Object:
+def _for_the_kubelet(pod: Pod) -> Pod:
     """Return a pod that names its node without the rules that only the scheduler applies."""
-    spec = pod["spec"]
+    tolerations = [toleration.json for toleration in pod.tolerations]
     relaxed = {
-        "tolerations": [*(spec.get("tolerations") or []), {"operator": "Exists", "effect": "NoSchedule"}],
-        "affinity": {"nodeAffinity": (spec.get("affinity") or {}).get("nodeAffinity")},
+        "tolerations": [*tolerations, {"operator": "Exists", "effect": "NoSchedule"}],
+        "affinity": {"nodeAffinity": pod.affinity.node_affinity},
         "topologySpreadConstraints": [],
     }
-    return pod | {"spec": spec | relaxed}
+    return pod.with_spec(relaxed)
 
 
-def _why_no_scheduler(seen: Succession, pod: Object) -> Failure | None:
-    scheduler = pod["spec"].get("schedulerName") or DEFAULT_SCHEDULER
-    placed = [other["spec"] for other in (*seen.leaving, *seen.others) if other["spec"].get("nodeName")]
-    known = {DEFAULT_SCHEDULER, *(spec.get("schedulerName") for spec in placed)}
-    if scheduler in known or pod["spec"].get("nodeName") or not seen.node:
+def _why_no_scheduler(seen: Succession, pod: Pod) -> Failure | None:
+    scheduler = pod.scheduler_name or DEFAULT_SCHEDULER
+    placed = [other for other in (*seen.leaving, *seen.others) if other.node_name]
+    known = {DEFAULT_SCHEDULER, *(other.scheduler_name for other in placed)}
+    if scheduler in known or pod.node_name or not seen.node:
         return None
     return Failure(cause=f"the scheduler {scheduler} has placed no pod of this namespace", remedies=[FIX])
 
 
-def _why_not_on(node: Object, seen: Succession, pod: Object, nodes: list[Object]) -> Failure | None:
-    name = node["metadata"]["name"]
+def _why_not_on(node: Node, seen: Succession, pod: Pod, nodes: list[Node]) -> Failure | None:
+    name = node.name
     obstacles = node_fit.obstacles_on(node, pod, others=seen.others, nodes=nodes)
     obstacles += node_fit.obstacles_in_cluster(node, pod, others=seen.others, nodes=nodes)
     failures = []
-    if not node_is_ready(node):
+    if not node.is_ready:
         failures.append(Failure(cause=f"{name} is not Ready", remedies=[WayOut.of("bring the node back")]))
-    if any(taint["key"] == CORDON for taint in untolerated_taints(pod, node)):
+    if any(taint.key == CORDON for taint in untolerated_taints(pod, node)):
         failures.append(Failure(cause=f"{name} is cordoned", remedies=[way_to_uncordon(name)]))
     if obstacles:
         reasons = Failure.of(*(each.reason for each in obstacles))

@@ -9,12 +9,12 @@ import re
 from dataclasses import replace
 from datetime import UTC, datetime
 
-from replace_etcd.cluster import Object
 from replace_etcd.errors import ReplacementError
 from replace_etcd.kubernetes.edits.stateful_set import has_other_revision
 from replace_etcd.kubernetes.kubectl_commands import kubectl
+from replace_etcd.kubernetes.objects import Lease, Pod
 from replace_etcd.kubernetes.placement import scheduling
-from replace_etcd.kubernetes.placement.nodes import NODE_LEASES, is_deleted, lease_renewed_at, node_is_ready
+from replace_etcd.kubernetes.placement.nodes import NODE_LEASES, is_deleted
 from replace_etcd.kubernetes.pods.new_pod import new_pod
 from replace_etcd.models.plan import Check
 from replace_etcd.models.way_out import WayOut
@@ -25,7 +25,7 @@ from replace_etcd.preflight.facts import Judged, Manifest, ReplicaNode, Resumpti
 NODES_SHOWN = 5
 
 
-def check_readiness(node: ReplicaNode, lease: Object | Unread | None) -> Judged[ReplicaNode]:
+def check_readiness(node: ReplicaNode, lease: Lease | Unread | None) -> Judged[ReplicaNode]:
     """Report whether the node is Ready, its taints, and when its kubelet last renewed the Lease."""
     failed = replace(node, is_ready=False)
     if is_deleted(node.found):
@@ -34,15 +34,12 @@ def check_readiness(node: ReplicaNode, lease: Object | Unread | None) -> Judged[
             " member could still be running on it"
         )
         return Judged(failed, [Check.warn("node", f"{node.name} was deleted from Kubernetes", way_out)])
-    conditions = node.found.get("status", {}).get("conditions") or []
-    ready: Object = next((each for each in conditions if each["type"] == "Ready"), {})
-    is_ready = node_is_ready(node.found)
-    since = ready.get("lastTransitionTime", "an unknown time")
+    ready = node.found.condition("Ready")
+    is_ready = node.found.is_ready
+    since = ready.last_transition_time or "an unknown time"
     renewed = describe_lease(None if isinstance(lease, Unread) else lease)
     evidence = f"{node.name} is {'Ready' if is_ready else 'not Ready'} since {since}, {renewed}"
-    if taints := ", ".join(
-        f"{each['key']}:{each['effect']}" for each in node.found["spec"].get("taints") or []
-    ):
+    if taints := ", ".join(f"{taint.key}:{taint.effect}" for taint in node.found.taints):
         evidence += f", taints: {taints}"
     if is_ready:
         return Judged(node, [Check.ok("node", evidence)])
@@ -54,8 +51,8 @@ def check_readiness(node: ReplicaNode, lease: Object | Unread | None) -> Judged[
         "bring the node back; if the machine is off for good, the run holds until somebody confirms that with"
         " confirm_node_down, because the etcd member could still be running on it"
     )
-    warning = Check.warn("node", [evidence, f"{ready.get('message', 'no reason given')}"], way_out)
-    return Judged(replace(failed, lease=lease_renewed_at(lease)), [warning])
+    warning = Check.warn("node", [evidence, ready.message or "no reason given"], way_out)
+    return Judged(replace(failed, lease=lease.renew_time if lease else ""), [warning])
 
 
 def check_unseen_node(node: str, logs: Logs) -> list[Check]:
@@ -66,36 +63,33 @@ def check_unseen_node(node: str, logs: Logs) -> list[Check]:
     return [Check.refuse("node", evidence, "bring the node back, or let somebody who may read nodes start")]
 
 
-def describe_lease(lease: Object | None) -> str:
+def describe_lease(lease: Lease | None) -> str:
     """Format how long ago the node's kubelet renewed its Lease."""
-    time = lease_renewed_at(lease)
-    if not time:
+    if lease is None or not lease.renew_time:
         return "without a lease"
-    age = datetime.now(UTC) - datetime.fromisoformat(time)
+    age = datetime.now(UTC) - datetime.fromisoformat(lease.renew_time)
     return f"lease renewed {age.total_seconds():.0f} s ago"
 
 
-def next_pod(manifest: Manifest, replica: str) -> Object:
+def next_pod(manifest: Manifest, replica: str) -> Pod:
     """Return a model of the new pod: the failed pod, with its defaults from admission, unless the template is newer."""
     pod = manifest.pods[replica]
     return new_pod(manifest.stateful_set, replica) if has_other_revision(pod, manifest.stateful_set) else pod
 
 
 def check_other_nodes(
-    pod: Object, volume: Volume, node: ReplicaNode, around: Surroundings, resumption: Resumption
+    pod: Pod, volume: Volume, node: ReplicaNode, around: Surroundings, resumption: Resumption
 ) -> Judged[bool]:
     """Check which other nodes the next pod could start on; return whether its volume can move to another node."""
     if not around.sees_volumes:
         raise ReplacementError(
             f"{node.name} is not Ready, and this identity may not read whether the volume can move"
         )
-    bound = around.volumes.get(volume.claim.get("spec", {}).get("volumeName"))
-    elsewhere = [each for each in around.nodes if each["metadata"]["name"] != node.name]
-    can_move = bound is None or any(scheduling.volume_fits(bound, each) for each in elsewhere)
+    bound = around.volumes.get(volume.claim.volume_name)
+    elsewhere = [other for other in around.nodes if other.name != node.name]
+    can_move = bound is None or any(scheduling.volume_fits(bound, other) for other in elsewhere)
     repelling = scheduling.excluded_domains(pod, _other_pods(pod, around), around.nodes)
-    obstacles = {
-        each["metadata"]["name"]: scheduling.obstacles(pod, each, bound, repelling) for each in elsewhere
-    }
+    obstacles = {other.name: scheduling.obstacles(pod, other, bound, repelling) for other in elsewhere}
     free = [name for name, reasons in obstacles.items() if not reasons]
     hint = "; the pod's anti-affinity is only a preference" if scheduling.soft_anti_affinity(pod) else ""
     name = "start elsewhere"
@@ -114,8 +108,8 @@ def check_other_nodes(
     return Judged(can_move, [Check.refuse(name, evidence, way_out)])
 
 
-def _other_pods(pod: Object, around: Surroundings) -> list[Object]:
-    return [other for other in around.pods if other["metadata"]["name"] != pod["metadata"]["name"]]
+def _other_pods(pod: Pod, around: Surroundings) -> list[Pod]:
+    return [other for other in around.pods if other.name != pod.name]
 
 
 def _grouped(obstacles_by_node: dict[str, list[str]]) -> str:

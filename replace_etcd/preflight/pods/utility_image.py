@@ -12,8 +12,7 @@ def check_image_on_node(image: str, node: ReplicaNode, *, is_dry_run: bool) -> l
     """Warn unless the node's status lists the public utility image."""
     if image != PUBLIC_UTILITY_IMAGE:
         return []
-    on_node = (node.found.get("status") or {}).get("images") or []
-    if any(image in (each.get("names") or []) for each in on_node):
+    if any(image in pulled.names for pulled in node.found.images):
         return [Check.ok(IMAGE, f"{image} is on {node.name}")]
     then = "the image is pulled when the utility Pod starts"
     if is_dry_run:

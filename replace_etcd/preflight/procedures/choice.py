@@ -2,14 +2,12 @@
 
 from contextlib import suppress
 
-from replace_etcd.cluster import Object
 from replace_etcd.kubernetes.edits.held_pod import has_finalizer
+from replace_etcd.kubernetes.objects import Node, NotFound
 from replace_etcd.kubernetes.placement.node_fit import obstacles_in_cluster, obstacles_on
-from replace_etcd.kubernetes.placement.scheduling import labels_of
 from replace_etcd.kubernetes.pods.new_pod import new_pod
 from replace_etcd.kubernetes.shapes.data_directory import locate_data
 from replace_etcd.kubernetes.shapes.hosted_etcd import why_not_in_place
-from replace_etcd.kubernetes.shapes.pod_template import NotFound
 from replace_etcd.models.data_volume import HostPath
 from replace_etcd.models.plan import PROCEDURE, Check
 from replace_etcd.models.request import Procedure
@@ -71,7 +69,7 @@ def choose_by_limits(
         obstacle = (
             f"Service {limits.closed_service} publishes only Ready pods, and this identity may not patch it"
         )
-    elif any(FARGATE in labels_of(pod) for pod in manifest.pods.values()):
+    elif any(FARGATE in pod.labels for pod in manifest.pods.values()):
         obstacle = "on Fargate a node ends with its pod, so no Pod of ours can take the member's place"
     elif (volume := host_path_of(manifest)) and not _pods_return(manifest, limits.nodes):
         obstacle = f"the data is in {volume}, and the next pod may start on another node"
@@ -112,7 +110,7 @@ def host_path_of(manifest: Manifest) -> HostPath | None:
     return None
 
 
-def _pods_return(manifest: Manifest, nodes: list[Object] | None) -> bool:
+def _pods_return(manifest: Manifest, nodes: list[Node] | None) -> bool:
     """Whether each pod fits only on its own node, for example by a node selector and an anti-affinity."""
     if nodes is None:
         return False
@@ -120,7 +118,7 @@ def _pods_return(manifest: Manifest, nodes: list[Object] | None) -> bool:
         next_pod = new_pod(manifest.stateful_set, name)
         others = [other for other_name, other in manifest.pods.items() if other_name != name]
         for node in nodes:
-            if node["metadata"]["name"] != pod["spec"].get("nodeName") and not (
+            if node.name != pod.node_name and not (
                 obstacles_on(node, next_pod, others=others, nodes=nodes)
                 or obstacles_in_cluster(node, next_pod, others=others, nodes=nodes)
             ):

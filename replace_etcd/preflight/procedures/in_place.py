@@ -6,14 +6,11 @@ from contextlib import suppress
 from dataclasses import dataclass, replace
 from typing import Any, Self
 
-from replace_etcd.cluster import Object
 from replace_etcd.errors import Forbidden, NotYet, PreconditionFailed
 from replace_etcd.kubernetes.edits.cordon import must_be_unscheduled
 from replace_etcd.kubernetes.edits.held_pod import FINALIZER, is_held
-from replace_etcd.kubernetes.edits.stateful_set import revision_of
-from replace_etcd.kubernetes.ordinals import partition_of
+from replace_etcd.kubernetes.objects import Node, PersistentVolume, Pod
 from replace_etcd.kubernetes.placement.resources import fits_quota_without
-from replace_etcd.kubernetes.placement.scheduling import labels_of
 from replace_etcd.kubernetes.pods.learner_pod import learner_pod_name
 from replace_etcd.kubernetes.pods.new_pod import new_pod
 from replace_etcd.kubernetes.shapes.known_shapes import accepts_learners
@@ -24,9 +21,8 @@ from replace_etcd.models.plan import Check
 from replace_etcd.models.procedures import InPlace
 from replace_etcd.models.request import DrainMode, ReplacementRequest
 from replace_etcd.models.target import ReplacementTarget
-from replace_etcd.observation.planned import Fact
 from replace_etcd.observation.surroundings import Surroundings
-from replace_etcd.observation.value import known
+from replace_etcd.observation.value import FailedRead, known
 from replace_etcd.preflight import actions, objects
 from replace_etcd.preflight.actions import Line
 from replace_etcd.preflight.credentials.rights import in_place_rights
@@ -66,7 +62,8 @@ class PlannedInPlace(PlannedProcedure):
     def find_flag(self, manifest: Manifest, copy: str) -> Judged[FlagPlace]:
         evidence = "not edited: the new member starts in a Pod of ours, or its image adds it"
         return Judged(
-            nothing_to_edit(manifest.pod_spec, manifest.container), [Check.ok(objects.FLAG, evidence)]
+            nothing_to_edit(manifest.stateful_set.template, manifest.container),
+            [Check.ok(objects.FLAG, evidence)],
         )
 
     def original_flag(
@@ -150,10 +147,10 @@ class PlannedInPlace(PlannedProcedure):
         corrections = {controllers.NAME: f"{controllers.ADDS}, in a Pod that skips the image's scripts"}
         return Judged(NewMemberStart(self, corrections, has_start_scripts=entrypoint.may_exist), [])
 
-    def new_pod(self, manifest: Manifest, replica: str) -> Object:
+    def new_pod(self, manifest: Manifest, replica: str) -> Pod:
         return new_pod(manifest.stateful_set, replica)
 
-    def excuses_refusal(self, refusal: str, failed_pod: Object) -> bool:
+    def excuses_refusal(self, refusal: str, failed_pod: Pod) -> bool:
         """Our Pods run only while the failed pod is stopped."""
         return fits_quota_without(refusal, [failed_pod], only_stop=True)
 
@@ -167,9 +164,9 @@ class PlannedInPlace(PlannedProcedure):
         survivors = manifest.pods_of(failure.survivors)
         return {
             "in_place": True,
-            "member_labels": labels_of(manifest.stateful_set["spec"]["template"]),
+            "member_labels": manifest.stateful_set.template.labels,
             "learner_pod_comes_first": True,
-            "revisions": {name: revision_of(pod) or "" for name, pod in survivors.items()},
+            "revisions": {name: pod.revision or "" for name, pod in survivors.items()},
         }
 
     def actions(
@@ -183,15 +180,15 @@ class PlannedInPlace(PlannedProcedure):
     def relies_on_budget(self, target: ReplacementTarget) -> bool:
         return False
 
-    def must_know_volume(self, volume: Fact) -> None:
+    def must_know_volume(self, volume: PersistentVolume | FailedRead | None) -> None:
         with suppress(Forbidden):
             known(volume)
 
-    def must_have_node(self, target: ReplacementTarget, node: Object, *, before_removal: bool) -> None:
-        if target.node_ready and node["spec"].get("unschedulable"):
+    def must_have_node(self, target: ReplacementTarget, node: Node, *, before_removal: bool) -> None:
+        if target.node_ready and node.is_cordoned:
             raise NotYet(f"somebody has cordoned {target.node}, where the new member has to start")
 
-    def must_be_stopped(self, target: ReplacementTarget, pod: Object | None) -> None:
+    def must_be_stopped(self, target: ReplacementTarget, pod: Pod | None) -> None:
         if target.volume_to_leave:  # a pod on a dead node is deleted, not held
             must_be_unscheduled(pod, target)
         elif not is_held(pod):
@@ -201,11 +198,10 @@ class PlannedInPlace(PlannedProcedure):
 def _check_rollouts(manifest: Manifest) -> Check:
     """Nothing is edited in place, so nothing keeps a rollout that somebody starts from the survivors."""
     name = "change of the pod template"
-    spec = manifest.stateful_set["spec"]
-    strategy = spec.get("updateStrategy") or {}
-    if strategy.get("type") == "OnDelete" or partition_of(strategy) >= manifest.replicas:
+    strategy = manifest.stateful_set.update_strategy
+    if strategy.type == "OnDelete" or strategy.partition >= manifest.replicas:
         return Check.ok(name, "the update strategy restarts no pod")
-    if spec.get("podManagementPolicy") != "Parallel":
+    if manifest.stateful_set.is_ordered:
         return Check.ok(
             name, "with OrderedReady, a rollout would restart the survivors only after the hand-over"
         )

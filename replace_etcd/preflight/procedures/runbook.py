@@ -5,9 +5,9 @@ from collections.abc import Collection
 from dataclasses import dataclass
 from typing import Any
 
-from replace_etcd.cluster import Object
 from replace_etcd.errors import ReplacementError
 from replace_etcd.kubernetes.edits.cordon import must_be_cordoned, must_be_unscheduled
+from replace_etcd.kubernetes.objects import Node, PersistentVolume, Pod
 from replace_etcd.kubernetes.pods.new_pod import new_pod, with_existing
 from replace_etcd.kubernetes.shapes.pod_template import flag_text_in
 from replace_etcd.models.data_volume import PodVolume
@@ -16,9 +16,8 @@ from replace_etcd.models.plan import Check
 from replace_etcd.models.procedures import Runbook
 from replace_etcd.models.request import DrainMode, ReplacementRequest
 from replace_etcd.models.target import ReplacementTarget
-from replace_etcd.observation.planned import Fact
 from replace_etcd.observation.surroundings import Surroundings
-from replace_etcd.observation.value import known
+from replace_etcd.observation.value import FailedRead, known
 from replace_etcd.preflight import objects
 from replace_etcd.preflight.actions import Line
 from replace_etcd.preflight.credentials.rights import lock_rights, rights
@@ -171,10 +170,10 @@ class PlannedRunbook(PlannedProcedure):
             start = switched
         return image_scripts.check_who_adds_after_the_edit(start, manifest, members, resumption, entrypoint)
 
-    def new_pod(self, manifest: Manifest, replica: str) -> Object:
+    def new_pod(self, manifest: Manifest, replica: str) -> Pod:
         return with_existing(new_pod(manifest.stateful_set, replica), self.flag)
 
-    def excuses_refusal(self, refusal: str, failed_pod: Object) -> bool:
+    def excuses_refusal(self, refusal: str, failed_pod: Pod) -> bool:
         return False
 
     def conditions_of_budget(self) -> list[str]:
@@ -187,7 +186,7 @@ class PlannedRunbook(PlannedProcedure):
 
     def target_fields(self, manifest: Manifest, failure: Failure, node: ReplicaNode) -> dict[str, Any]:
         survivors = manifest.pods_of(failure.survivors).values()
-        return {"shares_node": any(pod["spec"].get("nodeName") == node.name for pod in survivors)}
+        return {"shares_node": any(pod.node_name == node.name for pod in survivors)}
 
     def actions(
         self, request: ReplacementRequest, target: ReplacementTarget, *, has_backup: bool
@@ -200,12 +199,12 @@ class PlannedRunbook(PlannedProcedure):
     def relies_on_budget(self, target: ReplacementTarget) -> bool:
         return not (self.edit_policy.allows_edits or target.is_removed)
 
-    def must_know_volume(self, volume: Fact) -> None:
+    def must_know_volume(self, volume: PersistentVolume | FailedRead | None) -> None:
         known(volume)
 
-    def must_have_node(self, target: ReplacementTarget, node: Object, *, before_removal: bool) -> None:
+    def must_have_node(self, target: ReplacementTarget, node: Node, *, before_removal: bool) -> None:
         if before_removal:
             must_be_cordoned(node, target)
 
-    def must_be_stopped(self, target: ReplacementTarget, pod: Object | None) -> None:
+    def must_be_stopped(self, target: ReplacementTarget, pod: Pod | None) -> None:
         must_be_unscheduled(pod, target)

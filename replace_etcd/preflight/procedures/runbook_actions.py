@@ -2,6 +2,7 @@
 
 from dataclasses import dataclass
 
+from replace_etcd.kubernetes.objects import UpdateStrategy
 from replace_etcd.kubernetes.shapes.flag_in_config_map import needs_copy
 from replace_etcd.models.request import DrainMode, PdbMode, ReplacementRequest
 from replace_etcd.models.target import ReplacementTarget
@@ -74,7 +75,7 @@ def _without_claim(target: ReplacementTarget) -> list[actions.Line]:
         *_joining(target),
         f"restore {flag.original}; {restart}" if has_flag else "",
         f"label {replica} with the template's revision, and restore updateStrategy"
-        f" {target.update_strategy.get('type', '')} unless that restarts a pod",
+        f" {UpdateStrategy(target.update_strategy).type} unless that restarts a pod",
         f"{'restore' if target.pdb_uid else 'delete'} {pdb}, verify the result",
         actions.deletion_of_old_data(target) if target.keeps_old_data else "",
     ]
@@ -101,7 +102,9 @@ def _with_edits(
     )
     pod = f"pod {target.replica} ({target.pod_uid})"
     keeps = request.pod_disruption_budget is PdbMode.KEEP
-    strategy = f"restore updateStrategy {target.update_strategy.get('type', '')} unless that restarts a pod"
+    strategy = (
+        f"restore updateStrategy {UpdateStrategy(target.update_strategy).type} unless that restarts a pod"
+    )
     return _ObjectActions(
         edit=[
             f"back up {pdb}" if has_pdb else "",

@@ -1,7 +1,7 @@
 """The seventh stage: whether the new pod is created, scheduled and started, and whether its member can join."""
 
-from replace_etcd.cluster import Object
 from replace_etcd.errors import ReplacementError
+from replace_etcd.kubernetes.objects import Pod
 from replace_etcd.kubernetes.pods.trial_pod import owner_of_trial
 from replace_etcd.kubernetes.shapes.flag_in_config_map import copy_name
 from replace_etcd.models.plan import Check, any_refusal
@@ -155,13 +155,11 @@ async def examine_new_pod(
 
         # With a new volume the scheduler chooses the node, so the first candidate represents all of them.
         node = placement.places[0] if placement.places else site.node.found
-        doubts = new_pod.doubts_about_start(planned, admitted, old_pod, node["metadata"]["name"], unread)
+        doubts = new_pod.doubts_about_start(planned, admitted, old_pod, node.name, unread)
         verdict = new_pod.check_start_without_trial(
             doubts, replica, node, may_try=may_try and not any_refusal(checks)
         )
-        checks.append(
-            verdict or await _try_start(tools, etcd, site, planned, node["metadata"]["name"], needs=needs)
-        )
+        checks.append(verdict or await _try_start(tools, etcd, site, planned, node.name, needs=needs))
     except ReplacementError as error:
         attempt.raise_if_transient(error)
         checks.append(resumption.could_not_check("new pod", error))
@@ -169,11 +167,10 @@ async def examine_new_pod(
 
 
 async def _try_start(
-    tools: Toolbox, etcd: ExaminedEtcd, site: Site, planned: Object, node: str, *, needs: PodNeeds
+    tools: Toolbox, etcd: ExaminedEtcd, site: Site, planned: Pod, node: str, *, needs: PodNeeds
 ) -> Check:
-    claim = site.volume.claim.get("metadata", {})
-    node_uid = site.node.found["metadata"].get("uid", "")
-    owner = owner_of_trial(claim.get("name", ""), claim.get("uid", ""), site.node.name, node_uid)
+    claim = site.volume.claim
+    owner = owner_of_trial(claim.name, claim.uid, site.node.name, site.node.found.uid)
     running = etcd.manifest.pods_of(etcd.failure.survivors).values()
     fields = {
         "container": etcd.manifest.container,

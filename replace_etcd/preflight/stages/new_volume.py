@@ -51,9 +51,7 @@ async def examine_move(
 def _must_move(etcd: ExaminedEtcd, site: Site) -> bool:
     """Whether a new member on the same volume is no alternative."""
     replica = etcd.replica
-    if etcd.failure.serves or site.volume.claim["metadata"]["uid"] == new_volume.claim_being_left(
-        etcd.resumption
-    ):
+    if etcd.failure.serves or site.volume.claim.uid == new_volume.claim_being_left(etcd.resumption):
         return True
     cause = etcd.members.cause_of(replica)
     waits_for_our_cordon = cause is Cause.UNSCHEDULABLE and etcd.resumption.is_half_done

@@ -10,9 +10,9 @@ from replace_etcd.kubernetes.argo_cd import ARGO_CD
 from replace_etcd.kubernetes.edits.disruption_budget import usual_budget_name
 from replace_etcd.kubernetes.edits.scale import is_stopped_by_recovery
 from replace_etcd.kubernetes.fleet_stop import stop_reason
+from replace_etcd.kubernetes.objects import NotFound, StatefulSet
 from replace_etcd.kubernetes.shapes.flag_in_config_map import copy_name
 from replace_etcd.kubernetes.shapes.hosted_etcd import container_name, too_few
-from replace_etcd.kubernetes.shapes.pod_template import NotFound
 from replace_etcd.models.flag import FlagPlace
 from replace_etcd.models.plan import Check, any_refusal
 from replace_etcd.observation import namespace
@@ -141,11 +141,11 @@ async def _find_stateful_set(attempt: Attempt, unfinished: Unfinished) -> Judged
     try:
         found = await find_requested(attempt.tools, attempt.request, begun)
     except ReplacementError as error:
-        return Judged(Manifest.of({}, attempt.settings), [attempt.refusal_for(NAME, error)])
+        return Judged(Manifest.of(StatefulSet(), attempt.settings), [attempt.refusal_for(NAME, error)])
     if found.stateful_set:
         return Judged(Manifest.of(found.stateful_set, attempt.settings), [])
     refusal = objects.refuse_stateful_set(found, unfinished, attempt.namespace, attempt.settings.record)
-    return Judged(Manifest.of({}, attempt.settings), [refusal])
+    return Judged(Manifest.of(StatefulSet(), attempt.settings), [refusal])
 
 
 async def examine_manifest(
@@ -285,7 +285,7 @@ async def examine_budget(
     """Check the PDB. None is searched during an unfinished replacement, which may have deleted that of its record."""
     name = _budget_name(manifest, unfinished, tools.settings)
     found = await namespace.read_budget(tools, manifest.stateful_set, name, may_search=not unfinished.target)
-    budget = Budget(found["metadata"]["name"] if found else name, found)
+    budget = Budget(found.name if found else name, found)
     return Judged(budget, [procedure.check_budget(manifest, budget, unfinished, tools.settings.stateful_set)])
 
 

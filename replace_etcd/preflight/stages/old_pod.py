@@ -2,9 +2,9 @@
 
 from dataclasses import replace
 
-from replace_etcd.cluster import Object
 from replace_etcd.errors import ReplacementError
 from replace_etcd.kubernetes.edits.drain import drain_verdicts
+from replace_etcd.kubernetes.objects import Pod
 from replace_etcd.models.data_volume import HostPath
 from replace_etcd.models.plan import Check, DrainedPod
 from replace_etcd.observation.permissions import missing_rights
@@ -73,7 +73,7 @@ async def examine_old_pod(
             )
         )
     if departure.is_evicted and will_drain:
-        gone_before = {failed_pod["metadata"]["uid"], *filter(None, [stray_utility_uid])}
+        gone_before = {failed_pod.uid, *filter(None, [stray_utility_uid])}
         drained, verdicts = await examine_drain(attempt, site.around.on_node, gone_before)
         checks += verdicts
     return Judged(
@@ -136,22 +136,19 @@ async def look_elsewhere(
     return Judged(placement, [*checks, *verdicts])
 
 
-async def examine_eviction(
-    attempt: Attempt, procedure: PlannedProcedure, pod: Object, budget: Budget
-) -> Check:
+async def examine_eviction(attempt: Attempt, procedure: PlannedProcedure, pod: Pod, budget: Budget) -> Check:
     """Try the eviction of the failed pod, unless that pod is deleted anyway."""
-    metadata = pod["metadata"]
     if not procedure.edit_policy.evicts_pod:
-        return drain.report_deletion(metadata["name"])
+        return drain.report_deletion(pod.name)
     try:
-        dry_run = await try_eviction(attempt.tools, attempt.namespace, metadata["name"], metadata["uid"])
+        dry_run = await try_eviction(attempt.tools, attempt.namespace, pod.name, pod.uid)
     except ReplacementError as error:
         return attempt.refusal_for("check eviction", error)
     return drain.check_eviction(dry_run, budget, attempt.request.pod_disruption_budget)
 
 
 async def examine_drain(
-    attempt: Attempt, on_node: list[Object] | Unread, gone_before: set[str]
+    attempt: Attempt, on_node: list[Pod] | Unread, gone_before: set[str]
 ) -> Judged[list[DrainedPod]]:
     """Find which pods the drain would evict, and try each eviction. The pods `gone_before` are given by UID."""
     if isinstance(on_node, Unread):

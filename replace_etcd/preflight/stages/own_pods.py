@@ -58,7 +58,7 @@ def _needs_trial_pod(
 ) -> bool:
     if request.dry_run or not (target.node_ready or target.utility_node):
         return False
-    is_other_image = target.utility_image not in ("", etcd.manifest.etcd_container["image"])
+    is_other_image = target.utility_image not in ("", etcd.manifest.etcd_container.image)
     is_unproved = (is_other_image and not target.has_one_pod) or not site.around.sees_nodes
     is_resumed = etcd.resumption.unfinished.record is not None or target.is_removed
     return request.require_approval or (is_unproved and not is_resumed)

@@ -2,8 +2,8 @@
 
 from dataclasses import dataclass
 
-from replace_etcd.cluster import Object
 from replace_etcd.errors import ReplacementError
+from replace_etcd.kubernetes.objects import Node
 from replace_etcd.observation.surroundings import Surroundings, observe_surroundings
 from replace_etcd.observation.value import Observation
 from replace_etcd.preflight.attempt import Attempt
@@ -54,11 +54,7 @@ async def examine_site(
         return Judged(None, checks)
     if volume.claim:
         utility = utility_name(attempt.settings, replica)
-        checks.append(
-            check_alone_on_claim(
-                etcd.manifest, replica, volume.claim["metadata"]["name"], around.pods, utility
-            )
-        )
+        checks.append(check_alone_on_claim(etcd.manifest, replica, volume.claim.name, around.pods, utility))
     elif not volume.exists:
         checks.append(
             refuse_missing_claim(
@@ -118,7 +114,7 @@ async def _examine_node(
     return Judged(node, checks)
 
 
-async def observe_holders(tools: Toolbox, nodes: list[Object], but: str = "") -> list[tuple[Object, Holder]]:
+async def observe_holders(tools: Toolbox, nodes: list[Node], but: str = "") -> list[tuple[Node, Holder]]:
     """Return the replacements that hold these nodes, except that of the user cluster `but`."""
     held = [(node, name) for node in nodes for name in holder_names(node) if name != but]
     return [(node, await examine_holder(tools, node, name)) for node, name in held]

@@ -5,7 +5,6 @@ from dataclasses import dataclass, field, replace
 
 from replace_etcd.errors import ReplacementError
 from replace_etcd.etcd.health import ClusterHealth
-from replace_etcd.etcd.survivors import container_runs
 from replace_etcd.models.etcd_diagnosis import EtcdDiagnosis
 from replace_etcd.models.large_database import check_size
 from replace_etcd.models.plan import Check
@@ -88,7 +87,7 @@ async def confirm_silence(attempt: Attempt, procedure: PlannedProcedure, etcd: E
     checks: list[Check] = []
     since = None
     if cause.needs_probe(members, etcd.failure, etcd.resumption):
-        is_running = container_runs(etcd.manifest.pods[replica], etcd.manifest.container)
+        is_running = etcd.manifest.pods[replica].container(etcd.manifest.container).is_running
         since = time.monotonic() if is_running else members.observed.asked_at
         try:
             probes = await probe_failed_member(

@@ -4,7 +4,7 @@ from datetime import timedelta
 from typing import Any
 
 from replace_etcd.kubernetes.ordinals import ordinal_of
-from replace_etcd.kubernetes.placement.scheduling import HOSTNAME, labels_of
+from replace_etcd.kubernetes.placement.scheduling import HOSTNAME
 from replace_etcd.kubernetes.shapes.pod_template import template_digest
 from replace_etcd.models.request import DrainMode
 from replace_etcd.models.target import ReplacementTarget
@@ -43,7 +43,7 @@ def target_of(
     survivors = manifest.pods_of(failure.survivors)
     first_survivor = failure.survivors[0].pod
     version = members.statuses[first_survivor].version
-    strategy = manifest.stateful_set["spec"]["updateStrategy"]
+    strategy = manifest.stateful_set.update_strategy.json
     is_asked_for = failure.serves or (bool(request.failed_replica) and not request.only_if_failed)
     return ReplacementTarget(
         user_cluster=request.user_cluster,
@@ -60,13 +60,13 @@ def target_of(
         is_reconciled=procedure.product.is_reconciled,
         survivors=failure.survivors,
         service_to_widen=service_to_widen or (earlier.service_to_widen if earlier else ""),
-        stateful_set_uid=manifest.stateful_set["metadata"]["uid"],
+        stateful_set_uid=manifest.stateful_set.uid,
         container=manifest.container,
         etcdctl=members.observed.etcdctl,
         flag=etcd.original_flag(procedure),
         update_strategy=earlier.update_strategy if earlier and strategy == ON_DELETE else strategy,
         template_digest=template_digest(manifest.stateful_set, procedure.flag),
-        pod_uid=failed_pod["metadata"]["uid"],
+        pod_uid=failed_pod.uid,
         **_volume_fields(site.volume),
         certificates_secret=site.certificates.secret,
         certificate_volumes=site.certificates.volumes,
@@ -80,10 +80,10 @@ def target_of(
         removal_marker=start.removal_marker,
         member_id_file=start.member_id_file,
         node=site.node.name,
-        node_uid=site.node.found["metadata"]["uid"],
-        node_hostname=labels_of(site.node.found).get(HOSTNAME, ""),
-        tolerations=failed_pod["spec"].get("tolerations") or [],
-        pull_secrets=failed_pod["spec"].get("imagePullSecrets") or [],
+        node_uid=site.node.found.uid,
+        node_hostname=site.node.found.labels.get(HOSTNAME, ""),
+        tolerations=[toleration.json for toleration in failed_pod.tolerations],
+        pull_secrets=[secret.json for secret in failed_pod.image_pull_secrets],
         **objects.needs.target_fields(manifest, survivors.values(), attempt.settings),
         database_bytes=etcd.database_bytes,
         node_ready=site.node.is_ready,
@@ -93,9 +93,9 @@ def target_of(
         moves_on_request=bool(placement.volume_to_leave) and site.node.is_ready and is_asked_for,
         has_moved=is_on_next_volume(members, failure.replica, resumption),
         # A survivor's node is never drained, because a drain would evict the survivor.
-        utility_node=survivors[first_survivor]["spec"]["nodeName"] if placement.volume_to_leave else "",
+        utility_node=survivors[first_survivor].node_name if placement.volume_to_leave else "",
         pdb=objects.budget.name,
-        pdb_uid=objects.budget.found["metadata"]["uid"] if objects.budget.found else None,
+        pdb_uid=objects.budget.found.uid if objects.budget.found else None,
         pdb_mode=procedure.edit_policy.pdb_mode(request.pod_disruption_budget).value,
         drain_mode=(DrainMode.NODE if placement.drains_node else DrainMode.REPLICA).value,
         node_lease=site.node.lease,
@@ -132,7 +132,7 @@ def _volume_fields(volume: Volume) -> dict[str, Any]:
     if volume.pod_volume:
         return {"claim": "", "claim_uid": "", "pod_volume": volume.pod_volume}
     return {
-        "claim": volume.claim["metadata"]["name"],
-        "claim_uid": volume.claim["metadata"]["uid"],
-        "claim_is_exclusive": "ReadWriteOncePod" in volume.claim["spec"]["accessModes"],
+        "claim": volume.claim.name,
+        "claim_uid": volume.claim.uid,
+        "claim_is_exclusive": "ReadWriteOncePod" in volume.claim.access_modes,
     }

@@ -3,22 +3,21 @@
 If a controller reverts every change of the PDB, the PDB is not edited, and must protect the survivors as it is.
 """
 
-from replace_etcd.cluster import Object
 from replace_etcd.etcd.quorum import quorum
 from replace_etcd.kubernetes.edits.disruption_budget import controller_of, limit_of
+from replace_etcd.kubernetes.objects import DisruptionBudget
 from replace_etcd.models.plan import Check
 from replace_etcd.preflight.facts import Budget, Manifest, Unfinished
 
 NAME = "PodDisruptionBudget"
 
 
-def keeps_quorum(budget: Object | None, voters: int) -> bool:
+def keeps_quorum(budget: DisruptionBudget | None, voters: int) -> bool:
     """Whether the PDB refuses every eviction that would leave fewer Ready pods than a quorum."""
-    if budget is None or budget["spec"].get("unhealthyPodEvictionPolicy") == "AlwaysAllow":
+    if budget is None or budget.unhealthy_pod_eviction_policy == "AlwaysAllow":
         return False
-    status = budget.get("status") or {}
-    is_counted = status.get("observedGeneration", 0) >= budget["metadata"].get("generation", 0)
-    return is_counted and bool(status.get("desiredHealthy", 0) >= quorum(voters))
+    is_counted = budget.observed_generation >= budget.generation
+    return is_counted and budget.desired_healthy >= quorum(voters)
 
 
 def check_untouched_budget(manifest: Manifest, budget: Budget) -> Check:

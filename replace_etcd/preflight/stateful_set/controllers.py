@@ -6,7 +6,7 @@ Two parties must never change the membership at the same time. The first check s
 
 from datetime import UTC, datetime, timedelta
 
-from replace_etcd.cluster import FIELD_MANAGER, Object
+from replace_etcd.cluster import FIELD_MANAGER
 from replace_etcd.kubernetes import kubectl_commands
 from replace_etcd.kubernetes.edits.field_owners import (
     FieldOwner,
@@ -16,6 +16,7 @@ from replace_etcd.kubernetes.edits.field_owners import (
     owners,
 )
 from replace_etcd.kubernetes.edits.patches import replaced
+from replace_etcd.kubernetes.objects import StatefulSet
 from replace_etcd.kubernetes.shapes.hosted_etcd import read_etcd
 from replace_etcd.kubernetes.shapes.known_shapes import recognise
 from replace_etcd.models.discovery import JoinMethod
@@ -30,7 +31,7 @@ MANAGER = "no other manager"
 SOON = timedelta(minutes=1)
 
 
-def check_who_replaces(stateful_set: Object, unfinished: Unfinished) -> Judged[Product]:
+def check_who_replaces(stateful_set: StatefulSet, unfinished: Unfinished) -> Judged[Product]:
     """Refuse the StatefulSet if something else replaces its members.
 
     An image that only adds the new member is no reason to refuse: the replacement does the rest, and waits for the
@@ -59,9 +60,9 @@ def unknown_owners(manifest: Manifest) -> str:
     """Name the owners whose controller is not known: it may revert edits, or change the membership itself."""
     known = recognise(manifest.stateful_set, manifest.etcd_container)[0].owner
     return ", ".join(
-        f"{owner['kind']} {owner['name']} ({owner['apiVersion']})"
+        f"{owner.kind} {owner.name} ({owner.api_version})"
         for owner in controlling_owners(manifest.stateful_set)
-        if not (known and owner["apiVersion"].rpartition("/")[0] == known)
+        if not (known and owner.api_version.rpartition("/")[0] == known)
     )
 
 
@@ -107,11 +108,11 @@ def _listed(applying: list[FieldOwner]) -> list[str]:
     return [f"{owner.manager} applies {', '.join(owner.fields)}" for owner in applying]
 
 
-def _recent(stateful_set: Object, others: list[FieldOwner]) -> list[str]:
+def _recent(stateful_set: StatefulSet, others: list[FieldOwner]) -> list[str]:
     """Return the field managers that edited the fields within the last minute, other than by creating the object."""
-    made = stateful_set["metadata"].get("creationTimestamp", "")
+    made = stateful_set.created_at
     return [
         f"{owner.manager} at {owner.time:%H:%M:%S}"
         for owner in others
-        if owner.time and owner.time > datetime.fromisoformat(made) and datetime.now(UTC) - owner.time < SOON
+        if owner.time and made and owner.time > made and datetime.now(UTC) - owner.time < SOON
     ]

@@ -10,15 +10,15 @@ import posixpath
 from contextlib import suppress
 from dataclasses import dataclass, replace
 
-from replace_etcd.cluster import Object
 from replace_etcd.diagnosis.hooks import REMOVES, why_hook_may_remove
 from replace_etcd.diagnosis.safe_start import has_healthy_peers, way_to_turn_off
 from replace_etcd.errors import ReplacementError
 from replace_etcd.kubernetes import kubectl_commands
+from replace_etcd.kubernetes.objects import Container, NotFound
 from replace_etcd.kubernetes.shapes import known_shapes
 from replace_etcd.kubernetes.shapes.disaster_recovery import DELETES, may_be_on
 from replace_etcd.kubernetes.shapes.flag_in_config_map import find_flag_anywhere
-from replace_etcd.kubernetes.shapes.pod_template import VARIABLE, NotFound, containers_with_hook, flag_text_in
+from replace_etcd.kubernetes.shapes.pod_template import VARIABLE, containers_with_hook, flag_text_in
 from replace_etcd.models.data_volume import EmptyDir
 from replace_etcd.models.flag import FlagPlace
 from replace_etcd.models.plan import Check
@@ -93,7 +93,9 @@ def check_image_adds(
         evidence = f"{entrypoint.why_unread}; the template shows that the image adds the new member"
         return Judged(start, [Check.warn(NAME, evidence)] if entrypoint.why_unread else [])
     try:
-        flag = find_flag_anywhere(manifest.pod_spec, manifest.container, manifest.config_maps, copy)
+        flag = find_flag_anywhere(
+            manifest.stateful_set.template, manifest.container, manifest.config_maps, copy
+        )
     except NotFound:
         way_out = way_to_set_variable(
             manifest, VARIABLE, "new", "set the state, so that replace-etcd adds the member"
@@ -126,7 +128,7 @@ def check_who_adds_after_the_edit(
     if not (by_scripts or (unread and begun and begun.joins_by_itself)):
         return Judged(start, [])
     original = start.procedure.original_flag(manifest, resumption.unfinished, members.statuses)
-    adds = f"the start script of {manifest.etcd_container['image']} adds the new member"
+    adds = f"the start script of {manifest.etcd_container.image} adds the new member"
     corrections = start.corrections | {
         controllers.NAME: f"replace-etcd, which sets {VARIABLE}=existing: then {adds}"
     }
@@ -184,7 +186,7 @@ class _Hook:
     """A preStop hook that may remove the member: the JSON pointer of its `lifecycle`, and what the hook does."""
 
     pointer: str
-    container: Object
+    container: Container
     does: str
     is_known_to_remove: bool = False
 
@@ -201,7 +203,7 @@ def _check_hook(
 ) -> Judged[NewMemberStart]:
     """Warn of the hook, and suspend it if the replacement restarts the new pod."""
     procedure = start.procedure
-    evidence = f"the hook of container {hook.container['name']} {hook.does}"
+    evidence = f"the hook of container {hook.container.name} {hook.does}"
     if original.original == original.existing or not procedure.model.uses_template:
         consequence = "the new pod is not restarted"
     elif (
@@ -213,7 +215,7 @@ def _check_hook(
         evidence += f", and {replica} has that hook: its restart would remove the new member"
         return Judged(start, [Check.refuse(HOOK, evidence, way_out)])
     else:
-        lifecycles = {**original.lifecycles, hook.pointer: hook.container["lifecycle"]}
+        lifecycles = {**original.lifecycles, hook.pointer: hook.container.lifecycle}
         flag = procedure.flag.model_copy(update={"lifecycles": lifecycles})
         start = replace(start, procedure=replace(procedure, flag=flag))
         consequence = "the hook is taken out of the template until the new member is a voter"
@@ -230,11 +232,11 @@ def _check_hook(
 def _runs_with_hook(manifest: Manifest, replica: str, hook: _Hook, flag: FlagPlace) -> bool:
     """Whether somebody has let the replica's pod start with `existing` and with the hook."""
     pod = manifest.pods[replica]
-    has_hook = any(each.get("lifecycle") == hook.container["lifecycle"] for each in pod["spec"]["containers"])
+    has_hook = any(container.lifecycle == hook.container.lifecycle for container in pod.containers)
     return has_hook and flag_text_in(pod, manifest.container) == flag.existing
 
 
-def _dangerous_hook(pointer: str, container: Object, runs: Text) -> _Hook | None:
+def _dangerous_hook(pointer: str, container: Container, runs: Text) -> _Hook | None:
     """Return the container's preStop hook, with why it may remove the member; None if the hook is harmless."""
     with suppress(NotRead):  # any other error of the read is retried
         known(runs)

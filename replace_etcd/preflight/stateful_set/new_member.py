@@ -1,10 +1,10 @@
 """Preflight: checks that the survivors can resolve the new member's name, and that no probe restarts it too early."""
 
-from replace_etcd.cluster import Object
 from replace_etcd.etcd.etcdctl import MemberStatus
 from replace_etcd.etcd.health import ClusterHealth
 from replace_etcd.kubernetes import kubectl_commands
-from replace_etcd.kubernetes.shapes.pod_template import container_in, option
+from replace_etcd.kubernetes.objects import Container, Probe
+from replace_etcd.kubernetes.shapes.pod_template import option
 from replace_etcd.models.plan import Check, Verdict
 from replace_etcd.models.way_out import WayOut
 from replace_etcd.observation.permissions import HeadlessService
@@ -19,7 +19,7 @@ LOCAL = "serializable=true"
 
 def needed_service(manifest: Manifest, procedure: PlannedProcedure, failure: Failure) -> str | None:
     """Return the Service that has to publish the new pod before it is Ready; None if the pod is Ready at once."""
-    is_late = procedure.runs_learner or any(map(_may_stay_unready, manifest.pod_spec["containers"]))
+    is_late = procedure.runs_learner or any(map(_may_stay_unready, manifest.stateful_set.template.containers))
     service = service_of(failure.replica, failure.member.peer_urls)
     return service if is_late or _verifies_peers(manifest.etcd_container) else None
 
@@ -60,12 +60,12 @@ def way_to_publish_all_pods(namespace: str, service: str) -> WayOut:
     )
 
 
-def _may_stay_unready(container: Object) -> bool:
+def _may_stay_unready(container: Container) -> bool:
     """Whether a probe of this container can keep a running pod from being Ready, at first or until it is in sync."""
-    return "readinessProbe" in container or needs_sync(container.get("startupProbe"))
+    return bool(container.readiness_probe) or needs_sync(container.startup_probe)
 
 
-def _verifies_peers(container: Object) -> bool:
+def _verifies_peers(container: Container) -> bool:
     """Whether the survivors reject a peer unless a name in its certificate resolves to the peer's address.
 
     A new member that they reject exits at once, usually before the kubelet reports its pod Ready.
@@ -88,11 +88,11 @@ def check_probes(manifest: Manifest, procedure: PlannedProcedure, statuses: dict
     For the runbook's etcd (kubeception) this is only a warning, as in earlier releases.
     """
     name = "probes of new pods"
-    container = container_in(manifest.pod_spec, manifest.container)
+    container = manifest.stateful_set.template.container_spec(manifest.container)
     probe = fatal_probe(container)
     size = ClusterHealth(statuses).database_size
     needed = START_SECONDS + size / SLOWEST_BYTES_PER_SECOND
-    if probe is None or procedure.runs_learner or probe_deadline_seconds(container[probe]) >= needed:
+    if probe is None or procedure.runs_learner or probe_deadline_seconds(container.probe(probe)) >= needed:
         return Check.ok(name, "the probes give the new member enough time to receive its snapshot")
     what = f"the snapshot of {size / 2**20:.0f} MiB" if statuses else "the start of a new member"
     evidence = f"{describe_probe(container, probe)}; {what} may take {needed:.0f} s"
@@ -101,33 +101,32 @@ def check_probes(manifest: Manifest, procedure: PlannedProcedure, statuses: dict
     return Check.of(name, Verdict.WARN if manifest.is_vendors else Verdict.REFUSE, evidence, way_out)
 
 
-def fatal_probe(container: Object) -> str | None:
+def fatal_probe(container: Container) -> str | None:
     """Return the name of the probe that would restart a member that has not caught up yet; None if there is none.
 
     The startup probe is checked first, because the liveness probe runs only after the startup probe has succeeded.
     """
-    return next((name for name in ("startupProbe", "livenessProbe") if needs_sync(container.get(name))), None)
+    return next(
+        (name for name in ("startupProbe", "livenessProbe") if needs_sync(container.probe(name))), None
+    )
 
 
-def needs_sync(probe: Object | None) -> bool:
+def needs_sync(probe: Probe | None) -> bool:
     """Whether the probe succeeds only once the member has a leader and has caught up with the other members."""
     if probe is None:
         return False
-    path = str((probe.get("httpGet") or {}).get("path", ""))
-    words = " ".join((probe.get("exec") or {}).get("command") or [])
+    path = probe.http_path
+    words = " ".join(probe.command)
     return (path.startswith(WHEN_IN_SYNC) and LOCAL not in path) or "endpoint health" in words
 
 
-def probe_deadline_seconds(probe: Object) -> int:
+def probe_deadline_seconds(probe: Probe) -> int:
     """Return for how many seconds after its start a container may fail the probe, using Kubernetes' defaults."""
-    period = probe.get("periodSeconds", 10)
-    failures = probe.get("failureThreshold", 3)
-    return int(probe.get("initialDelaySeconds", 0) + period * failures)
+    return probe.initial_delay_seconds + probe.period_seconds * probe.failure_threshold
 
 
-def describe_probe(container: Object, name: str) -> str:
+def describe_probe(container: Container, name: str) -> str:
     """Describe a probe and its time limit, for a message."""
-    probe = container[name]
-    http = probe.get("httpGet")
-    asks = f"GET :{http['port']}{http.get('path', '/')}" if http else "etcdctl endpoint health"
+    probe = container.probe(name)
+    asks = f"GET :{probe.http_port}{probe.http_path or '/'}" if probe.is_http else "etcdctl endpoint health"
     return f"{name} ({asks}) restarts a member that is not in sync after {probe_deadline_seconds(probe)} s"

@@ -5,12 +5,12 @@ replacement sets `OnDelete` first, so the survivors keep their revisions. Two ca
 progressing, and a template from which no etcd is known to start, because the new member must start from that template.
 """
 
-from replace_etcd.cluster import Object
 from replace_etcd.diagnosis.template_proof import proof_of_template
 from replace_etcd.kubernetes import kubectl_commands
 from replace_etcd.kubernetes.edits.stateful_set import has_other_revision, would_restart
-from replace_etcd.kubernetes.ordinals import is_below_partition, ordinal_of, partition_of
-from replace_etcd.kubernetes.shapes.pod_template import is_ready, template_digest
+from replace_etcd.kubernetes.objects import StatefulSet
+from replace_etcd.kubernetes.ordinals import is_below_partition, ordinal_of
+from replace_etcd.kubernetes.shapes.pod_template import template_digest
 from replace_etcd.models.etcd_diagnosis import Cause, Cure
 from replace_etcd.models.flag import FlagPlace
 from replace_etcd.models.plan import Check
@@ -55,10 +55,10 @@ def _pods_behind(manifest: Manifest) -> list[str]:
     return [name for name, pod in manifest.pods.items() if has_other_revision(pod, manifest.stateful_set)]
 
 
-def _evidence(stateful_set: Object, behind: list[str]) -> str:
-    strategy = stateful_set["spec"]["updateStrategy"]
+def _evidence(stateful_set: StatefulSet, behind: list[str]) -> str:
+    strategy = stateful_set.update_strategy
     if all(is_below_partition(name, stateful_set, strategy) for name in behind):
-        return f"partition: {partition_of(strategy)} keeps {', '.join(behind)} at an older template"
+        return f"partition: {strategy.partition} keeps {', '.join(behind)} at an older template"
     return f"pods with another revision than the template: {', '.join(behind)}"
 
 
@@ -113,7 +113,7 @@ def check_outdated_survivors(
     if waiting:
         statements = [evidence, f"the rollout stands at {replica}", proof]
         return Check.warn(NAME, statements, procedure.after_stuck_rollout(waiting))
-    if manifest.stateful_set["spec"]["updateStrategy"] != ON_DELETE:
+    if manifest.stateful_set.update_strategy.json != ON_DELETE:
         return Check.warn(NAME, [evidence, proof])
     way_out = "nothing restarts them under OnDelete; delete them one at a time once every member is healthy"
     if kubectl_commands.is_without_claims(manifest.stateful_set):
@@ -124,7 +124,7 @@ def check_outdated_survivors(
 def _would_be_restarted(manifest: Manifest, failure: Failure) -> list[str]:
     """Return the survivors that the rollout has yet to restart."""
     found = manifest.stateful_set
-    strategy = found["spec"]["updateStrategy"]
+    strategy = found.update_strategy
     return [
         name
         for name, pod in manifest.pods_of(failure.survivors).items()
@@ -139,10 +139,9 @@ def _is_stuck_at_failed_pod(manifest: Manifest, replica: str, waiting: list[str]
     highest ordinal down, and waits only for pods that it has already updated, unless `maxUnavailable` allows more than
     one.
     """
-    spec = manifest.stateful_set["spec"]
-    if is_ready(manifest.pods[replica]):
+    if manifest.pods[replica].is_ready:
         return False
-    if spec.get("podManagementPolicy") != "Parallel":
+    if manifest.stateful_set.is_ordered:
         return True
-    at_once = (spec["updateStrategy"].get("rollingUpdate") or {}).get("maxUnavailable", 1)
-    return at_once == 1 and all(ordinal_of(name) < ordinal_of(replica) for name in waiting)
+    at_once = manifest.stateful_set.update_strategy.max_unavailable
+    return at_once in (None, 1) and all(ordinal_of(name) < ordinal_of(replica) for name in waiting)

@@ -5,10 +5,10 @@ member that is still listed rejoins under its old ID, without the votes and the 
 remedy removes the member first, and deletes the pod only if that succeeds. The next replacement resumes from there.
 """
 
-from replace_etcd.cluster import Object
 from replace_etcd.kubernetes.kubectl_commands import delete_pod, kubectl, patch
+from replace_etcd.kubernetes.objects import Claim
 from replace_etcd.kubernetes.placement.scheduling import volume_fits
-from replace_etcd.kubernetes.placement.storage import claim_problem, claims_of, volume_problem
+from replace_etcd.kubernetes.placement.storage import claim_problem, volume_problem
 from replace_etcd.kubernetes.pods.new_pod import new_pod
 from replace_etcd.models.commands import in_sequence
 from replace_etcd.models.plan import Check
@@ -24,7 +24,7 @@ def check_data_claim(
     members: Members,
     failure: Failure,
     resumption: Resumption,
-    claim: Object,
+    claim: Claim,
     *,
     node: ReplicaNode,
     around: Surroundings,
@@ -35,11 +35,10 @@ def check_data_claim(
 
     The remedy removes the member, so this check runs late, and gives no command if another check refuses.
     """
-    metadata = claim["metadata"]
-    is_deleted = bool(metadata.get("deletionTimestamp"))
-    if metadata["uid"] == claim_being_left(resumption) or (is_left and not is_deleted):
+    is_deleted = claim.is_terminating
+    if claim.uid == claim_being_left(resumption) or (is_left and not is_deleted):
         return []
-    bound = claim["spec"].get("volumeName")
+    bound = claim.volume_name
     volume = around.volumes.get(bound)
     of_volume = volume_problem(bound, volume) if bound and around.sees_volumes else ""
     evidence = [*filter(None, [claim_problem(claim), of_volume])]
@@ -48,7 +47,7 @@ def check_data_claim(
         misfit = f"the node affinity of PersistentVolume {bound} does not match the labels of {node.name}"
         return [resumption.refuse_unless_removed(NAME, misfit, f"restore the labels of {node.name}")]
     if not evidence:
-        return [Check.ok(NAME, f"claim {metadata['name']} is bound to {bound}")]
+        return [Check.ok(NAME, f"claim {claim.name} is bound to {bound}")]
     if not bound and not is_deleted:
         return [resumption.refuse_unless_removed(NAME, evidence, "provide a PersistentVolume for the claim")]
     same_volume = bound if is_deleted and node.is_ready and not of_volume else ""
@@ -62,7 +61,7 @@ def way_to_new_claim(
     members: Members,
     failure: Failure,
     resumption: Resumption,
-    claim: Object,
+    claim: Claim,
     same_volume: str = "",
     *,
     is_refused: bool,
@@ -78,8 +77,8 @@ def way_to_new_claim(
             " its member would rejoin on an empty volume, without the writes that it has acknowledged"
         )
     steps = [delete_pod(namespace, failure.replica)]
-    if claim and not claim["metadata"].get("deletionTimestamp"):
-        steps.insert(0, kubectl(namespace, "delete", "pvc", claim["metadata"]["name"], "--wait=false"))
+    if claim and not claim.is_terminating:
+        steps.insert(0, kubectl(namespace, "delete", "pvc", claim.name, "--wait=false"))
     if same_volume:
         # Without the uid, the reference reserves the volume for the next claim of this name, and nothing reclaims it.
         steps.insert(0, patch("", "pv", same_volume, {"spec": {"claimRef": {"uid": None}}}))
@@ -93,14 +92,13 @@ def way_to_new_claim(
 
 
 def check_other_claims(
-    manifest: Manifest, replica: str, volume: Volume, claims: dict[str, Object], resumption: Resumption
+    manifest: Manifest, replica: str, volume: Volume, claims: dict[str, Claim], resumption: Resumption
 ) -> list[Check]:
     """Check that the new pod can mount the claims that do not have etcd's data."""
-    templates = manifest.stateful_set["spec"].get("volumeClaimTemplates") or []
-    created = {f"{each['metadata']['name']}-{replica}" for each in templates}
+    created = manifest.stateful_set.claim_names(replica)
     checks = []
-    for name in claims_of(new_pod(manifest.stateful_set, replica)):
-        if volume.claim and name == volume.claim["metadata"]["name"]:
+    for name in new_pod(manifest.stateful_set, replica).claim_names:
+        if volume.claim and name == volume.claim.name:
             continue
         claim = claims.get(name)
         if claim is None and name not in created:
@@ -109,14 +107,8 @@ def check_other_claims(
             )
         elif claim is not None and (problem := claim_problem(claim)):
             # Kubernetes binds a Pending claim when its pod is scheduled, and the controller recreates a deleted claim.
-            is_temporary = _is_pending(claim) or (
-                name in created and "deletionTimestamp" in claim["metadata"]
-            )
+            is_temporary = claim.phase == "Pending" or (name in created and claim.is_terminating)
             verdict = Check.warn if is_temporary else resumption.refuse_unless_removed
             way_out = "make sure that the claim gets a volume on the same node as the data volume"
             checks.append(verdict(NAME, problem, way_out))
     return checks
-
-
-def _is_pending(claim: Object) -> bool:
-    return bool((claim.get("status") or {}).get("phase") == "Pending")

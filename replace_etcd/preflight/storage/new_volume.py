@@ -6,10 +6,10 @@ can run the pod. These checks predict that, so that a plan can refuse. A run the
 
 from dataclasses import replace
 
-from replace_etcd.cluster import Object
+from replace_etcd.kubernetes.objects import Claim, Node, StorageClass
 from replace_etcd.kubernetes.placement.binding import Binding
 from replace_etcd.kubernetes.placement.nodes import is_deleted
-from replace_etcd.kubernetes.placement.storage import claims_of, trial_claim_name
+from replace_etcd.kubernetes.placement.storage import trial_claim_name
 from replace_etcd.kubernetes.pods.volume_trial import claim_from_template
 from replace_etcd.models.free_volumes import VolumeDemand, has_room
 from replace_etcd.models.plan import Check, Verdict
@@ -40,11 +40,11 @@ def or_move(way_out: WayOut) -> WayOut:
 
 
 def check_consent(
-    replica: str, claim: Object, node: ReplicaNode, resumption: Resumption, *, is_requested: bool
+    replica: str, claim: Claim, node: ReplicaNode, resumption: Resumption, *, is_requested: bool
 ) -> list[Check]:
     """Suggest `--new-volume`, unless the request has that option, or an earlier run with it was interrupted."""
     has_consent = is_requested and not resumption.joins_only  # a joining member has data on the volume
-    if has_consent or claim["metadata"]["uid"] == claim_being_left(resumption):
+    if has_consent or claim.uid == claim_being_left(resumption):
         return []
     if_lost = "bring the node back; if it is lost,"
     new_run = (
@@ -58,16 +58,16 @@ def check_consent(
 
 
 def claim_to_bind(
-    manifest: Manifest, replica: str, claim: Object, node: ReplicaNode, places: list[Object]
-) -> Judged[Object | None]:
+    manifest: Manifest, replica: str, claim: Claim, node: ReplicaNode, places: list[Node]
+) -> Judged[Claim | None]:
     """Return the replica's next claim; None, with the refusal, if the replica cannot start on one of the `places`."""
-    name = claim["metadata"]["name"]
+    name = claim.name
     next_claim = claim_from_template(manifest.stateful_set, replica, name)
     if next_claim is None:
         problem = f"claim {name} has no template, so the StatefulSet would not recreate it"
-    elif not claim["spec"].get("volumeName"):
+    elif not claim.volume_name:
         problem = f"claim {name} has no volume yet"
-    elif others := [each for each in claims_of(manifest.pods[replica]) if each != name]:
+    elif others := [other for other in manifest.pods[replica].claim_names if other != name]:
         problem = f"the pod has other claims, too, which may be on the same node: {', '.join(others)}"
     elif not places:
         problem = f"no {'' if node.is_ready else 'other '}node can take the pod"
@@ -78,9 +78,9 @@ def claim_to_bind(
 
 def check_new_volume(
     replica: str,
-    claim: Object,
+    claim: Claim,
     node: ReplicaNode,
-    places: list[Object],
+    places: list[Node],
     storage: NewStorage,
     *,
     is_tried: bool = False,
@@ -91,12 +91,12 @@ def check_new_volume(
     if binding.problem and not (is_tried and has_other_class and storage.storage_class):
         return Judged(Placement(), [_refuse(replica, claim, node, binding.problem)])
     placement = Placement(
-        volume_to_leave=claim["spec"]["volumeName"],
-        trial_claim=trial_claim_name(claim["metadata"]["name"]) if is_tried else "",
+        volume_to_leave=claim.volume_name,
+        trial_claim=trial_claim_name(claim.name) if is_tried else "",
         places=places,
         free_volumes=binding.volumes,
     )
-    where = ", ".join(place["metadata"]["name"] for place in places[:NODES_SHOWN])
+    where = ", ".join(place.name for place in places[:NODES_SHOWN])
     evidence = _only_there(replica, claim, node)
     evidence += f"; that volume is kept, and the replica gets a new volume (possible nodes: {where})"
     doubt = binding.doubt
@@ -115,16 +115,14 @@ def check_new_volume(
     return Judged(placement, [Check.warn(NAME, [evidence, doubt], way_out)])
 
 
-def _only_there(replica: str, claim: Object, node: ReplicaNode) -> str:
+def _only_there(replica: str, claim: Claim, node: ReplicaNode) -> str:
     if node.is_ready:
-        return f"{replica} is to leave PersistentVolume {claim['spec'].get('volumeName')} on {node.name}"
+        return f"{replica} is to leave PersistentVolume {claim.volume_name or None} on {node.name}"
     how = "was deleted" if is_deleted(node.found) else "is not Ready"
-    return (
-        f"only {node.name}, which {how}, can use PersistentVolume {claim['spec']['volumeName']} of {replica}"
-    )
+    return f"only {node.name}, which {how}, can use PersistentVolume {claim.volume_name} of {replica}"
 
 
-def _refuse(replica: str, claim: Object, node: ReplicaNode, problem: str) -> Check:
+def _refuse(replica: str, claim: Claim, node: ReplicaNode, problem: str) -> Check:
     way_out = f"fix this problem, or bring {node.name} back"
     if node.is_ready:
         way_out = "fix this problem, or leave the member on its volume"
@@ -137,8 +135,8 @@ def claim_being_left(resumption: Resumption) -> str:
     return target.claim_uid if target and target.volume_to_leave else ""
 
 
-def _is_default(storage_class: Object | None) -> bool:
-    annotations = (storage_class or {}).get("metadata", {}).get("annotations") or {}
+def _is_default(storage_class: StorageClass | None) -> bool:
+    annotations = storage_class.annotations if storage_class else {}
     return any(annotations.get(key) == "true" for key in DEFAULT_CLASS)
 
 

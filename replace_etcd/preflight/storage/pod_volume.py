@@ -1,8 +1,8 @@
 """Preflight: the checks for data on a hostPath or in an emptyDir, which does not follow the replica to its next pod."""
 
-from replace_etcd.cluster import Object
 from replace_etcd.kubernetes.edits.node_pin import is_pinned, selected_hostname
-from replace_etcd.kubernetes.placement.scheduling import CORDON, HOSTNAME, labels_of, untolerated_taints
+from replace_etcd.kubernetes.objects import Node, NotFound, Pod
+from replace_etcd.kubernetes.placement.scheduling import CORDON, HOSTNAME, untolerated_taints
 from replace_etcd.kubernetes.pods.learner_pod import LABEL as LEARNER
 from replace_etcd.kubernetes.pods.new_pod import new_pod
 from replace_etcd.kubernetes.pods.trial_pod import is_trial
@@ -11,7 +11,6 @@ from replace_etcd.kubernetes.quantity import quantity
 from replace_etcd.kubernetes.shapes.config_maps import as_started
 from replace_etcd.kubernetes.shapes.data_directory import locate_data, reaches_data
 from replace_etcd.kubernetes.shapes.flag_in_config_map import is_in_config_map
-from replace_etcd.kubernetes.shapes.pod_template import NotFound
 from replace_etcd.models.commands import ours
 from replace_etcd.models.data_volume import EmptyDir, HostPath, PodVolume
 from replace_etcd.models.flag import FlagPlace
@@ -106,9 +105,9 @@ def check_failed_node(
 
 def check_same_node(manifest: Manifest, volume: PodVolume, node: ReplicaNode, missing: list[str]) -> Check:
     """Check what `node_pin` and the last relabelling need. Without that, even a resumed run could not finish."""
-    template = manifest.stateful_set["spec"]["template"]
+    template = manifest.stateful_set.template
     why = _why_pinned(volume, node.name)
-    if node.is_ready and not labels_of(node.found).get(HOSTNAME):
+    if node.is_ready and not node.found.labels.get(HOSTNAME):
         return Check.refuse(SAME_NODE, f"{why}, but the node has no label {HOSTNAME}", "restore that label")
     if missing:
         evidence = (
@@ -135,10 +134,10 @@ def check_template(
 ) -> list[Check]:
     """Check that the new pod keeps its data where the failed pod does, and that a cordon keeps it off the old data."""
     pod = new_pod(manifest.stateful_set, replica)
-    spec = as_started(pod["spec"], manifest.container, manifest.config_maps, replica)
+    started = as_started(pod, manifest.container, manifest.config_maps, replica)
     way_out = f"restore the template's volume; {WITH_ON_DELETE}"
     try:
-        new = locate_data({**pod, "spec": spec}, manifest.container)
+        new = locate_data(started, manifest.container)
     except NotFound as error:
         return [Check.refuse(NEW_VOLUME, f"in the pod template, {error}", way_out)]
     checks = []
@@ -153,7 +152,7 @@ def check_template(
             f" {new.data_path!r} of {new.volume}, which is not checked"
         )
         checks.append(Check.refuse(NEW_VOLUME, evidence, way_out))
-    cordoned: Object = {"spec": {"unschedulable": True}}
+    cordoned = Node({"spec": {"unschedulable": True}})
     if procedure.model.cordons_node and not volume.ends_with_pod and not untolerated_taints(pod, cordoned):
         evidence = f"the pod template tolerates {CORDON}, so the new pod would start on the old data despite the cordon"
         checks.append(
@@ -167,7 +166,7 @@ def check_only_copy(manifest: Manifest, failure: Failure, volume: EmptyDir) -> l
 
     Pods that were deleted together form such a new cluster.
     """
-    created = {name: pod["metadata"].get("creationTimestamp", "") for name, pod in manifest.pods.items()}
+    created = {name: pod.creation_timestamp for name, pod in manifest.pods.items()}
     own = created.pop(failure.replica, "")
     has_never_run = failure.member.started and not failure.member.client_urls
     if not (has_never_run and all(own < each for each in created.values())):
@@ -187,7 +186,7 @@ def check_only_copy(manifest: Manifest, failure: Failure, volume: EmptyDir) -> l
 
 
 def check_alone_on_host_path(
-    failed_pod: Object, host_path: HostPath, volume: Volume, node: str, on_node: list[Object] | Unread
+    failed_pod: Pod, host_path: HostPath, volume: Volume, node: str, on_node: list[Pod] | Unread
 ) -> Check:
     """Refuse if another pod on the node, in any namespace, uses the directories that would be emptied."""
     if isinstance(on_node, Unread):
@@ -197,9 +196,8 @@ def check_alone_on_host_path(
         return Check.refuse(ALONE, evidence, "grant list on pods cluster-wide")
     paths = [volume.data_path, volume.log_path]
     sharing = [pod for pod in on_node if reaches_data(pod, host_path, paths, node=node)]
-    unexpected = [pod["metadata"] for pod in sharing if not _is_expected(pod, failed_pod)]
-    others = [f"{each['namespace']}/{each['name']}" for each in unexpected]
-    who = f"{', '.join(others)} also" if others else f"only {failed_pod['metadata']['name']}"
+    others = [f"{pod.namespace}/{pod.name}" for pod in sharing if not _is_expected(pod, failed_pod)]
+    who = f"{', '.join(others)} also" if others else f"only {failed_pod.name}"
     way_out = (
         "do not delete a pod that runs etcd, and do not empty the directory: it may have another member's data; stop"
         " any other pod that uses the directory, or give each member a directory of its own"
@@ -209,11 +207,11 @@ def check_alone_on_host_path(
     )
 
 
-def _is_expected(pod: Object, failed_pod: Object) -> bool:
+def _is_expected(pod: Pod, failed_pod: Pod) -> bool:
     """Whether this is the failed pod, or a Pod of replace-etcd, which has its own checks."""
-    is_ours = is_trial(pod) or not {RUN_LABEL, LEARNER}.isdisjoint(labels_of(pod))
-    is_failed = pod["metadata"]["name"] == failed_pod["metadata"]["name"]
-    return pod["metadata"]["namespace"] == failed_pod["metadata"]["namespace"] and (is_ours or is_failed)
+    is_ours = is_trial(pod) or not {RUN_LABEL, LEARNER}.isdisjoint(pod.labels)
+    is_failed = pod.name == failed_pod.name
+    return pod.namespace == failed_pod.namespace and (is_ours or is_failed)
 
 
 def check_flag_of_empty_dir(volume: EmptyDir, original: FlagPlace) -> list[Check]:

@@ -7,7 +7,8 @@ that creates the utility Pod repeats them before the removal, which also covers 
 import posixpath
 from dataclasses import dataclass
 
-from replace_etcd.cluster import CommandResult, Object
+from replace_etcd.cluster import CommandResult
+from replace_etcd.kubernetes.objects import Container
 from replace_etcd.kubernetes.pods.utility_pod import data_directory
 from replace_etcd.kubernetes.pods.volume_contents import (
     Files,
@@ -159,9 +160,9 @@ def check_room(target: ReplacementTarget, contents: VolumeContents) -> Check:
     return Check.of(ROOM, Verdict.WARN if target.is_removed else Verdict.REFUSE, evidence, way_out)
 
 
-def check_place_of_old_data(target: ReplacementTarget, etcd_container: Object) -> list[Check]:
+def check_place_of_old_data(target: ReplacementTarget, etcd_container: Container) -> list[Check]:
     """Refuse to keep old data inside the data directory if the image's entrypoint could mistake it for member data."""
-    by_entrypoint = not (target.joining.workflow_adds_member or etcd_container.get("command"))
+    by_entrypoint = not (target.joining.workflow_adds_member or etcd_container.command)
     if not (target.keeps_old_data and by_entrypoint and target.data_path == ".") or target.is_removed:
         return []
     evidence = (

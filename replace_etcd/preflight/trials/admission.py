@@ -3,8 +3,9 @@
 from collections.abc import Callable
 from functools import partial
 
-from replace_etcd.cluster import POD, Object
+from replace_etcd.cluster import POD
 from replace_etcd.errors import Conflict, ReplacementError
+from replace_etcd.kubernetes.objects import ConfigMap, Object, Pod
 from replace_etcd.kubernetes.pods.client_pod import client_pod
 from replace_etcd.kubernetes.pods.gated_pod import GatedPod
 from replace_etcd.kubernetes.pods.new_pod import new_pod
@@ -42,7 +43,7 @@ async def admit_own_pods(
         pods = partial(_pods_of_run, attempt.settings, manifest, arrangement, joins_only=joins_only)
         admitted, refusal = await with_smallest_resources(attempt, manifest, target, pods, is_excused)
         if not refusal:
-            names = ", ".join(pod["metadata"]["name"] for pod in pods(admitted))
+            names = ", ".join(pod.name for pod in pods(admitted))
             return Judged(admitted, [Check.ok(ADMISSION, f"admitted in a dry run: {names}")] if names else [])
     # After the wipe, these Pods may already exist and use up the quota that the dry run needs.
     verdict = Verdict.WARN if joins_only else Verdict.REFUSE
@@ -53,7 +54,7 @@ async def with_smallest_resources(
     attempt: Attempt,
     manifest: Manifest,
     target: ReplacementTarget,
-    pods: Callable[[ReplacementTarget], list[Object]],
+    pods: Callable[[ReplacementTarget], list[Pod]],
     is_excused: Callable[[str], bool],
 ) -> tuple[ReplacementTarget, str]:
     """Return the target with the smallest resources that admit its `pods`, and the refusal if no resources do."""
@@ -70,24 +71,27 @@ async def with_smallest_resources(
                     return str(error)
         return ""
 
-    resources, refusal = await smallest_admitted(manifest.pod_spec, manifest.etcd_container, first_refusal)
+    resources, refusal = await smallest_admitted(
+        manifest.stateful_set.template, manifest.etcd_container, first_refusal
+    )
     return target.model_copy(update={"resources": resources}), refusal
 
 
 def _pods_of_run(
     settings: Settings, manifest: Manifest, arrangement: int, target: ReplacementTarget, *, joins_only: bool
-) -> list[Object]:
+) -> list[Pod]:
     """Return the manifests of the Pods that the steps create. The preflight's optional trial Pod is not included."""
     pods = []
     if target.learner_pod_comes_first:  # on a new volume, that Pod starts only after the removal
         own = new_pod(manifest.stateful_set, target.replica)
-        held = manifest.pods[target.replica] | {"status": {"phase": "Failed"}}
+        held = manifest.pods[target.replica].with_fields({"status": {"phase": "Failed"}})
         on_own_claim = target.model_copy(update={"volume_to_leave": ""})
         pods.append(GatedPod(own, held, on_own_claim, settings, "dry-run", 0).manifests()[arrangement])
     if not (target.has_one_pod or joins_only):
         pods.append(utility_pod(target, settings, "dry-run", 0))
     if target.client_secret:
-        pods.append(client_pod(target, settings, {"metadata": {"name": settings.record, "uid": "dry-run"}}))
+        record = ConfigMap({"metadata": {"name": settings.record, "uid": "dry-run"}})
+        pods.append(client_pod(target, settings, record))
     if target.keeps_old_data and can_mount_volume(target):
         pods.append(trial_pod(target, settings))
     return pods

@@ -11,19 +11,18 @@ from functools import partial
 from typing import Any
 from urllib.parse import urlsplit
 
-from replace_etcd.cluster import Object
 from replace_etcd.errors import NotSent, NotStarted
 from replace_etcd.etcd.client import EtcdClient
 from replace_etcd.etcd.client_pod import TrialClient
 from replace_etcd.etcd.command_results import answer_of
 from replace_etcd.etcd.etcdctl import CLIENT_PORT
+from replace_etcd.kubernetes.objects import Object, Pod
 from replace_etcd.kubernetes.pods import lifecycle, trial_pod
 from replace_etcd.kubernetes.pods.client_pod import access_in_client_pod, client_pod, client_pod_name
 from replace_etcd.kubernetes.pods.utility_image import NOT_ADMITTED
 from replace_etcd.kubernetes.pods.utility_pod import has_started
 from replace_etcd.kubernetes.shapes.etcdctl_access import POD as POD_NAME
 from replace_etcd.kubernetes.shapes.etcdctl_access import documented_access
-from replace_etcd.kubernetes.shapes.pod_template import is_ready
 from replace_etcd.models.in_words import counted
 from replace_etcd.models.plan import Check
 from replace_etcd.models.recovery import Target
@@ -45,7 +44,7 @@ LIFE_SECONDS = 24 * 3600
 
 def member_for_client(observed: Observation) -> str:
     """Return the pod beside which the client Pod runs: one whose member denies its status, and so is known to run."""
-    return max(observed.health.denied, key=lambda pod: is_ready(observed.pods[pod]))
+    return max(observed.health.denied, key=lambda pod: observed.pods[pod].is_ready)
 
 
 def partial_target(
@@ -56,7 +55,7 @@ def partial_target(
     fields: dict[str, Any],
 ) -> ReplacementTarget:
     """Return only those fields of a target that describe the client Pod: the failed member is not known yet."""
-    spec = manifest.pods[member_for_client(members.observed)]["spec"]
+    beside = manifest.pods[member_for_client(members.observed)]
     return ReplacementTarget.model_construct(
         user_cluster=manifest.namespace,
         etcdctl=members.observed.etcdctl,
@@ -64,8 +63,8 @@ def partial_target(
         certificate_volumes=certificates.volumes,
         client_secret=client.secret,
         client_password_key=client.password_key,
-        tolerations=spec.get("tolerations") or [],
-        pull_secrets=spec.get("imagePullSecrets") or [],
+        tolerations=[toleration.json for toleration in beside.tolerations],
+        pull_secrets=[secret.json for secret in beside.image_pull_secrets],
         **fields,
     )
 
@@ -93,8 +92,8 @@ async def start_client_pod(
     member = member_for_client(observed)
     manifest = _client_pod(tools.settings, target, observed.pods[member])
     endpoints = _endpoints(observed, tools.settings)
-    manifest["spec"]["hostAliases"] = _host_aliases(observed, endpoints)
-    name = manifest["metadata"]["name"]
+    manifest = manifest.with_spec({"hostAliases": _host_aliases(observed, endpoints)})
+    name = manifest.name
     await trial_pod.delete_left_over(tools, name, observed.namespace)
     report_progress(f"starting pod {name}, to ask etcd as root")
     pod = await until_the_end.enter_async_context(trial_pod.started(tools, manifest))
@@ -114,19 +113,16 @@ async def start_client_pod(
     raise NotStarted(f"{failures[0]}; tried {counted(len(failures), 'URL')}")
 
 
-def _client_pod(settings: Settings, target: Target, beside: Object) -> Object:
+def _client_pod(settings: Settings, target: Target, beside: Pod) -> Pod:
     """Return the manifest of a client Pod that ends by itself, on the node of a member that is known to run."""
     manifest = client_pod(target, settings, beside)
-    metadata = manifest["metadata"]
-    metadata["ownerReferences"][0]["kind"] = "Pod"
-    metadata["name"] = f"{client_pod_name(settings)}-trial"
-    metadata["labels"][trial_pod.LABEL] = "client"
-    manifest["spec"] |= {
-        "nodeName": beside["spec"]["nodeName"],
-        "restartPolicy": "Never",
-        "activeDeadlineSeconds": LIFE_SECONDS,
+    metadata = {
+        "ownerReferences": [manifest.owners[0].json | {"kind": "Pod"}],
+        "name": f"{client_pod_name(settings)}-trial",
+        "labels": manifest.labels | {trial_pod.LABEL: "client"},
     }
-    return manifest
+    spec = {"nodeName": beside.node_name, "restartPolicy": "Never", "activeDeadlineSeconds": LIFE_SECONDS}
+    return manifest.with_metadata(metadata).with_spec(spec)
 
 
 def _host_aliases(observed: Observation, endpoints: list[str]) -> list[Object]:
@@ -134,9 +130,9 @@ def _host_aliases(observed: Observation, endpoints: list[str]) -> list[Object]:
     hosts = [(urlsplit(each).hostname or "").removesuffix(".") for each in endpoints]
     valid = [each for each in hosts if all(each.split("."))]  # a StatefulSet may name no Service
     return [
-        {"ip": address, "hostnames": [each.replace(POD_NAME, name) for each in valid]}
+        {"ip": pod.ip, "hostnames": [host.replace(POD_NAME, name) for host in valid]}
         for name, pod in observed.pods.items()
-        if (address := pod["status"].get("podIP")) and not is_ready(pod)
+        if pod.ip and not pod.is_ready
     ]
 
 
@@ -149,6 +145,6 @@ def _endpoints(observed: Observation, settings: Settings) -> list[str]:
     advertised = observed.option_of(POD_NAME, "advertise-client-urls")
     urls = [url for url in advertised.split(",") if f"//{POD_NAME}." in url and "$" not in url]
     own = urlsplit((observed.etcdctl or documented_access(settings)).endpoint)
-    host = f"{own.scheme}://{POD_NAME}.{observed.stateful_set['spec'].get('serviceName', '')}"
+    host = f"{own.scheme}://{POD_NAME}.{observed.stateful_set.service_name}"
     domains = ("", f".{namespace}", f".{namespace}.svc", f".{namespace}.svc.cluster.local")
     return list(dict.fromkeys([*urls, *(f"{host}{domain}:{own.port or CLIENT_PORT}" for domain in domains)]))

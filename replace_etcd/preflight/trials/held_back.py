@@ -10,7 +10,6 @@ from replace_etcd.errors import NotYet
 from replace_etcd.kubernetes.edits.held_pod import has_finalizer
 from replace_etcd.kubernetes.edits.patches import UNFENCED
 from replace_etcd.kubernetes.held_back_pods import create_held_back_pods, held_back
-from replace_etcd.kubernetes.shapes.pod_template import is_ready
 from replace_etcd.models.plan import Check
 from replace_etcd.preflight.attempt import Attempt
 from replace_etcd.preflight.facts import Manifest, Unfinished
@@ -40,5 +39,11 @@ async def bring_back_held_back(attempt: Attempt, manifest: Manifest, unfinished:
     for name in creation.created:
         report_progress(f"waiting until pod {name} is Ready")
         with suppress(NotYet):  # the diagnosis says why it is not
-            await tools.cluster.wait_for(POD, name, attempt.namespace, is_ready, seconds=READY_SECONDS)
+            await tools.cluster.wait_for(
+                POD,
+                name,
+                attempt.namespace,
+                lambda pod: pod is not None and pod.is_ready,
+                seconds=READY_SECONDS,
+            )
     return [Check.warn(NAME, str(creation))] if str(creation) else []

@@ -2,16 +2,14 @@
 
 from functools import partial
 
-from replace_etcd.cluster import Object
 from replace_etcd.diagnosis.etcd_log import last_error
 from replace_etcd.diagnosis.quoting import quoted
 from replace_etcd.errors import Forbidden, NotYet
+from replace_etcd.kubernetes.objects import NotFound, Pod
 from replace_etcd.kubernetes.pods import lifecycle, trial_pod
 from replace_etcd.kubernetes.pods.isolated_pod import exports_options, isolated_pod
 from replace_etcd.kubernetes.pods.new_pod import new_pod
-from replace_etcd.kubernetes.pods.utility_pod import statuses_of
 from replace_etcd.kubernetes.shapes.config_maps import spec_as_started
-from replace_etcd.kubernetes.shapes.pod_template import NotFound
 from replace_etcd.models.plan import Check
 from replace_etcd.models.target import ReplacementTarget
 from replace_etcd.observation.replica import recent_log
@@ -52,31 +50,30 @@ async def _start(
     tools: Toolbox, observed: Observation, target: ReplacementTarget, name: str
 ) -> IsolatedStart:
     planned = new_pod(observed.stateful_set, name)
-    planned["spec"] = spec_as_started(planned, target.container, observed.config_maps, name)
-    node = target.utility_node or observed.pods[name]["spec"]["nodeName"]
+    planned = spec_as_started(planned, target.container, observed.config_maps, name)
+    node = target.utility_node or observed.pods[name].node_name
     manifest = isolated_pod(planned, target, tools.settings, node)
-    trial = manifest["metadata"]["name"]
+    trial = manifest.name
     await trial_pod.delete_left_over(tools, trial, observed.namespace)
     async with lifecycle.temporary(tools, trial_pod.without_requests(manifest), manifest) as created:
         has_result = partial(_has_result, target.container)
         pod = await lifecycle.until(tools, created, has_result, "has started etcd", trial_pod.START_SECONDS)
-        status = statuses_of(pod).get(target.container, {})
-        if status.get("ready") and exports_options(observed.container):
+        status = pod.container(target.container)
+        if status.is_ready and exports_options(observed.container):
             return IsolatedStart(why_unknown="the trial Pod lacks the variables of the start script")
-        if status.get("ready"):
+        if status.is_ready:
             return IsolatedStart()
-        if not (ended := (status.get("state") or {}).get("terminated")):
+        if not (ended := status.terminated):
             return IsolatedStart(why_unknown=f"pod {trial} does not start: {lifecycle.failure_of(pod)}")
         logs = await recent_log(
             tools.cluster, observed.namespace, MemberEvidence(trial, target.container, pod)
         )
     # The status has the end of the log, also for an identity that may not read logs.
-    if error := last_error(logs.current or ended.get("message", "")):
+    if error := last_error(logs.current or ended.message):
         return IsolatedStart(error)
     return IsolatedStart(why_unknown=f"pod {trial} has ended ({quoted(str(lifecycle.reason_of_end(ended)))})")
 
 
-def _has_result(container: str, pod: Object | None) -> bool:
-    status = statuses_of(pod or {}).get(container, {})
-    has_ended = "terminated" in (status.get("state") or {})
-    return bool(status.get("ready")) or has_ended or lifecycle.failure_of(pod) is not None
+def _has_result(container: str, pod: Pod | None) -> bool:
+    status = (pod or Pod()).container(container)
+    return status.is_ready or status.has_terminated or lifecycle.failure_of(pod) is not None

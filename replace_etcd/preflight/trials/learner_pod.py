@@ -2,16 +2,17 @@
 
 import re
 
-from replace_etcd.cluster import CommandResult, Object
+from replace_etcd.cluster import CommandResult
 from replace_etcd.errors import NotYet
 from replace_etcd.etcd.client import EXEC_MARGIN_SECONDS
 from replace_etcd.etcd.command_results import denial_in
 from replace_etcd.etcd.etcdctl import ENDPOINT_STATUS, etcdctl
 from replace_etcd.etcd.survivors import Survivors
+from replace_etcd.kubernetes.objects import Pod
 from replace_etcd.kubernetes.pods.learner_pod import has_same_template
 from replace_etcd.kubernetes.pods.utility_pod import CONTAINER, access_in_utility_pod
 from replace_etcd.kubernetes.shapes.certificate_volumes import certificate_volumes
-from replace_etcd.kubernetes.shapes.pod_template import container_in, expand, option
+from replace_etcd.kubernetes.shapes.pod_template import expand, option
 from replace_etcd.models.target import EtcdctlAccess, ReplacementTarget, Survivor
 from replace_etcd.preflight.pods import likeness
 from replace_etcd.runtime.gather import gather
@@ -23,7 +24,7 @@ _CONNECTED = re.compile(r"server preface|handshake|tls:|connection closed|transp
 
 
 async def differences_from_own_pod(
-    tools: Toolbox, target: ReplacementTarget, pod: Object, *, own: Object, admitted: Object, held: Object
+    tools: Toolbox, target: ReplacementTarget, pod: Pod, *, own: Pod, admitted: Pod, held: Pod
 ) -> list[str]:
     """Compare the running Pod with the member's `own` pod. That is `admitted` itself if its dry run was refused.
 
@@ -41,10 +42,10 @@ async def differences_from_own_pod(
 
 
 async def _differences_of_certificate(
-    tools: Toolbox, target: ReplacementTarget, pod: Object, own: Object
+    tools: Toolbox, target: ReplacementTarget, pod: Pod, own: Pod
 ) -> list[str]:
     """Read a peer certificate that is issued for each pod. A Secret has the same files for every pod."""
-    etcd = container_in(own["spec"], target.container)
+    etcd = own.container_spec(target.container)
     file = expand(option(etcd, "peer-cert-file") or "", etcd, target.replica, target.user_cluster)
     if not file or certificate_volumes(own, etcd, EtcdctlAccess(endpoint=""), [file]):
         return []
@@ -52,7 +53,7 @@ async def _differences_of_certificate(
     return likeness.differences_of_certificate(answer.stdout, file, target.peer_urls)
 
 
-async def must_reach_survivors(tools: Toolbox, target: ReplacementTarget, pod: Object) -> None:
+async def must_reach_survivors(tools: Toolbox, target: ReplacementTarget, pod: Pod) -> None:
     """Raise `NotYet` unless the Pod connects to every survivor, at a client URL or else at a peer URL."""
     access = access_in_utility_pod(target, tools.settings)
 
@@ -73,14 +74,11 @@ async def must_reach_survivors(tools: Toolbox, target: ReplacementTarget, pod: O
         members = await Survivors(tools).members_by_any(target)
         peer_urls = [url for each in members if each.id == survivor.member_id for url in each.peer_urls]
         if said := await why_not(peer_urls):
-            raise NotYet(f"pod {pod['metadata']['name']} cannot connect to {survivor.pod}", said=said)
+            raise NotYet(f"pod {pod.name} cannot connect to {survivor.pod}", said=said)
 
     await gather(*map(must_reach, target.survivors))
 
 
-async def _execute(tools: Toolbox, pod: Object, command: list[str]) -> CommandResult:
-    metadata = pod["metadata"]
+async def _execute(tools: Toolbox, pod: Pod, command: list[str]) -> CommandResult:
     seconds = PROBE_SECONDS + EXEC_MARGIN_SECONDS
-    return await tools.cluster.execute(
-        metadata["namespace"], metadata["name"], CONTAINER, command, seconds=seconds
-    )
+    return await tools.cluster.execute(pod.namespace, pod.name, CONTAINER, command, seconds=seconds)

@@ -7,8 +7,9 @@ from contextlib import suppress
 from functools import partial
 from typing import Any
 
-from replace_etcd.cluster import POD, Object
+from replace_etcd.cluster import POD
 from replace_etcd.errors import NotYet
+from replace_etcd.kubernetes.objects import Object, Pod
 from replace_etcd.kubernetes.pods.new_pod import Admission, as_admitted, try_admission
 from replace_etcd.kubernetes.pods.trial_pod import (
     failures,
@@ -17,7 +18,6 @@ from replace_etcd.kubernetes.pods.trial_pod import (
     outcome_of,
     without_requests,
 )
-from replace_etcd.kubernetes.shapes.pod_template import is_ready
 from replace_etcd.models.target import ReplacementTarget
 from replace_etcd.observation.reading import or_unread
 from replace_etcd.observation.value import Unread
@@ -33,10 +33,10 @@ READY_SECONDS = 15.0
 """How long to wait for a survivor whose readiness probe failed during the election that the member's failure caused."""
 
 
-async def await_missing_pods(tools: Toolbox, manifest: Manifest) -> dict[str, Object]:
+async def await_missing_pods(tools: Toolbox, manifest: Manifest) -> dict[str, Pod]:
     """Wait for the pods that the StatefulSet has yet to create; return those that it has created."""
 
-    async def created(name: str) -> Object | None:
+    async def created(name: str) -> Pod | None:
         report_progress(f"waiting until the StatefulSet has created pod {name}")
         with suppress(NotYet):
             return await tools.cluster.wait_for(POD, name, manifest.namespace, bool, seconds=CREATED_SECONDS)
@@ -50,26 +50,30 @@ async def await_missing_pods(tools: Toolbox, manifest: Manifest) -> dict[str, Ob
 async def try_creation(tools: Toolbox, manifest: Manifest, replica: str, *, has_own_alarm: bool) -> list[str]:
     """Wait for the pods that keep the StatefulSet from creating the new pod; return those that stay not Ready."""
     unready = pods_to_await(manifest, replica)
-    if has_own_alarm or manifest.stateful_set["metadata"].get("deletionTimestamp"):
+    if has_own_alarm or manifest.stateful_set.is_terminating:
         return unready
+
+    def is_ready(pod: Pod | None) -> bool:
+        return pod is not None and pod.is_ready
+
     wait = partial(tools.cluster.wait_for, POD, seconds=READY_SECONDS)
     ends = await gather(*(or_unread(pod, wait(pod, manifest.namespace, is_ready), NotYet) for pod in unready))
     return [end.what for end in ends if isinstance(end, Unread)]
 
 
-async def try_new_pod(tools: Toolbox, planned: Object, old_pod: Object) -> tuple[Object, Admission]:
+async def try_new_pod(tools: Toolbox, planned: Pod, old_pod: Pod) -> tuple[Pod, Admission]:
     """Return the pod as admission changes it, and the answer to a dry run under its own name."""
     return await gather(as_admitted(tools.cluster, planned), try_admission(tools.cluster, planned, [old_pod]))
 
 
 async def try_images(
-    tools: Toolbox, planned: Object, fields: dict[str, Any], node: str, owner: Object
+    tools: Toolbox, planned: Pod, fields: dict[str, Any], node: str, owner: Object
 ) -> list[str]:
     """Start the new pod's containers in a trial Pod on the node; return the reasons if that fails.
 
     `fields` are those of the target that describe our Pods. Any leftover trial Pod is deleted first.
     """
-    target = ReplacementTarget.model_construct(user_cluster=planned["metadata"]["namespace"], **fields)
+    target = ReplacementTarget.model_construct(user_cluster=planned.namespace, **fields)
     manifest = image_trial(planned, target, tools.settings, node=node, owner=owner)
     try:  # a LimitRange or a policy may demand the template's own requests
         return [

@@ -3,14 +3,13 @@
 from dataclasses import replace
 from functools import partial
 
-from replace_etcd.cluster import Object
 from replace_etcd.errors import CommandFailed
 from replace_etcd.etcd.client import EtcdClient
 from replace_etcd.etcd.command_results import CommandOutcome, denial_in
 from replace_etcd.etcd.etcdctl import MemberStatus
 from replace_etcd.etcd.survivors import LAST_PROBE_SECONDS, PROBE_SECONDS
+from replace_etcd.kubernetes.objects import Pod
 from replace_etcd.kubernetes.shapes.etcdctl_access import POD
-from replace_etcd.kubernetes.shapes.pod_template import is_ready
 from replace_etcd.models.plan import Check, introduced
 from replace_etcd.models.target import Survivor
 from replace_etcd.observation.access import ReachedBy
@@ -48,10 +47,10 @@ async def probe_failed_member(
     return probes
 
 
-async def try_name(tools: Toolbox, observed: Observation, failure: Failure, pod: Object) -> bool | None:
+async def try_name(tools: Toolbox, observed: Observation, failure: Failure, pod: Pod) -> bool | None:
     """Whether a survivor resolves the name of the failed pod, which is not Ready; None if that cannot be tried."""
     urls = failure.member.client_urls
-    if is_ready(pod) or not pod["status"].get("podIP") or not urls:
+    if pod.is_ready or not pod.ip or not urls:
         return None
     survivor = failure.survivors[0].pod
     answer = await EtcdClient(tools).probe(ReachedBy.of(observed), survivor, urls[0], seconds=DNS_SECONDS)

@@ -1,8 +1,8 @@
 """Tries the utility Pod's image and the failed member's volume in a short-lived trial Pod."""
 
-from replace_etcd.cluster import CommandResult, Object
+from replace_etcd.cluster import CommandResult
 from replace_etcd.errors import ReplacementError
-from replace_etcd.etcd.survivors import container_runs
+from replace_etcd.kubernetes.objects import NotFound, Pod
 from replace_etcd.kubernetes.pods import lifecycle, trial_pod
 from replace_etcd.kubernetes.pods.utility_pod import (
     CONTAINER,
@@ -14,7 +14,6 @@ from replace_etcd.kubernetes.pods.utility_pod import (
 from replace_etcd.kubernetes.pods.volume_contents import VolumeContents, contents_command
 from replace_etcd.kubernetes.pods.wipe import TOOLS
 from replace_etcd.kubernetes.shapes.data_directory import data_directory_in_container
-from replace_etcd.kubernetes.shapes.pod_template import NotFound
 from replace_etcd.models.plan import Check
 from replace_etcd.models.target import ReplacementTarget
 from replace_etcd.preflight import history
@@ -38,7 +37,7 @@ async def try_utility_pod(tools: Toolbox, target: ReplacementTarget, *, sees_nod
     image = target.utility_image or tools.settings.utility_image
     tried = f"{image} on {target.utility_node or target.node}"
 
-    def is_unschedulable(pod: Object | None) -> bool:
+    def is_unschedulable(pod: Pod | None) -> bool:
         return not sees_nodes and lifecycle.obstacle_of(pod).cause == "Unschedulable"
 
     report_progress(f"trying the image and the wipe in pod {trial_pod.trial_pod_name(tools.settings)}")
@@ -68,7 +67,7 @@ async def try_utility_pod(tools: Toolbox, target: ReplacementTarget, *, sees_nod
     return checks
 
 
-async def missing_tools(tools: Toolbox, pod: Object) -> list[str]:
+async def missing_tools(tools: Toolbox, pod: Pod) -> list[str]:
     """Return the programs that the image of the Pod's utility container lacks."""
     answer = await _execute(tools, pod, CONTAINER, ["/bin/sh", "-c", FIND_TOOLS, "sh", *TOOLS, "etcdctl"])
     return answer.stdout.split()
@@ -77,7 +76,7 @@ async def missing_tools(tools: Toolbox, pod: Object) -> list[str]:
 async def list_in_failed_container(tools: Toolbox, manifest: Manifest, replica: str) -> VolumeContents | None:
     """List the data directory in the failed container; None if that is not running, or has no shell tools."""
     pod = manifest.as_started(replica)
-    if not container_runs(pod, manifest.container):
+    if not pod.container(manifest.container).is_running:
         return None
     try:
         directory = data_directory_in_container(pod, manifest.container)
@@ -96,8 +95,5 @@ async def list_in_trial_pod(tools: Toolbox, target: ReplacementTarget) -> Volume
     return read_contents(answer, DATA)
 
 
-async def _execute(tools: Toolbox, pod: Object, container: str, command: list[str]) -> CommandResult:
-    metadata = pod["metadata"]
-    return await tools.cluster.execute(
-        metadata["namespace"], metadata["name"], container, command, seconds=EXEC_SECONDS
-    )
+async def _execute(tools: Toolbox, pod: Pod, container: str, command: list[str]) -> CommandResult:
+    return await tools.cluster.execute(pod.namespace, pod.name, container, command, seconds=EXEC_SECONDS)

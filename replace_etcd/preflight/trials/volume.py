@@ -3,8 +3,9 @@
 import uuid
 from functools import partial
 
-from replace_etcd.cluster import AdminCluster, CommandResult, Object
+from replace_etcd.cluster import AdminCluster, CommandResult
 from replace_etcd.errors import CommandFailed, NotSent, NotStarted, PreconditionFailed
+from replace_etcd.kubernetes.objects import Pod
 from replace_etcd.kubernetes.pods.gated_pod import pod_with_utility_container
 from replace_etcd.kubernetes.pods.utility_pod import (
     CONTAINER,
@@ -36,17 +37,14 @@ EXIT_CODES = (0, TOOL_IS_MISSING, NOT_DELETABLE, *REFUSALS)
 TRY_LOCK = f'! command -v flock >/dev/null || [ ! -f "$1" ] || flock -n 9 9<"$1" || exit {LOCKED}'
 
 
-async def try_volume(cluster: AdminCluster, target: ReplacementTarget, pod: Object, run: str) -> VolumeTrial:
+async def try_volume(cluster: AdminCluster, target: ReplacementTarget, pod: Pod, run: str) -> VolumeTrial:
     """Test the wipe without deleting data, and list the volume's contents, in a trial or utility Pod that mounts it."""
-    metadata = pod["metadata"]
 
     async def execute(command: list[str]) -> CommandResult:
-        return await cluster.execute(
-            target.user_cluster, metadata["name"], CONTAINER, command, seconds=EXEC_SECONDS
-        )
+        return await cluster.execute(target.user_cluster, pod.name, CONTAINER, command, seconds=EXEC_SECONDS)
 
     trial, listing = await gather(
-        execute(wipe_command(target, Mode.TRY, uid=metadata["uid"], run=run, token=uuid.uuid4().hex)),
+        execute(wipe_command(target, Mode.TRY, uid=pod.uid, run=run, token=uuid.uuid4().hex)),
         execute(contents_command(DATA, data_directory(target), log_directory(target))),
     )
     if trial.exit_code not in EXIT_CODES:
