@@ -10,10 +10,10 @@ change is sent after such a wait: the next attempt checks the record again.
 import time
 from dataclasses import dataclass
 
-from replace_etcd.cluster import CONFIG_MAP, NODE, POD, CommandResult, Object
+from replace_etcd.cluster import CONFIG_MAP, NODE, POD, CommandResult
 from replace_etcd.errors import Conflict, Forbidden, Invalid, NotSent, NotStarted, NotYet, ReplacementError
 from replace_etcd.kubernetes.edits.patches import UNFENCED
-from replace_etcd.kubernetes.placement.nodes import node_is_ready
+from replace_etcd.kubernetes.objects import Node, Pod
 from replace_etcd.kubernetes.pods import lifecycle
 from replace_etcd.kubernetes.pods.client_pod import (
     CONTAINER,
@@ -98,15 +98,15 @@ class ClientPod:
         if not has_started(pod):
             await lifecycle.until_started(self._tools, pod or await self._create(target), READY_SECONDS)
 
-    async def _has_usable_node(self, pod: Object) -> bool:
+    async def _has_usable_node(self, pod: Pod) -> bool:
         """Whether the Pod is unscheduled, or its node is not known to have failed."""
         try:
-            name = pod["spec"].get("nodeName")
-            return not name or node_is_ready(await self._tools.cluster.get(NODE, name) or {})
+            name = pod.node_name
+            return not name or (await self._tools.cluster.get(NODE, name) or Node()).is_ready
         except Forbidden:
             return True
 
-    async def _find(self, namespace: str) -> Object | None:
+    async def _find(self, namespace: str) -> Pod | None:
         """Return the client Pod, or None; `NotYet` if a pod of that name was not created by replace-etcd."""
         pod = await self._tools.cluster.get(POD, self._name, namespace)
         if pod is not None and not is_owned_by_record(pod, self._tools.settings):
@@ -116,7 +116,7 @@ class ClientPod:
             )
         return pod
 
-    async def _create(self, target: Target) -> Object:
+    async def _create(self, target: Target) -> Pod:
         settings, cluster = self._tools.settings, self._tools.cluster
         record = await cluster.get(CONFIG_MAP, settings.record, target.user_cluster)
         if record is None:

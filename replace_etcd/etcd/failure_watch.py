@@ -6,7 +6,8 @@ from typing import TypeGuard
 
 from temporalio import activity
 
-from replace_etcd.cluster import POD, Object
+from replace_etcd.cluster import POD
+from replace_etcd.kubernetes.objects import Pod
 from replace_etcd.models.steps import WatchInput
 from replace_etcd.models.target import ReplacementTarget
 from replace_etcd.toolbox import Toolbox
@@ -39,26 +40,20 @@ def still_to_watch(whole: float, since: datetime | None, now: datetime, attempt:
     return whole - seen if 0 < seen <= SHARE_BY_PREFLIGHT * whole else whole
 
 
-def recorded_seconds(pod: Object | None, target: ReplacementTarget, now: datetime | None) -> float:
+def recorded_seconds(pod: Pod | None, target: ReplacementTarget, now: datetime | None) -> float:
     """Return for how many seconds Kubernetes has seen the member fail. The watch is shortened by that time.
 
     The time counts since the pod stopped being Ready, and only if the etcd container is not running. In a running
     container etcd may hang or be about to serve, and only a probe can distinguish the two. `now` is the API server's
     time.
     """
-    if pod is None or now is None or pod["metadata"]["uid"] != target.pod_uid:
+    if pod is None or now is None or pod.uid != target.pod_uid:
         return 0.0
-    status = pod.get("status") or {}
-    containers = status.get("containerStatuses") or []
-    states = [each.get("state") or {} for each in containers if each["name"] == target.container]
-    since = [
-        datetime.fromisoformat(each["lastTransitionTime"])
-        for each in status.get("conditions") or []
-        if each["type"] == "Ready" and each["status"] == "False" and each.get("lastTransitionTime")
-    ]
-    if not since or not states or any("running" in state or not state for state in states):
+    container, ready = pod.container(target.container), pod.condition("Ready")
+    since = ready.changed_at if ready.status == "False" else None
+    if since is None or not container.state or container.is_running:
         return 0.0
-    return max(0.0, (now - since[0]).total_seconds() - WHOLE_SECOND)
+    return max(0.0, (now - since).total_seconds() - WHOLE_SECOND)
 
 
 async def seconds_to_watch(tools: Toolbox, input: WatchInput, *, began: float) -> float:

@@ -9,10 +9,11 @@ prints it, and no member counts as a survivor without that answer.
 import json
 from urllib.parse import urlsplit
 
-from replace_etcd.cluster import POD, AdminCluster, CommandResult, Object
+from replace_etcd.cluster import POD, AdminCluster, CommandResult
 from replace_etcd.errors import NotYet
 from replace_etcd.etcd.command_results import error_message
 from replace_etcd.etcd.etcdctl import ENDPOINT_STATUS, is_address
+from replace_etcd.kubernetes.objects import Object
 from replace_etcd.kubernetes.shapes.etcdctl_access import LOOPBACK, UNSPECIFIED
 
 STATUS_OF_ALL = [*ENDPOINT_STATUS, "--cluster"]
@@ -40,8 +41,7 @@ async def _is_own(cluster: AdminCluster, namespace: str, pod: str, endpoint: str
     if endpoint.startswith("unix") or host in (*LOOPBACK, *UNSPECIFIED) or host.partition(".")[0] == pod:
         return True
     found = await cluster.get(POD, pod, namespace) if is_address(url) else None
-    status: Object = (found or {}).get("status") or {}
-    return host in (status.get("podIP"), *(each["ip"] for each in status.get("podIPs") or []))
+    return found is not None and host in (found.ip, *(address.ip for address in found.addresses))
 
 
 def status_at(url: str, of_all: CommandResult, *, may_be_removed: bool) -> CommandResult:

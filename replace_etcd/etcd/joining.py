@@ -7,7 +7,7 @@ from dataclasses import dataclass
 from functools import partial
 from typing import Self
 
-from replace_etcd.cluster import POD, CommandResult, Object
+from replace_etcd.cluster import POD, CommandResult
 from replace_etcd.errors import (
     CannotStart,
     NoProgress,
@@ -30,6 +30,7 @@ from replace_etcd.etcd.idle import with_raft_entries
 from replace_etcd.etcd.progress import TRANSIENT_ERRORS, Progress, Reached, wait_until
 from replace_etcd.etcd.survivors import Survivors, pods_of_survivors
 from replace_etcd.kubernetes.edits.patches import ChangePermit
+from replace_etcd.kubernetes.objects import Pod
 from replace_etcd.models.plan import Member
 from replace_etcd.models.recovery import Target
 from replace_etcd.models.steps import MemberAdded
@@ -213,8 +214,8 @@ async def wait_for_image(
 
 
 async def watch_new_pod(
-    tools: Toolbox, target: ReplacementTarget, holds: Callable[[Object], bool], *, seconds: float
-) -> Object | None:
+    tools: Toolbox, target: ReplacementTarget, holds: Callable[[Pod], bool], *, seconds: float
+) -> Pod | None:
     """Watch the new member's pod briefly until `holds(pod)`. A watch is cheaper than polling etcd through execs.
 
     Returns None if the condition is not met in time, or if the pod is gone. The caller's polls then find the cause.

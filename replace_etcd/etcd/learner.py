@@ -3,20 +3,19 @@
 from contextlib import suppress
 from dataclasses import dataclass
 
-from replace_etcd.cluster import POD, CommandResult, Object, Patch, gone
+from replace_etcd.cluster import POD, CommandResult, Patch, gone
 from replace_etcd.errors import NotStarted, NotYet, OutcomeUnknown, VolumeTaken
 from replace_etcd.etcd.client import EtcdClient, output_of
 from replace_etcd.etcd.command_results import denial_in
 from replace_etcd.etcd.etcdctl import ENDPOINT_STATUS
-from replace_etcd.etcd.survivors import container_runs
 from replace_etcd.kubernetes.edits import held_pod
 from replace_etcd.kubernetes.edits.patches import ChangePermit, guarded_patch
-from replace_etcd.kubernetes.placement.resources import has_ended
+from replace_etcd.kubernetes.objects import Pod, StatefulSet
 from replace_etcd.kubernetes.pods import gate, gated_pod, lifecycle
 from replace_etcd.kubernetes.pods.joining_config_file import has_fixed_members
 from replace_etcd.kubernetes.pods.learner_pod import learner_pod, learner_pod_name
 from replace_etcd.kubernetes.pods.new_pod import new_pod
-from replace_etcd.kubernetes.pods.utility_pod import CONTAINER, statuses_of
+from replace_etcd.kubernetes.pods.utility_pod import CONTAINER
 from replace_etcd.kubernetes.shapes.config_maps import read_config_maps, with_visible_config_file
 from replace_etcd.kubernetes.shapes.data_directory import data_directory_in_container
 from replace_etcd.kubernetes.shapes.etcdctl_access import documented_access
@@ -48,24 +47,24 @@ class Learner:
         """The name of the learner Pod."""
         return learner_pod_name(self.replica)
 
-    async def find(self) -> Object | None:
+    async def find(self) -> Pod | None:
         """Read the learner Pod."""
         return await self.tools.cluster.get(POD, self.name, self.target.user_cluster)
 
     async def runs(self) -> bool:
         """Whether the learner Pod exists, and is not being deleted."""
-        return (found := await self.find()) is not None and "deletionTimestamp" not in found["metadata"]
+        return (pod := await self.find()) is not None and not pod.is_terminating
 
-    async def own_pod(self, stateful_set: Object) -> Object:
+    async def own_pod(self, stateful_set: StatefulSet) -> Pod:
         """Return the replica's next pod, from which the learner Pod is made."""
         own = new_pod(stateful_set, self.replica)
         container, namespace = self.target.container, self.target.user_cluster
         config_maps = await read_config_maps(
-            self.tools.cluster, namespace, [own["spec"]], container, first_pod=self.replica
+            self.tools.cluster, namespace, [own], container, first_pod=self.replica
         )
         return with_visible_config_file(own, container, config_maps)
 
-    async def start(self, own: Object, new: Member, members: list[Member], *, has_scripts: bool) -> str:
+    async def start(self, own: Pod, new: Member, members: list[Member], *, has_scripts: bool) -> str:
         """Open the gate of the learner Pod, or create the Pod; return the name of the pod that runs the `new` member.
 
         That is the member's own pod if somebody has released that pod, and the member has started. If it has not, the
@@ -77,11 +76,9 @@ class Learner:
             if not new.started:
                 raise VolumeTaken(f"somebody has let pod {self.replica} start before its new member")
             return self.replica
-        if found is not None and has_ended(found):
+        if found is not None and found.has_ended:
             await self.delete()
-            raise NotYet(
-                f"pod {self.name} has ended", said=found["status"].get("message") or "no reason given"
-            )
+            raise NotYet(f"pod {self.name} has ended", said=found.message or "no reason given")
         if found is not None and gate.is_closed(found) and has_fixed_members(found):
             await self.delete()
             found = None
@@ -101,11 +98,11 @@ class Learner:
             await self._open_gate(found, new, named)
         return self.name
 
-    async def _end_utility_container(self, pod: Object) -> None:
+    async def _end_utility_container(self, pod: Pod) -> None:
         """Make sure that no stale attempt wipes the new member's data: none can begin, and a running wipe is killed."""
-        before = statuses_of(pod).get(CONTAINER, {})
-        is_init_container = all(each["name"] != CONTAINER for each in pod["spec"]["containers"])
-        if is_init_container and before.get("state", {}).get("terminated", {}).get("exitCode") == 0:
+        before = pod.container(CONTAINER)
+        is_init_container = CONTAINER not in pod.container_names
+        if is_init_container and before.terminated.exit_code == 0:
             return
         await self.permit.check_before_change()
         self.permit.settled()  # a late command of these two does no harm
@@ -113,11 +110,11 @@ class Learner:
         with suppress(OutcomeUnknown):  # the command ends with the container
             await self._in_utility(gated_pod.END_UTILITY_CONTAINER)
 
-        def has_stopped(found: Object | None) -> bool:
-            if found is None or gone(pod["metadata"]["uid"])(found):
+        def has_stopped(found: Pod | None) -> bool:
+            if found is None or gone(pod.uid)(found):
                 return True
-            now = statuses_of(found)[CONTAINER]
-            return "running" not in now["state"] or now["restartCount"] > before.get("restartCount", 0)
+            now = found.container(CONTAINER)
+            return bool(now) and (not now.is_running or now.restarts > before.restarts)
 
         place = (POD, self.name, self.target.user_cluster)
         await wait_for(self.tools, place, has_stopped, "the utility container has ended", STOP_SECONDS)
@@ -127,9 +124,9 @@ class Learner:
             self.target.user_cluster, self.name, CONTAINER, ["/bin/sh", "-c", script], seconds=STOP_SECONDS
         )
 
-    async def _open_gate(self, pod: Object, new: Member, members: list[Member]) -> None:
-        def opening(found: Object | None) -> Patch:
-            is_same = found is not None and found["metadata"]["uid"] == pod["metadata"]["uid"]
+    async def _open_gate(self, pod: Pod, new: Member, members: list[Member]) -> None:
+        def opening(found: Pod | None) -> Patch:
+            is_same = found is not None and found.uid == pod.uid
             return gate.opening(found, new, members) if found and is_same else []
 
         await guarded_patch(self.tools, self.permit, POD, self.name, self.target.user_cluster, change=opening)
@@ -141,8 +138,8 @@ class Learner:
         """
         target, place = self.target, (POD, pod, self.target.user_cluster)
 
-        def runs(found: Object | None) -> bool:
-            return found is not None and container_runs(found, target.container)
+        def runs(found: Pod | None) -> bool:
+            return found is not None and found.container(target.container).is_running
 
         await wait_for(self.tools, place, runs, f"etcd runs in {pod}", ANSWER_SECONDS)
         endpoint = (target.etcdctl or documented_access(self.tools.settings)).endpoint_in(self.replica)
@@ -152,7 +149,7 @@ class Learner:
         )
         return not answer.exit_code or NO_LOGIN in answer.stderr or bool(denial_in(answer.stderr))
 
-    async def received_bytes(self, own: Object) -> int | None:
+    async def received_bytes(self, own: Pod) -> int | None:
         """Return how much of the leader's database has arrived; None if etcd's image or options do not show that."""
         with suppress(NotStarted, OutcomeUnknown, ValueError):
             directory = f"{data_directory_in_container(own, self.target.container)}/member/snap"

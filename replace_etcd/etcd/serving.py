@@ -4,11 +4,12 @@ from collections.abc import Mapping
 from dataclasses import dataclass
 from functools import partial
 
-from replace_etcd.cluster import POD, Object
+from replace_etcd.cluster import POD
 from replace_etcd.etcd.client import EtcdClient
 from replace_etcd.etcd.command_results import answer_of
 from replace_etcd.etcd.etcdctl import NOBODY, MemberStatus
 from replace_etcd.etcd.health import ClusterHealth, largest_group_with_leader, read_statuses
+from replace_etcd.kubernetes.objects import Pod
 from replace_etcd.kubernetes.pods.learner_pod import learner_pod_name
 from replace_etcd.models.plan import Member
 from replace_etcd.models.recovery import Target
@@ -74,15 +75,7 @@ async def learner_pods_of(tools: Toolbox, target: Target) -> dict[str, str]:
     }
 
 
-async def learner_pod_of(tools: Toolbox, namespace: str, replica: str, container: str) -> Object | None:
+async def learner_pod_of(tools: Toolbox, namespace: str, replica: str, container: str) -> Pod | None:
     """Return the replica's learner Pod, if etcd runs in that Pod."""
-    found = await tools.cluster.get(POD, learner_pod_name(replica), namespace)
-    return found if found and container_runs(found, container) else None
-
-
-def container_runs(pod: Object, container: str) -> bool:
-    """Whether the container is running now. The pod's phase is no evidence: it is `Running` in a crash loop too."""
-    statuses = (pod.get("status") or {}).get("containerStatuses") or []
-    return any(
-        status["name"] == container and "running" in (status.get("state") or {}) for status in statuses
-    )
+    pod = await tools.cluster.get(POD, learner_pod_name(replica), namespace)
+    return pod if pod and pod.container(container).is_running else None

@@ -10,7 +10,7 @@ import re
 import time
 from datetime import datetime
 
-from replace_etcd.cluster import POD, Object
+from replace_etcd.cluster import POD
 from replace_etcd.errors import (
     CommandFailed,
     NotSent,
@@ -32,7 +32,8 @@ from replace_etcd.etcd.etcdctl import (
     parse_members,
 )
 from replace_etcd.etcd.health import read_statuses, unplanned_members
-from replace_etcd.etcd.serving import container_runs, read_serving
+from replace_etcd.etcd.serving import read_serving
+from replace_etcd.kubernetes.objects import Pod
 from replace_etcd.models.failure import Failure
 from replace_etcd.models.plan import Member
 from replace_etcd.models.recovery import Target
@@ -41,7 +42,7 @@ from replace_etcd.models.target import ReplacementTarget, Survivor
 from replace_etcd.runtime.gather import gather
 from replace_etcd.step import report_progress
 
-__all__ = ["Place", "Survivors", "container_runs", "output_of"]
+__all__ = ["Place", "Survivors", "output_of"]
 
 PROBE_PAUSE_SECONDS = 0.5
 PROBE_SECONDS = 2
@@ -83,9 +84,7 @@ class Survivors(EtcdClient):
         """
         names = pods_of_survivors(target)
         pods = await gather(*(self.tools.cluster.get(POD, name, target.user_cluster) for name in names))
-        placed = [
-            name for name, pod in zip(names, pods, strict=True) if not pod or pod["spec"].get("nodeName")
-        ]
+        placed = [name for name, pod in zip(names, pods, strict=True) if not pod or pod.node_name]
         return placed if len(placed) >= max(1, target.voters // 2) else names
 
     async def health_now(self, target: Target) -> EtcdNow:
@@ -103,24 +102,22 @@ class Survivors(EtcdClient):
         voters = len(serving.listed) or target.voters
         return EtcdNow(voters=voters, healthy=len(serving.pods), unasked=unasked, failed=failed)
 
-    async def may_serve(self, place: Place, pod: Object) -> bool:
+    async def may_serve(self, place: Place, pod: Pod) -> bool:
         """Whether the pod's member may be serving: it answers or denies, or it runs and cannot be queried.
 
         Raises `NotSent` if the worker could not send the request, which proves nothing about the member.
         """
-        if not container_runs(pod, place.container):
+        if not pod.container(place.container).is_running:
             return False
         for _ in range(STATUS_TRIES):
             try:
-                await self.status(place, pod["metadata"]["name"])
+                await self.status(place, pod.name)
             except CommandFailed as error:
                 return bool(denial_in(str(error)))
             except NotSent:
                 raise
             except ReplacementError as error:
-                report_progress(
-                    error.failure.prefixed(f"{pod['metadata']['name']} cannot be asked whether it serves")
-                )
+                report_progress(error.failure.prefixed(f"{pod.name} cannot be asked whether it serves"))
                 await asyncio.sleep(PROBE_PAUSE_SECONDS)
             else:
                 return True

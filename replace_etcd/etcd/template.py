@@ -2,7 +2,7 @@
 
 from collections.abc import Callable
 
-from replace_etcd.cluster import STATEFUL_SET, Object, Patch
+from replace_etcd.cluster import STATEFUL_SET, Patch
 from replace_etcd.etcd.survivors import Survivors
 from replace_etcd.kubernetes.edits.patches import ChangePermit, guarded_patch
 from replace_etcd.kubernetes.edits.stateful_set import (
@@ -15,6 +15,7 @@ from replace_etcd.kubernetes.edits.stateful_set import (
     strategy_restoring_patch,
     would_restart,
 )
+from replace_etcd.kubernetes.objects import Pod, StatefulSet, UpdateStrategy
 from replace_etcd.kubernetes.waits import until_observed
 from replace_etcd.models.target import ReplacementTarget
 from replace_etcd.toolbox import Toolbox
@@ -39,34 +40,34 @@ class StatefulSetTemplate:
         stateful_set = await read_stateful_set(self._tools, target)
         if not strategy_restoring_patch(stateful_set, target):
             return []
+        strategy = UpdateStrategy(target.update_strategy)
         serving = [
-            pod["metadata"]["name"]
+            pod.name
             for pod in await pods_of(self._tools, stateful_set)
-            if would_restart(pod, stateful_set, target.update_strategy) and await self._may_serve(target, pod)
+            if would_restart(pod, stateful_set, strategy) and await self._may_serve(target, pod)
         ]
         patch = noting_strategy if serving else strategy_restoring_patch
         await self.edit(permit, target, lambda found: patch(found, target), found=stateful_set)
         return serving
 
-    async def _may_serve(self, target: ReplacementTarget, pod: Object) -> bool:
-        if pod["metadata"]["name"] != target.replica:
+    async def _may_serve(self, target: ReplacementTarget, pod: Pod) -> bool:
+        if pod.name != target.replica:
             return True
         is_ours = flag_in_pod(pod, target) == target.flag.existing != target.flag.original
-        stays = "deletionTimestamp" not in pod["metadata"]
-        return is_ours and stays and await self._survivors.may_serve(target, pod)
+        return is_ours and not pod.is_terminating and await self._survivors.may_serve(target, pod)
 
     async def edit(
         self,
         permit: ChangePermit,
         target: ReplacementTarget,
-        change: Callable[[Object], Patch],
+        change: Callable[[StatefulSet], Patch],
         *,
-        found: Object | None = None,
+        found: StatefulSet | None = None,
         waits: bool = True,
-    ) -> Object:
+    ) -> StatefulSet:
         """Patch the target's StatefulSet, and with `waits` wait until its controller has observed the change."""
 
-        def decide(found: Object | None) -> Patch:
+        def decide(found: StatefulSet | None) -> Patch:
             return change(must_match_target(found, target))
 
         name = stateful_set_name(target)
@@ -78,6 +79,6 @@ class StatefulSetTemplate:
             await self.wait_until_observed(edited, target)
         return edited
 
-    async def wait_until_observed(self, changed: Object, target: ReplacementTarget) -> Object:
+    async def wait_until_observed(self, changed: StatefulSet, target: ReplacementTarget) -> StatefulSet:
         """Return the target's StatefulSet once its controller has observed the generation of `changed`."""
         return must_match_target(await until_observed(self._tools, changed, OBSERVED_SECONDS), target)

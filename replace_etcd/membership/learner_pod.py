@@ -2,7 +2,6 @@
 
 from collections.abc import Awaitable, Callable
 
-from replace_etcd.cluster import Object
 from replace_etcd.diagnosis.waiting import with_diagnosis
 from replace_etcd.errors import CannotStart, NoProgress, NotYet
 from replace_etcd.etcd.idle import with_raft_entries
@@ -11,6 +10,7 @@ from replace_etcd.etcd.learner import Learner
 from replace_etcd.etcd.progress import Progress, Reached
 from replace_etcd.kubernetes.edits.headless_service import publish_all_pods
 from replace_etcd.kubernetes.held_back_pods import Creation, create_held_back_pods, without_owner
+from replace_etcd.kubernetes.objects import Pod
 from replace_etcd.membership.stop_guard import prepare_stop
 from replace_etcd.membership.stop_rules import Stop
 from replace_etcd.models.large_database import LARGE_DATABASE
@@ -20,7 +20,7 @@ from replace_etcd.snapshot.transfer import Meter
 
 
 def becomes_voter(
-    learner: Learner, own: Object, find: Callable[[], Awaitable[NewMember]], *, has_scripts: bool
+    learner: Learner, own: Pod, find: Callable[[], Awaitable[NewMember]], *, has_scripts: bool
 ) -> Reached:
     """Return the poll that keeps the learner Pod running, and promotes its member once that member serves.
 

@@ -3,7 +3,6 @@
 from collections.abc import Sequence
 
 from replace_etcd.diagnosis.repair import as_changed
-from replace_etcd.kubernetes.shapes.template_edits import value_at
 from replace_etcd.membership.successors import why_successors_are_refused, why_successors_cannot_start
 from replace_etcd.models.plan import Judged
 from replace_etcd.models.recovery import RecoveryTarget
@@ -24,7 +23,7 @@ async def with_planned_repair(
     async def why_refused(edits: Sequence[Edit]) -> str:
         """A pod without a request reserves its whole limit, so its node needs room for that limit."""
         refusal = await why_not_admitted(tools, target, edits)
-        if refusal or value_at(as_changed(observed, repair).container, ["resources", "requests", "memory"]):
+        if refusal or as_changed(observed, repair).container.resources.requests.get("memory"):
             return refusal
         pods = [pod for pod in target.member_pods if pod not in (*repair.down, *target.pods_known_down)]
         failure = await why_successors_cannot_start(tools, target, pods, edits=edits, starts_containers=False)

@@ -2,12 +2,11 @@
 
 from collections.abc import Sequence
 
-from replace_etcd.cluster import Object
 from replace_etcd.diagnosis.repair import has_spare_voter
 from replace_etcd.diagnosis.rollout import untried_change, untried_config_map, way_to_undo, working_members
 from replace_etcd.etcd.quorum import quorum
-from replace_etcd.etcd.serving import container_runs
 from replace_etcd.kubernetes.edits.stateful_set import has_other_revision, pods_of
+from replace_etcd.kubernetes.objects import Pod
 from replace_etcd.membership.successors import Start, why_successors_are_refused, why_successors_cannot_start
 from replace_etcd.models.failure import Failure
 from replace_etcd.models.plan import Check, Impact
@@ -64,7 +63,7 @@ async def why_not_all_can_stop(tools: Toolbox, target: RecoveryTarget, *, has_qu
     stateful_set = await read_stateful_set(tools, target)
     pods = await pods_of(tools, stateful_set)
     running = [name for name in _running(target, pods) if not await in_place.is_stopped(tools, target, name)]
-    if not (running and stateful_set["spec"]["replicas"]):  # an earlier attempt may have begun the stop
+    if not (running and stateful_set.replicas):  # an earlier attempt may have begun the stop
         return None
     serves = has_quorum and len(running) >= quorum(target.voters)
     repair = target.repair or Repair(sentence="")
@@ -98,7 +97,7 @@ async def _why_repair_fails(tools: Toolbox, target: RecoveryTarget, repair: Repa
     """A member that the repair leaves alone still has to be able to get a pod from the changed template."""
     stateful_set = await read_stateful_set(tools, target)
     pods = await pods_of(tools, stateful_set)
-    outdated = [pod["metadata"]["name"] for pod in pods if has_other_revision(pod, stateful_set)]
+    outdated = [pod.name for pod in pods if has_other_revision(pod, stateful_set)]
     restarted = pods_to_restart(target, repair, outdated)
     edits = [*repair.edits, *repair.suspended]
     if repair.space:
@@ -109,10 +108,10 @@ async def _why_repair_fails(tools: Toolbox, target: RecoveryTarget, repair: Repa
     return await why_successors_are_refused(tools, target, target.member_pods, edits=edits)
 
 
-def _running(target: RecoveryTarget, pods: Sequence[Object]) -> list[str]:
+def _running(target: RecoveryTarget, pods: Sequence[Pod]) -> list[str]:
     """The status of a pod on a lost node is stale."""
-    staying = [pod for pod in pods if "deletionTimestamp" not in pod["metadata"]]
-    running = [pod["metadata"]["name"] for pod in staying if container_runs(pod, target.container)]
+    staying = [pod for pod in pods if not pod.is_terminating]
+    running = [pod.name for pod in staying if pod.container(target.container).is_running]
     at_home = [member for member in target.members if not (member.lost_node or member.needs_volume)]
     return [member.pod for member in at_home if member.pod in running]
 

@@ -8,9 +8,8 @@ from collections.abc import Collection
 
 from replace_etcd.cluster import POD, CommandResult
 from replace_etcd.errors import NotYet
-from replace_etcd.etcd.serving import container_runs
 from replace_etcd.kubernetes.shapes.known_shapes import RECOVERY_MARKER
-from replace_etcd.kubernetes.shapes.pod_template import container_in, mount_of_file
+from replace_etcd.kubernetes.shapes.pod_template import mount_of_file
 from replace_etcd.models.failure import Failure
 from replace_etcd.models.recovery import Target
 from replace_etcd.observation.files import READ_SECONDS
@@ -39,9 +38,9 @@ async def _in_a_pod(
     """Return None if no running pod has start scripts and a volume for the file."""
     for name in sorted(pods) if target.has_start_scripts else ():
         pod = await tools.cluster.get(POD, name, target.user_cluster)
-        if not (pod and container_runs(pod, target.container)):
+        if not (pod and pod.container(target.container).is_running):
             continue
-        if mount_of_file(container_in(pod["spec"], target.container), RECOVERY_MARKER):
+        if mount_of_file(pod.container_spec(target.container), RECOVERY_MARKER):
             return await tools.cluster.execute(
                 target.user_cluster, name, target.container, ["sh", "-c", script], seconds=READ_SECONDS
             )

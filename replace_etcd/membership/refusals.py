@@ -4,13 +4,12 @@ import time
 from collections.abc import Collection, Mapping
 from dataclasses import dataclass, field
 
-from replace_etcd.cluster import Object
 from replace_etcd.diagnosis.waiting import FINAL_REASONS
 from replace_etcd.errors import CannotStart
+from replace_etcd.kubernetes.objects import Pod, StatefulSet
 from replace_etcd.kubernetes.placement.resources import exceeds_quota
 from replace_etcd.kubernetes.pods import lifecycle
 from replace_etcd.kubernetes.pods.new_pod import new_pod, try_admission
-from replace_etcd.kubernetes.pods.utility_pod import statuses_of
 from replace_etcd.kubernetes.shapes.config_maps import ConfigMaps
 from replace_etcd.models.failure import Failure
 from replace_etcd.observation.namespace import observe_references
@@ -31,7 +30,7 @@ class Refusals:
     _since: dict[str, float] = field(default_factory=dict)
 
     async def observe(
-        self, tools: Toolbox, stateful_set: Object, pods: Mapping[str, Object], awaited: Collection[str]
+        self, tools: Toolbox, stateful_set: StatefulSet, pods: Mapping[str, Pod], awaited: Collection[str]
     ) -> None:
         """Update `lasting` for the awaited pods."""
         self.lasting = {}
@@ -51,14 +50,16 @@ class Refusals:
             raise CannotStart(Failure.of(*self.lasting.values()))
 
 
-async def _why_refused(tools: Toolbox, stateful_set: Object, name: str, pod: Object | None) -> Failure | None:
+async def _why_refused(
+    tools: Toolbox, stateful_set: StatefulSet, name: str, pod: Pod | None
+) -> Failure | None:
     if pod is None:
         said = (await try_admission(tools.cluster, new_pod(stateful_set, name), [])).refused
         return Failure(cause="the API server refuses the pod", said=said, remedies=[FIX]) if said else None
-    if pod["status"].get("phase") != "Pending" or "deletionTimestamp" in pod["metadata"]:
+    if pod.phase != "Pending" or pod.is_terminating:
         return None
-    for container, status in statuses_of(pod).items():
-        if ((status.get("state") or {}).get("waiting") or {}).get("reason") in NOT_STARTED:
-            return lifecycle.obstacle_of(pod, container).with_remedies(FIX)
-    references = await observe_references(tools, pod["metadata"]["namespace"], pod, ConfigMaps())
+    for status in pod.all_statuses:
+        if status.waiting.reason in NOT_STARTED:
+            return lifecycle.obstacle_of(pod, status.name).with_remedies(FIX)
+    references = await observe_references(tools, pod.namespace, pod, ConfigMaps())
     return why_not_started(missing_references(pod, references))

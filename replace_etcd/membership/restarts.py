@@ -9,9 +9,8 @@ import time
 from collections.abc import AsyncIterator, Collection, Mapping
 from contextlib import asynccontextmanager, suppress
 from dataclasses import dataclass, field
-from datetime import datetime
 
-from replace_etcd.cluster import POD, Object, Patch
+from replace_etcd.cluster import POD, Patch
 from replace_etcd.diagnosis.hooks import has_hook
 from replace_etcd.diagnosis.never_formed import has_history
 from replace_etcd.diagnosis.owners import way_to_pause
@@ -20,15 +19,14 @@ from replace_etcd.diagnosis.waiting import PodWatch
 from replace_etcd.errors import CannotStart, ChangeReverted, Conflict, NoProgress, NotYet, PreconditionFailed
 from replace_etcd.etcd.command_results import OutcomeKind
 from replace_etcd.etcd.etcdctl import NOBODY, alarms_in, belongs_to
-from replace_etcd.etcd.serving import Serving, container_runs, read_serving
+from replace_etcd.etcd.serving import Serving, read_serving
 from replace_etcd.kubernetes.edits.halted_rollout import halting
 from replace_etcd.kubernetes.edits.patches import guarded_delete
 from replace_etcd.kubernetes.edits.stateful_set import has_other_revision, pods_of
 from replace_etcd.kubernetes.held_back_pods import create_held_back_pods, held_back, must_have_claims
-from replace_etcd.kubernetes.pods.utility_pod import statuses_of
+from replace_etcd.kubernetes.objects import Pod, StatefulSet
 from replace_etcd.kubernetes.shapes import probes
 from replace_etcd.kubernetes.shapes.data_directory import data_ends_with_pod
-from replace_etcd.kubernetes.shapes.pod_template import container_in, is_ready
 from replace_etcd.membership.refusals import Refusals
 from replace_etcd.membership.restart import OTHERS_SECONDS
 from replace_etcd.membership.stop_guard import prepare_stop, until_safe_to_restart_together
@@ -65,8 +63,8 @@ SCRIPT_SECONDS = 300.0
 class Look:
     """The StatefulSet, its pods and its members at one moment."""
 
-    stateful_set: Object
-    pods: dict[str, Object]
+    stateful_set: StatefulSet
+    pods: dict[str, Pod]
     serving: Serving
     container: str
 
@@ -77,9 +75,10 @@ class Look:
 
     def serves(self, pod: str) -> bool:
         """Whether the pod's voter follows the leader. A Ready member that denies its status counts."""
-        is_ending = "deletionTimestamp" in self.pods.get(pod, {}).get("metadata", {})
-        is_denying = pod in self.serving.health.denied and is_ready(self.pods.get(pod))
-        return pod in self.pods and not is_ending and (pod in self.serving.pods or is_denying)
+        if pod not in self.pods or self.pods[pod].is_terminating:
+            return False
+        is_denying = pod in self.serving.health.denied and self.pods[pod].is_ready
+        return pod in self.serving.pods or is_denying
 
     def answers(self, pod: str) -> bool:
         """Whether the member answers clients, with or without a leader."""
@@ -87,7 +86,7 @@ class Look:
 
     def runs(self, pod: str) -> bool:
         """Whether etcd's container runs."""
-        return pod in self.pods and container_runs(self.pods[pod], self.container)
+        return pod in self.pods and self.pods[pod].container(self.container).is_running
 
     def is_down(self, pod: str) -> bool:
         """Whether it is proved that the member does not serve. An exec that has failed proves nothing."""
@@ -98,7 +97,7 @@ class Look:
 
     def is_doomed(self, pod: str) -> bool:
         """Whether an alarm makes the pod's liveness probe fail, so that the kubelet is about to stop the member."""
-        container = container_in(self.pods[pod]["spec"], self.container)
+        container = self.pods[pod].container_spec(self.container)
         return self.has_alarm and probes.fails_during_alarm(container, probes.LIVENESS)
 
     def has_left(self, pod: str) -> bool:
@@ -108,8 +107,7 @@ class Look:
 
     def still_has(self, stale: Mapping[str, str]) -> list[str]:
         """Return the stale pods that have not been deleted."""
-        present = {name: pod["metadata"] for name, pod in self.pods.items()}
-        staying = {name: each["uid"] for name, each in present.items() if "deletionTimestamp" not in each}
+        staying = {name: pod.uid for name, pod in self.pods.items() if not pod.is_terminating}
         return [name for name, uid in stale.items() if staying.get(name) == uid]
 
 
@@ -117,7 +115,7 @@ async def look_at(tools: Toolbox, target: RecoveryTarget) -> Look:
     """Read the objects, and ask each member once."""
     serving = await read_serving(tools, target, seconds=ANSWER_SECONDS)
     found = await read_stateful_set(tools, target)
-    pods = {pod["metadata"]["name"]: pod for pod in await pods_of(tools, found)}
+    pods = {pod.name: pod for pod in await pods_of(tools, found)}
     return Look(found, pods, serving, target.container)
 
 
@@ -125,7 +123,7 @@ def pods_with_change(look: Look, repair: Repair) -> list[str]:
     """Return the pods that have the repair's edits. An edit of a ConfigMap makes no new revision."""
     updated = [name for name, pod in look.pods.items() if not has_other_revision(pod, look.stateful_set)]
     if any(edit.config_map for edit in repair.edits):
-        return [name for name in updated if look.pods[name]["metadata"]["uid"] != repair.pod_uids.get(name)]
+        return [name for name in updated if look.pods[name].uid != repair.pod_uids.get(name)]
     return updated
 
 
@@ -148,22 +146,22 @@ def first_to_restart(look: Look, stale: Mapping[str, str], repair: Repair) -> st
     return first if any(pod != first and (look.answers(pod) or not look.is_down(pod)) for pod in old) else ""
 
 
-def must_be_as_changed(stateful_set: Object, revision: str) -> None:
+def must_be_as_changed(stateful_set: StatefulSet, revision: str) -> None:
     """Raise `ChangeReverted` unless the StatefulSet still has this template, and starts no rollout."""
     if not _is_as_changed(stateful_set, revision):
         raise reverted(stateful_set)
 
 
-def reverted(stateful_set: Object) -> ChangeReverted:
+def reverted(stateful_set: StatefulSet) -> ChangeReverted:
     """Return the error after which the run holds."""
-    cause = f"somebody has reverted or changed the edit of StatefulSet {stateful_set['metadata']['name']}"
+    cause = f"somebody has reverted or changed the edit of StatefulSet {stateful_set.name}"
     return ChangeReverted(cause, remedies=[way_to_pause(stateful_set)])
 
 
-def _is_as_changed(stateful_set: Object, revision: str) -> bool:
+def _is_as_changed(stateful_set: StatefulSet, revision: str) -> bool:
     """A rollback has no revision to insist on."""
-    is_halted = stateful_set["spec"]["updateStrategy"] == ON_DELETE
-    return not revision or (is_halted and stateful_set["status"].get("updateRevision") == revision)
+    is_halted = stateful_set.update_strategy.json == ON_DELETE
+    return not revision or (is_halted and stateful_set.update_revision == revision)
 
 
 @dataclass
@@ -185,8 +183,8 @@ class Restarts:
         """Keep `OnDelete` while a member is missing; afterwards, raise `ChangeReverted` if that took a patch."""
         tools, target = self.tools, self.target
 
-        def restoring(found: Object | None) -> Patch:
-            operations = halting(found) if found and found["spec"]["updateStrategy"] != ON_DELETE else []
+        def restoring(found: StatefulSet | None) -> Patch:
+            operations = halting(found) if found and found.update_strategy.json != ON_DELETE else []
             self._is_reverted |= bool(operations)
             return operations
 
@@ -251,9 +249,7 @@ class Restarts:
                 else await self._delete_stuck(look, await self._due(look, stale), together=together)
             )
             await self._create_held_back(look, stale)
-            old = [
-                pod for pod in stale if look.pods.get(pod, {}).get("metadata", {}).get("uid") == stale[pod]
-            ]
+            old = [pod for pod in stale if pod in look.pods and look.pods[pod].uid == stale[pod]]
             missing = [pod for pod in stale if pod not in look.pods or (pod in old and pod not in staying)]
             starting = [
                 pod
@@ -285,7 +281,7 @@ class Restarts:
         began, served = time.monotonic(), repair_in(self.target).served
         while time.monotonic() - began < seconds:
             look = await look_at(self.tools, self.target)
-            unready = [name for name, pod in look.pods.items() if look.serves(name) and not is_ready(pod)]
+            unready = [name for name, pod in look.pods.items() if look.serves(name) and not pod.is_ready]
             unready += [name for name in served if look.answers(name) and look.is_down(name)]
             if not unready or look.has_alarm:
                 return
@@ -313,7 +309,7 @@ class Restarts:
             await asyncio.sleep(max(PAUSE_SECONDS, pause_after(time.monotonic() - began)))
             look = await look_at(tools, target)
             await self._create_held_back(look, [pod])
-            if pod in look.pods and look.pods[pod]["metadata"]["uid"] == uid:
+            if pod in look.pods and look.pods[pod].uid == uid:
                 continue
             if await self._has_proved_template(look, pod):
                 return
@@ -332,9 +328,9 @@ class Restarts:
         can_join = look.serving.pods and (repair.edits or repair.space)
         if look.serves(pod) or can_join:
             return look.serves(pod)
-        running = statuses_of(look.pods[pod])[look.container]["state"]["running"]
-        age = now_of(self.tools.cluster) - datetime.fromisoformat(running["startedAt"])
-        return age.total_seconds() > STUCK_SECONDS or await self._has_log(look, pod)
+        started = look.pods[pod].container(look.container).running_since
+        age = (now_of(self.tools.cluster) - started).total_seconds() if started else 0.0
+        return age > STUCK_SECONDS or await self._has_log(look, pod)
 
     async def _until_free_to_stop(self, pod: str) -> None:
         """Pass the guard, and move the leadership away; `NoProgress` if the guard refuses."""
@@ -345,12 +341,10 @@ class Restarts:
         except NotYet as error:
             raise NoProgress(error.failure) from error
 
-    async def _delete_pod(self, pod: Object) -> None:
+    async def _delete_pod(self, pod: Pod) -> None:
         """Delete a pod whose successor will find the same data."""
         if data_ends_with_pod(pod, self.target.container) and not repair_in(self.target).has_no_data:
-            raise PreconditionFailed(
-                f"pod {pod['metadata']['name']} is not deleted, because its data would be, too"
-            )
+            raise PreconditionFailed(f"pod {pod.name} is not deleted, because its data would be, too")
         await must_have_claims(self.tools, pod)
         with suppress(Conflict):  # the name belongs to its successor by now
             await guarded_delete(self.tools, self.attempt, POD, pod)
@@ -411,26 +405,25 @@ class Restarts:
         return all([await self._has_log(look, name) for name in look.pods])
 
     async def _has_log(self, look: Look, name: str) -> bool:
-        if not look.runs(name) or "deletionTimestamp" in look.pods[name]["metadata"]:
+        if not look.runs(name) or look.pods[name].is_terminating:
             return False
         member = MemberEvidence(name, look.container, look.pods[name])
         return has_history((await recent_log(self.tools.cluster, self.target.user_cluster, member)).current)
 
     def _is_stuck(self, look: Look, name: str) -> bool:
         """Whether waiting does not help a new pod: it crashes, lacks its image or a node, or has no member."""
-        pod = look.pods.get(name) or {"spec": {"nodeName": "-"}}
-        statuses = statuses_of(pod).values()
-        reasons = [((each.get("state") or {}).get("waiting") or {}).get("reason") for each in statuses]
+        pod = look.pods.get(name)
+        statuses = pod.all_statuses if pod else []
         waits = (
             look.has_left(name)
-            or not pod["spec"].get("nodeName")
-            or any(each in IMAGE_REASONS for each in reasons)
+            or (pod is not None and not pod.node_name)
+            or any(status.waiting.reason in IMAGE_REASONS for status in statuses)
         )
         if not waits:
             self._stuck_since.pop(name, None)
-            ended = [each for each in statuses if "running" not in (each.get("state") or {})]
+            ended = [status for status in statuses if not status.is_running]
             limit = RESTARTS_OF_SCRIPT if self.target.has_start_scripts else RESTARTS
-            return any(each.get("restartCount", 0) >= limit for each in ended)
+            return any(status.restarts >= limit for status in ended)
         is_final = look.has_left(name) and not self.target.has_start_scripts
         return (
             is_final

@@ -20,7 +20,6 @@ from replace_etcd.etcd.command_results import answer_of, error_message
 from replace_etcd.etcd.serving import Serving, learner_pods_of, read_serving
 from replace_etcd.kubernetes.deletion import why_deleted
 from replace_etcd.kubernetes.edits.patches import ChangePermit
-from replace_etcd.kubernetes.pods.new_pod import all_containers
 from replace_etcd.membership import stop_rules
 from replace_etcd.membership.planned_stops import why_not_all_can_stop
 from replace_etcd.membership.recovery_marker import has_marker
@@ -156,7 +155,7 @@ async def _read_facts(
     tools: Toolbox, target: Target, replica: str, stop: Stop, serving: Serving
 ) -> StopFacts:
     cluster, namespace = tools.cluster, target.user_cluster
-    listed = {pod["metadata"]["name"]: pod for pod in await cluster.find(POD, namespace)}
+    listed = {pod.name: pod for pod in await cluster.find(POD, namespace)}
     pods = {name: listed[name] for name in target.member_pods if name in listed}
     logs = {}
     for name in stop_rules.pods_in_start_script(target, serving, pods):
@@ -179,8 +178,8 @@ async def _read_scripts(tools: Toolbox, facts: StopFacts) -> Scripts:
 
 async def _removing_hooks(tools: Toolbox, facts: StopFacts) -> list[str]:
     pod = facts.pods.get(facts.replica)
-    containers = all_containers(pod["spec"]) if pod else []
-    hooked = [container for container in containers if (container.get("lifecycle") or {}).get("preStop")]
+    containers = pod.all_containers if pod else []
+    hooked = [container for container in containers if container.pre_stop]
     if not (hooked and facts.stateful_set):
         return []
     observed = await read_objects(tools, facts.stateful_set)

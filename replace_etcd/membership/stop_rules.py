@@ -5,18 +5,16 @@ from dataclasses import dataclass
 from datetime import datetime, timedelta
 from enum import Enum, auto
 
-from replace_etcd.cluster import Object
 from replace_etcd.diagnosis.etcd_log import is_etcd_log
 from replace_etcd.diagnosis.safe_start import way_to_turn_off
 from replace_etcd.etcd.etcdctl import alarms_in, belongs_to
 from replace_etcd.etcd.health import unplanned_members
 from replace_etcd.etcd.quorum import quorum
-from replace_etcd.etcd.serving import Serving, container_runs
+from replace_etcd.etcd.serving import Serving
 from replace_etcd.kubernetes.edits.stateful_set import has_other_revision
-from replace_etcd.kubernetes.pods.utility_pod import statuses_of
+from replace_etcd.kubernetes.objects import Pod, StatefulSet
 from replace_etcd.kubernetes.shapes.disaster_recovery import DELETES, VARIABLE, may_be_on
 from replace_etcd.kubernetes.shapes.known_shapes import FINAL_START, RECOVERY_MARKER
-from replace_etcd.kubernetes.shapes.pod_template import container_in, is_ready
 from replace_etcd.models.failure import Failure
 from replace_etcd.models.recovery import Target
 from replace_etcd.models.target import ReplacementTarget
@@ -60,8 +58,8 @@ class StopFacts:
     replica: str
     stop: Stop
     serving: Serving
-    stateful_set: Object | None
-    pods: Mapping[str, Object]
+    stateful_set: StatefulSet | None
+    pods: Mapping[str, Pod]
     """The members' own pods, by name."""
     logs: Mapping[str, str]
     """The recent logs of the `pods_in_start_script`."""
@@ -108,12 +106,12 @@ def next_leader(replica: str, serving: Serving) -> str:
     return max(others.values(), key=lambda status: status.raft_applied_index).member_id
 
 
-def pods_in_start_script(target: Target, serving: Serving, pods: Mapping[str, Object]) -> list[str]:
+def pods_in_start_script(target: Target, serving: Serving, pods: Mapping[str, Pod]) -> list[str]:
     """Return the pods whose voters a start script may run in the background. During an alarm, no pod becomes Ready."""
     if not target.has_start_scripts:
         return []
-    running = [name for name, pod in pods.items() if container_runs(pod, target.container)]
-    return [name for name in running if name in serving.statuses and not is_ready(pods[name])]
+    running = [name for name, pod in pods.items() if pod.container(target.container).is_running]
+    return [name for name in running if name in serving.statuses and not pods[name].is_ready]
 
 
 def script_may_delete(facts: StopFacts) -> bool:
@@ -121,8 +119,8 @@ def script_may_delete(facts: StopFacts) -> bool:
     if facts.stateful_set is None or facts.stop not in STARTS_AGAIN or facts.target.voters == 1:
         return False
     same_pod = facts.pods.get(facts.replica) if facts.stop is Stop.SAME_POD else None
-    next_pod = same_pod or facts.stateful_set["spec"]["template"]
-    return may_be_on(container_in(next_pod["spec"], facts.target.container))
+    next_pod = same_pod or facts.stateful_set.template
+    return may_be_on(next_pod.container_spec(facts.target.container))
 
 
 def healthy_peers(facts: StopFacts) -> list[str]:
@@ -172,7 +170,7 @@ def _why_unproved(facts: StopFacts) -> Failure | None:
         return None
     serving = [name for name in pods if name in facts.serving.pods]
     ahead = [name for name in serving if not has_other_revision(pods[name], facts.stateful_set)]
-    if not (ahead and is_ready(pods.get(facts.replica))) or any(is_ready(pods[name]) for name in ahead):
+    if not (ahead and pods.get(facts.replica, Pod()).is_ready) or any(pods[name].is_ready for name in ahead):
         return None
     cause = f"{facts.replica} is not stopped, because no pod has become Ready with the pod template"
     findings = [f"{name} serves with that template, but is not Ready" for name in ahead]
@@ -221,16 +219,16 @@ def _votes(serving: Serving, pod: str) -> bool:
 
 def _settled(facts: StopFacts) -> set[str]:
     """Return the pods whose voters serve, and are not about to stop. A Ready member that denies its status counts."""
-    denying = {pod for pod in facts.serving.health.denied if is_ready(facts.pods.get(pod))}
+    denying = {pod for pod in facts.serving.health.denied if pod in facts.pods and facts.pods[pod].is_ready}
     return {pod for pod in facts.serving.pods | denying if not _is_about_to_stop(facts, pod)}
 
 
 def _is_about_to_stop(facts: StopFacts, name: str) -> bool:
     """A start script may run etcd in the background, and stop it again."""
     pod = facts.pods.get(name)
-    if not (pod and container_runs(pod, facts.target.container)):  # the member runs in a learner Pod
+    if not (pod and pod.container(facts.target.container).is_running):  # the member runs in a learner Pod
         return False
-    if "deletionTimestamp" in pod["metadata"]:
+    if pod.is_terminating:
         return True
     log = facts.logs.get(name)
     if log is None or FINAL_START in log:
@@ -240,8 +238,5 @@ def _is_about_to_stop(facts: StopFacts, name: str) -> bool:
 
 
 def _has_started_within(period: timedelta, facts: StopFacts, name: str) -> bool:
-    pod, container = facts.pods[name], facts.target.container
-    if not container_runs(pod, container):
-        return False
-    started = datetime.fromisoformat(statuses_of(pod)[container]["state"]["running"]["startedAt"])
-    return facts.now - started < period
+    started = facts.pods[name].container(facts.target.container).running_since
+    return started is not None and facts.now - started < period

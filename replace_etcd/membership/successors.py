@@ -7,15 +7,13 @@ from collections.abc import Collection, Iterable, Sequence
 from dataclasses import replace
 from enum import Enum, auto
 
-from replace_etcd.cluster import POD, STATEFUL_SET, Object
+from replace_etcd.cluster import POD, STATEFUL_SET
 from replace_etcd.errors import Forbidden, PreconditionFailed
-from replace_etcd.etcd.serving import container_runs
 from replace_etcd.kubernetes.held_back_pods import next_pod
-from replace_etcd.kubernetes.placement.scheduling import labels_of
+from replace_etcd.kubernetes.objects import Pod, StatefulSet
 from replace_etcd.kubernetes.pods.new_pod import new_pod
 from replace_etcd.kubernetes.pods.trial_pod import is_trial
-from replace_etcd.kubernetes.shapes.pod_template import container_in
-from replace_etcd.kubernetes.shapes.template_edits import applied, is_applied
+from replace_etcd.kubernetes.shapes.template_edits import edited_template, is_applied
 from replace_etcd.models.failure import Failure
 from replace_etcd.models.recovery import Target
 from replace_etcd.models.repair import Edit
@@ -80,7 +78,7 @@ async def why_own_pod_cannot_start(tools: Toolbox, target: Target, replica: str)
     Returns None if the replica's member does not run.
     """
     held, learner = await read_present_pods(tools, target, replica)
-    if not (learner or (held and container_runs(held, target.container))):
+    if not (learner or (held and held.container(target.container).is_running)):
         return None
     try:
         (seen,) = await _observe(tools, target, [replica], (), Start.SCHEDULED)
@@ -99,30 +97,31 @@ async def _observe(
     tools: Toolbox, target: Target, replicas: Collection[str], edits: Sequence[Edit], start: Start
 ) -> list[Succession]:
     found = await tools.cluster.get(STATEFUL_SET, target.stateful_set, target.user_cluster)
-    if found is None or "deletionTimestamp" in found["metadata"]:
+    if found is None or found.is_terminating:
         remedy = WayOut.of("create the StatefulSet again")
         raise PreconditionFailed(f"StatefulSet {target.stateful_set} is deleted", remedies=[remedy])
-    template = found["spec"]["template"]
+    template = found.template
     for edit in edits:
-        if not (edit.config_map or is_applied(template, edit)):
-            template = applied(template, [edit])
-    changed = found | {"spec": found["spec"] | {"template": template}}
+        if not (edit.config_map or is_applied(template.json, edit)):
+            template = edited_template(template, [edit])
+    changed = found.with_template(template)
     pods = await gather(*(_successor(tools, target, changed, replica, start) for replica in replicas))
     return [*await gather(*(observe_succession(tools, target, changed, pod) for pod in pods))]
 
 
 async def _successor(
-    tools: Toolbox, target: Target, stateful_set: Object, replica: str, start: Start
-) -> Object:
+    tools: Toolbox, target: Target, stateful_set: StatefulSet, replica: str, start: Start
+) -> Pod:
     """A recovery that stops members gives them the newest template, whatever a partition holds back."""
     pod = new_pod(stateful_set, replica)
     if start is not Start.SCHEDULED and (
         present := await tools.cluster.get(POD, replica, target.user_cluster)
     ):
         if start is Start.ON_SAME_NODE:
-            return pod | {"spec": pod["spec"] | {"nodeName": present["spec"].get("nodeName", "")}}
-        etcd = container_in(present["spec"], target.container) | {"volumeMounts": []}  # they stay mounted
-        return pod | {"spec": present["spec"] | {"containers": [etcd], "initContainers": [], "volumes": []}}
+            return pod.with_spec({"nodeName": present.node_name})
+        etcd = present.container_spec(target.container).with_fields({"volumeMounts": []})  # they stay mounted
+        only_etcd = present.with_containers([etcd]).with_spec({"initContainers": [], "volumes": []})
+        return pod.with_fields({"spec": only_etcd.spec})
     if target.restarts_old_pods and replica not in target.replicas_with_learner_pod:
         return pod
     try:
@@ -132,8 +131,8 @@ async def _successor(
 
 
 async def _try_creation(
-    tools: Toolbox, successions: Sequence[Succession], passing: Sequence[Object]
-) -> tuple[list[Object], Failure | None]:
+    tools: Toolbox, successions: Sequence[Succession], passing: Sequence[Pod]
+) -> tuple[list[Pod], Failure | None]:
     """Return the pods as admission changes them, and why one of them, or all together, would be refused."""
     leaving = [*passing, *(pod for seen in successions for pod in seen.leaving)]
     answers = await gather(*(try_own_pod(tools, seen, leaving) for seen in successions))
@@ -147,7 +146,7 @@ async def _try_creation(
 
 
 async def _why_not_placed(
-    tools: Toolbox, successions: Sequence[Succession], admitted: Sequence[Object]
+    tools: Toolbox, successions: Sequence[Succession], admitted: Sequence[Pod]
 ) -> Failure | None:
     if all(seen.nodes is not None for seen in successions):
         return _of_pods(successions, own_pod.why_not_scheduled(successions, admitted))
@@ -163,19 +162,19 @@ async def _why_containers_fail(tools: Toolbox, successions: Sequence[Succession]
         return failure
     untried = [seen for seen, problems in zip(successions, results, strict=True) if problems is None]
     for seen in untried:
-        is_running = seen.held and container_runs(seen.held, seen.target.container)
+        is_running = seen.held and seen.held.container(seen.target.container).is_running
         if is_running and (problems := await try_containers(tools, seen, is_required=True)):
             return _of_pods([seen], [own_pod.why_not_started(problems)])
     return None
 
 
-def _is_passing(pod: Object, target: Target) -> bool:
+def _is_passing(pod: Pod, target: Target) -> bool:
     """Whether a recovery deletes this Pod of its own before the members start."""
-    is_ours = is_trial(pod) or labels_of(pod).get(LABEL) == target.stateful_set
-    return is_ours and pod["metadata"]["namespace"] == target.user_cluster
+    is_ours = is_trial(pod) or pod.labels.get(LABEL) == target.stateful_set
+    return is_ours and pod.namespace == target.user_cluster
 
 
-def _passing_pods(successions: Sequence[Succession]) -> list[Object]:
+def _passing_pods(successions: Sequence[Succession]) -> list[Pod]:
     return [pod for seen in successions[:1] for pod in seen.others if _is_passing(pod, seen.target)]
 
 

@@ -2,12 +2,13 @@
 
 from collections.abc import Mapping
 
-from replace_etcd.cluster import STATEFUL_SET, Object
+from replace_etcd.cluster import STATEFUL_SET
 from replace_etcd.errors import PreconditionFailed
 from replace_etcd.etcd.etcdctl import NOBODY, MemberStatus
 from replace_etcd.etcd.health import largest_group_with_leader, read_statuses
-from replace_etcd.etcd.survivors import Survivors, container_runs
+from replace_etcd.etcd.survivors import Survivors
 from replace_etcd.kubernetes.edits.stateful_set import pods_of
+from replace_etcd.kubernetes.objects import StatefulSet
 from replace_etcd.models.recovery import RecoveryTarget
 from replace_etcd.recovery.etcd_files import identity
 from replace_etcd.toolbox import Toolbox
@@ -15,10 +16,10 @@ from replace_etcd.toolbox import Toolbox
 ANSWER_SECONDS = 3.0
 
 
-async def read_stateful_set(tools: Toolbox, target: RecoveryTarget) -> Object:
+async def read_stateful_set(tools: Toolbox, target: RecoveryTarget) -> StatefulSet:
     """Return etcd's StatefulSet; `PreconditionFailed` if it is not the planned one."""
     found = await tools.cluster.get(STATEFUL_SET, target.stateful_set, target.user_cluster)
-    if found is None or found["metadata"]["uid"] != target.stateful_set_uid:
+    if found is None or found.uid != target.stateful_set_uid:
         raise PreconditionFailed(
             f"somebody has deleted StatefulSet {target.stateful_set}, or created it again"
         )
@@ -29,7 +30,7 @@ async def ask_running_members(tools: Toolbox, target: RecoveryTarget) -> dict[st
     """Return the status of each member that answers, by pod."""
     pods = await pods_of(tools, await read_stateful_set(tools, target))
     lost = {member.pod for member in target.members if member.lost_node}
-    running = {pod["metadata"]["name"] for pod in pods if container_runs(pod, target.container)} - lost
+    running = {pod.name for pod in pods if pod.container(target.container).is_running} - lost
     health = await read_statuses(Survivors(tools), target, sorted(running), seconds=ANSWER_SECONDS)
     return without_outside_leader(target, health.statuses)
 

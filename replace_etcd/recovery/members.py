@@ -1,30 +1,20 @@
 """Describes each replica for a recovery: its name and URLs from the pod template, and where its volume is."""
 
-from replace_etcd.cluster import CLAIM, LEASE, STORAGE_CLASS, VOLUME, AdminCluster, Object
+from replace_etcd.cluster import CLAIM, LEASE, STORAGE_CLASS, VOLUME, AdminCluster
 from replace_etcd.etcd.etcdctl import belongs_to, reachable_urls
-from replace_etcd.kubernetes.placement.binding import class_of, predict_binding
-from replace_etcd.kubernetes.placement.nodes import (
-    NODE_LEASES,
-    lease_renewed_at,
-    node_is_ready,
-    node_of_volume,
-)
+from replace_etcd.kubernetes.objects import Claim, Node, NotFound, Object, PersistentVolume, StatefulSet
+from replace_etcd.kubernetes.placement.binding import predict_binding
+from replace_etcd.kubernetes.placement.nodes import NODE_LEASES, node_of_volume
 from replace_etcd.kubernetes.placement.resources import demands
 from replace_etcd.kubernetes.placement.scheduling import obstacles, volume_fits
-from replace_etcd.kubernetes.placement.storage import claim_problem, claims_of
-from replace_etcd.kubernetes.pods.member_pods import pod_names
+from replace_etcd.kubernetes.placement.storage import claim_problem
 from replace_etcd.kubernetes.pods.new_pod import new_pod
 from replace_etcd.kubernetes.quantity import quantity
 from replace_etcd.kubernetes.shapes.config_maps import spec_as_started
 from replace_etcd.kubernetes.shapes.data_directory import locate_data, must_be_of_one_replica
-from replace_etcd.kubernetes.shapes.pod_template import (
-    NotFound,
-    container_in,
-    container_index,
-    expand,
-    option,
-)
-from replace_etcd.models.data_volume import Claim, EmptyDir
+from replace_etcd.kubernetes.shapes.pod_template import expand, option
+from replace_etcd.models import data_volume
+from replace_etcd.models.data_volume import EmptyDir
 from replace_etcd.models.plan import Member
 from replace_etcd.models.recovery import LostNode, RecoveryMember
 from replace_etcd.observation.replica import STORAGE, VOLUMES, visible_nodes
@@ -38,8 +28,8 @@ WITHOUT_VOLUME: Object = {"needs_volume": True, "node": "", "pod_ip": "", "is_ex
 async def describe_members(cluster: AdminCluster, observed: Observation) -> list[RecoveryMember]:
     """Return every replica; `NotFound` with the reason if the data of one cannot be restored where it is."""
     nodes = await visible_nodes(cluster)
-    ready = None if nodes is None else [node for node in nodes if node_is_ready(node)]
-    pods = pod_names(observed.stateful_set)
+    ready = None if nodes is None else [node for node in nodes if node.is_ready]
+    pods = observed.stateful_set.pod_names
     members = [await _place(cluster, observed, _from_template(observed, pod), ready) for pod in pods]
     await must_have_new_volumes(cluster, observed.stateful_set, members)
     return members
@@ -53,22 +43,24 @@ def advertised_peer_urls(observed: Observation) -> dict[str, str]:
         return {}
 
 
-def new_claim(stateful_set: Object, member: RecoveryMember) -> Object:
+def new_claim(stateful_set: StatefulSet, member: RecoveryMember) -> Claim:
     """Return the member's claim as the StatefulSet controller would create it."""
-    spec, name = stateful_set["spec"], str(member.volume)
-    templates = spec["volumeClaimTemplates"]
-    template = next(each for each in templates if name == f"{each['metadata']['name']}-{member.pod}")
-    labels = (template["metadata"].get("labels") or {}) | (spec["selector"].get("matchLabels") or {})
-    metadata = {"name": name, "namespace": stateful_set["metadata"]["namespace"], "labels": labels}
-    metadata["annotations"] = template["metadata"].get("annotations") or {}
-    return {"apiVersion": "v1", "kind": CLAIM.kind, "metadata": metadata, "spec": template["spec"]}
+    name = str(member.volume)
+    template = next(claim for claim in stateful_set.claim_templates if name == f"{claim.name}-{member.pod}")
+    metadata = {
+        "name": name,
+        "namespace": stateful_set.namespace,
+        "labels": template.labels | stateful_set.selector.labels,
+        "annotations": template.annotations,
+    }
+    return Claim({"apiVersion": "v1", "kind": CLAIM.kind, "metadata": metadata, "spec": template.spec})
 
 
 def _from_template(observed: Observation, name: str) -> RecoveryMember:
     pod = new_pod(observed.stateful_set, name)
-    pod["spec"] = spec_as_started(pod, observed.container["name"], observed.config_maps, name)
-    container = pod["spec"]["containers"][container_index(pod["spec"], observed.container["name"])]
-    location = locate_data(pod, observed.container["name"])
+    pod = spec_as_started(pod, observed.container.name, observed.config_maps, name)
+    container = pod.container_spec(observed.container.name)
+    location = locate_data(pod, observed.container.name)
     must_be_of_one_replica(observed.stateful_set, location)
 
     def values(flag: str) -> list[str]:
@@ -90,8 +82,8 @@ def _from_template(observed: Observation, name: str) -> RecoveryMember:
         data_path=location.data_path,
         log_path=location.log_path or location.inner_log_path,
         has_pod=found is not None,
-        node=found["spec"].get("nodeName", "") if found else "",
-        pod_ip=(found.get("status") or {}).get("podIP", "") if found else "",
+        node=found.node_name if found else "",
+        pod_ip=found.ip if found else "",
     )
 
 
@@ -101,42 +93,42 @@ def _on_loopback(observed: Observation) -> list[str]:
 
 
 async def _place(
-    cluster: AdminCluster, observed: Observation, member: RecoveryMember, ready: list[Object] | None
+    cluster: AdminCluster, observed: Observation, member: RecoveryMember, ready: list[Node] | None
 ) -> RecoveryMember:
     """Add whether the member's volume can be mounted now, later, or never. Unseen nodes count as Ready."""
     lost = None
     sees_nodes = ready is not None
     ready = ready or []
-    if sees_nodes and member.node and member.node not in [node["metadata"]["name"] for node in ready]:
+    if sees_nodes and member.node and member.node not in [node.name for node in ready]:
         lost = LostNode(name=member.node)
     if isinstance(member.volume, EmptyDir):
         member = _in_its_pod(observed, member, member.volume)
-    if not isinstance(member.volume, Claim):
+    if not isinstance(member.volume, data_volume.Claim):
         return await on_lost_node(cluster, member, lost) if lost else member
     replica = observed.member(member.pod)
     if unread := [fact.why for fact in replica.unread if fact.what == STORAGE]:
         raise NotFound(f"the claim of {member.pod} or its volume cannot be read: {unread[0]}")
-    claim = next((each for each in replica.claims if each["metadata"]["name"] == member.volume.name), None)
+    claim = next((claim for claim in replica.claims if claim.name == member.volume.name), None)
     if claim is None:
         return member.model_copy(update={"needs_volume": True, "node": ""})
-    if claim["metadata"].get("deletionTimestamp"):
+    if claim.is_terminating:
         raise NotFound(f"{claim_problem(claim)}, and stopping {member.pod} would delete its data")
-    name = claim["spec"].get("volumeName", "")
+    name = claim.volume_name
     volume = replica.volumes.get(member.volume.name) if sees_nodes else None
     if lost and any(fact.what == VOLUMES for fact in replica.unread):
         raise NotFound(f"{lost.name} is not Ready, and this identity may not read the volume of {member.pod}")
-    places = [node["metadata"]["name"] for node in ready if volume and volume_fits(volume, node)]
+    places = [node.name for node in ready if volume and volume_fits(volume, node)]
     if volume and not lost and not places:
         lost = lost_node_of(volume, claim)
     if lost and places and volume and can_move(volume):
         moving = await on_lost_node(cluster, member, lost)
         return moving.model_copy(update={"needs_volume": False, "is_exclusive": True})
     if lost:
-        kept = member.model_copy(update={"claim_uid": claim["metadata"]["uid"], "volume_to_keep": name})
+        kept = member.model_copy(update={"claim_uid": claim.uid, "volume_to_keep": name})
         return await on_lost_node(cluster, kept, lost)
-    admits_one_pod = "ReadWriteOncePod" in claim["spec"]["accessModes"]
+    admits_one_pod = "ReadWriteOncePod" in claim.access_modes
     is_exclusive = bool(member.node) and admits_one_pod
-    is_exclusive |= any(_relabels(node, replica) for node in ready if node["metadata"]["name"] == member.node)
+    is_exclusive |= any(_relabels(node, replica) for node in ready if node.name == member.node)
     # A pod may be Pending because the only node of its volume is cordoned. The data is there all the same.
     node = member.node or (places[0] if len(places) == 1 else "")
     return member.model_copy(
@@ -144,19 +136,17 @@ async def _place(
     )
 
 
-def can_move(volume: Object) -> bool:
+def can_move(volume: PersistentVolume) -> bool:
     """Whether another node that fits a PersistentVolume finds the same data on it."""
-    return not {"local", "hostPath"} & volume["spec"].keys()
+    return not (volume.is_local or volume.is_host_path)
 
 
-def _relabels(node: Object, replica: MemberEvidence) -> bool:
+def _relabels(node: Node, replica: MemberEvidence) -> bool:
     """With SELinux and no fixed level, a second Pod relabels the volume, and the running member loses its files."""
-    system = ((node.get("status") or {}).get("nodeInfo") or {}).get("osImage", "")
-    if not (replica.pod and replica.is_running and system.startswith(WITH_SELINUX)):
+    if not (replica.pod and replica.is_running and node.operating_system.startswith(WITH_SELINUX)):
         return False
-    parts = (replica.pod["spec"], container_in(replica.pod["spec"], replica.container))
-    contexts = [each.get("securityContext") or {} for each in parts]
-    return not any((each.get("seLinuxOptions") or {}).get("level") for each in contexts)
+    container = replica.pod.container_spec(replica.container)
+    return not (replica.pod.security_context.se_linux_level or container.security_context.se_linux_level)
 
 
 def _in_its_pod(observed: Observation, member: RecoveryMember, volume: EmptyDir) -> RecoveryMember:
@@ -169,44 +159,44 @@ def _in_its_pod(observed: Observation, member: RecoveryMember, volume: EmptyDir)
     return member.model_copy(update={"needs_volume": not member.node, "size_limit": size_limit})
 
 
-def lost_node_of(volume: Object, claim: Object) -> LostNode:
+def lost_node_of(volume: PersistentVolume, claim: Claim) -> LostNode:
     """Return the node of a PersistentVolume that no Ready node can use."""
     name = node_of_volume(volume, claim)
-    return LostNode(name=name) if name else LostNode.of_volume(claim["spec"]["volumeName"])
+    return LostNode(name=name) if name else LostNode.of_volume(claim.volume_name)
 
 
 async def on_lost_node(cluster: AdminCluster, member: RecoveryMember, lost: LostNode) -> RecoveryMember:
     """Return the member without its volume, and with the Lease of its lost node."""
     if not lost.typed_volume:
         lease = await cluster.get(LEASE, lost.name, NODE_LEASES)
-        lost = LostNode(name=lost.name, lease=lease_renewed_at(lease))
+        lost = LostNode(name=lost.name, lease=lease.renew_time if lease else "")
     return member.model_copy(update=WITHOUT_VOLUME | {"lost_node": lost})
 
 
 async def must_have_new_volumes(
-    cluster: AdminCluster, stateful_set: Object, members: list[RecoveryMember]
+    cluster: AdminCluster, stateful_set: StatefulSet, members: list[RecoveryMember]
 ) -> None:
     """Raise `NotFound` with the reason unless each member that needs a new volume would get one."""
     taken, needy = set[str](), [each for each in members if each.needs_volume]
     nodes = await visible_nodes(cluster) if needy else None
-    ready = [node for node in nodes or [] if node_is_ready(node)]
+    ready = [node for node in nodes or [] if node.is_ready]
     for member in [] if nodes is None else needy:  # without nodes, only the scheduler can tell
         pod = new_pod(stateful_set, member.pod)
         places = [node for node in ready if not obstacles(pod, node, None, set())]
         if not places:
             raise NotFound(f"{member.pod} needs a new volume, but no Ready node can take its pod")
-        if not isinstance(member.volume, Claim):
+        if not isinstance(member.volume, data_volume.Claim):
             continue
-        if len(claims_of(pod)) > 1:
+        if len(pod.claim_names) > 1:
             raise NotFound(f"{member.pod} needs a new volume, but has other claims, too")
         admitted = claim = new_claim(stateful_set, member)
-        if class_of(claim) is None:  # admission fills in the default class
-            trial = claim | {"metadata": claim["metadata"] | {"name": f"{member.volume}-trial"}}
-            created = await cluster.create(CLAIM, trial, claim["metadata"]["namespace"], dry_run=True)
-            admitted = claim | {"spec": created["spec"]}
-        name = class_of(admitted)
+        if claim.storage_class is None:  # admission fills in the default class
+            trial = claim.with_metadata({"name": f"{member.volume}-trial"})
+            created = await cluster.create(CLAIM, trial, claim.namespace, dry_run=True)
+            admitted = claim.with_fields({"spec": created.spec})
+        name = admitted.storage_class
         storage_class = await cluster.get(STORAGE_CLASS, name) if name else None
-        volumes = [each for each in await cluster.find(VOLUME) if each["metadata"]["name"] not in taken]
+        volumes = [volume for volume in await cluster.find(VOLUME) if volume.name not in taken]
         binding = predict_binding(admitted, storage_class, volumes, places)
         if binding.problem:
             raise NotFound(f"{member.pod} needs a new volume, but {binding.problem}")

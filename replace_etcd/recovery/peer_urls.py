@@ -10,10 +10,10 @@ from dataclasses import dataclass
 from typing import Self
 from urllib.parse import urlsplit
 
-from replace_etcd.cluster import Object
 from replace_etcd.etcd.etcdctl import is_address, version_tuple
 from replace_etcd.etcd.quorum import quorum
 from replace_etcd.kubernetes.edits.stateful_set import has_other_revision
+from replace_etcd.kubernetes.objects import StatefulSet
 from replace_etcd.models.plan import Check
 from replace_etcd.models.recovery import PeerUrlChange, RecoveryTarget, Renaming
 from replace_etcd.models.way_out import WayOut
@@ -31,9 +31,9 @@ class Names:
     namespace: str
 
     @classmethod
-    def of(cls, stateful_set: Object) -> Self:
+    def of(cls, stateful_set: StatefulSet) -> Self:
         """Return the names that the pods have now."""
-        return cls(stateful_set["spec"].get("serviceName", ""), stateful_set["metadata"]["namespace"])
+        return cls(stateful_set.service_name, stateful_set.namespace)
 
     def is_same_host(self, one: str, other: str) -> bool:
         """Whether two URLs spell one host, as a pod of this namespace resolves them."""
@@ -137,7 +137,7 @@ def _has_left_old_url(change: PeerUrlChange, observed: Observation, names: Names
     return new in listeners and (old not in listeners or names.is_of_other_pod(change.old, change.pod))
 
 
-def check_advertised(target: RecoveryTarget, stateful_set: Object) -> list[Check]:
+def check_advertised(target: RecoveryTarget, stateful_set: StatefulSet) -> list[Check]:
     """Refuse if the pod template still has the old names: the restored members would dial other pods, too."""
     names = Names.of(stateful_set)
     member = next((each for each in target.members if names.is_of_other_pod(each.peer_url, each.pod)), None)

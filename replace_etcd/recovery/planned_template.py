@@ -5,15 +5,15 @@ import json
 from collections.abc import Sequence
 from typing import Any
 
-from replace_etcd.cluster import CONFIG_MAP, Object
-from replace_etcd.diagnosis.changes import template_of
+from replace_etcd.cluster import CONFIG_MAP
 from replace_etcd.diagnosis.pending import pending_changes
 from replace_etcd.errors import PreconditionFailed
 from replace_etcd.kubernetes.edits.halted_rollout import former_strategy
 from replace_etcd.kubernetes.edits.scale import is_stopped_by_recovery
+from replace_etcd.kubernetes.objects import ConfigMap, PodTemplate, StatefulSet
 from replace_etcd.kubernetes.ordinals import is_below_partition
 from replace_etcd.kubernetes.shapes.disaster_recovery import VARIABLE
-from replace_etcd.kubernetes.shapes.template_edits import applied, value_at
+from replace_etcd.kubernetes.shapes.template_edits import edited_template, value_at
 from replace_etcd.models.failure import Failure
 from replace_etcd.models.in_words import enumerated
 from replace_etcd.models.plan import Check, Impact, Judged, introduced
@@ -35,7 +35,7 @@ def with_planned_template(target: RecoveryTarget, observed: Observation) -> Judg
     edits = target.repair.edits if target.repair else []
     pending = pending_changes(observed, edits)
     planned = PlannedTemplate(
-        digest=_digest(observed.stateful_set["spec"]["template"], target),
+        digest=_digest(observed.stateful_set.template, target),
         pending=pending,
         config_maps={
             name: _digest_of(observed.config_maps.data(name)) for name in observed.config_maps.found
@@ -48,14 +48,14 @@ def with_planned_template(target: RecoveryTarget, observed: Observation) -> Judg
     return Judged(target.model_copy(update={"template": planned}), checks)
 
 
-def is_as_planned(stateful_set: Object, target: Target) -> bool:
+def is_as_planned(stateful_set: StatefulSet, target: Target) -> bool:
     """Whether only the run has edited the template. The plan of a release up to 0.6.0 accepts any template."""
     if target.template is None:
         return True
-    return target.template.digest == _digest(stateful_set["spec"]["template"], target)
+    return target.template.digest == _digest(stateful_set.template, target)
 
 
-def must_be_as_planned(stateful_set: Object, target: RecoveryTarget) -> Object:
+def must_be_as_planned(stateful_set: StatefulSet, target: RecoveryTarget) -> StatefulSet:
     """Return the StatefulSet; `PreconditionFailed` if a pod would get a change that nobody has approved."""
     if not is_as_planned(stateful_set, target):
         raise PreconditionFailed(NOT_APPROVED)
@@ -68,16 +68,16 @@ async def why_options_differ(tools: Toolbox, target: Target) -> Failure | None:
         return None
     edited = {edit.config_map for edit in target.repair.all_edits} if target.repair else set()
     for name in sorted(target.template.config_maps.keys() - edited):
-        found = await tools.cluster.get(CONFIG_MAP, name, target.user_cluster) or {}
-        if _digest_of(found.get("data") or {}) != target.template.config_maps[name]:
+        config_map = await tools.cluster.get(CONFIG_MAP, name, target.user_cluster) or ConfigMap()
+        if _digest_of(config_map.data) != target.template.config_maps[name]:
             cause = f"somebody has changed ConfigMap {name} since the plan was made"
             return Failure(cause=cause, remedies=NOT_APPROVED.remedies)
     return None
 
 
 async def for_stopped_members(
-    tools: Toolbox, stateful_set: Object, target: RecoveryTarget
-) -> tuple[Object, str]:
+    tools: Toolbox, stateful_set: StatefulSet, target: RecoveryTarget
+) -> tuple[StatefulSet, str]:
     """Return the StatefulSet from which to create their pods, and what the result says about a changed template.
 
     These members have to start in any case. After a start that has failed, a change may be a person's cure.
@@ -87,16 +87,14 @@ async def for_stopped_members(
     is_first_start = is_stopped_by_recovery(stateful_set)
     revisions = await read_revisions(tools.cluster, stateful_set) if is_first_start else None
     for revision in revisions or []:
-        earlier = stateful_set | {
-            "spec": stateful_set["spec"] | {"template": template_of(revision)},
-            "status": {"updateRevision": revision["metadata"]["name"]},
-        }
+        status = {"updateRevision": revision.name}
+        earlier = stateful_set.with_template(revision.template).with_fields({"status": status})
         if is_as_planned(earlier, target):
             return earlier, f"{CHANGED}; the members were started without that change"
     return stateful_set, f"{CHANGED}; each pod that was created since has that change"
 
 
-def _warning(stateful_set: Object, pending: Sequence[PendingChange]) -> Check:
+def _warning(stateful_set: StatefulSet, pending: Sequence[PendingChange]) -> Check:
     pods = sorted({pod for change in pending for pod in change.pods})
     evidence = introduced("a pod that is created again also gets", map(str, pending))
     if held := [pod for pod in pods if is_below_partition(pod, stateful_set, former_strategy(stateful_set))]:
@@ -104,7 +102,7 @@ def _warning(stateful_set: Object, pending: Sequence[PendingChange]) -> Check:
     return Check.warn(PENDING, evidence, "if that is not wanted, take the change back before you approve")
 
 
-def _digest(template: Object, target: RecoveryTarget) -> str:
+def _digest(template: PodTemplate, target: RecoveryTarget) -> str:
     """The edited fields are left out, because the API server adds defaults to them. A third plain value counts.
 
     The guard of a stop judges the option for disaster recovery, and may ask a person to turn that option off.
@@ -112,10 +110,10 @@ def _digest(template: Object, target: RecoveryTarget) -> str:
     edits = [edit for edit in (target.repair.all_edits if target.repair else []) if not edit.config_map]
     known = [(edit.path, value) for edit in edits for value in (edit.before, edit.after)]
     for path in (*(edit.path for edit in edits), ["spec", "containers", target.container, "env", VARIABLE]):
-        value = value_at(template, path)
+        value = value_at(template.json, path)
         if isinstance(value, dict | list) or (value is not None and (path, value) in known):
-            template = applied(template, [Edit(path=path)])
-    return _digest_of(_pruned(template))
+            template = edited_template(template, [Edit(path=path)])
+    return _digest_of(_pruned(template.json))
 
 
 def _digest_of(value: object) -> str:

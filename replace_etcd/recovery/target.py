@@ -4,7 +4,7 @@ from contextlib import suppress
 from datetime import UTC, datetime
 from urllib.parse import urlsplit
 
-from replace_etcd.cluster import CONFIG_MAP, POD, SERVICE, Object
+from replace_etcd.cluster import CONFIG_MAP, POD, SERVICE
 from replace_etcd.diagnosis.cautions import reasons_against_restart
 from replace_etcd.diagnosis.etcd_start import check_force_new_cluster
 from replace_etcd.diagnosis.hooks import may_run_harmful_hook
@@ -13,10 +13,9 @@ from replace_etcd.diagnosis.safe_start import before_a_start, has_option, pods_w
 from replace_etcd.errors import Conflict, Forbidden, Invalid
 from replace_etcd.etcd.etcdctl import CLIENT_PORT
 from replace_etcd.kubernetes.edits.field_owners import appliers
-from replace_etcd.kubernetes.edits.headless_service import is_ours_to_restore, publishes_all_pods
-from replace_etcd.kubernetes.edits.stateful_set import revision_of
+from replace_etcd.kubernetes.edits.headless_service import is_ours_to_restore
 from replace_etcd.kubernetes.kubectl_commands import stop_rollouts
-from replace_etcd.kubernetes.ordinals import partition_of
+from replace_etcd.kubernetes.objects import ConfigMap, Container, NotFound, Object, Service
 from replace_etcd.kubernetes.pods.new_pod import new_pod, try_admission
 from replace_etcd.kubernetes.pods.utility_image import (
     NOT_ADMITTED,
@@ -29,7 +28,7 @@ from replace_etcd.kubernetes.shapes.certificate_volumes import certificate_volum
 from replace_etcd.kubernetes.shapes.disaster_recovery import DELETES
 from replace_etcd.kubernetes.shapes.etcdctl_access import credentials_of, password_file
 from replace_etcd.kubernetes.shapes.known_shapes import has_start_scripts, is_on, recognise
-from replace_etcd.kubernetes.shapes.pod_template import NotFound, option
+from replace_etcd.kubernetes.shapes.pod_template import option
 from replace_etcd.models.commands import ours
 from replace_etcd.models.plan import Check, Impact, Judged, any_refusal
 from replace_etcd.models.recovery import Action, Procedure, RecoveryMember, RecoveryRequest, RecoveryTarget
@@ -70,14 +69,14 @@ async def plan_target(
         members = await describe_members(tools.cluster, observed)
     except NotFound as error:
         return Judged(None, [Check.refuse("volumes", str(error), WayOut.of("fix this").then_start_again())])
-    template = observed.stateful_set["spec"]["template"]["spec"]
+    template = observed.stateful_set.template
     container = observed.container
     policies, has_tools = await read_pod_needs(tools, observed)
     target = RecoveryTarget(
         user_cluster=observed.namespace,
         stateful_set=observed.name,
-        stateful_set_uid=observed.stateful_set["metadata"]["uid"],
-        container=observed.container["name"],
+        stateful_set_uid=observed.stateful_set.uid,
+        container=observed.container.name,
         etcdctl=observed.etcdctl,
         action=request.action,
         procedure=Procedure(request.action),
@@ -90,8 +89,8 @@ async def plan_target(
         keeps_pods=_keeps_pods(observed, members),
         quota=_quota_of(container),
         healers=await read_healers(tools, observed.stateful_set),
-        tolerations=template.get("tolerations") or [],
-        pull_secrets=template.get("imagePullSecrets") or [],
+        tolerations=[toleration.json for toleration in template.tolerations],
+        pull_secrets=[secret.json for secret in template.image_pull_secrets],
         **_credentials(observed, members[0], tools.settings, request.client_secret),
         **utility_image_fields(
             observed.stateful_set,
@@ -131,7 +130,7 @@ def _keeps_pods(observed: Observation, members: list[RecoveryMember]) -> bool:
     if not members[0].volume.outlives_pod:
         return True
     shape, _ = recognise(observed.stateful_set, observed.container)
-    scheduled = [pod for pod in observed.pods.values() if pod["spec"].get("nodeName")]
+    scheduled = [pod for pod in observed.pods.values() if pod.node_name]
     needs_deletion = any(each.needs_volume or each.is_exclusive for each in members)
     return shape.is_reconciled and len(scheduled) == len(members) and not needs_deletion
 
@@ -232,9 +231,8 @@ def _check_start(observed: Observation, target: RecoveryTarget) -> list[Check]:
             "copy the newest member/snap/db out of those pods, delete them, and recover with --from-snapshot"
         )
         checks += Impact.STOPS_ALL.concerns(Check.refuse("start scripts", evidence, way_out))
-    status = found.get("status") or {}
-    is_rolled_out = status.get("currentRevision") == status.get("updateRevision")
-    if partition_of(found["spec"]["updateStrategy"]) and not is_rolled_out:
+    is_rolled_out = found.current_revision == found.update_revision
+    if found.update_strategy.partition and not is_rolled_out:
         evidence = "a rollout stands at a partition, but every member would start with the new template"
         way_out = "set the partition to 0, or put the old template back"
         checks += starts.concerns(Check.refuse("rollout", evidence, way_out))
@@ -252,7 +250,7 @@ async def with_admitted_stop(
 ) -> Judged[RecoveryTarget]:
     """Try etcd's pod in a dry run; one that stays, with each suffix that stops etcd until a suffix is admitted."""
     found, first, refused = observed.stateful_set, target.members[0], ""
-    has_digest = "@" in observed.container["image"]
+    has_digest = "@" in observed.container.image
     for suffix in ("", UNKNOWN_DIGEST) if target.keeps_pods and not has_digest else ("",):
         tried = target.model_copy(update={"stop_suffix": suffix})
         pod = stopped_pod(found, tried, first) if target.keeps_pods else new_pod(found, first.pod)
@@ -263,7 +261,7 @@ async def with_admitted_stop(
     return Judged(target, [Check.refuse(ADMISSION, f"refused in a dry run: {refused}", way_out)])
 
 
-def _quota_of(container: Object) -> int:
+def _quota_of(container: Container) -> int:
     """Return 0 unless the template names a number: a launcher or a file may raise etcd's default."""
     quota = option(container, "quota-backend-bytes") or ""
     return int(quota) if quota.isdecimal() else 0
@@ -276,9 +274,8 @@ def check_empty_dirs(observed: Observation, target: RecoveryTarget) -> list[Chec
     evidence = f"the data is in {volume}: the pods stay, and the old data is kept only as long as its pod"
     advice = "delete no pod of etcd during the recovery"
     checks = Impact.STOPS_ALL.concerns(Check.warn("volumes", evidence, advice))
-    revision = (found.get("status") or {}).get("updateRevision")
-    outdated = [name for name, pod in observed.pods.items() if revision_of(pod) != revision]
-    if outdated and found["spec"]["updateStrategy"]["type"] != "OnDelete":
+    outdated = [name for name, pod in observed.pods.items() if pod.revision != found.update_revision]
+    if outdated and found.update_strategy.type != "OnDelete":
         evidence = f"a rollout would delete {', '.join(outdated)} with the data, once the members are Ready"
         way_out = WayOut.of("stop the rollout", stop_rollouts(found))
         checks += Impact.STARTS_PODS.concerns(Check.refuse("rollout", evidence, way_out))
@@ -300,16 +297,16 @@ async def _with_service(
     tools: Toolbox, observed: Observation, target: RecoveryTarget
 ) -> Judged[RecoveryTarget]:
     """The members find each other by name, and may not be Ready before they have."""
-    cluster, name = tools.cluster, observed.stateful_set["spec"].get("serviceName", "")
+    cluster, name = tools.cluster, observed.stateful_set.service_name
 
-    def is_left_by_run(service: Object) -> bool:
+    def is_left_by_run(service: Service) -> bool:
         return is_ours_to_restore(service) and not observed.unfinished_replacement
 
     try:
         service = await cluster.get(SERVICE, name, observed.namespace) if name else None
     except Forbidden:
         return Judged(target, [])
-    is_open = service is None or (publishes_all_pods(service) and not is_left_by_run(service))
+    is_open = service is None or (service.publishes_all_pods and not is_left_by_run(service))
     if is_open or len(target.members) == 1:
         return Judged(target, [])
     if await cluster.permitted("patch", "", "services", observed.namespace, name=name):
@@ -322,9 +319,9 @@ async def _admitted(
     tools: Toolbox, observed: Observation, target: RecoveryTarget, source: Object | None
 ) -> Judged[RecoveryTarget]:
     """Return the target with the smallest resources that are admitted. The copy keeps etcd's own limits."""
-    template, settings = observed.stateful_set["spec"]["template"]["spec"], tools.settings
+    template, settings = observed.stateful_set.template, tools.settings
     metadata = {"name": settings.record, "uid": "dry-run"}
-    record = {"apiVersion": "v1", "kind": CONFIG_MAP.kind, "metadata": metadata}
+    record = ConfigMap({"apiVersion": "v1", "kind": CONFIG_MAP.kind, "metadata": metadata})
     own_limits = resource_choices(template, observed.container)[0].get("limits", {})
 
     def with_resources(resources: Object) -> RecoveryTarget:
@@ -346,7 +343,7 @@ async def _admitted(
 
     resources, refusal = await smallest_admitted(template, observed.container, refusal_of)
     if "runAsUser" in refusal:  # OpenShift assigns the user, and refuses root
-        contexts = security_contexts(template.get("securityContext") or {}, observed.container, as_root=False)
+        contexts = security_contexts(template.security_context, observed.container, as_root=False)
         target = target.model_copy(update={"security_contexts": contexts, "image_user": 0})
         resources, refusal = await smallest_admitted(template, observed.container, refusal_of)
     if (
@@ -355,7 +352,7 @@ async def _admitted(
         and not any(each.is_running for each in observed.members)
     ):
         # No member could show whether etcd's image has the tools, and a policy may admit no other.
-        target = target.model_copy(update={"utility_image": observed.container["image"]})
+        target = target.model_copy(update={"utility_image": observed.container.image})
         resources, refusal = await smallest_admitted(template, observed.container, refusal_of)
     refused = Check.refuse("admission of the recovery Pods", f"refused in a dry run: {refusal}", NOT_ADMITTED)
     return Judged(with_resources(resources), [refused] if refusal else [])

@@ -17,6 +17,7 @@ from replace_etcd.etcd.histories import EMPTY_REVISION
 from replace_etcd.etcd.running_member import printable_prefix
 from replace_etcd.etcd.sample import differences
 from replace_etcd.etcd.sample.reads import Compacted, Page, Readers
+from replace_etcd.kubernetes.objects import Pod
 from replace_etcd.kubernetes.shapes.pod_template import memory_limit
 from replace_etcd.models.hashes import DataComparison, Difference
 from replace_etcd.models.in_words import counted, size_in_words
@@ -58,10 +59,9 @@ async def compare_sample(
 
 
 async def _memory_limit_of(etcd: EtcdClient, place: Place, name: str) -> float:
-    pod = await etcd.tools.cluster.get(POD, name, place.user_cluster)
-    spec = (pod or {}).get("spec") or {}
-    own = [container for container in spec.get("containers") or [] if container["name"] == place.container]
-    return min(filter(None, map(memory_limit, [spec, *own])), default=math.inf)
+    pod = await etcd.tools.cluster.get(POD, name, place.user_cluster) or Pod()
+    limits = memory_limit(pod), memory_limit(pod.find_container(place.container))
+    return min(filter(None, limits), default=math.inf)
 
 
 class _Sample:

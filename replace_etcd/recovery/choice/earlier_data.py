@@ -5,7 +5,6 @@ from collections.abc import Mapping, Sequence
 from fnmatch import fnmatch
 from itertools import dropwhile
 
-from replace_etcd.cluster import Object
 from replace_etcd.diagnosis.causes.table import incident_of
 from replace_etcd.diagnosis.earlier_data import (
     BY_HAND,
@@ -21,9 +20,8 @@ from replace_etcd.diagnosis.never_formed import move_that_hides_data
 from replace_etcd.diagnosis.pending import edited_template
 from replace_etcd.diagnosis.repairs import cure_of_first_install
 from replace_etcd.etcd.quorum import quorum
-from replace_etcd.kubernetes.placement.scheduling import labels_of
+from replace_etcd.kubernetes.objects import Claim, PodTemplate
 from replace_etcd.kubernetes.pods.kept_data import ANY_KEPT
-from replace_etcd.kubernetes.pods.member_pods import claim_names
 from replace_etcd.kubernetes.shapes.pod_template import is_outside
 from replace_etcd.models.in_words import enumerated
 from replace_etcd.models.plan import Check, Judged
@@ -55,7 +53,7 @@ def directories_in_use(members: Sequence[RecoveryMember], own: RecoveryMember) -
 
 
 def check_earlier_data(
-    observed: Observation, repair: Repair, volumes: Mapping[str, Searched], claims: Sequence[Object] | None
+    observed: Observation, repair: Repair, volumes: Mapping[str, Searched], claims: Sequence[Claim] | None
 ) -> Judged[Repair]:
     """Judge the search. `claims` are all claims of the namespace; None if they may not be listed."""
     if not repair.has_no_data:
@@ -72,7 +70,7 @@ def check_earlier_data(
 
 
 def _check_formation(
-    observed: Observation, repair: Repair, volumes: Mapping[str, Searched], claims: Sequence[Object] | None
+    observed: Observation, repair: Repair, volumes: Mapping[str, Searched], claims: Sequence[Claim] | None
 ) -> list[Check]:
     on_volumes = [*_traces(volumes), *_unsearched(volumes)]
     elsewhere = [*earlier_volumes(observed), *_unused_claims(observed, claims or [])]
@@ -91,7 +89,7 @@ def _check_formation(
 
 
 def _check_return(
-    observed: Observation, moved: Moved, volumes: Mapping[str, Searched], claims: Sequence[Object]
+    observed: Observation, moved: Moved, volumes: Mapping[str, Searched], claims: Sequence[Claim]
 ) -> Check:
     """The earlier template may say `new`, with which a quorum of members without a log forms an empty cluster."""
     with_log = _with_log(observed, moved.template, volumes)
@@ -112,7 +110,9 @@ def _check_return(
     return Check.refuse(NAME, [why, *on_volumes, *elsewhere], question)
 
 
-def _with_log(observed: Observation, template: Object, volumes: Mapping[str, Searched]) -> dict[str, Place]:
+def _with_log(
+    observed: Observation, template: PodTemplate, volumes: Mapping[str, Searched]
+) -> dict[str, Place]:
     """Return the members that would find a log with this template."""
     places = {pod: place_under(observed, template, pod) for pod in volumes}
     return {
@@ -166,14 +166,13 @@ def _unsearched(volumes: Mapping[str, Searched]) -> list[str]:
     ]
 
 
-def _unused_claims(observed: Observation, claims: Sequence[Object]) -> list[str]:
+def _unused_claims(observed: Observation, claims: Sequence[Claim]) -> list[str]:
     """A claim has its pod's name at the end, and the labels of the selector, also after its template is renamed."""
-    selector = observed.stateful_set["spec"]["selector"].get("matchLabels") or {}
-    in_use = {name for member in observed.members for name in claim_names(observed.stateful_set, member.name)}
+    selector = observed.stateful_set.selector.labels
+    in_use = {name for member in observed.members for name in observed.stateful_set.claim_names(member.name)}
     return [
         f"claim {name} was made for this StatefulSet, and no member mounts it"
         for claim in claims
-        if (name := claim["metadata"]["name"]) not in in_use and claim["spec"].get("volumeName")
-        if name.rpartition("-")[0].endswith(f"-{observed.name}")
-        and selector.items() <= labels_of(claim).items()
+        if (name := claim.name) not in in_use and claim.volume_name
+        if name.rpartition("-")[0].endswith(f"-{observed.name}") and selector.items() <= claim.labels.items()
     ]

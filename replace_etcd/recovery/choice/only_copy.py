@@ -7,11 +7,11 @@ from contextlib import AsyncExitStack
 from functools import partial
 from typing import NamedTuple
 
-from replace_etcd.cluster import Object
 from replace_etcd.etcd.histories import Comparison, Relation, compare
 from replace_etcd.etcd.key_counts import KeyCounts, describe_data
 from replace_etcd.etcd.running_member import RunningMember
 from replace_etcd.etcd.survivors import Survivors, pods_of_survivors
+from replace_etcd.kubernetes.objects import Pod
 from replace_etcd.models.recovery import RecoveryMember, RecoveryTarget
 from replace_etcd.models.target import ReplacementTarget
 from replace_etcd.recovery.choice.examination import last_written
@@ -35,7 +35,7 @@ class Compared(NamedTuple):
     """Whether anything is worth keeping: a write, or a file that could not be read. Every intact entry was read."""
 
 
-async def compare_with_survivors(tools: Toolbox, target: ReplacementTarget, pod: Object) -> Compared:
+async def compare_with_survivors(tools: Toolbox, target: ReplacementTarget, pod: Pod) -> Compared:
     """Compare the volume that this Pod mounts with the survivors."""
     fields = target.model_dump(include={"user_cluster", "data_path", "log_path"})
     member = RecoveryMember.model_construct(pod=target.replica, **fields)

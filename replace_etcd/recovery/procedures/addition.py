@@ -2,7 +2,7 @@
 
 from dataclasses import replace
 
-from replace_etcd.cluster import NODE, Object
+from replace_etcd.cluster import NODE
 from replace_etcd.diagnosis import membership
 from replace_etcd.diagnosis.causes.table import incident_of
 from replace_etcd.diagnosis.etcd_start import check_etcd_start
@@ -21,6 +21,7 @@ from replace_etcd.etcd.etcdctl import (
 from replace_etcd.etcd.health import ClusterHealth
 from replace_etcd.etcd.histories import EMPTY_REVISION, Comparison, Relation
 from replace_etcd.kubernetes.kubectl_commands import kubectl
+from replace_etcd.kubernetes.objects import Pod
 from replace_etcd.kubernetes.ordinals import ordinal_of
 from replace_etcd.kubernetes.placement.scheduling import CORDON, untolerated_taints
 from replace_etcd.kubernetes.pods.new_pod import new_pod
@@ -63,9 +64,9 @@ async def plan_addition(tools: Toolbox, observed: Observation, request: Recovery
         cluster_id=following[voters[0]].cluster_id,
         voters=voters,
         departed=sorted(departed, key=ordinal_of),
-        update_strategy=observed.stateful_set["spec"]["updateStrategy"],
-        revision=observed.stateful_set["status"]["updateRevision"],
-        command=observed.container.get("command") or [],
+        update_strategy=observed.stateful_set.update_strategy.json,
+        revision=observed.stateful_set.update_revision or "",
+        command=observed.container.command,
         joined=joined,
         trusts_voters=request.source is not None,
     )
@@ -166,15 +167,15 @@ async def check_learners(
     return Judged(target.model_copy(update={"addition": addition, "clients": []}), [*checks, *of_scripts])
 
 
-async def check_taints(tools: Toolbox, pod: Object, name: str) -> list[Check]:
+async def check_taints(tools: Toolbox, pod: Pod, name: str) -> list[Check]:
     """The learner Pod bypasses the scheduler, but the own pod does not: a voter would be left without a pod."""
     try:
         node = await tools.cluster.get(NODE, name)
     except Forbidden:
         return []
-    if node is None or not (taints := [taint["key"] for taint in untolerated_taints(pod, node)]):
+    if node is None or not (taints := [taint.key for taint in untolerated_taints(pod, node)]):
         return []
-    evidence = f"the next pod {pod['metadata']['name']} does not tolerate {', '.join(taints)} on {name}"
+    evidence = f"the next pod {pod.name} does not tolerate {', '.join(taints)} on {name}"
     way_out = WayOut.of(
         f"let {name} accept the pod",
         *([kubectl("", "uncordon", name)] if CORDON in taints else []),

@@ -2,7 +2,7 @@
 
 from dataclasses import dataclass
 
-from replace_etcd.cluster import CLAIM, POD, STATEFUL_SET, Object, Patch
+from replace_etcd.cluster import CLAIM, POD, STATEFUL_SET, Patch
 from replace_etcd.errors import NotYet, PreconditionFailed
 from replace_etcd.etcd.client import EtcdClient, output_of
 from replace_etcd.etcd.etcdctl import NOBODY, MemberStatus, belongs_to, same_member
@@ -10,11 +10,11 @@ from replace_etcd.etcd.joining import NewMember
 from replace_etcd.etcd.serving import learner_pods_of
 from replace_etcd.kubernetes.edits import held_pod
 from replace_etcd.kubernetes.edits.patches import added, guarded_patch
-from replace_etcd.kubernetes.edits.stateful_set import on_delete_stays, pods_of, revision_of, would_restart
+from replace_etcd.kubernetes.edits.stateful_set import on_delete_stays, pods_of, would_restart
 from replace_etcd.kubernetes.kubectl_commands import set_strategy
+from replace_etcd.kubernetes.objects import Pod, PodTemplate, StatefulSet, UpdateStrategy
 from replace_etcd.kubernetes.pods import lifecycle
 from replace_etcd.kubernetes.pods.new_pod import new_pod
-from replace_etcd.kubernetes.shapes.pod_template import container_in, container_index
 from replace_etcd.kubernetes.waits import until_observed
 from replace_etcd.models.failure import Failure
 from replace_etcd.models.plan import Member
@@ -146,8 +146,8 @@ async def keep_stopped(tools: Toolbox, attempt: Attempt, target: RecoveryTarget,
     cluster, namespace = tools.cluster, target.user_cluster
     if (pod := await cluster.get(POD, name, namespace)) is None:
         found = await read_stateful_set(tools, target)
-        pod = new_pod(found, name)
-        pod["metadata"]["finalizers"], pod["spec"]["schedulerName"] = [held_pod.FINALIZER], "replace-etcd"
+        pod = new_pod(found, name).with_metadata({"finalizers": [held_pod.FINALIZER]})
+        pod = pod.with_spec({"schedulerName": "replace-etcd"})
         pod = await lifecycle.create(tools, attempt, pod)
         if not await has_claim(tools, target, name):
             await attempt.check_before_change()
@@ -162,32 +162,32 @@ async def undo_edits_of_release_0_3(
     """Restore the command and the update strategy, which that release edited; return what has to stay."""
     addition, place = addition_of(target), (STATEFUL_SET, target.stateful_set, target.user_cluster)
 
-    def is_edited(pod: Object) -> bool:
-        command = container_in(pod["spec"], target.container).get("command") or []
+    def is_edited(pod: PodTemplate) -> bool:
+        command = pod.container_spec(target.container).command
         return "replace-etcd-learner" in " ".join(command)
 
-    def with_command(found: Object | None) -> Patch:
-        if found is None or not is_edited(template := found["spec"]["template"]):
+    def with_command(found: StatefulSet | None) -> Patch:
+        if found is None or not is_edited(template := found.template):
             return []
-        path = f"/spec/template/spec/containers/{container_index(template['spec'], target.container)}/command"
+        path = f"/spec/template/spec/containers/{template.container_index(target.container)}/command"
         return [added(path, addition.command) if addition.command else {"op": "remove", "path": path}]
 
-    def with_revision(pod: Object | None) -> Patch:
-        is_due = pod is not None and is_edited(pod) and revision_of(pod) != addition.revision
+    def with_revision(pod: Pod | None) -> Patch:
+        is_due = pod is not None and is_edited(pod) and pod.revision != addition.revision
         return [added("/metadata/labels/controller-revision-hash", addition.revision)] if is_due else []
 
     found = await read_stateful_set(tools, target)
     strategy = addition.update_strategy
-    if found["spec"]["updateStrategy"] != ON_DELETE:
+    if found.update_strategy.json != ON_DELETE:
         return []
     found = await guarded_patch(tools, attempt, *place, change=with_command, found=found) or found
     found, outdated = await until_observed(tools, found, OBSERVED_SECONDS) or found, []
     for pod in await pods_of(tools, found):
-        name = pod["metadata"]["name"]
+        name = pod.name
         now = await guarded_patch(
             tools, attempt, POD, name, target.user_cluster, change=with_revision, found=pod
         )
-        if now and "deletionTimestamp" not in now["metadata"] and would_restart(now, found, strategy):
+        if now and not now.is_terminating and would_restart(now, found, UpdateStrategy(strategy)):
             outdated.append(name)
     if outdated:
         way_out = WayOut.of(

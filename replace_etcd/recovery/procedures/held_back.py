@@ -2,17 +2,16 @@
 
 from collections.abc import Collection, Mapping, Sequence
 
-from replace_etcd.cluster import Object
 from replace_etcd.etcd.quorum import quorum
-from replace_etcd.etcd.survivors import container_runs
 from replace_etcd.kubernetes.held_back_pods import held_back
+from replace_etcd.kubernetes.objects import Pod, StatefulSet
 from replace_etcd.models.data_volume import Claim
 from replace_etcd.models.recovery import Candidate, HeldBack, Reading, RecoveryTarget
 from replace_etcd.recovery.choice import ranking
 
 
 def pods_to_start(
-    target: RecoveryTarget, stateful_set: Object, pods: Mapping[str, Object], unsound: Collection[str]
+    target: RecoveryTarget, stateful_set: StatefulSet, pods: Mapping[str, Pod], unsound: Collection[str]
 ) -> HeldBack | None:
     """Return the held-back pods with sound data, if etcd has a quorum with them and nobody has to choose a history.
 
@@ -37,7 +36,7 @@ def pods_to_start(
         awaited=waiting[to_start[0]],
         sound=sorted(sound),
         doubtful_voters=[
-            name for name in others if logs_differ and container_runs(pods[name], target.container)
+            name for name in others if logs_differ and pods[name].container(target.container).is_running
         ],
     )
 

@@ -11,21 +11,14 @@ from collections.abc import AsyncIterator, Sequence
 from contextlib import asynccontextmanager, suppress
 from urllib.parse import urlsplit
 
-from replace_etcd.cluster import Object
 from replace_etcd.diagnosis.service import PEER_PORT
 from replace_etcd.errors import NotYet, PreconditionFailed, ReplacementError
+from replace_etcd.kubernetes.objects import ConfigMap, Container, EnvVar, NotFound, Pod, Volume, VolumeMount
 from replace_etcd.kubernetes.pods import lifecycle
 from replace_etcd.kubernetes.pods.new_pod import new_pod
 from replace_etcd.kubernetes.pods.utility_pod import DATA
 from replace_etcd.kubernetes.shapes.config_maps import spec_as_started
-from replace_etcd.kubernetes.shapes.pod_template import (
-    NotFound,
-    container_in,
-    expand,
-    is_switched_on,
-    mount_of_file,
-    option,
-)
+from replace_etcd.kubernetes.shapes.pod_template import expand, is_switched_on, mount_of_file, option
 from replace_etcd.models.recovery import RecoveryMember, RecoveryTarget
 from replace_etcd.observation.value import Observation
 from replace_etcd.record.fence import Attempt
@@ -76,50 +69,56 @@ def options_of_member(objects: Observation, member: RecoveryMember) -> dict[str,
     return options
 
 
-def peer_volumes(objects: Observation, member: RecoveryMember) -> list[tuple[Object, Object]]:
+def peer_volumes(objects: Observation, member: RecoveryMember) -> list[tuple[Volume, VolumeMount]]:
     """Return each volume with a file of the peers' TLS, and its mount; `NotFound` if no other Pod can mount it."""
     container = _container_of(objects, member)
-    volumes = {each["name"]: each for each in new_pod(objects.stateful_set, member.pod)["spec"]["volumes"]}
-    found = dict[str, tuple[Object, Object]]()
+    pod = new_pod(objects.stateful_set, member.pod)
+    found = dict[str, tuple[Volume, VolumeMount]]()
     for name, file in options_of_member(objects, member).items():
         mount = mount_of_file(container, file) if name in PEER_FILES else None
         if mount is None:  # not a file, or a file of the image
             continue
-        volume = volumes[mount["name"]]
-        if not any(kind in volume for kind in SHARED_SOURCES):
-            raise NotFound(f"{file} is in the volume {volume['name']}, which only the member's own pod has")
-        sub_path = expand(mount.get("subPathExpr", ""), container, member.pod, objects.namespace)
-        place = {"mountPath": mount["mountPath"], "subPath": sub_path or mount.get("subPath", "")}
-        renamed = {"name": f"peer-{volume['name']}"[:63].rstrip("-")}
-        found[mount["mountPath"]] = volume | renamed, place | renamed | {"readOnly": True}
+        volume = pod.volume(mount.name)
+        if volume.source_type not in SHARED_SOURCES:
+            raise NotFound(f"{file} is in the volume {volume.name}, which only the member's own pod has")
+        sub_path = expand(mount.sub_path_expression, container, member.pod, objects.namespace)
+        place = {"mountPath": mount.path, "subPath": sub_path or mount.sub_path}
+        renamed = {"name": f"peer-{volume.name}"[:63].rstrip("-")}
+        found[mount.path] = volume.with_fields(renamed), VolumeMount(place | renamed | {"readOnly": True})
     return list(found.values())
 
 
-def _container_of(objects: Observation, member: RecoveryMember) -> Object:
-    name = objects.container["name"]
+def _container_of(objects: Observation, member: RecoveryMember) -> Container:
+    name = objects.container.name
     pod = new_pod(objects.stateful_set, member.pod)
-    return container_in(spec_as_started(pod, name, objects.config_maps, member.pod), name)
+    return spec_as_started(pod, name, objects.config_maps, member.pod).container_spec(name)
 
 
 def maintenance_pod(
-    objects: Observation, target: RecoveryTarget, member: RecoveryMember, settings: Settings, record: Object
-) -> Object:
+    objects: Observation,
+    target: RecoveryTarget,
+    member: RecoveryMember,
+    settings: Settings,
+    record: ConfigMap,
+) -> Pod:
     """Return the member's recovery Pod, with the labels, the DNS name and the peer certificates of the member's pod."""
     own = new_pod(objects.stateful_set, member.pod)
-    pod = recovery_pod(target, member, own["spec"], settings, record)
-    for part in ("labels", "annotations"):
-        pod["metadata"][part] |= own["metadata"][part]
-    spec = pod["spec"]
-    spec |= {name: own["spec"][name] for name in ("hostname", "subdomain")}
-    spec["hostAliases"] = own["spec"].get("hostAliases") or []
-    spec["nodeName"] = member.node  # past the scheduler, because the stopped pod may repel these labels
+    pod = recovery_pod(target, member, own, settings, record)
+    metadata = {"labels": pod.labels | own.labels, "annotations": pod.annotations | own.annotations}
     volumes = peer_volumes(objects, member)
-    spec["volumes"] += {volume["name"]: volume for volume, _ in volumes}.values()
-    etcd = container_in(spec, ETCD)
+    distinct = {volume.name: volume for volume, _ in volumes}.values()
+    spec = {
+        **own.spec_fields("hostname", "subdomain"),
+        "hostAliases": [alias.json for alias in own.host_aliases],
+        "nodeName": member.node,  # past the scheduler, because the stopped pod may repel these labels
+        "volumes": [volume.json for volume in (*pod.volumes, *distinct)],
+    }
     # A copy must not reach its peers, but a member must. A flag would conflict with an image that sets this variable.
-    etcd["env"] = [{"name": "ETCD_DATA_DIR", "value": posixpath.normpath(f"{DATA}/{member.data_path}")}]
-    etcd["volumeMounts"] = [*etcd["volumeMounts"], *(mount for _, mount in volumes)]
-    return pod
+    directory = EnvVar({"name": "ETCD_DATA_DIR", "value": posixpath.normpath(f"{DATA}/{member.data_path}")})
+    etcd = pod.container_spec(ETCD).with_env([directory])
+    for _, mount in volumes:
+        etcd = etcd.with_mount(mount.json)
+    return pod.with_metadata(metadata).with_spec(spec).with_container(etcd)
 
 
 class MaintainedMember(OpenedCopy):

@@ -3,13 +3,13 @@
 import math
 from collections.abc import Awaitable, Callable, Sequence
 
-from replace_etcd.cluster import Object
 from replace_etcd.diagnosis.changes import as_quantity
 from replace_etcd.diagnosis.pending import edited_template
 from replace_etcd.diagnosis.repair import as_changed, for_the_owner
+from replace_etcd.kubernetes.objects import Node
 from replace_etcd.kubernetes.quantity import quantity
 from replace_etcd.kubernetes.shapes.pod_template import memory_limit
-from replace_etcd.kubernetes.shapes.template_edits import differences, value_at
+from replace_etcd.kubernetes.shapes.template_edits import differences
 from replace_etcd.models.plan import Check, Judged
 from replace_etcd.models.repair import Edit, Repair
 from replace_etcd.observation.value import Observation
@@ -21,7 +21,7 @@ FACTORS = (16, 8, 4, 2, 1.5, 1.25)
 async def with_limit_that_fits(
     observed: Observation,
     repair: Repair,
-    nodes: Sequence[Object],
+    nodes: Sequence[Node],
     why_refused: Callable[[Sequence[Edit]], Awaitable[str]],
 ) -> Judged[Repair]:
     """Return the repair with the highest limit that every member can get, or a refusal if no increase fits."""
@@ -49,21 +49,17 @@ async def with_limit_that_fits(
     return Judged(repair, [Check.refuse("memory limit", evidence, remedy)])
 
 
-def _least_allocatable(observed: Observation, nodes: Sequence[Object]) -> float:
+def _least_allocatable(observed: Observation, nodes: Sequence[Node]) -> float:
     """The scheduler ignores limits, but with a higher limit etcd could exhaust its node."""
-    used = {pod["spec"].get("nodeName") for pod in observed.pods.values()}
-    sizes = [
-        value_at(node, ["status", "allocatable", "memory"])
-        for node in nodes
-        if node["metadata"]["name"] in used
-    ]
+    used = {pod.node_name for pod in observed.pods.values()}
+    sizes = [node.allocatable.get("memory") for node in nodes if node.name in used]
     return min((float(quantity(size)) for size in sizes if size), default=math.inf)
 
 
 def _with_limit(observed: Observation, repair: Repair, wanted: str, limit: str) -> Repair:
-    path = ["spec", "containers", observed.container["name"], "resources", "limits", "memory"]
+    path = ["spec", "containers", observed.container.name, "resources", "limits", "memory"]
     edited = edited_template(observed, [*repair.edits, Edit(path=path, after=limit)])
-    edits = differences(observed.stateful_set["spec"]["template"], edited)
+    edits = differences(observed.stateful_set.template.json, edited.json)
     edits += [edit for edit in repair.edits if edit.config_map]
     lower = repair.model_copy(
         update={"edits": edits, "sentence": f"{repair.sentence}; {limit} fits instead of {wanted}"}

@@ -12,10 +12,10 @@ from collections.abc import Iterable, Mapping
 from dataclasses import dataclass, field
 from urllib.parse import urlsplit
 
-from replace_etcd.cluster import Object
 from replace_etcd.etcd.command_results import denial_in
 from replace_etcd.etcd.etcdctl import is_address
 from replace_etcd.etcd.quorum import quorum
+from replace_etcd.kubernetes.objects import Container, StatefulSet
 from replace_etcd.kubernetes.shapes.etcdctl_access import credentials_of
 from replace_etcd.kubernetes.shapes.root_password import may_have_password, password_source
 from replace_etcd.models.commands import ours
@@ -96,7 +96,7 @@ def plan_password_change(
         evidence = f"the pods have a password of their own, which may differ from that of Secret {secret}"
         return Judged(None, [Check.refuse(CHECK, evidence, "start again without --client-secret")])
     if may_have_password(observed.container):
-        source = password_source(observed.stateful_set["spec"]["template"]["spec"], observed.container)
+        source = password_source(observed.stateful_set.template, observed.container)
         return Judged(PasswordChange(source=source, is_denied=is_denied), [])
     # Since etcd 3.5.32 and 3.6.12 a member gives its status to the user of any certificate, and only its hash to root.
     wants_root = observed.health.denied or denial_in(observed.majority.why_no_hashes)
@@ -111,7 +111,7 @@ def plan_password_change(
 
 
 def choose_way(
-    target: RecoveryTarget, container: Object, logins: Logins, *, can_stop_in_place: bool
+    target: RecoveryTarget, container: Container, logins: Logins, *, can_stop_in_place: bool
 ) -> PasswordChange:
     """Return the change with the least interruption, for an etcd of which a majority rejects the password."""
     change = PasswordChange(
@@ -134,14 +134,14 @@ def choose_way(
     return change.model_copy(update={"stopped": spare[-1:] if stops_one else target.member_pods})
 
 
-def may_be_killed(container: Object) -> bool:
+def may_be_killed(container: Container) -> bool:
     """Whether a probe that restarts the container runs a command, which may log in."""
-    return any("exec" in (container.get(probe) or {}) for probe in ("livenessProbe", "startupProbe"))
+    return container.liveness_probe.runs_command or container.startup_probe.runs_command
 
 
-def foreign_peers(stateful_set: Object, target: RecoveryTarget, listed: Iterable[str]) -> list[str]:
+def foreign_peers(stateful_set: StatefulSet, target: RecoveryTarget, listed: Iterable[str]) -> list[str]:
     """Return the peer URLs that are not of this StatefulSet, as in the copy of a volume of another etcd."""
-    service = stateful_set["spec"].get("serviceName", "")
+    service = stateful_set.service_name
     stated = {url for member in target.members for url in member.peer_url.split(",")}
 
     def is_own(url: str) -> bool:

@@ -83,7 +83,7 @@ async def check_repair(tools: Toolbox, observed: Observation, repair: Repair) ->
     edits = [*repair.edits, *(repair.space.edits if repair.space else [])]
     needed = [("patch", "configmaps", each.config_map) for each in edits if each.config_map]
     if repair.service:
-        service = observed.stateful_set["spec"]["serviceName"]
+        service = observed.stateful_set.service_name
         needed.append(
             ("create", "services", "") if observed.service is None else ("patch", "services", service)
         )

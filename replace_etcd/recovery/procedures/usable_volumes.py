@@ -3,7 +3,7 @@
 from collections.abc import Mapping, Sequence
 
 from replace_etcd.cluster import CLAIM
-from replace_etcd.kubernetes.shapes.pod_template import NotFound
+from replace_etcd.kubernetes.objects import NotFound
 from replace_etcd.models.data_volume import Claim
 from replace_etcd.models.plan import Check, Judged, any_refusal
 from replace_etcd.models.recovery import RecoveryTarget
@@ -66,7 +66,7 @@ async def with_usable_volumes(
             checks.append(Check.refuse("volumes", evidence, repair))
             continue
         checks.append(Check.warn("volumes", evidence, "repair that volume first if you can"))
-        kept = {"claim_uid": claim["metadata"]["uid"], "volume_to_keep": claim["spec"].get("volumeName", "")}
+        kept = {"claim_uid": claim.uid, "volume_to_keep": claim.volume_name}
         renewed = member.model_copy(update=WITHOUT_VOLUME | kept | {"volume_problem": why})
         target = target.with_members([renewed]).model_copy(update={"keeps_pods": False})
     if any(problems.values()) and not any_refusal(checks):

@@ -4,18 +4,17 @@ The image is the only field of a container that may change. With an invalid name
 container, contacts no registry, and keeps the pod's volumes.
 """
 
-import copy
 from contextlib import suppress
 from functools import partial
 
-from replace_etcd.cluster import POD, Object, Patch
+from replace_etcd.cluster import POD, Patch
 from replace_etcd.errors import Conflict, NotYet
 from replace_etcd.kubernetes.edits.patches import guarded_patch, replaced
 from replace_etcd.kubernetes.edits.stateful_set import pods_of
+from replace_etcd.kubernetes.objects import Pod, StatefulSet
 from replace_etcd.kubernetes.pods import lifecycle
 from replace_etcd.kubernetes.pods.lifecycle import GONE_SECONDS, NOT_PULLED
 from replace_etcd.kubernetes.pods.new_pod import new_pod
-from replace_etcd.kubernetes.shapes.pod_template import container_index
 from replace_etcd.kubernetes.waits import wait_for
 from replace_etcd.models.recovery import RecoveryMember, RecoveryTarget
 from replace_etcd.record.fence import Attempt
@@ -39,7 +38,7 @@ async def stop(
 
     async def stop_one(member: RecoveryMember) -> None:
         pod = await tools.cluster.get(POD, member.pod, namespace)
-        is_on_lost_node = pod and member.lost_node and pod["spec"].get("nodeName") == member.lost_node.name
+        is_on_lost_node = pod and member.lost_node and pod.node_name == member.lost_node.name
         if pod and member.needs_volume and (is_on_lost_node or is_over(pod)):
             await lifecycle.delete(tools, attempt, pod, grace=0)
             pod = None
@@ -76,30 +75,27 @@ async def is_stopped(tools: Toolbox, target: RecoveryTarget, pod: str) -> bool:
 async def not_stopped(tools: Toolbox, target: RecoveryTarget) -> list[str]:
     """Return the pods in which etcd runs, or could start."""
     pods = await pods_of(tools, await read_stateful_set(tools, target))
-    return [pod["metadata"]["name"] for pod in pods if not _has_stopped(target.container, pod)]
+    return [pod.name for pod in pods if not _has_stopped(target.container, pod)]
 
 
-def stopped_pod(stateful_set: Object, target: RecoveryTarget, member: RecoveryMember) -> Object:
+def stopped_pod(stateful_set: StatefulSet, target: RecoveryTarget, member: RecoveryMember) -> Pod:
     """Return the member's pod as its controller would create it, but with etcd stopped."""
-    pod = copy.deepcopy(new_pod(stateful_set, member.pod))
-    pod["spec"]["containers"][container_index(pod["spec"], target.container)]["image"] += (
-        target.stop_suffix or STOPPED
-    )
-    return pod
+    pod = new_pod(stateful_set, member.pod)
+    etcd = pod.container_spec(target.container)
+    return pod.with_container(etcd.with_fields({"image": etcd.image + (target.stop_suffix or STOPPED)}))
 
 
-def _image_patch(container: str, suffix: str, pod: Object | None) -> Patch:
+def _image_patch(container: str, suffix: str, pod: Pod | None) -> Patch:
     if pod is None:
         return []
-    index = container_index(pod["spec"], container)
-    image = pod["spec"]["containers"][index]["image"]
+    index = pod.container_index(container)
+    image = pod.containers[index].image
     wanted = image.removesuffix(STOPPED).removesuffix(UNKNOWN_DIGEST) + suffix
     return [] if image == wanted else [replaced(f"/spec/containers/{index}/image", wanted)]
 
 
-def _has_stopped(container: str, pod: Object | None) -> bool:
+def _has_stopped(container: str, pod: Pod | None) -> bool:
     """The kubelet alternates between its complaint about the name and its back-off."""
-    statuses = ((pod or {}).get("status") or {}).get("containerStatuses") or []
-    states = [each["state"] for each in statuses if each["name"] == container]
-    reasons = [(state.get("waiting") or {}).get("reason") for state in states]
-    return bool(reasons and reasons[0] in WAITING and _image_patch(container, "", pod))
+    return bool(
+        pod and pod.container(container).waiting.reason in WAITING and _image_patch(container, "", pod)
+    )

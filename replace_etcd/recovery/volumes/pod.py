@@ -6,9 +6,8 @@ only the release that will run on the data may open and restore the data.
 
 from urllib.parse import urlsplit
 
-from replace_etcd.cluster import Object
 from replace_etcd.etcd.etcdctl import is_address
-from replace_etcd.kubernetes.placement.resources import has_ended
+from replace_etcd.kubernetes.objects import ConfigMap, Object, Pod, PodTemplate, Resource, StatefulSet, Volume
 from replace_etcd.kubernetes.placement.scheduling import HOSTNAME
 from replace_etcd.kubernetes.pods.new_pod import new_pod
 from replace_etcd.kubernetes.pods.utility_pod import (
@@ -59,52 +58,55 @@ def source_for_repair(member: RecoveryMember, settings: Settings) -> Object:
     return {"emptyDir": {}} if is_out_of_reach else volume_source(member, settings)
 
 
-def is_over(pod: Object) -> bool:
+def is_over(pod: Pod) -> bool:
     """Whether the pod terminates or has ended, so that it never runs again."""
-    return "deletionTimestamp" in pod["metadata"] or has_ended(pod)
+    return pod.is_terminating or pod.has_ended
 
 
-def owner_of(found: Object) -> Object:
+def owner_of(found: Resource) -> Object:
     """Return the reference that makes an object the controller of a pod."""
-    kind = {key: found[key] for key in ("apiVersion", "kind")}
-    return {**kind, "name": found["metadata"]["name"], "uid": found["metadata"]["uid"], "controller": True}
+    kind = {"apiVersion": found.api_version, "kind": found.kind}
+    return {**kind, "name": found.name, "uid": found.uid, "controller": True}
 
 
 def recovery_pod(
     target: RecoveryTarget,
     member: RecoveryMember,
-    template: Object,
+    template: PodTemplate,
     settings: Settings,
-    record: Object,
+    record: ConfigMap,
     *,
     source: Object | None = None,
-) -> Object:
+) -> Pod:
     """Return the Pod for one member's volume. The record owns the Pod, so that Kubernetes deletes both together."""
-    etcd = next(each for each in template["containers"] if each["name"] == target.container)
+    etcd = template.container_spec(target.container)
     mounts = [{"name": "data", "mountPath": DATA}, {"name": "snapshot", "mountPath": SCRATCH}]
     common = common_container_fields(target, settings)
     has_root_certificate = target.client_secret and not target.client_password_key
+    login = [] if has_root_certificate else [*login_variables(etcd), *credentials_of_client(target)]
+    architecture = variables_named(etcd, "ETCD_UNSUPPORTED_ARCH")  # 3.4 needs it on arm64
     shell = common | {
         "name": SHELL,
-        "env": [] if has_root_certificate else [*login_variables(etcd), *credentials_of_client(target)],
+        "env": [variable.json for variable in login],
         "volumeMounts": [*mounts, *certificate_mounts(target, settings)],
     }
     own_image = common | {
         "name": ETCD,
-        "image": _image_after_repair(target, etcd["image"]),
-        "imagePullPolicy": etcd.get("imagePullPolicy", "IfNotPresent"),
-        "securityContext": etcd.get("securityContext") or {},  # the restored files belong to etcd's own user
+        "image": _image_after_repair(target, etcd.image),
+        "imagePullPolicy": etcd.image_pull_policy or "IfNotPresent",
+        "securityContext": etcd.security_context.json,  # the restored files belong to etcd's own user
         "command": IDLE,
-        "env": [*variables_named(etcd, "ETCD_UNSUPPORTED_ARCH"), *NO_PEERS],  # 3.4 needs it on arm64
+        "env": [*(variable.json for variable in architecture), *NO_PEERS],
         "volumeMounts": mounts,
         "resources": target.etcd_resources,
     }
     del own_image["readinessProbe"]  # etcd's image may have no shell
     data = {"name": "data", **(source or volume_source(member, settings))}
     volumes = [data, {"name": "snapshot", "emptyDir": {}}]
+    volumes += [_optional_if_of_root(Volume(volume)).json for volume in certificate_sources(target)]
     spec = {
         "containers": [shell, own_image],
-        "volumes": [*volumes, *map(_optional_if_of_root, certificate_sources(target))],
+        "volumes": volumes,
         "hostAliases": _host_aliases(target),
         "tolerations": tolerations_of(target),
         "enableServiceLinks": False,  # a Service called etcd would set variables that etcd reads
@@ -121,23 +123,20 @@ def _image_after_repair(target: RecoveryTarget, image: str) -> str:
     return next((edit.after for edit in edits if edit.path[-1] == "image" and edit.before == image), image)
 
 
-def member_pod(stateful_set: Object, member: RecoveryMember, record: Object) -> Object:
+def member_pod(stateful_set: StatefulSet, member: RecoveryMember, record: ConfigMap) -> Pod:
     """Return the member's pod as its controller would create it, but on the node of its volume and owned by the record.
 
     Under `OrderedReady` the controller would create only the first pod, which may never be Ready without the others.
     """
-    pod = turned_off(new_pod(stateful_set, member.pod))
-    pod["metadata"]["ownerReferences"] = [owner_of(record)]
-    if member.node:
-        pod["spec"]["nodeName"] = member.node
-    return pod
+    pod = turned_off(new_pod(stateful_set, member.pod)).with_metadata({"ownerReferences": [owner_of(record)]})
+    return pod.with_spec({"nodeName": member.node}) if member.node else pod
 
 
-def _optional_if_of_root(volume: Object) -> Object:
+def _optional_if_of_root(volume: Volume) -> Volume:
     """Root's Secret need not exist: whether authentication is on shows only in the data."""
-    if volume["name"] != CLIENT_VOLUME:
+    if volume.name != CLIENT_VOLUME:
         return volume
-    return volume | {"secret": volume["secret"] | {"optional": True}}
+    return volume.with_fields({"secret": volume.secret.json | {"optional": True}})
 
 
 def _host_aliases(target: RecoveryTarget) -> list[Object]:
@@ -151,18 +150,16 @@ def _host_aliases(target: RecoveryTarget) -> list[Object]:
     return aliases
 
 
-def _like_etcd(target: RecoveryTarget, template: Object) -> Object:
+def _like_etcd(target: RecoveryTarget, template: PodTemplate) -> Object:
     """Return the scheduling fields for a volume without a node. The member will start where this Pod runs."""
-    affinity = template.get("affinity") or {}
+    affinity = template.affinity
     others = {"labelSelector": {"matchLabels": {LABEL: target.stateful_set}}}
-    terms = (affinity.get("podAntiAffinity") or {}).get(REQUIRED) or []
     apart = {
-        REQUIRED: [others | {"topologyKey": term["topologyKey"]} for term in terms],
+        REQUIRED: [others | {"topologyKey": term.topology_key} for term in affinity.excluded_pods],
         PREFERRED: [{"weight": 100, "podAffinityTerm": others | {"topologyKey": HOSTNAME}}],
     }
-    nodes = {"nodeAffinity": affinity["nodeAffinity"]} if "nodeAffinity" in affinity else {}
     return {
-        "nodeSelector": template.get("nodeSelector") or {},
-        "affinity": nodes | {"podAntiAffinity": apart},
+        "nodeSelector": template.node_selector,
+        "affinity": affinity.only("nodeAffinity") | {"podAntiAffinity": apart},
         "tolerations": target.tolerations,
     }

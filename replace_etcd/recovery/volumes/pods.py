@@ -5,20 +5,13 @@ from contextlib import asynccontextmanager, suppress
 
 from temporalio import activity
 
-from replace_etcd.cluster import CLAIM, POD, AdminCluster, Object
+from replace_etcd.cluster import CLAIM, POD, AdminCluster
 from replace_etcd.diagnosis.quoting import quoted
-from replace_etcd.errors import (
-    CommandFailed,
-    NoProgress,
-    NotStarted,
-    NotYet,
-    SnapshotDamaged,
-)
-from replace_etcd.kubernetes.placement.scheduling import labels_of
+from replace_etcd.errors import CommandFailed, NoProgress, NotStarted, NotYet, SnapshotDamaged
+from replace_etcd.kubernetes.objects import Object, Pod
 from replace_etcd.kubernetes.pods import lifecycle
 from replace_etcd.kubernetes.pods.utility_pod import has_started
 from replace_etcd.kubernetes.shapes.charts import MOVED, successor_of
-from replace_etcd.kubernetes.shapes.pod_template import container_in
 from replace_etcd.models.data_volume import Claim
 from replace_etcd.models.failure import Failure
 from replace_etcd.models.recovery import RecoveryMember, RecoveryTarget
@@ -50,7 +43,7 @@ class CannotMount(NoProgress, released_as="NoProgress"):
 
 
 class _NotPulled(NoProgress, released_as="NoProgress"):
-    def __init__(self, failure: Failure, pod: Object) -> None:
+    def __init__(self, failure: Failure, pod: Pod) -> None:
         super().__init__(failure)
         self.pod = pod
 
@@ -77,17 +70,17 @@ async def mount(
     source = source or (
         {"emptyDir": {}} if before_stop and member.is_exclusive else volume_source(member, tools.settings)
     )
-    is_stranded = bool(found and member.lost_node and found["spec"].get("nodeName") == member.lost_node.name)
+    is_stranded = bool(found and member.lost_node and found.node_name == member.lost_node.name)
     if found is not None and (is_stranded or not _can_be_used(found, source)):
-        if LABEL not in labels_of(found):
+        if LABEL not in found.labels:
             raise NoProgress(
                 f"there is a pod {name} that replace-etcd did not create", remedies=[WayOut.of("delete it")]
             )
         await lifecycle.delete(tools, attempt, found, grace=0 if is_stranded else None)
         found = None
 
-    async def create(image: str = target.utility_image) -> Object:
-        template = (await read_stateful_set(tools, target))["spec"]["template"]["spec"]
+    async def create(image: str = target.utility_image) -> Pod:
+        template = (await read_stateful_set(tools, target)).template
         record, _ = await attempt.read()
         wanted = target.model_copy(update={"utility_image": image})
         if before_stop:
@@ -103,13 +96,13 @@ async def mount(
             found = await _with_image_of_etcd(tools, attempt, member, error.pod, create)
             if found is None:
                 raise NoProgress(_with_successor(error)) from error
-    member = member.model_copy(update={"node": found["spec"]["nodeName"]})
+    member = member.model_copy(update={"node": found.node_name})
     return MemberVolume(tools, target, member, found, has_data="emptyDir" not in source)
 
 
 def _with_successor(error: _NotPulled) -> Failure:
     """No member's pod has met the missing image yet, so no diagnosis offers the repair."""
-    successor = successor_of(container_in(error.pod["spec"], ETCD)["image"], str(error))
+    successor = successor_of(error.pod.container_spec(ETCD).image, str(error))
     sentence = f"{MOVED}: under updateStrategy OnDelete, set the image to {successor}; then diagnose again"
     return error.failure.with_remedies(WayOut.of(sentence)) if successor else error.failure
 
@@ -117,7 +110,7 @@ def _with_successor(error: _NotPulled) -> Failure:
 async def _with_present_addresses(cluster: AdminCluster, target: RecoveryTarget) -> RecoveryTarget:
     """The Pod reaches the running members by their addresses, and a restarted pod has a new address."""
     pods = await gather(*(cluster.get(POD, each.pod, target.user_cluster) for each in target.members))
-    addresses = [((pod or {}).get("status") or {}).get("podIP", "") for pod in pods]
+    addresses = [pod.ip if pod else "" for pod in pods]
     members = zip(target.members, addresses, strict=True)
     return target.with_members([each.model_copy(update={"pod_ip": address}) for each, address in members])
 
@@ -126,19 +119,17 @@ async def _with_image_of_etcd(
     tools: Toolbox,
     attempt: Attempt,
     member: RecoveryMember,
-    failed: Object,
-    create: Callable[[str], Awaitable[Object]],
-) -> Object | None:
+    failed: Pod,
+    create: Callable[[str], Awaitable[Pod]],
+) -> Pod | None:
     """While no member runs, the plan cannot know whether etcd's image has the tools. None if that image lacks any."""
-    if container_in(failed["spec"], SHELL)["image"] != PUBLIC_UTILITY_IMAGE:
+    if failed.container_spec(SHELL).image != PUBLIC_UTILITY_IMAGE:
         return None
     await lifecycle.delete(tools, attempt, failed, grace=0)
-    pod = await create(container_in(failed["spec"], ETCD)["image"])
+    pod = await create(failed.container_spec(ETCD).image)
     with suppress(NoProgress):
         pod = await until_ready(tools, pod, member)
-        if await has_utility_tools(
-            tools.cluster, pod["metadata"]["namespace"], pod["metadata"]["name"], SHELL
-        ):
+        if await has_utility_tools(tools.cluster, pod.namespace, pod.name, SHELL):
             return pod
     await lifecycle.delete(tools, attempt, pod, grace=0)
     return None
@@ -147,23 +138,22 @@ async def _with_image_of_etcd(
 async def with_its_pod(cluster: AdminCluster, member: RecoveryMember, namespace: str) -> RecoveryMember:
     """An `emptyDir` is that of the pod that exists now."""
     pod = await cluster.get(POD, member.pod, namespace)
-    if pod is None or not pod["spec"].get("nodeName"):
+    if pod is None or not pod.node_name:
         raise NoProgress(f"pod {member.pod} is on no node, so there is no {member.volume}")
-    return member.model_copy(update={"pod_uid": pod["metadata"]["uid"], "node": pod["spec"]["nodeName"]})
+    return member.model_copy(update={"pod_uid": pod.uid, "node": pod.node_name})
 
 
-def _can_be_used(pod: Object, volume: Object) -> bool:
+def _can_be_used(pod: Pod, volume: Object) -> bool:
     ((kind, source),) = volume.items()
-    # A webhook may put its own volumes first.
-    mounted = next((each.get(kind) for each in pod["spec"]["volumes"] if each["name"] == "data"), None)
+    mounted = pod.volume("data").json.get(kind)  # by name, because a webhook may put its own volumes first
     has_volume = mounted is not None and all(mounted.get(key, "") == value for key, value in source.items())
-    is_placed = "nodeName" in pod["spec"]  # an unscheduled Pod may wait for the node of a former volume
-    return LABEL in labels_of(pod) and has_volume and is_placed and not is_over(pod)
+    is_placed = bool(pod.node_name)  # an unscheduled Pod may wait for the node of a former volume
+    return LABEL in pod.labels and has_volume and is_placed and not is_over(pod)
 
 
-async def until_ready(tools: Toolbox, pod: Object, member: RecoveryMember) -> Object:
+async def until_ready(tools: Toolbox, pod: Pod, member: RecoveryMember) -> Pod:
     """Return a Pod of ours once it has mounted the member's volume and runs; otherwise raise with the reason."""
-    name, goal, why = pod["metadata"]["name"], f"has mounted {member.volume}", Failure(cause="")
+    name, goal, why = pod.name, f"has mounted {member.volume}", Failure(cause="")
     # Kubernetes detaches a volume from a lost node after six minutes.
     for seconds, reasons in (
         (MOUNT_SECONDS, ("FailedMount",)),
@@ -172,7 +162,7 @@ async def until_ready(tools: Toolbox, pod: Object, member: RecoveryMember) -> Ob
         try:
             pod = await lifecycle.until(tools, pod, lifecycle.has_started_or_failed, goal, seconds)
         except NotYet as error:
-            if await tools.cluster.get(POD, name, pod["metadata"]["namespace"]) is None:
+            if await tools.cluster.get(POD, name, pod.namespace) is None:
                 raise
             if said := await _why_not_mounted(tools, pod, member, reasons):
                 raise CannotMount(f"pod {name} cannot mount it ({quoted(said)})") from error
@@ -187,25 +177,23 @@ async def until_ready(tools: Toolbox, pod: Object, member: RecoveryMember) -> Ob
     raise NoProgress(why.prefixed(f"pod {name} does not start"))
 
 
-async def _why_not_mounted(
-    tools: Toolbox, pod: Object, member: RecoveryMember, reasons: tuple[str, ...]
-) -> str:
+async def _why_not_mounted(tools: Toolbox, pod: Pod, member: RecoveryMember, reasons: tuple[str, ...]) -> str:
     """Return the kubelet's words about the member's claim. A missing Secret has the same reason, but not that name.
 
     The kubelet tries a volume for one pod at a time, so the member's pod may have the only event.
     """
-    cluster, namespace = tools.cluster, pod["metadata"]["namespace"]
+    cluster, namespace = tools.cluster, pod.namespace
     claim = (
         await cluster.get(CLAIM, member.volume.name, namespace) if isinstance(member.volume, Claim) else None
     )
-    if not (volume := claim and claim["spec"].get("volumeName")):
+    if not (volume := claim and claim.volume_name):
         return ""
     own = await cluster.get(POD, member.pod, namespace)
-    is_waiting = own is not None and own["status"]["phase"] == "Pending" and not own["status"].get("podIP")
+    is_waiting = own is not None and own.phase == "Pending" and not own.ip
     events = await lifecycle.events_of(tools, own) if own and is_waiting else []
     events += await lifecycle.events_of(tools, pod)
-    said = [each["message"] for each in events if each.get("reason") in reasons]
-    return next((each for each in reversed(said) if f'"{volume}"' in each), "")
+    said = [event.message for event in events if event.reason in reasons]
+    return next((message for message in reversed(said) if f'"{volume}"' in message), "")
 
 
 @asynccontextmanager

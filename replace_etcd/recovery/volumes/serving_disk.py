@@ -3,12 +3,12 @@
 from dataclasses import dataclass
 from functools import partial
 
-from replace_etcd.cluster import AdminCluster, Object
+from replace_etcd.cluster import AdminCluster
 from replace_etcd.errors import NotSent
 from replace_etcd.etcd.command_results import answer_of
+from replace_etcd.kubernetes.objects import NotFound, Pod
 from replace_etcd.kubernetes.pods.utility_pod import DATA
 from replace_etcd.kubernetes.shapes.data_directory import data_directory_in_container
-from replace_etcd.kubernetes.shapes.pod_template import NotFound
 from replace_etcd.models.data_volume import EmptyDir
 from replace_etcd.recovery.volumes.pod import SHELL
 from replace_etcd.recovery.volumes.volume import MemberVolume
@@ -39,7 +39,7 @@ class ServingDisk:
 
     cluster: AdminCluster
     volume: MemberVolume
-    pod: Object
+    pod: Pod
     container: str
 
     async def why_no_room(self, size: int) -> str:
@@ -64,7 +64,7 @@ class ServingDisk:
         """A Pod without the data has an `emptyDir`, which shares its disk with each plain `emptyDir` of the node."""
         own = self.volume.member.volume
         return self.volume.has_data or (
-            isinstance(own, EmptyDir) and {"name": own.name, "emptyDir": {}} in self.pod["spec"]["volumes"]
+            isinstance(own, EmptyDir) and self.pod.volume(own.name).json == {"name": own.name, "emptyDir": {}}
         )
 
     async def _free_bytes(self) -> int | None:
@@ -79,7 +79,7 @@ class ServingDisk:
 
     async def _in_own_pod(self, *words: str) -> str:
         """Run a command on the data directory, and return its output; empty if it fails, as in an image without it."""
-        place = self.pod["metadata"]["namespace"], self.pod["metadata"]["name"], self.container
+        place = self.pod.namespace, self.pod.name, self.container
         try:
             command = [*words, data_directory_in_container(self.pod, self.container)]
         except NotFound:  # only a ConfigMap names the directory

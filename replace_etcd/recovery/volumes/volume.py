@@ -14,12 +14,13 @@ from functools import partial
 from pathlib import Path
 from typing import IO, Self
 
-from replace_etcd.cluster import CommandResult, Object, Sink
+from replace_etcd.cluster import CommandResult, Sink
 from replace_etcd.diagnosis.etcd_log import last_error, last_lines
 from replace_etcd.diagnosis.quoting import quoted
 from replace_etcd.errors import CommandFailed, NotStarted, OutcomeUnknown, PreconditionFailed
 from replace_etcd.etcd.client import output_of
 from replace_etcd.etcd.etcdctl import ENDPOINT_STATUS, etcdctl
+from replace_etcd.kubernetes.objects import Pod
 from replace_etcd.kubernetes.placement.resources import demands
 from replace_etcd.kubernetes.pods import kept_data
 from replace_etcd.kubernetes.pods.utility_pod import DATA, SCRATCH, access_in_utility_pod
@@ -190,12 +191,12 @@ class MemberVolume:
         tools: Toolbox,
         target: RecoveryTarget,
         member: RecoveryMember,
-        pod: Object | None = None,
+        pod: Pod | None = None,
         *,
         has_data: bool = True,
     ) -> None:
-        self.address: str = pod["status"].get("podIP", "") if pod else ""
-        self.has_host_network = bool(pod and pod["spec"].get("hostNetwork"))
+        self.address = pod.ip if pod else ""
+        self.has_host_network = bool(pod and pod.uses_host_network)
         self.has_data = has_data
         """False while the recovery Pod has an empty directory in place of a volume that is in use."""
         self._scratch_limit = int(demands(pod, "limits").get("ephemeral-storage", 0)) if pod else 0
@@ -205,10 +206,10 @@ class MemberVolume:
         """By path, the worker's copies of log files, so that their requests need not travel again."""
         self._settings = tools.settings
         self._cluster, self._target, self.member = tools.cluster, target, member
-        name = pod["metadata"]["name"] if pod else recovery_pod_name(member, tools.settings)
+        name = pod.name if pod else recovery_pod_name(member, tools.settings)
         self._place = (target.user_cluster, name)
         self.pod_name = name
-        self.pod_uid: str = pod["metadata"].get("uid", "") if pod else ""
+        self.pod_uid = pod.uid if pod else ""
         self.name = member.pod
         """The name of the data in `data` and `log`: the pod, or `POD/DIRECTORY` for data that a run has kept."""
         self.data = posixpath.normpath(f"{DATA}/{member.data_path}")
