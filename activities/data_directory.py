@@ -7,7 +7,7 @@ remaining preconditions inside the utility Pod (`replace_etcd/kubernetes/pods/wi
 from temporalio import activity
 
 from activities import Activities
-from replace_etcd.cluster import POD, CommandResult, Object
+from replace_etcd.cluster import POD, CommandResult
 from replace_etcd.errors import (
     CommandFailed,
     NotStarted,
@@ -22,6 +22,7 @@ from replace_etcd.etcd.survivors import output_of
 from replace_etcd.kubernetes.edits.cordon import keep_cordoned
 from replace_etcd.kubernetes.edits.drain import pods_on
 from replace_etcd.kubernetes.edits.held_pod import is_held
+from replace_etcd.kubernetes.objects import NotFound, Pod
 from replace_etcd.kubernetes.pods import gate, trial_pod
 from replace_etcd.kubernetes.pods.gated_pod import pod_with_utility_container
 from replace_etcd.kubernetes.pods.kept_data import ANY_KEPT, OLD_DATA, parse_listing, with_data
@@ -42,7 +43,6 @@ from replace_etcd.kubernetes.pods.wipe import (
     wipe_command,
 )
 from replace_etcd.kubernetes.shapes.data_directory import data_directory_in_container
-from replace_etcd.kubernetes.shapes.pod_template import NotFound
 from replace_etcd.models.data_volume import HostPath
 from replace_etcd.models.failure import Failure
 from replace_etcd.models.kept_data import KeptDirectory
@@ -154,26 +154,19 @@ class DataDirectoryActivities(Activities):
         else:
             pods = await self._tools.cluster.find(POD, target.user_cluster)
         for pod in pods:
-            metadata = pod["metadata"]
-            on_node = pod["spec"].get("nodeName")
-            if (
-                uses_data(pod, target)
-                and on_node
-                and metadata["uid"] != input.utility_uid
-                and not is_held(pod)
-            ):
-                error = PreconditionFailed if metadata.get("deletionTimestamp") else VolumeTaken
+            if uses_data(pod, target) and pod.node_name and pod.uid != input.utility_uid and not is_held(pod):
+                error = PreconditionFailed if pod.is_terminating else VolumeTaken
                 raise error(
-                    f"pod {metadata['name']} uses {target.data_volume} on {on_node}, so nothing was deleted"
+                    f"pod {pod.name} uses {target.data_volume} on {pod.node_name}, so nothing was deleted"
                 )
         if target.procedure.holds_pod and not any(is_held(pod) and uses_data(pod, target) for pod in pods):
             raise VolumeTaken(f"somebody has let pod {target.replica} go, so nothing was deleted")
-        if all(pod["metadata"]["uid"] != input.utility_uid for pod in pods):
+        if all(pod.uid != input.utility_uid for pod in pods):
             name = pod_with_utility_container(target, self._tools.settings)
             raise UtilityPodGone(f"pod {name}, uid {input.utility_uid}, was deleted")
-        utility = next(pod for pod in pods if pod["metadata"]["uid"] == input.utility_uid)
+        utility = next(pod for pod in pods if pod.uid == input.utility_uid)
         if target.has_one_pod and not gate.is_unused(utility):
-            raise UtilityPodGone(f"the utility container of pod {utility['metadata']['name']} has ended")
+            raise UtilityPodGone(f"the utility container of pod {utility.name} has ended")
 
 
 def belongs_to_member(log: bytes, member_id: str) -> bool:
@@ -224,7 +217,7 @@ class OldDataActivities(Activities):
         cluster = self._tools.cluster
         settings = self._tools.settings
         pod = await cluster.get(POD, target.replica, target.user_cluster)
-        if pod is None or not pod["spec"].get("nodeName"):
+        if pod is None or not pod.node_name:
             raise NotStarted(f"pod {target.replica} is not on a node")
         answer = await self._delete_in_member(target, pod)
         if answer is not None and answer.exit_code == 0:
@@ -233,13 +226,13 @@ class OldDataActivities(Activities):
             raise NotStarted(
                 "the claim is ReadWriteOncePod, so no second Pod can mount it, and the etcd container cannot delete it"
             )
-        beside = target.model_copy(update={"utility_node": pod["spec"]["nodeName"]})
+        beside = target.model_copy(update={"utility_node": pod.node_name})
         await trial_pod.delete_left_over(self._tools, trial_pod.trial_pod_name(settings), target.user_cluster)
         async with trial_pod.started(self._tools, trial_pod.trial_pod(beside, settings)) as second:
             trial_pod.must_run(second)
             return await self._execute(second, CONTAINER, old_data_directory(target))
 
-    async def _delete_in_member(self, target: ReplacementTarget, pod: Object) -> CommandResult | None:
+    async def _delete_in_member(self, target: ReplacementTarget, pod: Pod) -> CommandResult | None:
         """Return None if the container has no shell, or if the pod's spec does not name the data directory."""
         try:
             directory = old_data_directory(target, data_directory_in_container(pod, target.container))
@@ -247,11 +240,10 @@ class OldDataActivities(Activities):
         except (NotFound, NotStarted, OutcomeUnknown):  # for a missing shell, containerd sends no exit code
             return None
 
-    async def _execute(self, pod: Object, container: str, directory: str) -> CommandResult:
-        metadata = pod["metadata"]
+    async def _execute(self, pod: Pod, container: str, directory: str) -> CommandResult:
         command = ["/bin/sh", "-c", DELETE_OLD_DATA, "sh", directory]
         return await self._tools.cluster.execute(
-            metadata["namespace"], metadata["name"], container, command, seconds=DELETE_SECONDS
+            pod.namespace, pod.name, container, command, seconds=DELETE_SECONDS
         )
 
 

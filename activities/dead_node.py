@@ -8,7 +8,7 @@ clusters).
 import time
 
 from activities import Activities
-from replace_etcd.cluster import CLAIM, LEASE, NODE, POD, Kind, Object, Patch
+from replace_etcd.cluster import CLAIM, LEASE, NODE, POD, Kind, Patch
 from replace_etcd.diagnosis.pod import BEING_CREATED
 from replace_etcd.diagnosis.waiting import explaining_timeout
 from replace_etcd.errors import NotYet, PreconditionFailed, VolumeTaken
@@ -26,6 +26,7 @@ from replace_etcd.kubernetes.edits.out_of_service import (
     way_to_detach,
 )
 from replace_etcd.kubernetes.edits.patches import guarded_delete, guarded_patch
+from replace_etcd.kubernetes.objects import Node, Pod
 from replace_etcd.kubernetes.placement import nodes
 from replace_etcd.kubernetes.pods.next_volume import NextVolume
 from replace_etcd.kubernetes.waits import until_gone, wait_for
@@ -56,8 +57,8 @@ class DeadNodeActivities(Activities):
         target = input.target
         reason = f"{input.by} confirmed that the machine is off: {input.reason or '-'}"
 
-        def decide(node: Object | None) -> Patch:
-            if node is not None and (nodes.node_is_ready(node) or not nodes.is_planned_node(node, target)):
+        def decide(node: Node | None) -> Patch:
+            if node is not None and (node.is_ready or not nodes.is_planned_node(node, target)):
                 raise _answered(target)
             return taint(node, target.user_cluster, reason) if node else []
 
@@ -93,12 +94,12 @@ class DeadNodeActivities(Activities):
             if target.volume_to_leave:
                 return StepResult(note=f"{confirmed}; {target.volume_to_leave} stays there")
 
-            def is_placed(pod: Object | None) -> bool:
-                return bool(pod and pod["metadata"]["uid"] != target.pod_uid and pod["spec"].get("nodeName"))
+            def is_placed(pod: Pod | None) -> bool:
+                return bool(pod and pod.uid != target.pod_uid and pod.node_name)
 
             until = f"the new pod {target.replica} has a node"
             placed = await wait_for(self._tools, _pod_of(target), is_placed, until, PLACED_SECONDS)
-        where = placed["spec"]["nodeName"] if placed else "no node"
+        where = placed.node_name if placed else "no node"
         return StepResult(note=f"{confirmed}; {target.replica} is now on {where}")
 
     @step(
@@ -130,9 +131,9 @@ class DeadNodeActivities(Activities):
                 if time.monotonic() > turn_ends:
                     raise NotYet(waiting)
             removed = "; the out-of-service taint is released" if await self._untaint(attempt, target) else ""
-        return StepResult(note=f"{target.replica} has its volume on {pod['spec']['nodeName']}{removed}")
+        return StepResult(note=f"{target.replica} has its volume on {pod.node_name}{removed}")
 
-    async def _started_pod(self, target: ReplacementTarget) -> Object | None:
+    async def _started_pod(self, target: ReplacementTarget) -> Pod | None:
         try:
             return await self._tools.cluster.wait_for(
                 *_pod_of(target),
@@ -158,7 +159,7 @@ class DeadNodeActivities(Activities):
         if node is None or target.user_cluster not in taint_holders(node):
             return False
 
-        def decide(found: Object | None) -> Patch:
+        def decide(found: Node | None) -> Patch:
             return untaint(found, target.user_cluster) if found else []
 
         await guarded_patch(self._tools, attempt, NODE, target.node, None, change=decide, found=node)
@@ -167,9 +168,9 @@ class DeadNodeActivities(Activities):
     async def _delete(self, attempt: Attempt, target: ReplacementTarget) -> None:
         """Delete the failed pod, unless it is gone already or was scheduled on another node since the plan."""
         pod = await self._tools.cluster.get(POD, target.replica, target.user_cluster)
-        if pod is None or pod["metadata"]["uid"] != target.pod_uid:
+        if pod is None or pod.uid != target.pod_uid:
             return
-        if pod["spec"].get("nodeName") in (None, target.node):
+        if pod.node_name in ("", target.node):
             await guarded_delete(self._tools, attempt, POD, pod, grace=0)
             if target.procedure.holds_pod:  # the node has failed while the pod was held
                 await Learner(self._tools, attempt, target, target.replica).delete_and_release(grace=0)
@@ -181,12 +182,12 @@ class DeadNodeActivities(Activities):
         if node is not None and await self._has_answered(node, target):
             raise _answered(target)
 
-    async def _has_answered(self, node: Object, target: ReplacementTarget) -> bool:
+    async def _has_answered(self, node: Node, target: ReplacementTarget) -> bool:
         lease = await self._tools.cluster.get(LEASE, target.node, nodes.NODE_LEASES)
-        return nodes.node_is_ready(node) or nodes.lease_renewed_at(lease) != target.node_lease
+        return node.is_ready or (lease.renew_time if lease else "") != target.node_lease
 
 
-def _pod_of(target: ReplacementTarget) -> tuple[Kind, str, str]:
+def _pod_of(target: ReplacementTarget) -> tuple[Kind[Pod], str, str]:
     return POD, target.replica, target.user_cluster
 
 
@@ -196,16 +197,13 @@ def _answered(target: ReplacementTarget) -> PreconditionFailed:
     )
 
 
-def _has_left_creation(pod: Object, target: ReplacementTarget) -> bool:
+def _has_left_creation(pod: Pod, target: ReplacementTarget) -> bool:
     """Whether etcd's container has started, or a container has failed. Both need the pod's volumes to be mounted."""
-    if pod["spec"].get("nodeName") == target.node and pod["metadata"]["uid"] == target.pod_uid:
+    if pod.node_name == target.node and pod.uid == target.pod_uid:
         return False
-    status = pod.get("status") or {}
-    for container in [*status.get("initContainerStatuses", []), *status.get("containerStatuses", [])]:
-        state = container.get("state") or {}
-        has_run = container["name"] == target.container and ("running" in state or "terminated" in state)
-        reason = (state.get("waiting") or {}).get("reason", "")
-        if has_run or container.get("restartCount") or reason not in BEING_CREATED:
+    for status in pod.all_statuses:
+        has_run = status.name == target.container and (status.is_running or status.has_terminated)
+        if has_run or status.restarts or status.waiting.reason not in BEING_CREATED:
             return True
     return False
 
@@ -231,14 +229,14 @@ class VolumeClaimActivities(Activities):
             trial = NextVolume(self._tools, attempt, target)
             await self._must_have_no_member(target)
             claim = await self._tools.cluster.get(CLAIM, target.claim, target.user_cluster)
-            is_old = claim is not None and claim["metadata"]["uid"] == target.claim_uid
+            is_old = claim is not None and claim.uid == target.claim_uid
             if claim is not None and is_old:
                 claim_name = f"{target.user_cluster}/{target.claim}"
                 await keep_volume(self._tools, attempt, target.volume_to_leave, claim_name, target.node)
                 if target.trial_claim:
                     await trial.pass_on()
                 await guarded_delete(self._tools, attempt, CLAIM, claim)
-            elif target.trial_claim and not (claim and claim["spec"].get("volumeName")):
+            elif target.trial_claim and not (claim and claim.volume_name):
                 await trial.pass_on()  # an interrupted run has deleted the old claim
             await self._delete_pod(attempt, target, has_old_claim=is_old)
             await release_node(self._tools, attempt, target)
@@ -265,14 +263,14 @@ class VolumeClaimActivities(Activities):
         is deleted by force: its member is removed, and no pod gets its volume again.
         """
         pod = await self._tools.cluster.get(POD, target.replica, target.user_cluster)
-        if pod is None or (pod["spec"].get("nodeName") and not has_old_claim):
+        if pod is None or (pod.node_name and not has_old_claim):
             return
         await guarded_delete(
             self._tools, attempt, POD, pod, grace=self._tools.settings.eviction_grace_seconds
         )
         if has_finalizer(pod):  # an earlier run has begun to replace the member on its old volume
             await Learner(self._tools, attempt, target, target.replica).delete_and_release()
-        place = (target.replica, target.user_cluster, pod["metadata"]["uid"])
+        place = (target.replica, target.user_cluster, pod.uid)
         try:
             await until_gone(self._tools, POD, *place, seconds=TERMINATED_SECONDS)
         except NotYet:
@@ -281,20 +279,19 @@ class VolumeClaimActivities(Activities):
     async def _wait_for_node(self, target: ReplacementTarget) -> str:
         """Return the new pod's node; `NotYet`, with the scheduler's message, if the pod is not scheduled in time."""
         until = f"the new pod {target.replica} has a node"
-        seen: Object = {}
+        seen = Pod()
 
-        def is_placed(pod: Object | None) -> bool:
+        def is_placed(pod: Pod | None) -> bool:
             nonlocal seen
-            seen = pod or {}
-            return bool(seen and seen["spec"].get("nodeName") and "deletionTimestamp" not in seen["metadata"])
+            seen = pod or Pod()
+            return bool(seen.node_name) and not seen.is_terminating
 
         try:
             await wait_for(self._tools, _pod_of(target), is_placed, until, NEW_VOLUME_SECONDS)
         except NotYet as error:
-            conditions = (seen.get("status") or {}).get("conditions") or []
-            said = "".join(each.get("message", "") for each in conditions if each["type"] == "PodScheduled")
+            said = seen.condition("PodScheduled").message
             cause = f"{target.replica} has no node yet"
             raise NotYet(
                 Failure(cause=cause, said=said) if said else error.failure.prefixed(cause)
             ) from error
-        return str(seen["spec"]["nodeName"])
+        return seen.node_name

@@ -22,6 +22,6 @@ class DiscoveryActivities(Activities):
             not_seen.append(f"{len(found) - MOST} more not listed: name a namespace with --user-cluster")
         cluster = await identify(self._tools.cluster, self._tools.settings.admin_cluster)
         compared = found[:MOST_TO_COMPARE]
-        uids = {f"{etcd.namespace}/{etcd.name}": one["metadata"]["uid"] for etcd, one in compared}
+        uids = {f"{etcd.namespace}/{etcd.name}": stateful_set.uid for etcd, stateful_set in compared}
         cluster = cluster.model_copy(update={"stateful_sets": uids})
         return DiscoveryResult(etcds=[etcd for etcd, _ in found[:MOST]], not_seen=not_seen, cluster=cluster)

@@ -6,11 +6,12 @@ from collections.abc import AsyncIterator
 from contextlib import suppress
 
 from activities import Activities
-from replace_etcd.cluster import STATEFUL_SET, Object
+from replace_etcd.cluster import STATEFUL_SET
 from replace_etcd.diagnosis.next_action import assess
 from replace_etcd.errors import Forbidden, ReplacementError
 from replace_etcd.kinds_of_run import check_kinds_of_run
 from replace_etcd.kubernetes.fleet_stop import stop_reason
+from replace_etcd.kubernetes.objects import StatefulSet
 from replace_etcd.kubernetes.shapes.flag_in_config_map import is_in_config_map
 from replace_etcd.kubernetes.shapes.hosted_etcd import is_of_runbook
 from replace_etcd.models.commands import ours
@@ -108,13 +109,13 @@ class DoctorActivities(Activities):
         for check in await check_kinds_of_run(self._tools, named, namespace, is_vendors=is_vendors):
             yield check
 
-    async def _with_names(self, stateful_set: Object) -> Settings:
+    async def _with_names(self, stateful_set: StatefulSet) -> Settings:
         settings = self._tools.settings
-        name = stateful_set["metadata"]["name"]
+        name = stateful_set.name
         budget = None if name == settings.stateful_set else await find_budget(self._tools, stateful_set)
-        return with_names(settings, name, budget["metadata"]["name"] if budget else "")
+        return with_names(settings, name, budget.name if budget else "")
 
-    async def _stateful_sets(self, user_cluster: str) -> list[Object]:
+    async def _stateful_sets(self, user_cluster: str) -> list[StatefulSet]:
         """Return the StatefulSets among which `plan` would choose in the namespace."""
         with suppress(Forbidden):  # the permission check reports this permission as missing
             found = await find_stateful_set(self._tools, user_cluster)
@@ -126,7 +127,7 @@ class DoctorActivities(Activities):
         usual = self._tools.settings.stateful_set
         try:
             if user_cluster:
-                found = await self._stateful_sets(user_cluster) or [{}]
+                found = await self._stateful_sets(user_cluster) or [StatefulSet()]
             else:
                 found = await self._tools.cluster.find(STATEFUL_SET, fields=f"metadata.name={usual}")
         except ReplacementError:  # the checks of the admin cluster and of the permissions report the cause
@@ -194,12 +195,14 @@ class DoctorActivities(Activities):
         stateful_sets = [found.stateful_set] if found.stateful_set else found.several
         if not stateful_sets:
             yield Check.refuse("etcd", found.why_not, found.way_out)
-        for one, checks in zip(stateful_sets, await gather(*map(self._etcd, stateful_sets)), strict=True):
-            of = f", {one['metadata']['name']}" if found.several else ""
+        for stateful_set, checks in zip(
+            stateful_sets, await gather(*map(self._etcd, stateful_sets)), strict=True
+        ):
+            of = f", {stateful_set.name}" if found.several else ""
             for check in checks:
                 yield check.model_copy(update={"name": check.name + of})
 
-    async def _etcd(self, stateful_set: Object) -> list[Check]:
+    async def _etcd(self, stateful_set: StatefulSet) -> list[Check]:
         """Return the judgement that `discover` and `plan` have of the StatefulSet, its members' health, and its PDB."""
         tools = self._tools
         if judged := await judge(tools, stateful_set, with_remedy=True):
@@ -232,7 +235,7 @@ async def _until_error(name: str, checks: AsyncIterator[Check]) -> AsyncIterator
         yield Check.refuse(name, f"could not be checked: {error}", way_out)
 
 
-async def examine_health(tools: Toolbox, stateful_set: Object) -> list[Check]:
+async def examine_health(tools: Toolbox, stateful_set: StatefulSet) -> list[Check]:
     """Report the members' health. A failed member is only a warning, because the worker itself is not at fault."""
     try:
         async with asyncio.timeout(MEMBERS_SECONDS):
@@ -266,7 +269,7 @@ def _summary(objects: ExaminedObjects, etcd: HostedEtcd | None) -> Check:
     if etcd and etcd.provided_that:
         joins += f", if {etcd.provided_that}"
     where = f"StatefulSet {objects.manifest.name}, container {objects.manifest.container}"
-    image = objects.manifest.etcd_container.get("image", "no image")
+    image = objects.manifest.etcd_container.image or "no image"
     return Check.of("etcd", Verdict.OK, f"{where}: {image}, {joins}", "")
 
 

@@ -38,16 +38,10 @@ from replace_etcd.etcd.keyspace import compare_hashes
 from replace_etcd.etcd.member_id_file import fill_member_id_file
 from replace_etcd.etcd.progress import Progress, wait_until
 from replace_etcd.etcd.removal import SentRemoval, is_listed
-from replace_etcd.etcd.survivors import (
-    GONE_PROBE_SECONDS,
-    LAST_PROBE_SECONDS,
-    container_runs,
-    pods_of_survivors,
-)
+from replace_etcd.etcd.survivors import GONE_PROBE_SECONDS, LAST_PROBE_SECONDS, pods_of_survivors
 from replace_etcd.kubernetes.edits.cordon import keep_cordoned, release_node
 from replace_etcd.kubernetes.edits.flag_copy import ensure_flag_copy
 from replace_etcd.kubernetes.edits.stateful_set import flag_in_pod
-from replace_etcd.kubernetes.shapes.pod_template import is_ready
 from replace_etcd.membership.stop_guard import until_safe_to_stop
 from replace_etcd.membership.stop_rules import Stop
 from replace_etcd.models.phase import BEFORE_THE_REMOVAL, PAST_THE_REMOVAL, Phase
@@ -374,8 +368,12 @@ class EtcdMemberActivities(Activities):
         done = StepResult(note=f"{new_id} is a voter")
         async with fenced(self._tools, input) as attempt, guarded_edit(self._tools, attempt, target):
             new = NewMember.of(self._survivors, attempt, target, new_id)
-            runs = partial(container_runs, container=target.container)
-            pod = await watch_new_pod(self._tools, target, runs, seconds=input.patience_seconds)
+            pod = await watch_new_pod(
+                self._tools,
+                target,
+                lambda pod: pod.container(target.container).is_running,
+                seconds=input.patience_seconds,
+            )
             if pod and target.join_as_learner:
                 async with self._tools.questions:
                     if await new.promote_when_it_answers():
@@ -405,7 +403,9 @@ class EtcdMemberActivities(Activities):
             fenced(self._tools, input, defer=True, writes_phase=False) as attempt,
             guarded_edit(self._tools, attempt, target),
         ):
-            ready = await watch_new_pod(self._tools, target, is_ready, seconds=input.patience_seconds)
+            ready = await watch_new_pod(
+                self._tools, target, lambda pod: pod.is_ready, seconds=input.patience_seconds
+            )
 
             async def is_healthy(progress: Progress) -> bool:
                 nonlocal members, ready
@@ -415,7 +415,7 @@ class EtcdMemberActivities(Activities):
                 if not members:
                     return False
                 pod = pod or await self._tools.cluster.get(POD, target.replica, target.user_cluster)
-                if pod is None or not is_ready(pod):
+                if pod is None or not pod.is_ready:
                     progress.report(f"member {new_id} serves, but pod {target.replica} is not Ready")
                     return False
                 flag = flag_in_pod(pod, target)

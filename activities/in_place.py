@@ -159,7 +159,7 @@ class InPlaceActivities(Activities):
     async def _start_must_keep_data(self, target: ReplacementTarget) -> None:
         """Keep the pod stopped while its successor would delete its data, for lack of healthy peers."""
         found = await self._tools.cluster.get(STATEFUL_SET, target.stateful_set, target.user_cluster)
-        if found is None or not any(map(may_be_on, found["spec"]["template"]["spec"]["containers"])):
+        if found is None or not any(map(may_be_on, found.template.containers)):
             return
         await bring_back_survivors(self._tools, target)
         try:
@@ -178,7 +178,7 @@ class InPlaceActivities(Activities):
 
     async def _hold(self, attempt: Attempt, target: ReplacementTarget) -> None:
         pod = await self._tools.cluster.get(POD, target.replica, target.user_cluster)
-        if not target.is_removed and (pod is None or pod["metadata"]["uid"] != target.pod_uid):
+        if not target.is_removed and (pod is None or pod.uid != target.pod_uid):
             raise PreconditionFailed(f"pod {target.replica} was deleted or re-created since the plan")
         if pod is None:
             raise NotYet(f"the StatefulSet has not created pod {target.replica} yet")

@@ -13,9 +13,10 @@ from temporalio import activity
 
 from activities import Activities
 from replace_etcd.audit.completion import complete_audit
-from replace_etcd.cluster import CONFIG_MAP, NODE, PDB, Object
+from replace_etcd.cluster import CONFIG_MAP, NODE, PDB
 from replace_etcd.errors import ClusterError, Conflict, Forbidden, LockLost, UnknownRecord, Unreachable
 from replace_etcd.kubernetes.edits.disruption_budget import backup_of, with_existing_owners
+from replace_etcd.kubernetes.objects import ConfigMap, DisruptionBudget
 from replace_etcd.models.ending import Quotation, excerpt_of, reason_fields
 from replace_etcd.models.failure import Failure, as_line
 from replace_etcd.models.in_words import counted
@@ -154,7 +155,7 @@ class JanitorActivities(Activities):
         if record is None or record.backup is None or record.backup.manifest is None:
             return StepResult(note="the record has no backup of a PodDisruptionBudget")
         wanted = record.backup.manifest
-        name = wanted["metadata"]["name"]
+        name = DisruptionBudget(wanted).name
         if await self._tools.cluster.get(PDB, name, input.user_cluster) is not None:
             return StepResult(note=f"PodDisruptionBudget {name} exists")
         manifest = await with_existing_owners(self._tools.cluster, wanted)
@@ -186,7 +187,7 @@ class JanitorActivities(Activities):
             taken = self._assign_to_this_run(record, input)
             data = record_data(self._tools, taken)
             with suppress(Conflict):  # the last holder has just released the record: read it again
-                await self._tools.cluster.replace(CONFIG_MAP, config_map | {"data": data})
+                await self._tools.cluster.replace(CONFIG_MAP, config_map.with_fields({"data": data}))
                 return taken
 
     async def _release_nodes(self) -> None:
@@ -198,7 +199,7 @@ class JanitorActivities(Activities):
         except (ClusterError, Unreachable) as error:
             activity.logger.error(f"nodes cannot be released from replacements that are gone: {error}")
 
-    async def _records(self, search: Search) -> list[Object]:
+    async def _records(self, search: Search) -> list[ConfigMap]:
         settings = self._tools.settings
         if search.user_cluster:
             found = await self._tools.cluster.get(CONFIG_MAP, settings.record, search.user_cluster)
@@ -211,7 +212,7 @@ class JanitorActivities(Activities):
             grant = WayOut.of(GRANT_LIST)
             raise Forbidden(error.status, error.reason, error.message, remedies=[grant]) from error
 
-    async def _one_record(self, user_cluster: str) -> Object | None:
+    async def _one_record(self, user_cluster: str) -> ConfigMap | None:
         """Read a record during a sweep. A forbidden record, as in a deleted user cluster, is logged and skipped."""
         try:
             return await self._tools.cluster.get(CONFIG_MAP, self._tools.settings.record, user_cluster)
@@ -221,10 +222,10 @@ class JanitorActivities(Activities):
             )
             return None
 
-    async def _classify(self, config_map: Object) -> Restored:
-        user_cluster = config_map["metadata"]["namespace"]
+    async def _classify(self, config_map: ConfigMap) -> Restored:
+        user_cluster = config_map.namespace
         try:
-            record = Record.from_data(config_map.get("data") or {})
+            record = Record.from_data(config_map.data)
         except UnknownRecord as error:
             activity.logger.error(str(error))
             return Restored(user_cluster=user_cluster, verdict=JanitorAction.UNREADABLE).because(
@@ -264,14 +265,14 @@ class JanitorActivities(Activities):
         limit = timedelta(seconds=self._tools.settings.stuck_after_seconds)
         return max(limit, LONGEST_WAIT) if record.phase in WAITING else limit
 
-    async def _read(self, input: TakeOverInput) -> tuple[Object, Record]:
+    async def _read(self, input: TakeOverInput) -> tuple[ConfigMap, Record]:
         name = self._tools.settings.record
         config_map = await self._tools.cluster.get(CONFIG_MAP, name, input.user_cluster)
         if config_map is None:
             raise LockLost(
                 f"there is no record (ConfigMap {input.user_cluster}/{name}): its run has restored everything"
             )
-        return config_map, Record.from_data(config_map["data"])
+        return config_map, Record.from_data(config_map.data)
 
     async def _must_be_free(self, record: Record, input: TakeOverInput) -> None:
         """Check again right before the takeover: a reset, a new run or a person may have claimed the record."""

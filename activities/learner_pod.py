@@ -5,7 +5,7 @@ wipes the volume, and keeps the member's room on its node until the hand-over.
 """
 
 from activities import Activities
-from replace_etcd.cluster import POD, Object
+from replace_etcd.cluster import POD
 from replace_etcd.errors import (
     NotYet,
     PreconditionFailed,
@@ -16,7 +16,7 @@ from replace_etcd.etcd.learner import Learner
 from replace_etcd.etcd.removal import volume_must_have_no_member
 from replace_etcd.kubernetes.edits.held_pod import is_held
 from replace_etcd.kubernetes.edits.stateful_set import read_stateful_set
-from replace_etcd.kubernetes.placement.resources import has_ended
+from replace_etcd.kubernetes.objects import Pod
 from replace_etcd.kubernetes.pods import gate, gated_pod, lifecycle
 from replace_etcd.kubernetes.pods.learner_pod import learner_pod_name
 from replace_etcd.kubernetes.pods.new_pod import as_admitted
@@ -81,7 +81,7 @@ class LearnerPodActivities(Activities):
                 self._reach_survivors(attempt, input, pod),
             )
             if differences:
-                differs = f"pod {pod['metadata']['name']} does not get what {target.replica} gets"
+                differs = f"pod {pod.name} does not get what {target.replica} gets"
                 failure = Failure.of(*differences).prefixed(differs)
                 raise final_error(
                     target, failure if target.is_removed else failure.with_remedies(OTHER_PROCEDURE)
@@ -94,15 +94,15 @@ class LearnerPodActivities(Activities):
         """Undo `create_learner_pod`. Idempotent: the Pod is deleted by UID, and a missing Pod counts as deleted."""
         return await delete_pod_of_run(self._tools, input, learner_pod_name(input.target.replica))
 
-    async def _reach_survivors(self, attempt: Attempt, input: StepInput, pod: Object) -> None:
+    async def _reach_survivors(self, attempt: Attempt, input: StepInput, pod: Pod) -> None:
         """Test the connection to the survivors, and begin the snapshot, which then runs beside the examination."""
         target = input.target
         await must_reach_survivors(self._tools, target, pod)
         if self._tools.settings.snapshot_dir and not target.is_removed:
-            of_pod = SnapshotInput(target=target, fence=input.fence, utility_uid=pod["metadata"]["uid"])
+            of_pod = SnapshotInput(target=target, fence=input.fence, utility_uid=pod.uid)
             await SnapshotInPod(self._tools, of_pod, attempt.token).begin_early()
 
-    async def _reusable_pod(self, attempt: Attempt, input: StepInput) -> Object | None:
+    async def _reusable_pod(self, attempt: Attempt, input: StepInput) -> Pod | None:
         """Return this run's unused Pod, and delete every other Pod that a run has left on the volume."""
         target = input.target
         if target.stray_utility_uid:
@@ -119,7 +119,7 @@ class LearnerPodActivities(Activities):
         await learner.delete()
         return None
 
-    async def _create(self, attempt: Attempt, input: StepInput, own: Object, held: Object) -> Object:
+    async def _create(self, attempt: Attempt, input: StepInput, own: Pod, held: Pod) -> Pod:
         """Create the first arrangement of the Pod that is admitted."""
         target = input.target
         fence = input.fence
@@ -129,15 +129,15 @@ class LearnerPodActivities(Activities):
         )
         return await lifecycle.create(self._tools, attempt, *wanted.manifests())
 
-    async def _wait_at_gate(self, target: ReplacementTarget, pod: Object, own: Object) -> Object:
+    async def _wait_at_gate(self, target: ReplacementTarget, pod: Pod, own: Pod) -> Pod:
         """Return the Pod once each container has got as far as it can; raise with Kubernetes' reason otherwise."""
-        name = pod["metadata"]["name"]
+        name = pod.name
 
-        def has_node(found: Object | None) -> bool:
-            return bool(found and (found["spec"].get("nodeName") or found["status"].get("nominatedNodeName")))
+        def has_node(found: Pod | None) -> bool:
+            return bool(found and (found.node_name or found.nominated_node_name))
 
-        def is_decided(found: Object | None) -> bool:
-            if found is None or has_ended(found):
+        def is_decided(found: Pod | None) -> bool:
+            if found is None or found.has_ended:
                 return True
             is_wrong = gate.failed_containers(found) or gate.containers_past_the_gate(found)
             has_failed = is_wrong or gate.end_of_utility_container(found)
@@ -150,7 +150,7 @@ class LearnerPodActivities(Activities):
                 raise
             raise final_error(target, error.failure.prefixed("the new member could not start")) from error
         found = await lifecycle.until(self._tools, pod, is_decided, "has started", STARTED_SECONDS)
-        if has_ended(found):  # the retry creates the Pod again
+        if found.has_ended:  # the retry creates the Pod again
             raise NotYet(Failure.of(f"pod {name} has ended", lifecycle.obstacle_of(found)))
         if started := gate.containers_past_the_gate(found):
             raise final_error(

@@ -4,11 +4,11 @@ The member's own pod and its volume are not touched, so a rollback has only the 
 """
 
 from activities import Activities
-from replace_etcd.cluster import CLAIM, NODE, POD, VOLUME, Object
+from replace_etcd.cluster import CLAIM, NODE, POD, VOLUME
 from replace_etcd.errors import Forbidden, Invalid, NotYet, PreconditionFailed
 from replace_etcd.etcd.client import output_of
 from replace_etcd.kubernetes.edits.stateful_set import read_stateful_set
-from replace_etcd.kubernetes.placement.resources import has_ended
+from replace_etcd.kubernetes.objects import Node, PersistentVolume, Pod
 from replace_etcd.kubernetes.placement.scheduling import volume_fits
 from replace_etcd.kubernetes.pods import lifecycle, trial_pod
 from replace_etcd.kubernetes.pods.new_pod import as_admitted, new_pod
@@ -78,20 +78,20 @@ class NewVolumeActivities(Activities):
             await trial.create(CLAIM, trial_claim(own_claim, target, self._tools.settings))
             pod = await self._mount(trial, planned, places)
             claim = await trial.claim()
-            volume = await cluster.get(VOLUME, claim["spec"]["volumeName"]) if claim else None
+            volume = await cluster.get(VOLUME, claim.volume_name) if claim and claim.volume_name else None
             if claim is None or volume is None:
                 raise NotYet(f"somebody has deleted claim {target.trial_claim} or its volume")
 
-            node = pod["spec"]["nodeName"]
+            node = pod.node_name
             _runbook_must_keep_pod_off(target, volume, places)
             await self._must_take_member(target, pod, volume)
-            owner = trial_pod.owner_of_trial(target.trial_claim, claim["metadata"]["uid"], "", "")
+            owner = trial_pod.owner_of_trial(target.trial_claim, claim.uid, "", "")
             fields = {name: value for name, value in target if name != "user_cluster"}
             if problems := await try_images(self._tools, planned, fields, node, owner):
                 raise final_error(
                     target, Failure.of(*problems).prefixed(f"the template does not start on {node}")
                 )
-        return StepResult(note=f"PersistentVolume {volume['metadata']['name']} is mounted on {node}")
+        return StepResult(note=f"PersistentVolume {volume.name} is mounted on {node}")
 
     @step(
         "delete the trial of the new volume",
@@ -124,22 +124,20 @@ class NewVolumeActivities(Activities):
     async def _delete_broken(self, trial: NextVolume) -> None:
         """Delete what an interrupted run has left of a trial, unless that trial still has its volume."""
         claim = await trial.claim()
-        bound = claim["spec"].get("volumeName") if claim else None
+        bound = claim.volume_name if claim else None
         volume = await self._tools.cluster.get(VOLUME, bound) if bound else None
-        user = (volume["spec"].get("claimRef") or {}).get("uid") if volume else None
-        if claim and (
-            "deletionTimestamp" in claim["metadata"] or (bound and user != claim["metadata"]["uid"])
-        ):
+        user = volume.claim.uid if volume else None
+        if claim and (claim.is_terminating or (bound and user != claim.uid)):
             await trial.discard()
         pod = await trial.pod()
-        if pod and (claim is None or has_ended(pod) or "deletionTimestamp" in pod["metadata"]):
+        if pod and (claim is None or pod.has_ended or pod.is_terminating):
             await trial.delete_pod()
 
-    async def _mount(self, trial: NextVolume, own: Object, places: list[Object]) -> Object:
+    async def _mount(self, trial: NextVolume, own: Pod, places: list[Node]) -> Pod:
         """Return the trial's Pod once it runs. On the old node it takes no room, because the old pod has that room."""
         target = trial.target
         settings = self._tools.settings
-        old_node = [node for node in places if node["metadata"]["name"] == target.node]
+        old_node = [node for node in places if node.name == target.node]
         try:
             manifest = volume_trial_pod(own, target, settings, places, takes_room=places != old_node)
             pod = await trial.create(POD, manifest)
@@ -152,8 +150,8 @@ class NewVolumeActivities(Activities):
             pod = await self._until_started(pod, unless_no_room=False)
         return pod
 
-    async def _until_started(self, pod: Object, *, unless_no_room: bool) -> Object:
-        def is_decided(found: Object | None) -> bool:
+    async def _until_started(self, pod: Pod, *, unless_no_room: bool) -> Pod:
+        def is_decided(found: Pod | None) -> bool:
             has_no_room = any(words in lifecycle.obstacle_of(found).said for words in NO_ROOM)
             return has_started(found) or (unless_no_room and has_no_room)
 
@@ -161,10 +159,10 @@ class NewVolumeActivities(Activities):
             self._tools, pod, is_decided, "has mounted a new volume", MOUNTED_SECONDS
         )
 
-    async def _must_take_member(self, target: ReplacementTarget, pod: Object, volume: Object) -> None:
+    async def _must_take_member(self, target: ReplacementTarget, pod: Pod, volume: PersistentVolume) -> None:
         """Fail unless the volume is writable, has room for the database, and has no data on which etcd would start."""
         found = await try_volume(self._tools.cluster, on_trial_claim(target), pod, trial_pod.RUN)
-        name = f"the new PersistentVolume {volume['metadata']['name']}"
+        name = f"the new PersistentVolume {volume.name}"
         if refusals := [check for check in found.checks if check.verdict is Verdict.REFUSE]:
             raise final_error(target, failure_of_checks(refusals).prefixed(f"{name} is not usable"))
         if found.member_inode:
@@ -175,9 +173,11 @@ class NewVolumeActivities(Activities):
             raise final_error(target, failure)
 
 
-def _runbook_must_keep_pod_off(target: ReplacementTarget, volume: Object, places: list[Object]) -> None:
+def _runbook_must_keep_pod_off(
+    target: ReplacementTarget, volume: PersistentVolume, places: list[Node]
+) -> None:
     """The runbook cordons one node while it empties the new volume, so no other node may be able to mount it."""
-    users = [node["metadata"]["name"] for node in places if volume_fits(volume, node)]
+    users = [node.name for node in places if volume_fits(volume, node)]
     if target.procedure.cordons_node and len(users) > 1 and not target.is_removed:
         raise PreconditionFailed(
             f"the new volume can be used on {', '.join(users)}, so the runbook's cordon would not keep the pod off it",

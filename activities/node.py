@@ -16,7 +16,7 @@ from temporalio import activity
 from temporalio.exceptions import ApplicationError, ApplicationErrorCategory
 
 from activities import Activities
-from replace_etcd.cluster import NODE, POD, Eviction, Object, Patch
+from replace_etcd.cluster import NODE, POD, Eviction, Patch
 from replace_etcd.diagnosis.waiting import explaining_timeout
 from replace_etcd.errors import (
     ClusterError,
@@ -41,7 +41,8 @@ from replace_etcd.kubernetes.edits.cordon import (
     uncordon,
 )
 from replace_etcd.kubernetes.edits.drain import Drain, evict_until_decided
-from replace_etcd.kubernetes.edits.patches import added, annotations_of, guarded_patch
+from replace_etcd.kubernetes.edits.patches import added, guarded_patch
+from replace_etcd.kubernetes.objects import Node, Pod
 from replace_etcd.kubernetes.placement.nodes import is_planned_node
 from replace_etcd.kubernetes.waits import until_gone
 from replace_etcd.models.failure import as_line
@@ -168,16 +169,16 @@ class NodeActivities(Activities):
         """
         target, cluster = input.target, self._tools.cluster
 
-        def waits(pod: Object | None) -> bool:
-            return pod is not None and not pod["spec"].get("nodeName")
+        def waits(pod: Pod | None) -> bool:
+            return pod is not None and not pod.node_name
 
         async def guard(survivor: str) -> None:
             while True:
                 with suppress(NotYet):
                     await cluster.wait_for(POD, survivor, target.user_cluster, waits, seconds=TURN_SECONDS)
                     node = await cluster.get(NODE, target.node)
-                    is_ours = node and HOLDER_PREFIX + target.user_cluster in annotations_of(node)
-                    if node and is_ours and node["spec"].get("unschedulable"):
+                    is_ours = node and HOLDER_PREFIX + target.user_cluster in node.annotations
+                    if node and is_ours and node.is_cordoned:
                         await cluster.patch(NODE, target.node, None, [added(UNSCHEDULABLE, False)])
                     await asyncio.sleep(GUARD_SECONDS)
 
@@ -272,7 +273,7 @@ class NodeActivities(Activities):
         except Conflict:
             # A new pod has the same name: it was re-created after our eviction, or after somebody else's.
             pod = await self._tools.cluster.get(POD, target.replica, target.user_cluster)
-            if pod is not None and pod["metadata"]["uid"] == target.pod_uid:
+            if pod is not None and pod.uid == target.pod_uid:
                 raise PreconditionFailed(
                     f"the API server refused the eviction of pod {target.replica} as a conflict"
                 ) from None
@@ -320,10 +321,10 @@ class NodeActivities(Activities):
             RUN_PREFIX + target.user_cluster: locking_run(tools, input.fence),
         }
 
-        def decide(node: Object | None) -> Patch:
-            if node is None or node["metadata"]["uid"] != target.node_uid:
+        def decide(node: Node | None) -> Patch:
+            if node is None or node.uid != target.node_uid:
                 raise NodeGone(f"node {target.node} was deleted or re-created since the plan was made")
-            annotations = annotations_of(node)
+            annotations = node.annotations
             if exclusive_holder(node) not in ("", target.user_cluster) or ours.items() <= annotations.items():
                 return []
             return [added("/metadata/annotations", annotations | ours)]
@@ -339,10 +340,10 @@ class NodeActivities(Activities):
         """Release all other nodes that this user cluster holds. That is safe: it has only one run at a time."""
         notes = []
         for node in await self._tools.cluster.find(NODE):
-            name, uid = node["metadata"]["name"], node["metadata"]["uid"]
+            name = node.name
             if name == target.node or target.user_cluster not in holder_names(node):
                 continue
-            there = target.model_copy(update={"node": name, "node_uid": uid})
+            there = target.model_copy(update={"node": name, "node_uid": node.uid})
             try:
                 await release_node(self._tools, attempt, there)
             except (Forbidden, Invalid) as error:  # the remaining compensations still have to run
@@ -355,16 +356,16 @@ class NodeActivities(Activities):
         self,
         attempt: Attempt,
         target: ReplacementTarget,
-        change: Callable[[Object, str], tuple[Patch, str]],
+        change: Callable[[Node, str], tuple[Patch, str]],
         *,
         may_be_gone: bool = False,
-    ) -> tuple[Object | None, str]:
+    ) -> tuple[Node | None, str]:
         """Patch the target's node; return it and a note. `PreconditionFailed` if it is gone, unless `may_be_gone`."""
         note = ""
 
-        def decide(node: Object | None) -> Patch:
+        def decide(node: Node | None) -> Patch:
             nonlocal note
-            if node is None or node["metadata"]["uid"] != target.node_uid:
+            if node is None or node.uid != target.node_uid:
                 if not may_be_gone and not is_planned_node(node, target):
                     raise PreconditionFailed(
                         f"node {target.node} was deleted or re-created since the plan was made"

@@ -10,7 +10,7 @@ from contextlib import suppress
 from datetime import UTC, datetime
 
 from activities import Activities
-from replace_etcd.cluster import PDB, Object, Patch
+from replace_etcd.cluster import PDB, Patch
 from replace_etcd.errors import Conflict, NotYet, PreconditionFailed, ReplacementError
 from replace_etcd.etcd.failure_watch import seen_just_now
 from replace_etcd.kubernetes.edits.disruption_budget import (
@@ -27,8 +27,9 @@ from replace_etcd.kubernetes.edits.disruption_budget import (
     temporary_annotations,
     with_existing_owners,
 )
-from replace_etcd.kubernetes.edits.patches import annotations_of, guarded_patch
+from replace_etcd.kubernetes.edits.patches import guarded_patch
 from replace_etcd.kubernetes.edits.stateful_set import read_stateful_set, stateful_set_name
+from replace_etcd.kubernetes.objects import DisruptionBudget, Object
 from replace_etcd.models.phase import JOINING
 from replace_etcd.models.plan import Backup
 from replace_etcd.models.steps import (
@@ -63,7 +64,7 @@ class PodDisruptionBudgetActivities(Activities):
             if budget is None or is_temporary(budget):
                 await attempt.take_if_deferred()
                 recorded = attempt.record.backup
-            uid = budget["metadata"]["uid"] if budget else None
+            uid = budget.uid if budget else None
             if uid != input.target.pdb_uid and not is_ours_to_restore(budget, recorded):
                 raise PreconditionFailed(
                     f"PodDisruptionBudget {input.target.pdb} was deleted or re-created since the plan was made:"
@@ -71,7 +72,11 @@ class PodDisruptionBudgetActivities(Activities):
                 )
             backup = backup_of(budget, recorded)
             await attempt.write_down(backup=backup)
-        note = limit_of(backup.manifest) if backup.manifest else "there is no PodDisruptionBudget"
+        note = (
+            limit_of(DisruptionBudget(backup.manifest))
+            if backup.manifest
+            else "there is no PodDisruptionBudget"
+        )
         return BackedUp(backup=backup, note=note)
 
     @step("delete PodDisruptionBudget {target.pdb}", attempt=60, total=180, priority=BEFORE_OTHERS)
@@ -104,7 +109,7 @@ class PodDisruptionBudgetActivities(Activities):
             return StepResult(note="left as it is, because somebody else has created or changed it")
         return StepResult(note="maxUnavailable: 0 until the new member is verified")
 
-    async def _make_strict(self, attempt: Attempt, input: BudgetInput) -> Object:
+    async def _make_strict(self, attempt: Attempt, input: BudgetInput) -> DisruptionBudget:
         """Create or patch the strict PDB, and return the PDB that then exists, which may be somebody else's."""
         budget = await self._read(input)
         if budget is None:
@@ -124,11 +129,11 @@ class PodDisruptionBudgetActivities(Activities):
         async with fenced(self._tools, input, defer=input.backup.manifest is not None) as attempt:
             if attempt.namespace_is_gone:
                 return LeftInPlace(note="nothing to do: the namespace was deleted")
-            wanted = input.backup.manifest or await self._recorded(input, attempt)
+            manifest = input.backup.manifest or await self._recorded(input, attempt)
             if await self._may_lack_a_voter(input.target, attempt):
-                backup = Backup(manifest=wanted)
+                backup = Backup(manifest=manifest)
                 return await self._stay_strict(attempt, input.model_copy(update={"backup": backup}))
-            if wanted is None:
+            if manifest is None:
                 deleted = await self._delete(attempt, input, is_temporary)
                 note = "there was no PDB before" + ("; the temporary PDB was deleted" if deleted else "")
                 usual = self._tools.settings.stateful_set
@@ -136,13 +141,13 @@ class PodDisruptionBudgetActivities(Activities):
                 expects_pdb = stateful_set_name(input.target) == usual
                 is_missing = expects_pdb and await self._read(input) is None
                 return LeftInPlace.of(*([missing_budget(input.target.pdb)] if is_missing else []), note=note)
-            wanted = await with_existing_owners(self._tools.cluster, wanted)
+            wanted = DisruptionBudget(await with_existing_owners(self._tools.cluster, manifest))
             budget = await self._read(input)
             if budget is None:
                 await attempt.check_before_change()
                 budget = await self._tools.cluster.create(PDB, wanted, input.target.user_cluster)
             budget = await self._patch(attempt, input, lambda found: restoring_patch(found, wanted), budget)
-        if budget["spec"] == wanted["spec"]:
+        if budget.spec == wanted.spec:
             return LeftInPlace(note=limit_of(wanted))
         left = f"PodDisruptionBudget {input.target.pdb} was changed by somebody else, and is left as it is"
         return LeftInPlace.of(left, note=limit_of(budget))
@@ -179,26 +184,32 @@ class PodDisruptionBudgetActivities(Activities):
         await self._survivors.must_still_fail(input.target, seconds=seconds)
         return datetime.now(UTC)
 
-    async def _delete(self, attempt: Attempt, input: StepInput, may: Callable[[Object], bool]) -> bool:
+    async def _delete(
+        self, attempt: Attempt, input: StepInput, may: Callable[[DisruptionBudget], bool]
+    ) -> bool:
         """Delete the PDB if `may` allows it. Retry on a conflict, since its controller often updates the status."""
         for _ in range(TRIES):
             budget = await self._read(input)
             if budget is None or not may(budget):
                 return False
-            name, namespace = budget["metadata"]["name"], budget["metadata"]["namespace"]
-            uid, version = budget["metadata"]["uid"], budget["metadata"]["resourceVersion"]
             await attempt.check_before_change()
             with suppress(Conflict):
-                await self._tools.cluster.delete(PDB, name, namespace, uid=uid, version=version)
+                await self._tools.cluster.delete(
+                    PDB, budget.name, budget.namespace, uid=budget.uid, version=budget.resource_version
+                )
                 return True
         raise NotYet(f"PodDisruptionBudget {input.target.pdb} changes too often to be deleted")
 
     async def _patch(
-        self, attempt: Attempt, input: StepInput, change: Callable[[Object], Patch], budget: Object
-    ) -> Object:
+        self,
+        attempt: Attempt,
+        input: StepInput,
+        change: Callable[[DisruptionBudget], Patch],
+        budget: DisruptionBudget,
+    ) -> DisruptionBudget:
         """Patch the PDB that was just read. If somebody has deleted it since, the next attempt re-creates it."""
 
-        def decide(found: Object | None) -> Patch:
+        def decide(found: DisruptionBudget | None) -> Patch:
             return [] if found is None else change(found)
 
         name, namespace = input.target.pdb, input.target.user_cluster
@@ -207,21 +218,23 @@ class PodDisruptionBudgetActivities(Activities):
             raise NotYet(f"somebody deleted PodDisruptionBudget {name} before it could be changed")
         return patched
 
-    async def _strict_budget(self, input: BudgetInput) -> Object:
+    async def _strict_budget(self, input: BudgetInput) -> DisruptionBudget:
         """Return a PDB that allows no eviction, based on the backup or else on the StatefulSet's selector."""
         if input.backup.manifest is not None:
-            base = await with_existing_owners(self._tools.cluster, input.backup.manifest)
-            selector = base["spec"]["selector"]
+            base = DisruptionBudget(await with_existing_owners(self._tools.cluster, input.backup.manifest))
+            selector = base.selector
         else:
-            base = {"apiVersion": "policy/v1", "kind": "PodDisruptionBudget"}
-            base["metadata"] = {"name": input.target.pdb, "namespace": input.target.user_cluster}
-            selector = (await read_stateful_set(self._tools, input.target))["spec"]["selector"]
-        metadata = base["metadata"] | {"annotations": annotations_of(base) | temporary_annotations(input)}
-        return base | {"metadata": metadata, "spec": strict_spec(selector)}
+            metadata = {"name": input.target.pdb, "namespace": input.target.user_cluster}
+            base = DisruptionBudget(
+                {"apiVersion": "policy/v1", "kind": "PodDisruptionBudget", "metadata": metadata}
+            )
+            selector = (await read_stateful_set(self._tools, input.target)).selector
+        annotated = base.with_metadata({"annotations": base.annotations | temporary_annotations(input)})
+        return annotated.with_fields({"spec": strict_spec(selector)})
 
     async def _recorded(self, input: StepInput, attempt: Attempt) -> Object | None:
         """Return an earlier run's backup of the PDB, from the record or from that run's temporary PDB."""
         return backup_of(await self._read(input), attempt.record.backup).manifest
 
-    async def _read(self, input: StepInput) -> Object | None:
+    async def _read(self, input: StepInput) -> DisruptionBudget | None:
         return await self._tools.cluster.get(PDB, input.target.pdb, input.target.user_cluster)

@@ -7,7 +7,7 @@ from datetime import UTC, datetime
 from functools import partial
 
 from activities import Activities, RecoveryActivities
-from replace_etcd.cluster import CONFIG_MAP, Object
+from replace_etcd.cluster import CONFIG_MAP
 from replace_etcd.errors import Conflict, LockLost
 from replace_etcd.etcd.outcome import (
     ELECTION_SECONDS,
@@ -18,6 +18,7 @@ from replace_etcd.etcd.outcome import (
 )
 from replace_etcd.etcd.survivors import pods_of_survivors
 from replace_etcd.kubernetes.edits.flag_copy import release_flag_copy
+from replace_etcd.kubernetes.objects import ConfigMap
 from replace_etcd.models.phase import Phase
 from replace_etcd.models.record import Record
 from replace_etcd.models.recovery import Action
@@ -133,8 +134,8 @@ async def _claim(tools: Toolbox, input: FencedInput) -> str:
     try:
         created = await tools.cluster.create(CONFIG_MAP, manifest, namespace)
     except Conflict:
-        return await _find_or_take_over(tools, input, Record.from_data(manifest["data"]))
-    record = Record.from_data(created["data"])
+        return await _find_or_take_over(tools, input, Record.from_data(manifest.data))
+    record = Record.from_data(created.data)
     tools.records[namespace] = created, record
     send_event(tools, record)
     return f"ConfigMap {namespace}/{tools.settings.record} created"
@@ -147,7 +148,7 @@ async def _close(tools: Toolbox, input: ClosingInput | ReasonInput, outcome: Out
         config_map, record = await _read(tools, input)
         reason = {"reason": input.reason, "typed_excerpt": input.typed_excerpt}
         closed = record.model_copy(update={"outcome": outcome, **reason, "until": datetime.now(UTC)})
-        await tools.cluster.replace(CONFIG_MAP, config_map | {"data": record_data(tools, closed)})
+        await tools.cluster.replace(CONFIG_MAP, config_map.with_fields({"data": record_data(tools, closed)}))
         send_event(tools, closed, outcome)
 
 
@@ -167,27 +168,27 @@ async def _find_or_take_over(tools: Toolbox, input: FencedInput, wanted: Record)
     lasting = {"furthest", "backup", "new_member_id", "learners", "histories_to_keep"}
     kept = {} if is_undo else record.model_dump(include=lasting)
     inherited = Record.model_validate(wanted.model_dump() | kept)
-    await tools.cluster.replace(CONFIG_MAP, config_map | {"data": record_data(tools, inherited)})
+    await tools.cluster.replace(CONFIG_MAP, config_map.with_fields({"data": record_data(tools, inherited)}))
     return f"taken over from {record.workflow_id}, run {record.first_run_id}"
 
 
 async def _delete(
-    tools: Toolbox, input: FencedInput, config_map: Object, record: Record, etcd: EtcdNow | None
+    tools: Toolbox, input: FencedInput, config_map: ConfigMap, record: Record, etcd: EtcdNow | None
 ) -> None:
     name = tools.settings.record
     namespace = input.target.user_cluster
-    uid = config_map["metadata"]["uid"]
-    version = config_map["metadata"]["resourceVersion"]
-    await tools.cluster.delete(CONFIG_MAP, name, namespace, uid=uid, version=version)
+    await tools.cluster.delete(
+        CONFIG_MAP, name, namespace, uid=config_map.uid, version=config_map.resource_version
+    )
     outcome = Outcome.ROLLED_BACK if input.fence.phase is Phase.ROLLING_BACK else record.kind.success
     send_event(tools, record, Outcome.LEFT_INCOMPLETE if etcd and etcd.missing else outcome)
 
 
-async def _get(tools: Toolbox, input: FencedInput) -> Object | None:
+async def _get(tools: Toolbox, input: FencedInput) -> ConfigMap | None:
     return await tools.cluster.get(CONFIG_MAP, tools.settings.record, input.target.user_cluster)
 
 
-async def _read(tools: Toolbox, input: FencedInput) -> tuple[Object, Record]:
+async def _read(tools: Toolbox, input: FencedInput) -> tuple[ConfigMap, Record]:
     if (config_map := await _get(tools, input)) is None:
         raise LockLost(f"somebody deleted the record (ConfigMap {tools.settings.record})")
-    return config_map, Record.from_data(config_map["data"])
+    return config_map, Record.from_data(config_map.data)

@@ -9,7 +9,7 @@ import time
 from dataclasses import replace
 
 from activities import RecoveryActivities
-from replace_etcd.cluster import CLAIM, POD, STATEFUL_SET, VOLUME, Object
+from replace_etcd.cluster import CLAIM, POD, STATEFUL_SET, VOLUME
 from replace_etcd.diagnosis.etcd_log import logged_cluster_ids
 from replace_etcd.diagnosis.judge import diagnose
 from replace_etcd.errors import NoProgress, NotYet, PreconditionFailed
@@ -17,7 +17,7 @@ from replace_etcd.etcd.client import output_of
 from replace_etcd.etcd.command_results import denial_in
 from replace_etcd.etcd.health import ClusterHealth, read_statuses, with_comparison
 from replace_etcd.etcd.quorum import quorum
-from replace_etcd.kubernetes.placement.nodes import node_is_ready
+from replace_etcd.kubernetes.objects import Node, Object
 from replace_etcd.kubernetes.placement.scheduling import volume_fits
 from replace_etcd.kubernetes.pods.new_pod import new_pod
 from replace_etcd.membership.refusals import Refusals
@@ -66,7 +66,7 @@ class RecoveryMemberActivities(RecoveryActivities):
         """Find the members without their node or volume; after the switch, also those that do not serve."""
         target = input.target.model_copy(update={"stateful_set_uid": await self._uid_of_etcd(input.target)})
         nodes = await visible_nodes(self._tools.cluster)
-        by_name = {each["metadata"]["name"]: each for each in nodes or [] if node_is_ready(each)}
+        by_name = {node.name: node for node in nodes or [] if node.is_ready}
         ready = None if nodes is None else by_name
         changed = await gather(*(self._changed(target, each, ready) for each in target.members))
         found = MembersObserved(stateful_set_uid=target.stateful_set_uid, members=[*filter(None, changed)])
@@ -83,25 +83,23 @@ class RecoveryMemberActivities(RecoveryActivities):
                 f"somebody has deleted StatefulSet {name}", remedies=[WayOut.of("create it again")]
             )
         for member in target.members:
-            spec = new_pod(found, member.pod)["spec"]
-            volumes = spec.get("volumes") or []
-            claims = [each.get("persistentVolumeClaim", {}).get("claimName") for each in volumes]
-            has_claim = not isinstance(member.volume, Claim) or member.volume.name in claims
-            if not has_claim or all(each["name"] != target.container for each in spec["containers"]):
+            pod = new_pod(found, member.pod)
+            has_claim = not isinstance(member.volume, Claim) or member.volume.name in pod.claim_names
+            if not has_claim or target.container not in pod.container_names:
                 raise PreconditionFailed(
                     f"StatefulSet {name} no longer runs container {target.container} on {member.volume}",
                     remedies=[WayOut.of("create it again from its former manifest")],
                 )
-        return str(found["metadata"]["uid"])
+        return found.uid
 
     async def _changed(
-        self, target: RecoveryTarget, member: RecoveryMember, ready: dict[str, Object] | None
+        self, target: RecoveryTarget, member: RecoveryMember, ready: dict[str, Node] | None
     ) -> RecoveryMember | None:
         """Return the member as it is now; None if its volume can be used as the target says."""
         cluster, namespace = self._tools.cluster, target.user_cluster
         pod = await cluster.get(POD, member.pod, namespace)
         mounting = await cluster.get(POD, recovery_pod_name(member, self._tools.settings), namespace)
-        nodes = [member.node, *(each["spec"].get("nodeName") for each in (pod, mounting) if each)]
+        nodes = [member.node, *(user.node_name for user in (pod, mounting) if user)]
         lost = next(
             (LostNode(name=name) for name in nodes if name and ready is not None and name not in ready), None
         )
@@ -115,7 +113,7 @@ class RecoveryMemberActivities(RecoveryActivities):
         return member.model_copy(update=update) if update else None
 
     async def _of_claim(
-        self, namespace: str, member: RecoveryMember, lost: LostNode | None, ready: dict[str, Object] | None
+        self, namespace: str, member: RecoveryMember, lost: LostNode | None, ready: dict[str, Node] | None
     ) -> tuple[LostNode | None, Object]:
         """Return the member's lost node, if it has one, and the fields that its claim changes."""
         claim = await self._tools.cluster.get(CLAIM, str(member.volume), namespace)
@@ -123,15 +121,15 @@ class RecoveryMemberActivities(RecoveryActivities):
             return lost, WITHOUT_VOLUME
         if ready is None:
             return None, {}
-        name = claim["spec"].get("volumeName", "")
+        name = claim.volume_name
         volume = await self._tools.cluster.get(VOLUME, name) if name else None
         places = [node for node in ready if volume and volume_fits(volume, ready[node])]
         if volume and not places:
             lost = lost or lost_node_of(volume, claim)
         if lost and places and volume and can_move(volume):
             return lost, {"needs_volume": False}
-        if lost or "deletionTimestamp" in claim["metadata"]:
-            return lost, WITHOUT_VOLUME | {"claim_uid": claim["metadata"]["uid"], "volume_to_keep": name}
+        if lost or claim.is_terminating:
+            return lost, WITHOUT_VOLUME | {"claim_uid": claim.uid, "volume_to_keep": name}
         return None, {"node": ""} if member.node and member.node not in places else {}
 
     async def _failed(self, target: RecoveryTarget, found: MembersObserved, phase: Phase) -> list[str]:

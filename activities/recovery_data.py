@@ -196,7 +196,7 @@ class RecoverySourceActivities(RecoveryActivities):
 
     async def _search(self, attempt: Attempt, target: RecoveryTarget, seen: MemberEvidence) -> Searched:
         member = target.member(seen.name)
-        if seen.pod and not seen.pod["spec"].get("nodeName"):
+        if seen.pod and not seen.pod.node_name:
             return Searched(why_not="no node takes its pod")
         if not member.volume.outlives_pod:  # the volume is as old as the pod's options
             return Searched()
@@ -288,7 +288,7 @@ class RecoverySourceActivities(RecoveryActivities):
         Only that procedure undoes a scale-down, so a restore is refused until somebody has scaled etcd back.
         """
         stateful_set = await read_stateful_set(self._tools, target)
-        pods = {pod["metadata"]["name"]: pod for pod in await pods_of(self._tools, stateful_set)}
+        pods = {pod.name: pod for pod in await pods_of(self._tools, stateful_set)}
         size = len(target.members)
         is_scaled_down = 0 < size_of(stateful_set) < size
         at_full_size = with_size(stateful_set, size) if is_scaled_down else stateful_set
@@ -607,7 +607,7 @@ class RecoveryDataActivities(RecoveryActivities):
                 raise NoProgress(f"somebody has started etcd again in {', '.join(started)}")
             return
         stateful_set = await read_stateful_set(self._tools, target)
-        if stateful_set["spec"]["replicas"] or await pods_of(self._tools, stateful_set):
+        if stateful_set.replicas or await pods_of(self._tools, stateful_set):
             raise NoProgress(
                 f"somebody has scaled {target.stateful_set} up again",
                 remedies=[WayOut.of("pause its controller")],

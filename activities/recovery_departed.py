@@ -38,7 +38,6 @@ from replace_etcd.kubernetes.edits.headless_service import publish_all_pods, res
 from replace_etcd.kubernetes.edits.stateful_set import pods_of
 from replace_etcd.kubernetes.pods import lifecycle
 from replace_etcd.kubernetes.pods.utility_pod import DATA
-from replace_etcd.kubernetes.shapes.pod_template import is_ready
 from replace_etcd.membership.learner_pod import becomes_voter, hand_over
 from replace_etcd.models.failure import Failure
 from replace_etcd.models.in_words import counted
@@ -336,7 +335,7 @@ class RecoveryLearnerActivities(RecoveryActivities):
         async def is_whole(progress: Progress) -> bool:
             nonlocal health
             found = await pods_of(tools, await read_stateful_set(tools, target))
-            if waiting := sorted({*pods} - {pod["metadata"]["name"] for pod in found if is_ready(pod)}):
+            if waiting := sorted({*pods} - {pod.name for pod in found if pod.is_ready}):
                 raise NotYet(f"not Ready: {', '.join(waiting)}")
             health = await read_health(self._survivors, target, pods, listed_by=pods)
             if health.has_different_sample:

@@ -15,7 +15,6 @@ from replace_etcd.kubernetes.edits.headless_service import publish_all_pods, res
 from replace_etcd.kubernetes.edits.patches import guarded_patch
 from replace_etcd.kubernetes.edits.scale import scaled_up
 from replace_etcd.kubernetes.held_back_pods import create_held_back_pods
-from replace_etcd.kubernetes.shapes.pod_template import is_ready
 from replace_etcd.membership.refusals import Refusals
 from replace_etcd.models.failure import Failure
 from replace_etcd.models.recovery import HeldBack, RecoveryTarget
@@ -153,10 +152,10 @@ def _is_settled(member: MemberEvidence) -> bool:
     """Whether the member serves, and its pod is Ready, or cannot become Ready because of an alarm."""
     if member.status and alarms_in(member.status):
         return True
-    return is_ready(member.pod) and bool(member.status or member.denies_status)
+    return member.is_ready and bool(member.status or member.denies_status)
 
 
 def _has_quorum(observed: Observation) -> bool:
     """etcd checks a password only with a quorum, so a Ready member that rejects the password counts, too."""
-    denying = sum(each.denies_status and is_ready(each.pod) for each in observed.members)
+    denying = sum(member.denies_status and member.is_ready for member in observed.members)
     return observed.has_majority or denying >= observed.quorum

@@ -18,8 +18,9 @@ from replace_etcd.etcd.etcdctl import MEMBER_LIST, etcdctl, parse_members
 from replace_etcd.etcd.health import read_statuses
 from replace_etcd.etcd.quorum import quorum
 from replace_etcd.kubernetes.edits.headless_service import publish_all_pods
+from replace_etcd.kubernetes.edits.scale import with_size
+from replace_etcd.kubernetes.objects import NotFound
 from replace_etcd.kubernetes.pods import lifecycle
-from replace_etcd.kubernetes.shapes.pod_template import NotFound
 from replace_etcd.membership.planned_stops import check_successors
 from replace_etcd.membership.refusals import Refusals
 from replace_etcd.membership.restart import stop_in_pod
@@ -86,8 +87,7 @@ WORKS_ALREADY = "the password works already"
 class _PasswordActivities(RecoveryActivities):
     async def _objects(self, target: RecoveryTarget) -> Observation:
         """Return every member, also while the StatefulSet is scaled to 0."""
-        found = await read_stateful_set(self._tools, target)
-        at_full_size = found | {"spec": found["spec"] | {"replicas": target.voters}}
+        at_full_size = with_size(await read_stateful_set(self._tools, target), target.voters)
         return replace(await read_objects(self._tools, at_full_size), etcdctl=target.etcdctl)
 
 

@@ -10,7 +10,6 @@ from replace_etcd.errors import NoProgress, NotStarted, NotYet, OutcomeUnknown, 
 from replace_etcd.etcd.administration import administer, as_pods
 from replace_etcd.etcd.client import output_of
 from replace_etcd.etcd.command_results import denial_in
-from replace_etcd.etcd.survivors import container_runs
 from replace_etcd.models.failure import Failure
 from replace_etcd.models.recovery import PeerUrlChange, RecoveryTarget
 from replace_etcd.models.recovery_steps import PodsInput, RecoveryInput, Verified
@@ -125,7 +124,7 @@ class RecoveryPeerUrlActivities(RecoveryActivities):
         """The exec ends together with the container, so only the next look shows whether etcd has ended."""
         cluster, namespace = self._tools.cluster, target.user_cluster
         deadline, said = time.monotonic() + END_SECONDS, ""
-        while (pod := await cluster.get(POD, name, namespace)) and container_runs(pod, target.container):
+        while (pod := await cluster.get(POD, name, namespace)) and pod.container(target.container).is_running:
             if time.monotonic() > deadline:
                 raise NoProgress(f"etcd does not end in pod {name}", said=said)
             await attempt.check_before_change()

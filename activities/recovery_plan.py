@@ -10,7 +10,7 @@ from functools import partial
 from temporalio import activity
 
 from activities import RecoveryActivities
-from replace_etcd.cluster import POD, Object
+from replace_etcd.cluster import POD
 from replace_etcd.diagnosis.membership import former_size, is_scaled_back_by_recovery
 from replace_etcd.diagnosis.never_formed import may_be_empty
 from replace_etcd.diagnosis.next_action import assess
@@ -18,6 +18,7 @@ from replace_etcd.errors import NotSent, NotStarted
 from replace_etcd.etcd.client_pod import TrialClient
 from replace_etcd.kubernetes.edits.scale import size_of, with_size
 from replace_etcd.kubernetes.fleet_stop import stop_reason
+from replace_etcd.kubernetes.objects import StatefulSet
 from replace_etcd.kubernetes.plan_maker import as_made_by
 from replace_etcd.kubernetes.pods.gated_pod import containers_with_snapshot
 from replace_etcd.kubernetes.pods.learner_pod import learner_pod_name
@@ -208,7 +209,7 @@ class RecoveryPlanActivities:
             checks += await check_successors(self._tools, target)
         return Judged(_plan(diagnosis=diagnosis, recovery=None if _is_refused(checks) else target), checks)
 
-    async def _size_of(self, stateful_set: Object) -> int:
+    async def _size_of(self, stateful_set: StatefulSet) -> int:
         """The number of members. If somebody has scaled the StatefulSet to 0, its claims show that number."""
         if size := size_of(stateful_set):
             return size

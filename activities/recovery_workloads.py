@@ -7,7 +7,7 @@ from contextlib import suppress
 from functools import partial
 
 from activities import RecoveryActivities
-from replace_etcd.cluster import CLAIM, LEASE, NODE, POD, STATEFUL_SET, Object, Patch
+from replace_etcd.cluster import CLAIM, LEASE, NODE, POD, STATEFUL_SET, Patch
 from replace_etcd.errors import Conflict, Forbidden, NotYet, PreconditionFailed
 from replace_etcd.etcd.learner import Learner
 from replace_etcd.kubernetes.edits import held_pod
@@ -16,8 +16,9 @@ from replace_etcd.kubernetes.edits.kept_volume import keep_volume
 from replace_etcd.kubernetes.edits.patches import added, guarded_delete, guarded_patch
 from replace_etcd.kubernetes.edits.scale import is_stopped_by_recovery, scaled_back, scaled_to_zero
 from replace_etcd.kubernetes.edits.stateful_set import owned_pods, pods_of
-from replace_etcd.kubernetes.placement.nodes import NODE_LEASES, lease_renewed_at, node_is_ready
-from replace_etcd.kubernetes.placement.scheduling import labels_of, matches_labels
+from replace_etcd.kubernetes.objects import Lease, Node, Pod, StatefulSet
+from replace_etcd.kubernetes.placement.nodes import NODE_LEASES
+from replace_etcd.kubernetes.placement.scheduling import matches_labels
 from replace_etcd.kubernetes.pods import lifecycle, trial_pod
 from replace_etcd.kubernetes.pods.client_pod import is_owned_by_record
 from replace_etcd.kubernetes.pods.lifecycle import GONE_SECONDS
@@ -113,24 +114,24 @@ class RecoveryWorkloadActivities(RecoveryActivities):
             # A member's pod may also belong to the record, or to a StatefulSet that was deleted.
             names = {each.pod for each in target.members}
             pods = await tools.cluster.find(POD, target.user_cluster)
-            pods = [pod for pod in pods if pod["metadata"]["name"] in names or owned_pods([pod], found)]
+            pods = [pod for pod in pods if pod.name in names or owned_pods([pod], found)]
 
-            async def stop(pod: Object) -> None:
-                grace = 0 if pod["spec"].get("nodeName") in lost else MEMBER_GRACE_SECONDS
+            async def stop(pod: Pod) -> None:
+                grace = 0 if pod.node_name in lost else MEMBER_GRACE_SECONDS
                 if held_pod.has_finalizer(pod):  # by a replacement that cannot continue without a quorum
-                    await Learner(tools, attempt, target, pod["metadata"]["name"]).delete_and_release(grace)
+                    await Learner(tools, attempt, target, pod.name).delete_and_release(grace)
                 await lifecycle.delete(tools, attempt, pod, grace=grace)
 
             await gather(*map(stop, pods))
             found = await read_stateful_set(tools, target)
-            if found["spec"]["replicas"]:
+            if found.replicas:
                 raise PreconditionFailed(
                     f"somebody has scaled {target.stateful_set} up again",
                     remedies=[WayOut.of("pause its controller")],
                 )
             if await pods_of(tools, found):
                 raise NotYet(f"{target.stateful_set} has created another pod meanwhile")
-        return StepResult(note=", ".join(pod["metadata"]["name"] for pod in pods))
+        return StepResult(note=", ".join(pod.name for pod in pods))
 
     @step("start the members of {target.stateful_set}", attempt=240, gives_back=True, priority=FIRST)
     async def start_members(self, input: RecoveryInput) -> LeftInPlace:
@@ -204,9 +205,9 @@ class RecoveryWorkloadActivities(RecoveryActivities):
         async with fenced(self._tools, input) as attempt:
             pods = await cluster.find(POD, target.user_cluster, labels=f"{LABEL}={target.stateful_set}")
             pods += await cluster.find(POD, target.user_cluster, labels=f"{trial_pod.LABEL}=template")
-            pods = [pod for pod in pods if pod["metadata"]["name"] != input.spared]
+            pods = [pod for pod in pods if pod.name != input.spared]
             await gather(*(lifecycle.delete(self._tools, attempt, pod, grace=0) for pod in pods))
-        return StepResult(note=", ".join(pod["metadata"]["name"] for pod in pods) or "there was none")
+        return StepResult(note=", ".join(pod.name for pod in pods) or "there was none")
 
     async def _stop_client(self, attempt: Attempt, client: Client, off: set[str]) -> list[str]:
         """Return the pods that have not ended in time. No kubelet would report that for the nodes that are `off`."""
@@ -216,19 +217,19 @@ class RecoveryWorkloadActivities(RecoveryActivities):
         )
         if found is None:
             return []
-        selector, staying = found["spec"]["selector"], list[str]()
+        selector, staying = found.selector, list[str]()
 
-        async def stop(pod: Object) -> None:
+        async def stop(pod: Pod) -> None:
             try:
                 await lifecycle.delete(self._tools, attempt, pod)
             except (NotYet, Forbidden):
-                staying.append(pod["metadata"]["name"])
+                staying.append(pod.name)
 
         report_progress(f"waiting until the pods of {client} have ended")
         with suppress(Forbidden):  # the controller stops them without us
             listed = await cluster.find(POD, client.namespace)
-            selected = [pod for pod in listed if matches_labels(selector, labels_of(pod))]
-            pods = [pod for pod in selected if pod["spec"].get("nodeName") not in off]
+            selected = [pod for pod in listed if matches_labels(selector, pod.labels)]
+            pods = [pod for pod in selected if pod.node_name not in off]
             await gather(*(stop(pod) for pod in pods if _belongs_to(pod, client)))
         return staying
 
@@ -236,27 +237,27 @@ class RecoveryWorkloadActivities(RecoveryActivities):
         if lost.typed_volume:
             return
         node = await self._tools.cluster.get(NODE, lost.name)
-        lease = lease_renewed_at(await self._tools.cluster.get(LEASE, lost.name, NODE_LEASES))
-        if node is not None and (node_is_ready(node) or lease != lost.lease):
+        lease = await self._tools.cluster.get(LEASE, lost.name, NODE_LEASES) or Lease()
+        if node is not None and (node.is_ready or lease.renew_time != lost.lease):
             raise PreconditionFailed(
                 f"node {lost.name} has answered since the plan was made, and may have newer data"
             )
 
     async def _create_pod(
-        self, attempt: Attempt, stateful_set: Object, member: RecoveryMember
+        self, attempt: Attempt, stateful_set: StatefulSet, member: RecoveryMember
     ) -> Failure | None:
         """Return why the pod is left to the controller, which may do no better; None if the pod exists."""
-        cluster, namespace = self._tools.cluster, stateful_set["metadata"]["namespace"]
+        cluster, namespace = self._tools.cluster, stateful_set.namespace
         pod = await cluster.get(POD, member.pod, namespace)
         is_condemned = (
             pod is not None
-            and not stateful_set["spec"]["replicas"]
+            and not stateful_set.replicas
             and not is_owned_by_record(pod, self._tools.settings)
         )
-        if pod is not None and (is_condemned or "deletionTimestamp" in pod["metadata"]):
+        if pod is not None and (is_condemned or pod.is_terminating):
             with suppress(Forbidden):  # the wait below then shows it
-                node = pod["spec"].get("nodeName")
-                if node and not node_is_ready(await cluster.get(NODE, node) or {}):
+                node = pod.node_name
+                if node and not (await cluster.get(NODE, node) or Node()).is_ready:
                     return Failure(
                         cause=f"the former pod {member.pod} cannot terminate, because {node} is not Ready"
                     )
@@ -274,7 +275,7 @@ class RecoveryWorkloadActivities(RecoveryActivities):
             return error.failure.prefixed(f"pod {member.pod} could not be created")
         return None
 
-    def _handed_to(self, stateful_set: Object, pod: Object | None) -> Patch:
+    def _handed_to(self, stateful_set: StatefulSet, pod: Pod | None) -> Patch:
         is_ours = pod is not None and is_owned_by_record(pod, self._tools.settings)
         return [added("/metadata/ownerReferences", [owner_of(stateful_set)])] if is_ours else []
 
@@ -282,12 +283,12 @@ class RecoveryWorkloadActivities(RecoveryActivities):
         """The volume is retained first: only the recovery Pod may still keep a claim that somebody has deleted."""
         tools, name, namespace = self._tools, str(member.volume), target.user_cluster
         claim = await tools.cluster.get(CLAIM, name, namespace) if member.claim_uid else None
-        is_old = claim is not None and claim["metadata"]["uid"] == member.claim_uid
+        is_old = claim is not None and claim.uid == member.claim_uid
         if is_old and member.volume_to_keep:
             lost = member.lost_node.name if member.lost_node else "that claim"
             await keep_volume(tools, attempt, member.volume_to_keep, f"{namespace}/{name}", lost)
         pod = await tools.cluster.get(POD, recovery_pod_name(member, tools.settings), namespace)
-        if pod is not None and LABEL in labels_of(pod):
+        if pod is not None and LABEL in pod.labels:
             await lifecycle.delete(tools, attempt, pod, grace=0)
         if claim is not None and is_old:
             await guarded_delete(tools, attempt, CLAIM, claim)
@@ -298,9 +299,9 @@ def _name(target: RecoveryTarget) -> tuple[str, str]:
     return target.stateful_set, target.user_cluster
 
 
-def _belongs_to(pod: Object, client: Client) -> bool:
+def _belongs_to(pod: Pod, client: Client) -> bool:
     """Selectors may overlap. A Deployment's pods are owned by a ReplicaSet, whose name ends with a hash."""
     return any(
-        client.name == (each["name"].rpartition("-")[0] if each["kind"] == "ReplicaSet" else each["name"])
-        for each in pod["metadata"].get("ownerReferences") or []
+        client.name == (owner.name.rpartition("-")[0] if owner.kind == "ReplicaSet" else owner.name)
+        for owner in pod.owners
     )

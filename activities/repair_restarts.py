@@ -147,7 +147,7 @@ class RepairRestartActivities(RecoveryActivities):
             return
         cluster = self._tools.cluster
         found = await cluster.get(POD, pod, target.user_cluster)
-        if found and found["metadata"]["uid"] == uid and "deletionTimestamp" not in found["metadata"]:
+        if found and found.uid == uid and not found.is_terminating:
             healers = await read_healers(self._tools, await read_stateful_set(self._tools, target))
             must_be_paused(healers, is_stated=True)
 

@@ -30,7 +30,6 @@ from replace_etcd.etcd.progress import Progress, wait_until
 from replace_etcd.etcd.serving import read_serving
 from replace_etcd.kubernetes.edits.headless_service import publish_all_pods
 from replace_etcd.kubernetes.shapes import probes
-from replace_etcd.kubernetes.shapes.pod_template import container_in
 from replace_etcd.membership.restart import OTHERS_SECONDS
 from replace_etcd.membership.stop_guard import prepare_stop
 from replace_etcd.membership.stop_rules import Stop
@@ -219,7 +218,7 @@ class RepairSpaceActivities(RecoveryActivities):
 
 async def _danger_on(disk: ServingDisk, size: int) -> str:
     """The disk is measured only if its speed decides."""
-    container = container_in(disk.pod["spec"], disk.container)
+    container = disk.pod.container_spec(disk.container)
     danger = danger_to(container, size)
     if danger or math.isinf(probes.seconds_until_killed(container)):
         return danger

@@ -9,7 +9,7 @@ from contextlib import suppress
 from functools import partial
 
 from activities import RecoveryActivities
-from replace_etcd.cluster import CONFIG_MAP, SERVICE, STATEFUL_SET, Kind, Object, Patch
+from replace_etcd.cluster import CONFIG_MAP, SERVICE, STATEFUL_SET, Kind, Patch
 from replace_etcd.diagnosis.owners import must_be_paused, way_to_pause_healers
 from replace_etcd.diagnosis.service import new_service
 from replace_etcd.errors import Conflict, NotPaused, NotYet, PreconditionFailed
@@ -32,6 +32,7 @@ from replace_etcd.kubernetes.edits.stateful_set import (
     pods_of,
     would_restart,
 )
+from replace_etcd.kubernetes.objects import ConfigMap, Object, Pod, Service, StatefulSet, UpdateStrategy
 from replace_etcd.kubernetes.ordinals import ordinal_of
 from replace_etcd.kubernetes.shapes.disaster_recovery import VARIABLE
 from replace_etcd.kubernetes.shapes.template_edits import applied, diff_of, is_applied, orphaned_words
@@ -77,16 +78,15 @@ class RepairTemplateActivities(RecoveryActivities):
             found = await self._edit(attempt, target, input.edits, input.suspended, is_strict=True)
             must_be_as_planned(found, target)
             await publish_all_pods(tools, attempt, target)
-            pods = {pod["metadata"]["name"]: pod for pod in await pods_of(tools, found)}
+            pods = {pod.name: pod for pod in await pods_of(tools, found)}
         repair = repair_in(target)
         outdated = [name for name, pod in pods.items() if has_other_revision(pod, found)]
         reached = [name for name in outdated if repair.rolls_out or name in repair.failed]
         names = {*input.restarted, *(name for name in reached if name not in repair.left_alone)} & pods.keys()
-        stale = {name: pods[name]["metadata"]["uid"] for name in _in_order(names, input.edits)}
+        stale = {name: pods[name].uid for name in _in_order(names, input.edits)}
         note = ", ".join(diff_of(input.edits)) or "only updateStrategy"
-        return TemplateChanged(
-            edits=input.edits, revision=found["status"]["updateRevision"], stale=stale, note=note
-        )
+        assert found.update_revision is not None  # noqa: S101 - the controller has observed the edit
+        return TemplateChanged(edits=input.edits, revision=found.update_revision, stale=stale, note=note)
 
     @step("restore the update strategy", attempt=120, gives_back=True, priority=FIRST)
     async def resume_rollouts(self, input: RecoveryInput) -> Resumed:
@@ -127,11 +127,11 @@ class RepairTemplateActivities(RecoveryActivities):
                 await self._renew_stuck_pods(attempt, target)
             return (await self._resume(attempt, target, *kept)).model_copy(update={"edits": undoing})
 
-    async def _unsafe_to_undo(self, found: Object, edits: Sequence[Edit]) -> list[Edit]:
+    async def _unsafe_to_undo(self, found: StatefulSet, edits: Sequence[Edit]) -> list[Edit]:
         """Return the edits that the template has, if a healer is seen to be active, or has ended `OnDelete`."""
-        made = [edit for edit in edits if not edit.config_map and is_applied(found["spec"]["template"], edit)]
+        made = [edit for edit in edits if not edit.config_map and is_applied(found.template.json, edit)]
         healers = await read_healers(self._tools, found) if made else []
-        is_reverted = found["spec"]["updateStrategy"] != ON_DELETE
+        is_reverted = found.update_strategy.json != ON_DELETE
         return (
             made if any(each.is_active or (is_reverted and not each.application) for each in healers) else []
         )
@@ -141,12 +141,12 @@ class RepairTemplateActivities(RecoveryActivities):
     ) -> tuple[list[Edit], list[Failure | str]]:
         """Return the lasting edits that a rollback leaves alone, and what its result says about them."""
         repair, found = repair_in(target), look.stateful_set
-        if not is_as_planned(found, target) and found["spec"]["updateStrategy"] != ON_DELETE:
+        if not is_as_planned(found, target) and found.update_strategy.json != ON_DELETE:
             return repair.edits, []  # this template is its owner's, also where it has our values
         if not (repair.edits and (repair.is_final or _has_helped(look, repair))):
             return [], []
         of_template = [edit.inverse for edit in reversed(repair.edits) if not edit.config_map]
-        undoing = _due(found["spec"]["template"], of_template, is_strict=False)
+        undoing = _due(found.template.json, of_template, is_strict=False)
         refusal = await why_not_admitted(self._tools, target)
         if refusal and not await why_not_admitted(self._tools, target, undoing):
             return [], [f"the change has helped, but is taken back: {refusal}"]
@@ -161,14 +161,14 @@ class RepairTemplateActivities(RecoveryActivities):
         suspended: Sequence[Edit],
         *,
         is_strict: bool,
-    ) -> Object:
+    ) -> StatefulSet:
         """Return the StatefulSet as its controller has observed it. Rollouts stop before a ConfigMap changes."""
         tools = self._tools
 
-        def of_stateful_set(found: Object | None) -> Patch:
+        def of_stateful_set(found: StatefulSet | None) -> Patch:
             if found and is_strict:
                 must_be_as_planned(found, target)
-            template = found["spec"]["template"] if found else {}
+            template = found.template.json if found else {}
             due = _due(template, [each for each in edits if not each.config_map], is_strict=is_strict)
             if found is None or not (due or is_strict):
                 return []
@@ -177,9 +177,9 @@ class RepairTemplateActivities(RecoveryActivities):
                 *([replaced("/spec/template", applied(template, due))] if due else []),
             ]
 
-        def of_config_map(edit: Edit, found: Object | None) -> Patch:
-            due = _due(found or {}, [edit], is_strict=is_strict)
-            return [replaced("/data", applied(found, due)["data"])] if found and due else []
+        def of_config_map(edit: Edit, found: ConfigMap | None) -> Patch:
+            due = _due(found.json if found else {}, [edit], is_strict=is_strict)
+            return [replaced("/data", ConfigMap(applied(found.json, due)).data)] if found and due else []
 
         found = await read_stateful_set(tools, target)
         found = (
@@ -196,10 +196,10 @@ class RepairTemplateActivities(RecoveryActivities):
         tools, namespace = self._tools, target.user_cluster
         if not (spec := repair_in(target).service):
             return
-        name = (await read_stateful_set(tools, target))["spec"]["serviceName"]
+        name = (await read_stateful_set(tools, target)).service_name
 
-        def corrected(found: Object | None) -> Patch:
-            present = found["spec"] if found else spec
+        def corrected(found: Service | None) -> Patch:
+            present = found.spec if found else spec
             return [added(f"/spec/{key}", value) for key, value in spec.items() if present.get(key) != value]
 
         if await guarded_patch(tools, attempt, SERVICE, name, namespace, change=corrected) is None:
@@ -218,8 +218,8 @@ class RepairTemplateActivities(RecoveryActivities):
             return
         edited = await self._edit(attempt, target, [], suspended_in(found), is_strict=True)
 
-        def is_reverted(found: Object | None) -> bool:
-            return found is None or found["spec"] != edited["spec"]
+        def is_reverted(found: StatefulSet | None) -> bool:
+            return found is None or found.spec != edited.spec
 
         with suppress(NotYet):
             await wait_for(
@@ -238,7 +238,7 @@ class RepairTemplateActivities(RecoveryActivities):
         restarts, look = Restarts(self._tools, attempt, target), await look_at(self._tools, target)
         repair = repair_in(target)
         stale = {
-            name: pod["metadata"]["uid"]
+            name: pod.uid
             for name, pod in look.pods.items()
             if has_other_revision(pod, look.stateful_set)
             and name not in repair.left_alone
@@ -257,15 +257,11 @@ class RepairTemplateActivities(RecoveryActivities):
         tools = self._tools
         found = await read_stateful_set(tools, target)
         found = await until_observed(tools, found, OBSERVED_SECONDS) or found
-        strategy = former_strategy(found) if is_halted(found) else ON_DELETE
-        pods = [
-            pod["metadata"]["name"]
-            for pod in await pods_of(tools, found)
-            if would_restart(pod, found, strategy)
-        ]
+        strategy = former_strategy(found) if is_halted(found) else UpdateStrategy(ON_DELETE)
+        pods = [pod.name for pod in await pods_of(tools, found) if would_restart(pod, found, strategy)]
 
-        def resumed(now: Object | None) -> Patch:
-            if now and now["spec"]["template"] != found["spec"]["template"]:
+        def resumed(now: StatefulSet | None) -> Patch:
+            if now and now.template != found.template:
                 raise NotYet("somebody is changing the pod template")
             return resuming(now) if now and not pods else []
 
@@ -278,7 +274,7 @@ class RepairTemplateActivities(RecoveryActivities):
         return Resumed.of(*left, note=left, is_halted=bool(pods))
 
 
-def _place(target: RecoveryTarget) -> tuple[Kind, str, str]:
+def _place(target: RecoveryTarget) -> tuple[Kind[StatefulSet], str, str]:
     return STATEFUL_SET, target.stateful_set, target.user_cluster
 
 
@@ -318,12 +314,12 @@ def _is_healthy(look: Look, target: RecoveryTarget) -> bool:
 
 def _has_helped(look: Look, repair: Repair) -> bool:
     """Whether a member serves with the change, and every member that served before the run does; or a majority does."""
-    template = look.stateful_set["spec"]["template"]
+    template = look.stateful_set.template.json
     is_made = all(is_applied(template, each) for each in repair.edits if not each.config_map)
     changed = pods_with_change(look, repair)
     working = [name for name in changed if _works(look, repair, name)]
     has_broken_none = bool(working) and {*changed} <= {*working, *repair.failed, *repair.down}
-    return is_made and (has_broken_none or len(working) >= quorum(look.stateful_set["spec"]["replicas"]))
+    return is_made and (has_broken_none or len(working) >= quorum(look.stateful_set.replicas))
 
 
 def _works(look: Look, repair: Repair, pod: str) -> bool:
@@ -331,9 +327,9 @@ def _works(look: Look, repair: Repair, pod: str) -> bool:
     return look.serves(pod) or (pod in repair.served and look.runs(pod))
 
 
-def _is_untouched(pod: Object, target: RecoveryTarget) -> bool:
-    return not _is_new(pod, target) and "deletionTimestamp" not in pod["metadata"]
+def _is_untouched(pod: Pod, target: RecoveryTarget) -> bool:
+    return not _is_new(pod, target) and not pod.is_terminating
 
 
-def _is_new(pod: Object, target: RecoveryTarget) -> bool:
-    return bool(pod["metadata"]["uid"] != repair_in(target).pod_uids.get(pod["metadata"]["name"]))
+def _is_new(pod: Pod, target: RecoveryTarget) -> bool:
+    return pod.uid != repair_in(target).pod_uids.get(pod.name)

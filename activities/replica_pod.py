@@ -5,10 +5,9 @@ without the data, and its member would rejoin without its votes. For the same re
 """
 
 from activities import Activities
-from replace_etcd.cluster import POD, Object, Patch
+from replace_etcd.cluster import POD, Patch
 from replace_etcd.errors import NotYet, PreconditionFailed
 from replace_etcd.etcd.removal import is_listed, must_leave_no_member
-from replace_etcd.etcd.survivors import container_runs
 from replace_etcd.kubernetes.edits.cordon import keep_cordoned
 from replace_etcd.kubernetes.edits.headless_service import publish_all_pods
 from replace_etcd.kubernetes.edits.node_pin import recreate_on_node, selected_hostname, unpin_when_created
@@ -19,6 +18,7 @@ from replace_etcd.kubernetes.edits.stateful_set import (
     pods_of,
     read_stateful_set,
 )
+from replace_etcd.kubernetes.objects import Pod, StatefulSet
 from replace_etcd.models.steps import LeftInPlace, StepInput, StepResult
 from replace_etcd.models.target import ReplacementTarget
 from replace_etcd.models.variants import ON_DELETE
@@ -40,8 +40,8 @@ class ReplicaPodActivities(Activities):
         """
         target = input.target
 
-        def decide(found: Object) -> Patch:
-            strategy = found["spec"]["updateStrategy"]
+        def decide(found: StatefulSet) -> Patch:
+            strategy = found.update_strategy.json
             if strategy not in (target.update_strategy, ON_DELETE):
                 raise PreconditionFailed(
                     f"somebody else edits the StatefulSet: the updateStrategy is {strategy}"
@@ -75,13 +75,15 @@ class ReplicaPodActivities(Activities):
             raise NotYet(
                 f"somebody reverted the edit of the StatefulSet before it created pod {target.replica}"
             )
-        return StepResult(note=f"pod {target.replica}, uid {pod['metadata']['uid']}, waits for {target.node}")
+        return StepResult(note=f"pod {target.replica}, uid {pod.uid}, waits for {target.node}")
 
-    async def _must_have_no_member(self, target: ReplacementTarget, pod: Object) -> None:
+    async def _must_have_no_member(self, target: ReplacementTarget, pod: Pod) -> None:
         """A member that somebody added and that has never started is allowed, unless the pod may be joining as it."""
         members = await self._survivors.members(target)
         must_leave_no_member(members, target)
-        may_join = flag_in_pod(pod, target) == target.flag.existing and container_runs(pod, target.container)
+        may_join = (
+            flag_in_pod(pod, target) == target.flag.existing and pod.container(target.container).is_running
+        )
         if may_join and is_listed(members, target.added_member_id):
             raise NotYet(
                 f"pod {target.replica} may be joining as member {target.added_member_id}, so it was not deleted"
@@ -101,7 +103,8 @@ class ReplicaPodActivities(Activities):
         ):
             pod = await unpin_when_created(self._tools, attempt, target)
             stateful_set = await read_stateful_set(self._tools, target)
-            revision = stateful_set["status"]["updateRevision"]
+            revision = stateful_set.update_revision
+            assert revision is not None  # noqa: S101 - the controller has created a pod
             pods = await pods_of(self._tools, stateful_set)
             if all(has_other_revision(each, stateful_set) for each in pods):
                 left = (
@@ -110,19 +113,19 @@ class ReplicaPodActivities(Activities):
                 )
                 return LeftInPlace.of(left, note=left)
 
-            def decide(found: Object | None) -> Patch:
+            def decide(found: Pod | None) -> Patch:
                 if found is None or not has_other_revision(found, stateful_set):
                     return []
-                return [tested("/metadata/uid", pod["metadata"]["uid"]), replaced(REVISION, revision)]
+                return [tested("/metadata/uid", pod.uid), replaced(REVISION, revision)]
 
             await guarded_patch(self._tools, attempt, POD, target.replica, target.user_cluster, change=decide)
         return LeftInPlace(note=revision)
 
 
-def _is_successor(pod: Object, target: ReplacementTarget) -> bool:
+def _is_successor(pod: Pod, target: ReplacementTarget) -> bool:
     """Whether the pod was created since the plan, for the target's node, and with the flag that a new member needs."""
     return (
-        pod["metadata"]["uid"] != target.pod_uid
+        pod.uid != target.pod_uid
         and selected_hostname(pod) == target.node_hostname
         and flag_in_pod(pod, target) == target.flag.existing
     )

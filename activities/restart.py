@@ -12,7 +12,7 @@ import time
 from collections.abc import Sequence
 
 from activities import Activities
-from replace_etcd.cluster import CLAIM, POD, Object
+from replace_etcd.cluster import CLAIM, POD
 from replace_etcd.diagnosis.waiting import PodWatch, explaining_timeout
 from replace_etcd.errors import CannotStart, NotYet, PreconditionFailed
 from replace_etcd.etcd.etcdctl import ENDPOINT_STATUS
@@ -27,8 +27,8 @@ from replace_etcd.kubernetes.edits.stateful_set import (
     pods_of,
     read_stateful_set,
 )
-from replace_etcd.kubernetes.ordinals import first_ordinal
-from replace_etcd.kubernetes.shapes.pod_template import is_ready, template_digest
+from replace_etcd.kubernetes.objects import Pod, StatefulSet
+from replace_etcd.kubernetes.shapes.pod_template import template_digest
 from replace_etcd.kubernetes.waits import wait_for
 from replace_etcd.membership.stop_guard import prepare_stop
 from replace_etcd.membership.stop_rules import Stop
@@ -83,7 +83,7 @@ class RestartActivities(Activities):
                             raise
                         continue  # somebody has changed the template, and its rollout restarts this pod
                     await self._restart(attempt, target, pod)
-                    restarted.append(pod["metadata"]["name"])
+                    restarted.append(pod.name)
             await self._wait_for_all_voters(target, stateful_set, pods)
             await release_node(self._tools, attempt, target)
         return StepResult(note=f"restarted: {', '.join(restarted) or 'none'}")
@@ -119,7 +119,7 @@ class RestartActivities(Activities):
         return LeftInPlace.of(*left, note=done.note)
 
     async def _replace(
-        self, attempt: Attempt, target: ReplacementTarget, stateful_set: Object
+        self, attempt: Attempt, target: ReplacementTarget, stateful_set: StatefulSet
     ) -> LeftInPlace:
         if not _would_recreate_pod(stateful_set, target):
             return LeftInPlace(note="nothing to do: the StatefulSet would not re-create the pod")
@@ -146,7 +146,7 @@ class RestartActivities(Activities):
         No pod is created while a lower ordinal is not Ready, or while the old pod is terminating on a dead node.
         """
 
-        def is_replaced(found: Object | None) -> bool:
+        def is_replaced(found: Pod | None) -> bool:
             return found is not None and flag_in_pod(found, target) == target.flag.original
 
         place, until = (POD, target.replica, target.user_cluster), f"{target.replica} has the original flag"
@@ -154,12 +154,12 @@ class RestartActivities(Activities):
             await wait_for(self._tools, place, is_replaced, until, REPLACED_SECONDS)
         except NotYet:
             pod = await self._tools.cluster.get(POD, target.replica, target.user_cluster)
-            if pod is not None and "deletionTimestamp" not in pod["metadata"]:
+            if pod is not None and not pod.is_terminating:
                 raise
             return LeftInPlace(note="the pod is not re-created yet; it will have the original flag")
         return LeftInPlace(note="re-created with the original flag")
 
-    async def _restart_if_safe(self, attempt: Attempt, target: ReplacementTarget, pod: Object) -> LeftInPlace:
+    async def _restart_if_safe(self, attempt: Attempt, target: ReplacementTarget, pod: Pod) -> LeftInPlace:
         """Release our cordon, then restart the pod if the guard allows that."""
         await release_node(self._tools, attempt, target)
         try:
@@ -180,33 +180,31 @@ class RestartActivities(Activities):
         return LeftInPlace(note=f"{target.replica} served again: restarted with the original flag")
 
     async def _prepare_stop(
-        self, attempt: Attempt, target: ReplacementTarget, pod: Object, seconds: float
+        self, attempt: Attempt, target: ReplacementTarget, pod: Pod, seconds: float
     ) -> None:
-        await prepare_stop(
-            self._tools, attempt, target, pod["metadata"]["name"], Stop.NEW_POD, seconds=seconds
-        )
+        await prepare_stop(self._tools, attempt, target, pod.name, Stop.NEW_POD, seconds=seconds)
 
     async def _claim_is_being_deleted(self, target: ReplacementTarget) -> bool:
         """Whether the claim is being deleted. No pod can then be created until the utility Pod is deleted, later."""
         claim = await self._tools.cluster.get(CLAIM, target.claim, target.user_cluster)
-        return claim is not None and "deletionTimestamp" in claim["metadata"]
+        return claim is not None and claim.is_terminating
 
-    async def _restart(self, attempt: Attempt, target: ReplacementTarget, pod: Object) -> None:
-        name = pod["metadata"]["name"]
+    async def _restart(self, attempt: Attempt, target: ReplacementTarget, pod: Pod) -> None:
+        name = pod.name
         if target.data_volume.follows_replica:
             await guarded_delete(self._tools, attempt, POD, pod)
         else:
             await recreate_on_node(self._tools, attempt, target, pod)
 
-        def is_back(found: Object | None) -> bool:
-            return is_ready(found) and flag_in_pod(found or {}, target) == target.flag.original
+        def is_back(found: Pod | None) -> bool:
+            return found is not None and found.is_ready and flag_in_pod(found, target) == target.flag.original
 
         place, until = (POD, name, target.user_cluster), f"pod {name} is back with {target.flag.original}"
         async with explaining_timeout(self._tools, target, name):
             await wait_for(self._tools, place, is_back, until, RECREATED_SECONDS, after=pod)
 
     async def _wait_for_all_voters(
-        self, target: ReplacementTarget, stateful_set: Object, pods: Sequence[Object] = ()
+        self, target: ReplacementTarget, stateful_set: StatefulSet, pods: Sequence[Pod] = ()
     ) -> None:
         """Wait until every voter reports itself healthy, and a leader exists.
 
@@ -215,7 +213,7 @@ class RestartActivities(Activities):
         began, watch = time.monotonic(), PodWatch(self._tools, target)
         while True:
             pods = pods or await pods_of(self._tools, stateful_set)
-            names = [pod["metadata"]["name"] for pod in pods]
+            names = [pod.name for pod in pods]
             etcd = await self._survivors.prefetch_through(target, target.replica, ENDPOINT_STATUS)
             health = await read_statuses(etcd, target, names)
             voters = health.healthy_voters
@@ -232,13 +230,13 @@ class RestartActivities(Activities):
             await asyncio.sleep(pause_after(time.monotonic() - began))
 
 
-def _keeps_data_in_restart(pod: Object, target: ReplacementTarget) -> bool:
+def _keeps_data_in_restart(pod: Pod, target: ReplacementTarget) -> bool:
     """Whether the pod's successor finds its data: on a claim always, on a hostPath if it is pinned to its node."""
-    is_pinnable = (pod["metadata"]["name"], pod["spec"].get("nodeName")) == (target.replica, target.node)
+    is_pinnable = (pod.name, pod.node_name) == (target.replica, target.node)
     return target.data_volume.follows_replica or (target.data_volume.outlives_pod and is_pinnable)
 
 
-def _would_recreate_pod(stateful_set: Object, target: ReplacementTarget) -> bool:
+def _would_recreate_pod(stateful_set: StatefulSet, target: ReplacementTarget) -> bool:
     """Whether the StatefulSet is not scaled below the pod's ordinal."""
-    first = first_ordinal(stateful_set)
-    return bool(first <= target.ordinal < first + stateful_set["spec"]["replicas"])
+    first = stateful_set.first_ordinal
+    return first <= target.ordinal < first + stateful_set.replicas

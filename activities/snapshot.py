@@ -17,7 +17,7 @@ from typing import NoReturn
 from temporalio import activity
 
 from activities import Activities
-from replace_etcd.cluster import POD, Object
+from replace_etcd.cluster import POD
 from replace_etcd.errors import (
     ClusterError,
     CommandFailed,
@@ -30,6 +30,7 @@ from replace_etcd.errors import (
     Unreachable,
 )
 from replace_etcd.etcd.key_counts import COUNT_KEYS, parse_count
+from replace_etcd.kubernetes.objects import Pod
 from replace_etcd.kubernetes.pods.gated_pod import containers_with_snapshot, pod_with_utility_container
 from replace_etcd.kubernetes.pods.utility_pod import SCRATCH
 from replace_etcd.models.failure import Failure
@@ -188,14 +189,14 @@ class SnapshotActivities(Activities):
         content = "its keys could not be counted" if answer.exit_code else counted(keys, "key")
         return snapshot, f"{mebibytes(size)} of {survivor.pod} at revision {revision}, {content}"
 
-    async def _utility_pod(self, input: SnapshotInput) -> Object:
+    async def _utility_pod(self, input: SnapshotInput) -> Pod:
         name = pod_with_utility_container(input.target, self._tools.settings)
         pod = await self._tools.cluster.get(POD, name, input.target.user_cluster)
-        if pod is None or pod["metadata"]["uid"] != input.utility_uid:
+        if pod is None or pod.uid != input.utility_uid:
             raise PreconditionFailed("somebody deleted the utility Pod, or replaced it by another one")
         return pod
 
-    async def _pods_of_survivors(self, input: SnapshotInput) -> list[Object]:
+    async def _pods_of_survivors(self, input: SnapshotInput) -> list[Pod]:
         target = input.target
         reads = (self._tools.cluster.get(POD, each.pod, target.user_cluster) for each in target.survivors)
         return [*filter(None, await gather(*reads))]
@@ -248,11 +249,11 @@ def _place_of(snapshot: Snapshot) -> str:
 
 
 def _to_copy(
-    input: SnapshotInput, pod: Object, source: SnapshotInPod, snapshot: Snapshot, description: dict[str, str]
+    input: SnapshotInput, pod: Pod, source: SnapshotInPod, snapshot: Snapshot, description: dict[str, str]
 ) -> SnapshotToCopy:
     return SnapshotToCopy(
         user_cluster=input.target.user_cluster,
-        pod=pod["metadata"]["name"],
+        pod=pod.name,
         pod_uid=input.utility_uid,
         containers=containers_with_snapshot(pod),
         path_in_pod=source.path,

@@ -11,7 +11,7 @@ from functools import partial
 from temporalio import activity
 
 from activities import Activities
-from replace_etcd.cluster import Object, Patch
+from replace_etcd.cluster import Patch
 from replace_etcd.errors import ClusterError, Forbidden, Invalid, PreconditionFailed, Unreachable
 from replace_etcd.kubernetes.edits import headless_service
 from replace_etcd.kubernetes.edits.flag_copy import ensure_flag_copy
@@ -29,6 +29,7 @@ from replace_etcd.kubernetes.edits.stateful_set import (
     way_to_roll_out,
     would_restart,
 )
+from replace_etcd.kubernetes.objects import StatefulSet, UpdateStrategy
 from replace_etcd.models.failure import Failure
 from replace_etcd.models.in_words import in_words
 from replace_etcd.models.phase import PAST_THE_REMOVAL, REJOINED
@@ -63,9 +64,9 @@ class StatefulSetActivities(Activities):
         target = input.target
         temporary = strategy_during_replacement(input.target)
 
-        def decide(found: Object) -> Patch:
+        def decide(found: StatefulSet) -> Patch:
             flag = flag_of(found, target)
-            strategy = found["spec"]["updateStrategy"]
+            strategy = found.update_strategy.json
             hooks = suspend_hooks(target.flag, found)
             if flag == target.flag.existing and strategy == temporary:
                 return hooks
@@ -98,14 +99,14 @@ class StatefulSetActivities(Activities):
         """
         target = input.target
 
-        def decide(found: Object) -> Patch:
+        def decide(found: StatefulSet) -> Patch:
             operations = restore_hooks(target.flag, found)
             if flag_of(found, target) != target.flag.original:
                 operations += [
                     tested(target.flag.path, target.flag.existing),
                     replaced(target.flag.path, target.flag.original),
                 ]
-            if operations and found["spec"]["updateStrategy"] != strategy_during_replacement(target):
+            if operations and found.update_strategy.json != strategy_during_replacement(target):
                 operations.append(replaced("/spec/updateStrategy", strategy_during_replacement(target)))
             return operations
 
@@ -116,7 +117,7 @@ class StatefulSetActivities(Activities):
         return StepResult(note=target.joining.describe_restored_flag(target.flag), typed_words=words)
 
     @step(
-        lambda input: f"restore updateStrategy {input.target.update_strategy.get('type', '')}",
+        lambda input: f"restore updateStrategy {UpdateStrategy(input.target.update_strategy).type}",
         attempt=90,
         total=900,
         gives_back=True,
@@ -125,8 +126,8 @@ class StatefulSetActivities(Activities):
         """Restore the update strategy unless that would restart a pod, then the Service. Done if both are restored."""
         target = input.target
 
-        def decide(found: Object) -> Patch:
-            if found["spec"]["updateStrategy"] == target.update_strategy:
+        def decide(found: StatefulSet) -> Patch:
+            if found.update_strategy.json == target.update_strategy:
                 return []
             if (flag := flag_of(found, target)) != target.flag.original:
                 raise PreconditionFailed(f"somebody else edits the StatefulSet: the flag is {flag!r} again")
@@ -138,7 +139,7 @@ class StatefulSetActivities(Activities):
         async with fenced(self._tools, input, defer=True) as attempt:
             stateful_set = await read_stateful_set(self._tools, target)
             stateful_set = await self._template.wait_until_observed(stateful_set, target)
-            others = await self._restarted_by(target.update_strategy, stateful_set)
+            others = await self._restarted_by(UpdateStrategy(target.update_strategy), stateful_set)
             left = []
             if others and target.update_strategy != strategy_during_replacement(target):
                 await self._template.edit(
@@ -209,9 +210,9 @@ class StatefulSetActivities(Activities):
             return [error.failure.prefixed(stays).with_remedies(headless_service.way_to_restore(target))]
         return []
 
-    async def _restarted_by(self, strategy: Object, stateful_set: Object) -> list[str]:
+    async def _restarted_by(self, strategy: UpdateStrategy, stateful_set: StatefulSet) -> list[str]:
         pods = await pods_of(self._tools, stateful_set)
-        return [pod["metadata"]["name"] for pod in pods if would_restart(pod, stateful_set, strategy)]
+        return [pod.name for pod in pods if would_restart(pod, stateful_set, strategy)]
 
 
 class GuardActivities(Activities):
@@ -243,7 +244,7 @@ class GuardActivities(Activities):
                 return StepResult(note="nothing to guard: no member is removed")
             rejoined = record.furthest in REJOINED
             stateful_set = await read_stateful_set(self._tools, input.target) if rejoined else None
-            if stateful_set is not None and stateful_set["spec"]["updateStrategy"] != ON_DELETE:
+            if stateful_set is not None and stateful_set.update_strategy.json != ON_DELETE:
                 return StepResult(
                     note="nothing to guard: the new member is a voter, and the strategy is restored"
                 )

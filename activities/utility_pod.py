@@ -8,8 +8,9 @@ unlike the Pod in the vendor's runbook, which ignores SIGTERM and takes 32 s.
 """
 
 from activities import Activities
-from replace_etcd.cluster import POD, Object
+from replace_etcd.cluster import POD
 from replace_etcd.errors import PreconditionFailed
+from replace_etcd.kubernetes.objects import Pod
 from replace_etcd.kubernetes.pods import lifecycle
 from replace_etcd.kubernetes.pods.utility_pod import (
     has_source,
@@ -84,13 +85,15 @@ class UtilityPodActivities(Activities):
         """Return the Pod's name as in the vendor's runbook: a prefix and the replica's ordinal."""
         return utility_pod_name(target, self._tools.settings)
 
-    def _must_be_ours(self, pod: Object, input: StepInput) -> None:
-        name = pod["metadata"]["name"]
+    def _must_be_ours(self, pod: Pod, input: StepInput) -> None:
+        name = pod.name
         if not is_ours(pod, input):
             raise PreconditionFailed(
                 f"there is a pod {name} that this replacement did not create",
                 remedies=[WayOut.of("delete it").then_start_again()],
             )
-        target, sources = input.target, pod["spec"].get("volumes") or []
-        if mounts_data(target) and not any(has_source(each, target.data_volume.source) for each in sources):
+        target = input.target
+        if mounts_data(target) and not any(
+            has_source(volume, target.data_volume.source) for volume in pod.volumes
+        ):
             raise PreconditionFailed(f"pod {name} does not mount {target.data_volume}")

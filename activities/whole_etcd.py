@@ -8,12 +8,11 @@ from temporalio import activity
 from temporalio.exceptions import ApplicationError, ApplicationErrorCategory
 
 from activities import Activities
-from replace_etcd.cluster import POD, Object
+from replace_etcd.cluster import POD
 from replace_etcd.errors import ClusterError, NotYet, Unreachable
 from replace_etcd.kubernetes.deletion import why_deleted
 from replace_etcd.kubernetes.edits.held_pod import has_finalizer
-from replace_etcd.kubernetes.edits.stateful_set import revision_of
-from replace_etcd.kubernetes.placement.resources import has_ended
+from replace_etcd.kubernetes.objects import Pod
 from replace_etcd.models.janitor import Search
 from replace_etcd.models.steps import Deletion, NodeGuardInput
 from replace_etcd.models.target import ReplacementTarget
@@ -90,16 +89,15 @@ class WholeEtcdActivities(Activities):
             report_progress(str(creation))
 
 
-def _is_lost(pod: Object | None, revisions: dict[str, str]) -> bool:
+def _is_lost(pod: Pod | None, revisions: dict[str, str]) -> bool:
     """Whether a member's pod is gone or going, and not by the hold. Notes the revision of a pod that stays.
 
     The revision of a pod that crashes is forgotten: whoever deletes such a pod wants it to get a corrected template.
     """
     if has_finalizer(pod):
         return False
-    if pod is None or has_ended(pod) or "deletionTimestamp" in pod["metadata"]:
+    if pod is None or pod.has_ended or pod.is_terminating:
         return True
-    statuses = (pod.get("status") or {}).get("containerStatuses") or []
-    crashes = any(each.get("restartCount") and "running" not in each.get("state", {}) for each in statuses)
-    revisions[pod["metadata"]["name"]] = "" if crashes else revision_of(pod) or ""
+    crashes = any(status.restarts and not status.is_running for status in pod.container_statuses)
+    revisions[pod.name] = "" if crashes else pod.revision or ""
     return False

@@ -37,7 +37,7 @@ class Context:
             async with _answering(self._cluster):
                 with suppress(Forbidden):
                     found = await self._cluster.get(STATEFUL_SET, name, namespace)
-                    return found is not None and found["metadata"]["uid"] == uid
+                    return found is not None and found.uid == uid
         return None
 
 

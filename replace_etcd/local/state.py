@@ -115,7 +115,7 @@ async def _uid_of(cluster: AdminCluster, *, is_known: bool) -> str:
         if is_known:
             return ""
         raise LocalError(f"the API server cannot be used: {error}") from error
-    uid = str(found["metadata"]["uid"]) if found else ""
+    uid = found.uid if found else ""
     return uid if uid.replace("-", "").isalnum() else ""  # it becomes a file name
 
 

@@ -3,7 +3,7 @@
 from datetime import UTC, datetime
 from typing import Any
 
-from replace_etcd.cluster import Object
+from replace_etcd.kubernetes.objects import ConfigMap
 from replace_etcd.models.phase import further
 from replace_etcd.models.record import Record
 from replace_etcd.models.recovery import Target
@@ -12,7 +12,7 @@ from replace_etcd.record.by_hand import instructions
 from replace_etcd.toolbox import Toolbox
 
 
-def new_record(tools: Toolbox, input: FencedInput) -> Object:
+def new_record(tools: Toolbox, input: FencedInput) -> ConfigMap:
     """Return the ConfigMap manifest of a new record for the run and step in `input`."""
     now = datetime.now(UTC)
     fence = input.fence
@@ -33,7 +33,9 @@ def new_record(tools: Toolbox, input: FencedInput) -> Object:
         **target_fields(target),
     )
     metadata = {"name": tools.settings.record, "namespace": target.user_cluster}
-    return {"apiVersion": "v1", "kind": "ConfigMap", "metadata": metadata, "data": record_data(tools, record)}
+    return ConfigMap(
+        {"apiVersion": "v1", "kind": "ConfigMap", "metadata": metadata, "data": record_data(tools, record)}
+    )
 
 
 def target_fields(target: Target) -> dict[str, Any]:

@@ -10,7 +10,8 @@ from uuid import uuid4
 
 from temporalio import activity
 
-from replace_etcd.cluster import EVENT, POD, STATEFUL_SET, Kind, Object
+from replace_etcd.cluster import EVENT, POD, STATEFUL_SET, Kind
+from replace_etcd.kubernetes.objects import Event, Pod, Resource
 from replace_etcd.models.kinds import phases_of
 from replace_etcd.models.notice import event_in_words
 from replace_etcd.models.phase import Phase
@@ -61,42 +62,40 @@ def send_event(tools: Toolbox, record: Record, ended: Outcome | None = None) -> 
     kind = "Warning" if stage in WARNINGS else "Normal"
     reason = noun.capitalize() + "".join(word.capitalize() for word in stage.value.split("_"))
     metadata = {"name": target.stateful_set, "namespace": target.user_cluster, "uid": target.stateful_set_uid}
-    _send_later(tools, _event(STATEFUL_SET, metadata, kind, reason, message))
+    _send_later(tools, _event(STATEFUL_SET, Resource({"metadata": metadata}), kind, reason, message))
 
 
-def send_hold_event(tools: Toolbox, pod: Object, why: str) -> None:
+def send_hold_event(tools: Toolbox, pod: Pod, why: str) -> None:
     """Send an Event that says why this pod is held; return at once."""
-    _send_later(tools, _event(POD, pod["metadata"], "Warning", "HeldForReplacement", why))
+    _send_later(tools, _event(POD, pod, "Warning", "HeldForReplacement", why))
 
 
-def _send_later(tools: Toolbox, event: Object) -> None:
+def _send_later(tools: Toolbox, event: Event) -> None:
     task = asyncio.create_task(_send(tools, event))
     _sending.add(task)
     task.add_done_callback(_sending.discard)
 
 
-async def _send(tools: Toolbox, event: Object) -> None:
+async def _send(tools: Toolbox, event: Event) -> None:
     try:
         async with asyncio.timeout(ANSWER_WITHIN):
-            await tools.cluster.create(EVENT, event, event["metadata"]["namespace"])
+            await tools.cluster.create(EVENT, event, event.namespace)
     except Exception as error:
         activity.logger.debug(f"no Event was written: {error}")
 
 
-def _event(about: Kind, metadata: Object, kind: str, reason: str, message: str) -> Object:
+def _event(about: Kind[Resource], subject: Resource, kind: str, reason: str, message: str) -> Event:
     stamp = datetime.now(UTC).strftime("%Y-%m-%dT%H:%M:%SZ")
-    name = metadata["name"]
-    namespace = metadata["namespace"]
-    return {
+    manifest = {
         "apiVersion": EVENT.api_version,
         "kind": EVENT.kind,
-        "metadata": {"name": f"{name}.{uuid4().hex[:16]}", "namespace": namespace},
+        "metadata": {"name": f"{subject.name}.{uuid4().hex[:16]}", "namespace": subject.namespace},
         "involvedObject": {
             "apiVersion": about.api_version,
             "kind": about.kind,
-            "name": name,
-            "namespace": namespace,
-            "uid": metadata["uid"],
+            "name": subject.name,
+            "namespace": subject.namespace,
+            "uid": subject.uid,
         },
         "type": kind,
         "reason": reason,
@@ -106,3 +105,4 @@ def _event(about: Kind, metadata: Object, kind: str, reason: str, message: str) 
         "lastTimestamp": stamp,
         "count": 1,
     }
+    return Event(manifest)

@@ -23,7 +23,7 @@ from datetime import UTC, datetime, timedelta
 
 from temporalio import activity
 
-from replace_etcd.cluster import CONFIG_MAP, Object
+from replace_etcd.cluster import CONFIG_MAP
 from replace_etcd.errors import (
     ClusterError,
     Conflict,
@@ -35,6 +35,7 @@ from replace_etcd.errors import (
     RemovalForgotten,
     Unreachable,
 )
+from replace_etcd.kubernetes.objects import ConfigMap
 from replace_etcd.models.phase import IRREVERSIBLE, REVERSIBLE, Phase, further
 from replace_etcd.models.record import Record
 from replace_etcd.models.recovery_steps import FencedInput
@@ -66,7 +67,7 @@ class Attempt:
         """Identifies this attempt in the record."""
         self._until = datetime.now(UTC)
         self.namespace_is_gone = False
-        self._written: tuple[Object, Record] | None = None
+        self._written: tuple[ConfigMap, Record] | None = None
         self._lock = asyncio.Lock()
         self._changes_in_flight = 0
         self.is_deferred = False
@@ -156,7 +157,7 @@ class Attempt:
                 self.is_deferred = False
                 return record
 
-    async def wait_for_turn(self) -> tuple[Object, Record]:
+    async def wait_for_turn(self) -> tuple[ConfigMap, Record]:
         """Return the record once no earlier attempt can change anything; `LockLost` if this attempt is stale."""
         config_map, record = self._cached_record() or await self._read_or_create()
         await self._must_not_be_stale(record)
@@ -165,7 +166,7 @@ class Attempt:
             await wait_for_lease_end(record)
         return config_map, record
 
-    def _cached_record(self) -> tuple[Object, Record] | None:
+    def _cached_record(self) -> tuple[ConfigMap, Record] | None:
         """Return this worker's cached copy of the record, if an earlier step of this run wrote it. This saves a read.
 
         An outdated copy is safe: its resourceVersion fails the compare-and-swap, and the record is then read.
@@ -217,14 +218,14 @@ class Attempt:
             else:
                 return
 
-    async def read(self) -> tuple[Object, Record]:
+    async def read(self) -> tuple[ConfigMap, Record]:
         """Read the record; `RecordGone` if there is none."""
         namespace = self._input.target.user_cluster
         name = self._tools.settings.record
         config_map = await self._tools.cluster.get(CONFIG_MAP, name, namespace)
         if config_map is None:
             raise RecordGone(GONE.format(namespace=namespace, name=name))
-        return config_map, Record.from_data(config_map["data"])
+        return config_map, Record.from_data(config_map.data)
 
     async def peek(self) -> Record | None:
         """Read the record without taking it; None if missing, `LockLost` if another workflow or a person has it."""
@@ -289,7 +290,7 @@ class Attempt:
         ):
             raise LockLost(f"the record belongs to {record.workflow_id} (first run {record.first_run_id})")
 
-    async def _read_or_create(self) -> tuple[Object, Record]:
+    async def _read_or_create(self) -> tuple[ConfigMap, Record]:
         """Read the record, and re-create it if somebody deleted it.
 
         A missing record raises `RecordGone` instead in two cases. In a phase before the removal, the step fails and the
@@ -319,28 +320,28 @@ class Attempt:
 
         This stops a worker that was suspended while other workers completed its step and all later steps.
         """
-        run = Record.from_data(new_record(self._tools, self._input)["data"])
+        run = Record.from_data(new_record(self._tools, self._input).data)
         chain = await self._tools.runs.state_of(run)
         if chain is Chain.UNKNOWN:
             raise NotYet("the record is missing, and Temporal does not say whether this run has ended")
         if chain is not Chain.RUNNING:
             raise LockLost("this run has ended, and its record was deleted")
 
-    async def _write(self, config_map: Object, record: Record, until: datetime | None = None) -> None:
+    async def _write(self, config_map: ConfigMap, record: Record, until: datetime | None = None) -> None:
         """Compare-and-swap: `Conflict` if the record has changed since `config_map` was read."""
         now = datetime.now(UTC)
         until = until or now + self._lease
         written = record.model_copy(update={"until": until, "updated_at": now})
-        manifest = config_map | {"data": record_data(self._tools, written)}
+        manifest = config_map.with_fields({"data": record_data(self._tools, written)})
         try:
             replaced = await self._tools.cluster.replace(CONFIG_MAP, manifest)
         except ClusterError as error:
             if error.status != 404:
                 raise
-            raise RecordGone(GONE.format(**config_map["metadata"])) from error
+            raise RecordGone(GONE.format(namespace=config_map.namespace, name=config_map.name)) from error
         # Only after the response: until then, the record may belong to another attempt.
         self._written, self._until = (replaced, written), until
-        before = Record.from_data(config_map["data"])
+        before = Record.from_data(config_map.data)
         if deserves_event(before, written):
             send_event(self._tools, written)
 

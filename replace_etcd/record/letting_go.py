@@ -5,7 +5,7 @@ This needs no fence, because there is no etcd left to protect, and no record: a 
 
 from dataclasses import dataclass
 
-from replace_etcd.cluster import CONFIG_MAP, POD, Object
+from replace_etcd.cluster import CONFIG_MAP, POD
 from replace_etcd.kubernetes.deletion import pods_named_after, why_deleted
 from replace_etcd.kubernetes.edits import held_pod
 from replace_etcd.kubernetes.edits.headless_service import restore_headless_service
@@ -33,12 +33,12 @@ async def find_deleted(tools: Toolbox, namespace: str) -> list[DeletedEtcd]:
     record = await readable_record(tools, namespace)
     target = record.target if record and record.target and record.target.procedure.holds_pod else None
     held = [pod for pod in await tools.cluster.find(POD, namespace) if held_pod.has_finalizer(pod)]
-    names = {_name_of(pod).rpartition("-")[0] for pod in held} | ({target.stateful_set} if target else set())
+    names = {pod.name.rpartition("-")[0] for pod in held} | ({target.stateful_set} if target else set())
     found = []
     for name in sorted(names):
         own = target if target and target.stateful_set == name else None
         if why := await why_deleted(tools, namespace, name, own.stateful_set_uid if own else ""):
-            found.append(DeletedEtcd(why, [*map(_name_of, pods_named_after(name, held))], own))
+            found.append(DeletedEtcd(why, [pod.name for pod in pods_named_after(name, held)], own))
     return found
 
 
@@ -52,14 +52,10 @@ async def let_go(tools: Toolbox, namespace: str, deleted: DeletedEtcd) -> None:
         await restore_headless_service(tools, UNFENCED, target)
     for name in own_pods:
         if pod := await cluster.get(POD, name, namespace):
-            await cluster.delete(POD, name, namespace, uid=pod["metadata"]["uid"])
+            await cluster.delete(POD, name, namespace, uid=pod.uid)
     for name in deleted.held:
         await held_pod.release(tools, UNFENCED, name, namespace)
     if target and target.trial_claim:
         await NextVolume(tools, UNFENCED, target).discard()
     if target and (record := await cluster.get(CONFIG_MAP, tools.settings.record, namespace)):
-        await cluster.delete(CONFIG_MAP, tools.settings.record, namespace, uid=record["metadata"]["uid"])
-
-
-def _name_of(pod: Object) -> str:
-    return str(pod["metadata"]["name"])
+        await cluster.delete(CONFIG_MAP, tools.settings.record, namespace, uid=record.uid)

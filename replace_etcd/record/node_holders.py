@@ -12,11 +12,12 @@ from enum import Enum
 
 from pydantic import ValidationError
 
-from replace_etcd.cluster import CONFIG_MAP, NAMESPACE, NODE, POD, Object
+from replace_etcd.cluster import CONFIG_MAP, NAMESPACE, NODE, POD
 from replace_etcd.errors import Forbidden, Invalid, UnknownRecord
 from replace_etcd.kubernetes.edits import cordon
 from replace_etcd.kubernetes.edits.out_of_service import taint_holders
 from replace_etcd.kubernetes.edits.patches import tested
+from replace_etcd.kubernetes.objects import Node
 from replace_etcd.models import Message
 from replace_etcd.models.failure import as_line
 from replace_etcd.models.phase import Phase
@@ -75,7 +76,7 @@ def locking_run(tools: Toolbox, fence: Fence) -> str:
     ).model_dump_json()
 
 
-def holder_names(node: Object) -> list[str]:
+def holder_names(node: Node) -> list[str]:
     """Return the user clusters whose replacements have locked, cordoned or tainted the node."""
     cordoning = {key.removeprefix(cordon.HOLDER_PREFIX) for key in cordon.cordon_holders(node)}
     return sorted({cordon.exclusive_holder(node), *cordoning, *taint_holders(node)} - {""})
@@ -84,10 +85,10 @@ def holder_names(node: Object) -> list[str]:
 async def read_record(tools: Toolbox, user_cluster: str, name: str = "") -> Record | None:
     """Read a user cluster's record, by default that of the tools, without taking it; None if there is none."""
     config_map = await tools.cluster.get(CONFIG_MAP, name or tools.settings.record, user_cluster)
-    return Record.from_data(config_map["data"]) if config_map else None
+    return Record.from_data(config_map.data) if config_map else None
 
 
-async def examine_holder(tools: Toolbox, node: Object, user_cluster: str) -> Holder:
+async def examine_holder(tools: Toolbox, node: Node, user_cluster: str) -> Holder:
     """Find out what has become of a holder of the node. Read-only."""
     try:
         return Holder(user_cluster, *await _state_of(tools, node, user_cluster))
@@ -97,20 +98,20 @@ async def examine_holder(tools: Toolbox, node: Object, user_cluster: str) -> Hol
         return Holder(user_cluster, HolderState.UNKNOWN, "its record, or the node's annotation, is malformed")
 
 
-async def release_from_gone_holders(tools: Toolbox, node: Object, *, but: str = "") -> list[Holder]:
+async def release_from_gone_holders(tools: Toolbox, node: Node, *, but: str = "") -> list[Holder]:
     """Remove the lock, cordon and taint of each holder that is gone, and return those holders.
 
     The patch applies only to the version of the node that was examined. A run that locks the node meanwhile writes its
     own identity, so its lock is never removed.
     """
-    released, name = [], node["metadata"]["name"]
+    released, name = [], node.name
     for user_cluster in holder_names(node):
         if user_cluster == but:
             continue
         holder = await examine_holder(tools, node, user_cluster)
         if holder.state is not HolderState.GONE:
             continue
-        guard = tested("/metadata/resourceVersion", node["metadata"]["resourceVersion"])
+        guard = tested("/metadata/resourceVersion", node.resource_version)
         operations, _ = cordon.uncordon(node, cordon.HOLDER_PREFIX + user_cluster)
         try:
             node = await tools.cluster.patch(NODE, name, None, [guard, *operations])
@@ -122,7 +123,7 @@ async def release_from_gone_holders(tools: Toolbox, node: Object, *, but: str = 
     return released
 
 
-async def _state_of(tools: Toolbox, node: Object, user_cluster: str) -> tuple[HolderState, str]:
+async def _state_of(tools: Toolbox, node: Node, user_cluster: str) -> tuple[HolderState, str]:
     deleted = HolderState.GONE, f"namespace {user_cluster} was deleted"
     try:
         record = await read_record(tools, user_cluster)
@@ -139,10 +140,10 @@ async def _state_of(tools: Toolbox, node: Object, user_cluster: str) -> tuple[Ho
 
 
 async def _state_by_annotation(
-    tools: Toolbox, node: Object, user_cluster: str, *, has_cordon: bool
+    tools: Toolbox, node: Node, user_cluster: str, *, has_cordon: bool
 ) -> tuple[HolderState, str]:
     """A missing record alone proves nothing: a run that has removed its member writes the record again."""
-    annotation = node["metadata"]["annotations"].get(cordon.RUN_PREFIX + user_cluster)
+    annotation = node.annotations.get(cordon.RUN_PREFIX + user_cluster)
     if annotation is None:
         return HolderState.UNKNOWN, "it has no record, and the node does not name its run"
     run = LockingRun.model_validate_json(annotation)
@@ -150,7 +151,7 @@ async def _state_by_annotation(
         return is_open
     why = f"{run.workflow_id} has ended, and its record was deleted"
     pods = await tools.cluster.find(POD, user_cluster) if has_cordon else []
-    if waiting := [pod["metadata"]["name"] for pod in pods if not pod["spec"].get("nodeName")]:
+    if waiting := [pod.name for pod in pods if not pod.node_name]:
         return HolderState.UNFINISHED, f"{why}; without the cordon, {', '.join(waiting)} could start"
     return HolderState.GONE, why
 
@@ -180,4 +181,4 @@ def _unless_closed(chain: Chain, run: str) -> tuple[HolderState, str] | None:
 async def _is_deleted(tools: Toolbox, namespace: str) -> bool:
     """Whether the namespace is gone or terminating; no pod is created in either case."""
     found = await tools.cluster.get(NAMESPACE, namespace)
-    return found is None or "deletionTimestamp" in found["metadata"]
+    return found is None or found.is_terminating

@@ -11,7 +11,7 @@ from contextlib import asynccontextmanager, suppress
 from functools import partial
 from typing import Any, cast
 
-from replace_etcd.cluster import POD, STATEFUL_SET, Object, Patch
+from replace_etcd.cluster import POD, STATEFUL_SET, Patch
 from replace_etcd.errors import ClusterError, LockLost, NotYet, PreconditionFailed, RecordGone, Unreachable
 from replace_etcd.kubernetes.edits.disruption_budget import keep_strict
 from replace_etcd.kubernetes.edits.flag_copy import ensure_flag_copy
@@ -23,6 +23,7 @@ from replace_etcd.kubernetes.edits.stateful_set import (
     strategy_during_replacement,
     suspend_hooks,
 )
+from replace_etcd.kubernetes.objects import StatefulSet
 from replace_etcd.kubernetes.shapes.flag_in_config_map import needs_copy
 from replace_etcd.models.phase import JOINING, PAST_THE_REMOVAL, REJOINED, Phase
 from replace_etcd.models.recovery import Target
@@ -96,7 +97,7 @@ async def delete_pod_without_existing(tools: Toolbox, attempt: Attempt, target: 
     ):
         return
     pod = await tools.cluster.get(POD, target.replica, target.user_cluster)
-    if pod and not pod["spec"].get("nodeName") and flag_in_pod(pod, target) != target.flag.existing:
+    if pod and not pod.node_name and flag_in_pod(pod, target) != target.flag.existing:
         await guarded_delete(tools, attempt, POD, pod)
         raise NotYet(
             f"somebody had reverted the edit when pod {target.replica} was created, so it is created again"
@@ -163,7 +164,9 @@ async def _restore_periodically(
         await asyncio.sleep(seconds or NEIGHBOURS_SECONDS)
 
 
-async def guard_stateful_set(tools: Toolbox, attempt: Attempt, target: Target, restoring: Change) -> None:
+async def guard_stateful_set(
+    tools: Toolbox, attempt: Attempt, target: Target, restoring: Change[StatefulSet]
+) -> None:
     """Watch the StatefulSet, and restore the edit. Request errors are retried; losing the record ends the guard."""
     place = (STATEFUL_SET, target.stateful_set, target.user_cluster)
     while True:
@@ -186,19 +189,19 @@ async def guard_stateful_set(tools: Toolbox, attempt: Attempt, target: Target, r
             await asyncio.sleep(RETRY_SECONDS)
 
 
-def edit_is_undone(found: Object | None, target: ReplacementTarget) -> bool:
+def edit_is_undone(found: StatefulSet | None, target: ReplacementTarget) -> bool:
     """Whether the StatefulSet has no part of the edit: it was never edited, or is completely restored or gone."""
-    if found is None or found["metadata"]["uid"] != target.stateful_set_uid:
+    if found is None or found.uid != target.stateful_set_uid:
         return True
-    return found["spec"]["updateStrategy"] != ON_DELETE and flag_of(found, target) != target.flag.existing
+    return found.update_strategy.json != ON_DELETE and flag_of(found, target) != target.flag.existing
 
 
-def _restoring_patch(found: Object | None, target: ReplacementTarget, flag: bool) -> Patch:
+def _restoring_patch(found: StatefulSet | None, target: ReplacementTarget, flag: bool) -> Patch:
     """Return the patch that restores the edit; empty if the edit is intact, or the StatefulSet was re-created."""
-    if found is None or found["metadata"]["uid"] != target.stateful_set_uid:
+    if found is None or found.uid != target.stateful_set_uid:
         return []
     operations: Patch = []
-    if found["spec"]["updateStrategy"] != strategy_during_replacement(target):
+    if found.update_strategy.json != strategy_during_replacement(target):
         operations.append(replaced("/spec/updateStrategy", strategy_during_replacement(target)))
     if flag and flag_of(found, target) == target.flag.original != target.flag.existing:
         operations.append(replaced(target.flag.path, target.flag.existing))

@@ -35,9 +35,9 @@ class RunbookTraces:
         is_restarted = target.data_volume.follows_replica and is_planned
         for pod in owned_pods(pods, stateful_set) if is_restarted else ():
             if (in_pod := flag_in_pod(pod, target)) != flag:
-                problems.append(f"pod {pod['metadata']['name']} still has the flag {in_pod!r}")
+                problems.append(f"pod {pod.name} still has the flag {in_pod!r}")
         utility = utility_pod_name(target, tools.settings)
-        if any(pod["metadata"]["name"] == utility for pod in pods):
+        if any(pod.name == utility for pod in pods):
             problems.append("the utility Pod is still there")
         node = await tools.cluster.get(NODE, target.node)
         if node is not None and HOLDER_PREFIX + target.user_cluster in cordon_holders(node):
@@ -58,7 +58,7 @@ class InPlaceTraces:
         """Describe each Pod that a finished replacement should have deleted."""
         names = (utility_pod_name(target, tools.settings), learner_pod_name(target.replica))
         found = await gather(*(tools.cluster.get(POD, name, target.user_cluster) for name in names))
-        return [f"pod {pod['metadata']['name']} is still there" for pod in found if pod]
+        return [f"pod {pod.name} is still there" for pod in found if pod]
 
 
 Traces = RunbookTraces | InPlaceTraces

@@ -5,9 +5,9 @@ Its etcd may look merely scaled to 0. Scaled up with only some volumes switched,
 
 from dataclasses import dataclass
 
-from replace_etcd.cluster import Object
 from replace_etcd.errors import Forbidden, UnknownRecord
 from replace_etcd.kubernetes.edits.scale import is_stopped_by_recovery
+from replace_etcd.kubernetes.objects import StatefulSet
 from replace_etcd.models.commands import ours
 from replace_etcd.models.phase import IRREVERSIBLE
 from replace_etcd.models.phase_tables import ADDITION, RESTORE, WITHOUT_RESTORE
@@ -33,10 +33,10 @@ class UnfinishedRecovery:
     way_out: WayOut
 
 
-async def unfinished_recovery(tools: Toolbox, stateful_set: Object) -> UnfinishedRecovery | None:
+async def unfinished_recovery(tools: Toolbox, stateful_set: StatefulSet) -> UnfinishedRecovery | None:
     """Return the recovery that holds this StatefulSet, whether its run is still open or not."""
-    namespace = stateful_set["metadata"]["namespace"]
-    name = stateful_set["metadata"]["name"]
+    namespace = stateful_set.namespace
+    name = stateful_set.name
     record_name = tools.settings.record + RECORD_SUFFIX
     try:
         record = await read_record(tools, namespace, record_name)

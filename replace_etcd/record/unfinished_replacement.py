@@ -9,7 +9,6 @@ from replace_etcd.errors import Forbidden
 from replace_etcd.kubernetes.deletion import why_deleted
 from replace_etcd.kubernetes.edits.patches import UNFENCED
 from replace_etcd.kubernetes.held_back_pods import Creation, create_held_back_pods
-from replace_etcd.kubernetes.pods.member_pods import pod_names
 from replace_etcd.models.record import Record
 from replace_etcd.models.recovery import RECORD_SUFFIX
 from replace_etcd.models.target import ReplacementTarget
@@ -22,17 +21,17 @@ async def readable_record(tools: Toolbox, namespace: str) -> Record | None:
     with suppress(Forbidden, KeyError, ValueError):
         name = tools.settings.record.removesuffix(RECORD_SUFFIX)
         found = await tools.cluster.get(CONFIG_MAP, name, namespace)
-        return Record.to_show(found["data"]) if found else None
+        return Record.to_show(found.data) if found else None
     return None
 
 
 async def with_unfinished_replacement(tools: Toolbox, observed: Observation) -> Observation:
     """Return the observation with the record of a replacement of one of its replicas."""
     record = await readable_record(tools, observed.namespace)
-    if record and record.replica in pod_names(observed.stateful_set):
+    if record and record.replica in observed.stateful_set.pod_names:
         observed = replace(observed, unfinished_replacement=record)
     if observed.held:
-        uid = observed.stateful_set["metadata"]["uid"]
+        uid = observed.stateful_set.uid
         observed = replace(
             observed, deletion=await why_deleted(tools, observed.namespace, observed.name, uid)
         )

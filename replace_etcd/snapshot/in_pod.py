@@ -19,7 +19,7 @@ from replace_etcd.errors import (
 )
 from replace_etcd.etcd.client import EXEC_MARGIN_SECONDS, output_of
 from replace_etcd.etcd.etcdctl import ENDPOINT_STATUS, etcdctl, parse_status
-from replace_etcd.etcd.survivors import Survivors, container_runs
+from replace_etcd.etcd.survivors import Survivors
 from replace_etcd.kubernetes.pods.gated_pod import pod_with_utility_container
 from replace_etcd.kubernetes.pods.utility_pod import (
     CONTAINER,
@@ -275,9 +275,9 @@ async def send(tools: Toolbox, source: SnapshotToCopy, sink: Sink, meter: Meter)
 
     async def stream(command: list[str], sink: Sink) -> CommandResult:
         pod = await tools.cluster.get(POD, source.pod, source.user_cluster)
-        if pod is None or pod["metadata"]["uid"] != source.pod_uid:
+        if pod is None or pod.uid != source.pod_uid:
             raise PreconditionFailed(f"pod {source.pod} was deleted, and the snapshot with that Pod")
-        container = next((each for each in source.containers if container_runs(pod, each)), CONTAINER)
+        container = next((name for name in source.containers if pod.container(name).is_running), CONTAINER)
         place = (source.user_cluster, source.pod, container)
         try:
             return await tools.cluster.stream(

@@ -6,17 +6,17 @@ voter. Where the Pod with the snapshot is no such place, the copy on the worker 
 
 from collections.abc import Sequence
 
-from replace_etcd.cluster import Object
+from replace_etcd.kubernetes.objects import Pod
 from replace_etcd.kubernetes.pods.gated_pod import containers_with_snapshot
 from replace_etcd.kubernetes.pods.joining_config_file import has_fixed_members
 from replace_etcd.models.target import ReplacementTarget
 
 
-def why_pod_is_not_enough(target: ReplacementTarget, pod: Object, survivors: Sequence[Object]) -> str:
+def why_pod_is_not_enough(target: ReplacementTarget, pod: Pod, survivors: Sequence[Pod]) -> str:
     """Return why the removal has to wait for the copy; empty if the snapshot is safe in this Pod."""
-    name = pod["metadata"]["name"]
-    node = pod["spec"]["nodeName"]
-    if beside := [each["metadata"]["name"] for each in survivors if each["spec"].get("nodeName") == node]:
+    name = pod.name
+    node = pod.node_name
+    if beside := [survivor.name for survivor in survivors if survivor.node_name == node]:
         return f"pod {name} shares {node} with {', '.join(beside)}"
     if not (target.has_one_pod and target.joining.workflow_adds_member) or has_fixed_members(pod):
         return f"pod {name} is deleted before the new member starts"

@@ -8,15 +8,10 @@ from collections.abc import Container
 from dataclasses import dataclass
 from functools import partial
 
-from replace_etcd.cluster import NODE, POD, Object
+from replace_etcd.cluster import NODE, POD
 from replace_etcd.etcd.client import EtcdClient
-from replace_etcd.kubernetes.pods.member_pods import (
-    claim_names,
-    find_lost_nodes,
-    pod_names,
-    read_member_pods,
-    read_ready_nodes,
-)
+from replace_etcd.kubernetes.objects import StatefulSet
+from replace_etcd.kubernetes.pods.member_pods import find_lost_nodes, read_member_pods, read_ready_nodes
 from replace_etcd.observation.value import STATUS
 from replace_etcd.runtime.gather import gather
 from replace_etcd.survey.hosted_etcds import Describe, find_etcds, some_of
@@ -63,7 +58,7 @@ async def examine_all(
     In the namespaces of `suspects`, the members are asked even if all pods are Ready.
     """
     found, not_seen = await find_etcds(tools, namespace, describe)
-    members = [(etcd, stateful_set, pod) for etcd, stateful_set in found for pod in pod_names(stateful_set)]
+    members = [(etcd, stateful_set, pod) for etcd, stateful_set in found for pod in stateful_set.pod_names]
     containers = {(etcd.namespace, pod): etcd.container for etcd, _, pod in members}
     selectors = {_selector(stateful_set) for _, stateful_set in found}
     thoroughly = is_thorough(namespace, len(found), trusts_ready=trusts_ready)
@@ -73,7 +68,7 @@ async def examine_all(
     if pods.forbidden and POD.plural not in failed:
         not_seen.append(f"no pod may be read in {some_of(pods.forbidden)}: {GRANT_PODS}")
     not_read = [NO_NODES] if nodes is None and NODE.plural not in failed else []
-    claims = {(etcd.namespace, pod): claim_names(stateful_set, pod) for etcd, stateful_set, pod in members}
+    claims = {(etcd.namespace, pod): stateful_set.claim_names(pod) for etcd, stateful_set, pod in members}
     pods = await find_lost_nodes(tools, pods, claims, nodes or {})
     seconds = None if trusts_ready else DIAGNOSE_SECONDS + SECONDS_FOR_EACH * len(found)
     survey = EtcdSurvey(
@@ -102,6 +97,6 @@ async def examine_all(
     return AllEtcds(list(etcds), not_seen, not_read)
 
 
-def _selector(stateful_set: Object) -> str:
-    labels = stateful_set["spec"]["selector"].get("matchLabels") or {}
+def _selector(stateful_set: StatefulSet) -> str:
+    labels = stateful_set.selector.labels
     return ",".join(f"{name}={value}" for name, value in sorted(labels.items()))

@@ -7,9 +7,9 @@ preflight runs all checks.
 from collections import Counter
 from collections.abc import Collection
 
-from replace_etcd.cluster import Object
 from replace_etcd.etcd.etcdctl import NOBODY
 from replace_etcd.etcd.quorum import tolerance
+from replace_etcd.kubernetes.objects import StatefulSet
 from replace_etcd.kubernetes.ordinals import is_below_partition
 from replace_etcd.kubernetes.pods.member_pods import LONGEST_REASON, MemberPod
 from replace_etcd.models.discovery import HostedEtcd
@@ -89,10 +89,10 @@ def forecast_replacement(
     return next((replacement, Failure.of(why)) for holds, replacement, why in answers if holds)
 
 
-def unfinished_rollout(stateful_set: Object, pods: dict[str, MemberPod]) -> str:
+def unfinished_rollout(stateful_set: StatefulSet, pods: dict[str, MemberPod]) -> str:
     """Name the Ready pods whose revision differs from the pod template's, except those below a rollout partition."""
-    revision = (stateful_set.get("status") or {}).get("updateRevision")
-    strategy = stateful_set["spec"].get("updateStrategy") or {}
+    revision = stateful_set.update_revision
+    strategy = stateful_set.update_strategy
     outdated = [name for name, pod in pods.items() if pod.ready and revision and pod.revision != revision]
     names = ", ".join(name for name in outdated if not is_below_partition(name, stateful_set, strategy))
     if not names:

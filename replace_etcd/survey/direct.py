@@ -6,7 +6,7 @@ from dataclasses import dataclass, replace
 from datetime import UTC, datetime
 from typing import cast
 
-from replace_etcd.cluster import CONFIG_MAP, POD, STATEFUL_SET, Object
+from replace_etcd.cluster import CONFIG_MAP, POD, STATEFUL_SET
 from replace_etcd.diagnosis.causes.table import incident_of
 from replace_etcd.diagnosis.cautions import cautions_about
 from replace_etcd.diagnosis.quoting import quoted, without_passwords
@@ -18,6 +18,7 @@ from replace_etcd.etcd.etcdctl import NOBODY, MemberStatus
 from replace_etcd.kubernetes.client.admin_cluster import ConfigException, connect
 from replace_etcd.kubernetes.client.configuration import Overrides
 from replace_etcd.kubernetes.client.kubeconfig import default_kubeconfig
+from replace_etcd.kubernetes.objects import Object
 from replace_etcd.kubernetes.shapes.hosted_etcd import read_etcd
 from replace_etcd.models.commands import ours
 from replace_etcd.models.diagnosed import Diagnosed, DiagnosedEtcd, DiagnosedMember, KeptData, State
@@ -279,7 +280,9 @@ async def _why_none(tools: Toolbox, namespace: str | None) -> str:
     none = f"no StatefulSet in namespace {namespace} runs etcd"
     try:
         pages = tools.cluster.pages(STATEFUL_SET)
-        others = {each["metadata"]["namespace"] async for page in pages for each in page if read_etcd(each)}
+        others = {
+            stateful_set.namespace async for page in pages for stateful_set in page if read_etcd(stateful_set)
+        }
     except Forbidden:
         return none
     return none + (did_you_mean(namespace, others) or (f"; etcd runs in {some_of(others)}" if others else ""))

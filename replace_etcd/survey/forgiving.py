@@ -8,8 +8,9 @@ from collections.abc import AsyncIterator, Iterator
 from contextlib import contextmanager, nullcontext, suppress
 from typing import Any, cast
 
-from replace_etcd.cluster import STATEFUL_SET, AdminCluster, CommandResult, Kind, Object
+from replace_etcd.cluster import STATEFUL_SET, AdminCluster, CommandResult, Kind
 from replace_etcd.errors import ClusterError, Forbidden, NotSent, NotStarted, Unreachable
+from replace_etcd.kubernetes.objects import R
 
 
 def forgiving(cluster: AdminCluster, failed: dict[str, str]) -> AdminCluster:
@@ -30,15 +31,15 @@ class _Forgiving:
     def __getattr__(self, name: str) -> Any:
         return getattr(self._cluster, name)
 
-    async def get(self, kind: Kind, *place: Any, **options: Any) -> Object | None:
+    async def get(self, kind: Kind[R], *place: Any, **options: Any) -> R | None:
         with nullcontext() if kind.is_only_metadata else self._reading(kind.plural):
             return await self._cluster.get(kind, *place, **options)
 
-    async def find(self, kind: Kind, *place: Any, **options: Any) -> list[Object]:
+    async def find(self, kind: Kind[R], *place: Any, **options: Any) -> list[R]:
         with self._reading(kind.plural):
             return await self._cluster.find(kind, *place, **options)
 
-    async def pages(self, kind: Kind, *place: Any, **options: Any) -> AsyncIterator[list[Object]]:
+    async def pages(self, kind: Kind[R], *place: Any, **options: Any) -> AsyncIterator[list[R]]:
         # Without the StatefulSets, there is nothing to continue with.
         with nullcontext() if kind == STATEFUL_SET else self._reading(kind.plural):
             async for page in self._cluster.pages(kind, *place, **options):

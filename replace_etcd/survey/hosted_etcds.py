@@ -4,8 +4,9 @@ import asyncio
 from collections.abc import Awaitable, Callable, Collection
 from dataclasses import dataclass, field
 
-from replace_etcd.cluster import STATEFUL_SET, Object
+from replace_etcd.cluster import STATEFUL_SET
 from replace_etcd.errors import Forbidden
+from replace_etcd.kubernetes.objects import StatefulSet
 from replace_etcd.models.discovery import HostedEtcd
 from replace_etcd.runtime.gather import gather
 from replace_etcd.toolbox import Toolbox
@@ -13,7 +14,7 @@ from replace_etcd.toolbox import Toolbox
 NAMESPACES_AT_ONCE = 16
 NAMED = 10
 GRANT = "grant list on statefulsets"
-Describe = Callable[[Toolbox, Object], Awaitable[HostedEtcd | None]]
+Describe = Callable[[Toolbox, StatefulSet], Awaitable[HostedEtcd | None]]
 """Describes the etcd of a StatefulSet, with any reason why a replacement would be refused."""
 
 
@@ -21,14 +22,14 @@ Describe = Callable[[Toolbox, Object], Awaitable[HostedEtcd | None]]
 class Seen:
     """The StatefulSets found, and the namespaces where only the configured StatefulSet, or none, could be read."""
 
-    stateful_sets: list[Object] = field(default_factory=list)
+    stateful_sets: list[StatefulSet] = field(default_factory=list)
     only_one: list[str] = field(default_factory=list)
     none: list[str] = field(default_factory=list)
 
 
 async def find_etcds(
     tools: Toolbox, namespace: str | None, describe: Describe
-) -> tuple[list[tuple[HostedEtcd, Object]], list[str]]:
+) -> tuple[list[tuple[HostedEtcd, StatefulSet]], list[str]]:
     """Return each etcd with its StatefulSet, and messages about what the worker has no permission to read.
 
     Without `namespace`, the whole cluster is searched, or the namespaces in the settings if that is forbidden.
@@ -38,7 +39,7 @@ async def find_etcds(
     return sorted(found, key=lambda each: (each[0].namespace, each[0].name)), not_seen
 
 
-async def _stateful_sets(tools: Toolbox, namespace: str | None) -> tuple[list[Object], list[str]]:
+async def _stateful_sets(tools: Toolbox, namespace: str | None) -> tuple[list[StatefulSet], list[str]]:
     namespaces = [namespace] if namespace else tools.settings.namespaces
     if namespace is None:
         try:
@@ -50,11 +51,11 @@ async def _stateful_sets(tools: Toolbox, namespace: str | None) -> tuple[list[Ob
     return await _in_namespaces(tools, namespaces)
 
 
-async def _list(tools: Toolbox, namespace: str | None) -> list[Object]:
+async def _list(tools: Toolbox, namespace: str | None) -> list[StatefulSet]:
     return [one async for page in tools.cluster.pages(STATEFUL_SET, namespace) for one in page]
 
 
-async def _in_namespaces(tools: Toolbox, namespaces: list[str]) -> tuple[list[Object], list[str]]:
+async def _in_namespaces(tools: Toolbox, namespaces: list[str]) -> tuple[list[StatefulSet], list[str]]:
     """List the StatefulSets in each namespace. If listing is forbidden, get the StatefulSet named in the settings."""
     name, seen, at_once = tools.settings.stateful_set, Seen(), asyncio.Semaphore(NAMESPACES_AT_ONCE)
 

@@ -12,7 +12,6 @@ import asyncio
 from collections.abc import Container, Sequence
 from dataclasses import dataclass, replace
 
-from replace_etcd.cluster import Object
 from replace_etcd.diagnosis.expiry import says_expired
 from replace_etcd.diagnosis.judge import diagnose
 from replace_etcd.diagnosis.never_formed import has_no_history
@@ -21,10 +20,10 @@ from replace_etcd.errors import ClusterError, Forbidden, NotSent, Unreachable
 from replace_etcd.etcd.client import EtcdClient
 from replace_etcd.etcd.command_results import PASSWORD_REJECTED
 from replace_etcd.etcd.etcdctl import alarms_in
-from replace_etcd.kubernetes.edits.scale import is_stopped_by_recovery, size_of
-from replace_etcd.kubernetes.pods.member_pods import MISSING, MemberPods, pod_names
+from replace_etcd.kubernetes.edits.scale import is_stopped_by_recovery, size_of, with_size
+from replace_etcd.kubernetes.objects import StatefulSet
+from replace_etcd.kubernetes.pods.member_pods import MISSING, MemberPods
 from replace_etcd.kubernetes.shapes.hosted_etcd import FEWEST
-from replace_etcd.kubernetes.shapes.pod_template import is_ready
 from replace_etcd.models.discovery import HostedEtcd
 from replace_etcd.models.etcd_diagnosis import Cause, Cure, EtcdDiagnosis
 from replace_etcd.models.failure import Failure
@@ -97,21 +96,23 @@ class EtcdSurvey:
         self.without_logs: set[str] = set()
         """The namespaces in which the worker lacks the permission to read logs."""
 
-    async def read(self, etcd: HostedEtcd, stateful_set: Object, *, thoroughly: bool = False) -> SurveyedEtcd:
+    async def read(
+        self, etcd: HostedEtcd, stateful_set: StatefulSet, *, thoroughly: bool = False
+    ) -> SurveyedEtcd:
         """Return the health of the cluster's members, and whether a replacement is needed and possible."""
         return (await self.examine(etcd, stateful_set, thoroughly=thoroughly)).surveyed
 
     async def examine(
         self,
         etcd: HostedEtcd,
-        stateful_set: Object,
+        stateful_set: StatefulSet,
         *,
         thoroughly: bool = False,
         trusts_ready: bool = True,
         is_alone: bool = False,
     ) -> ExaminedEtcd:
         """Return the result of `read` with its evidence. Without `trusts_ready`, a member is asked in any case."""
-        names = pod_names(stateful_set)
+        names = stateful_set.pod_names
         pods = {name: pod for name in names if (pod := self._pods.pods.get((etcd.namespace, name)))}
         members = [SurveyedMember(pod=name, health=Health.UNKNOWN) for name in names]
         observed, diagnosis, rollout = None, None, conclusions.unfinished_rollout(stateful_set, pods)
@@ -135,8 +136,7 @@ class EtcdSurvey:
             has_quorum = members and replacement is not Replacement.RESTORE
             replacement = Replacement.REFUSED if has_quorum else Replacement.RESTORE
             why = Failure(cause=recovery.evidence, remedies=[recovery.way_out])
-            spec = stateful_set["spec"]
-            stopped = pod_names(stateful_set | {"spec": spec | {"replicas": size_of(stateful_set)}})
+            stopped = with_size(stateful_set, size_of(stateful_set)).pod_names
             members = members or [conclusions.member_of(name, None, None) for name in stopped]
         in_detail = thoroughly or not trusts_ready
         has_trouble = diagnosis and (diagnosis.slow or not diagnosis.is_healthy)
@@ -164,10 +164,10 @@ class EtcdSurvey:
         return ExaminedEtcd(etcd, surveyed, observed, diagnosis, refusals, recovery)
 
     async def _observed(
-        self, etcd: HostedEtcd, stateful_set: Object, *, thoroughly: bool, trusts_ready: bool
+        self, etcd: HostedEtcd, stateful_set: StatefulSet, *, thoroughly: bool, trusts_ready: bool
     ) -> Observation:
         """Observe the cluster as cheaply as possible, and in full if that leaves a doubt."""
-        members = [self._listed(etcd, name) for name in pod_names(stateful_set)]
+        members = [self._listed(etcd, name) for name in stateful_set.pod_names]
         observed = listed = Observation(stateful_set, members, now_of(self._tools.cluster))
         all_ready = all(member.is_only_ready for member in members)
         is_suspect = etcd.namespace in self._suspects
@@ -219,7 +219,7 @@ class EtcdSurvey:
             unread = Logs(unread=str(error) or TOO_LATE, is_forbidden=isinstance(error, Forbidden))
             return replace(listed, members=[replace(each, logs=unread) for each in listed.members])
 
-    async def _in_full(self, stateful_set: Object) -> Observation:
+    async def _in_full(self, stateful_set: StatefulSet) -> Observation:
         deadline = None if self._deadline is None else self._deadline + EXAMINATION_SECONDS
         async with asyncio.timeout_at(deadline), self._at_once:
             objects = await read_objects(self._tools, stateful_set)
@@ -234,7 +234,7 @@ def _needs_examination(observed: Observation) -> bool:
         has_ready_pod = any(member.is_only_ready for member in observed.members)
         return is_new or has_ready_pod or len(observed.members) < FEWEST
     is_in_doubt = any(
-        member.status and is_ready(member.pod) and member.name not in observed.health.healthy_voters
+        member.status and member.is_ready and member.name not in observed.health.healthy_voters
         for member in observed.members
     )
     is_outside = bool(observed.following) and len(observed.following) < len(observed.statuses)
@@ -245,13 +245,13 @@ def _needs_examination(observed: Observation) -> bool:
 def _trusting_readiness(observed: Observation) -> Observation:
     """The readiness of a pod is better evidence than a query that failed, unless the error is itself a cause."""
     refused = {
-        each.name: Unread(STATUS, each.answer.words)
-        for each in observed.members
-        if each.answer
-        and each.could_not_be_asked
-        and is_ready(each.pod)
-        and not says_expired(each.answer.words)
-        and PASSWORD_REJECTED not in each.answer.words
+        member.name: Unread(STATUS, member.answer.words)
+        for member in observed.members
+        if member.answer
+        and member.could_not_be_asked
+        and member.is_ready
+        and not says_expired(member.answer.words)
+        and PASSWORD_REJECTED not in member.answer.words
     }
     members = [replace(each, answer=None) if each.name in refused else each for each in observed.members]
     return replace(observed, members=members, unread=(*observed.unread, *refused.values()))

@@ -7,9 +7,9 @@ the messages of etcd itself. A message may still quote a secret, so every text i
 import re
 from typing import Any
 
-from replace_etcd.cluster import Object
 from replace_etcd.diagnosis.etcd_log import own_lines
 from replace_etcd.diagnosis.quoting import passwords_in, quoted, without_passwords
+from replace_etcd.kubernetes.objects import Object, View
 from replace_etcd.kubernetes.shapes.pod_template import option
 from replace_etcd.observation.value import MemberEvidence, Observation
 
@@ -31,11 +31,12 @@ def evidence_for_ticket(diagnosed: Object, observed: Observation | None) -> Obje
     """Return the diagnosis of one cluster together with its evidence."""
     if observed is None:
         return dict(_hidden(diagnosed, []))
-    spec, majority = observed.stateful_set["spec"], observed.majority
+    majority = observed.majority
     details = {
-        "stateful_set": _only(spec, "replicas", "podManagementPolicy", "updateStrategy", "serviceName"),
-        "image": observed.container.get("image"),
-        "resources": observed.container.get("resources"),
+        "stateful_set": observed.stateful_set.spec_fields(
+            "replicas", "podManagementPolicy", "updateStrategy", "serviceName"
+        ),
+        **({"image": None, "resources": None} | observed.container.only("image", "resources")),
         "options": {name: value for name in OPTIONS if (value := option(observed.container, name))},
         "member_list": None if majority.members is None else [each.model_dump() for each in majority.members],
         "alarms": None if majority.alarms is None else [each.model_dump() for each in majority.alarms],
@@ -50,30 +51,27 @@ def evidence_for_ticket(diagnosed: Object, observed: Observation | None) -> Obje
 
 
 def _member(member: MemberEvidence) -> Object:
-    status = (member.pod or {}).get("status") or {}
+    conditions = member.pod.conditions if member.pod else []
     container = member.container_status
     states = {
         name: {
-            kind: _only(state, "reason", "exitCode", "startedAt", "finishedAt")
+            kind: View(state).only("reason", "exitCode", "startedAt", "finishedAt")
             for kind, state in states.items()
         }
-        for name in ("state", "lastState")
-        if (states := container.get(name))
+        for name, states in container.only("state", "lastState").items()
+        if states
     }
     return {
         "pod": member.name,
         "status": member.status and member.status.model_dump(),
         "error": member.answer.words if member.answer else "",
         "node": member.node and vars(member.node),
-        "conditions": [
-            _only(each, "type", "status", "reason", "message") for each in status.get("conditions") or []
-        ],
-        "container": _only(container, "image", "restartCount") | states,
+        "conditions": [condition.only("type", "status", "reason", "message") for condition in conditions],
+        "container": container.only("image", "restartCount") | states,
         "claims": [
-            {"name": each["metadata"]["name"], **_only(each.get("status") or {}, "phase", "capacity")}
-            for each in member.claims
+            {"name": claim.name, **View(claim.status).only("phase", "capacity")} for claim in member.claims
         ],
-        "events": [_only(each, "reason", "message", "count", "lastTimestamp") for each in member.events],
+        "events": [event.only("reason", "message", "count", "lastTimestamp") for event in member.events],
         "log": own_lines(member.logs.current, LOG_LINES),
         "previous_log": own_lines(member.logs.previous, LOG_LINES),
         "log_not_read": member.logs.unread,
@@ -93,17 +91,14 @@ def _without_scripts_output(diagnosed: Object) -> Object:
 
 def _secrets(observed: Observation) -> list[str]:
     """Return the secrets that the manifests show, longest first, in case a message quotes one without its name."""
-    template = observed.stateful_set["spec"]["template"]
+    template = observed.stateful_set.template
     pods = [template, *(member.pod for member in observed.members if member.pod)]
-    containers = [observed.container]
-    kinds = ("containers", "initContainers")
-    containers += [each for pod in pods for kind in kinds for each in pod["spec"].get(kind) or []]
-    variables = [each for container in containers for each in container.get("env") or []]
-    named = [(each["name"], each.get("value") or "") for each in variables]
+    containers = [observed.container, *(container for pod in pods for container in pod.all_containers)]
+    named = [(variable.name, variable.value or "") for container in containers for variable in container.env]
     for owner in (observed.stateful_set, *pods):
-        named += ((owner.get("metadata") or {}).get("annotations") or {}).items()
+        named += owner.annotations.items()
     lines = [f"{name}={value}" for name, value in named if not value.startswith("{")]
-    lines += [" ".join([*each.get("command", []), *each.get("args", [])]) for each in containers]
+    lines += [" ".join(container.command_line) for container in containers]
     found = {value for name, value in named if _SECRET_NAME.search(name)}
     found |= {each for line in lines for each in passwords_in(_CLUSTER_TOKEN.sub("", line))}
     literal = [each for each in found if len(each) >= SHORTEST_SECRET and not each.startswith(("/", "$"))]
@@ -120,7 +115,3 @@ def _hidden(value: Any, secrets: list[str]) -> Any:
     for secret in secrets:
         value = value.replace(secret, "***")
     return without_passwords(value)
-
-
-def _only(found: Object, *names: str) -> Object:
-    return {name: found[name] for name in names if name in found}

@@ -4,11 +4,11 @@ from collections.abc import Collection
 from contextlib import suppress
 from dataclasses import dataclass
 
-from replace_etcd.cluster import CONFIG_MAP, POD, Object
+from replace_etcd.cluster import CONFIG_MAP, POD
 from replace_etcd.diagnosis.unfinished import way_to_continue
 from replace_etcd.errors import Forbidden
 from replace_etcd.kubernetes.edits.held_pod import FINALIZER, has_finalizer
-from replace_etcd.kubernetes.pods.member_pods import pod_names
+from replace_etcd.kubernetes.objects import StatefulSet
 from replace_etcd.models import kinds
 from replace_etcd.models.commands import ours
 from replace_etcd.models.failure import Failure
@@ -36,7 +36,7 @@ async def find_unfinished(tools: Toolbox, namespace: str) -> Unfinished | None:
     """Return the replacement that has a record in the namespace, or has left a held pod in a deleted etcd."""
     record = await readable_record(tools, namespace)
     pods = await tools.cluster.find(POD, namespace)
-    held = ", ".join(pod["metadata"]["name"] for pod in pods if has_finalizer(pod))
+    held = ", ".join(pod.name for pod in pods if has_finalizer(pod))
     if not (record or held):
         return None
     why_held = (
@@ -60,23 +60,23 @@ async def records_in(
     async def read(name: str, namespace: str) -> None:
         with suppress(Forbidden, KeyError, ValueError):
             if config_map := await tools.cluster.get(CONFIG_MAP, name, namespace):
-                found[namespace].append(Record.to_show(config_map["data"]))
+                found[namespace].append(Record.to_show(config_map.data))
 
     for name in (tools.settings.record + kind.record_suffix for kind in kinds.OF_ONE_ETCD):
         wanted = set(found)
         if wanted and not are_few:
             listed = await if_permitted(tools.cluster.find(CONFIG_MAP, fields=f"metadata.name={name}"))
-            wanted &= {each["metadata"]["namespace"] for each in listed or []}
+            wanted &= {config_map.namespace for config_map in listed or []}
         await gather(*(read(name, namespace) for namespace in wanted))
     return found
 
 
-def way_to_finish(stateful_set: Object, records: Collection[Record]) -> WayOut | None:
+def way_to_finish(stateful_set: StatefulSet, records: Collection[Record]) -> WayOut | None:
     """Return how a run is finished that still locks this etcd, although every member is healthy."""
-    namespace, name = stateful_set["metadata"]["namespace"], stateful_set["metadata"]["name"]
+    namespace, name = stateful_set.namespace, stateful_set.name
     for record in records:
         subject = record.recovery.stateful_set if record.recovery else record.replica
-        if subject not in (name, *pod_names(stateful_set)):
+        if subject not in (name, *stateful_set.pod_names):
             continue
         if record.outcome is None and not record.held_by:
             run = f"the {record.kind.noun} of {subject}"

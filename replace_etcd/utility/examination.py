@@ -1,6 +1,6 @@
 """What a run finds out in its utility container before the removal: the volume, the certificates, the credentials."""
 
-from replace_etcd.cluster import POD, Object
+from replace_etcd.cluster import POD
 from replace_etcd.errors import (
     CommandFailed,
     Forbidden,
@@ -13,13 +13,13 @@ from replace_etcd.etcd.client import output_of
 from replace_etcd.etcd.command_results import OutcomeKind, kind_of
 from replace_etcd.etcd.histories import Relation
 from replace_etcd.etcd.survivors import Survivors, pods_of_survivors
+from replace_etcd.kubernetes.objects import EnvVar, NotFound, Pod
 from replace_etcd.kubernetes.pods import trial_pod
 from replace_etcd.kubernetes.pods.utility_pod import (
     credentials_of_client,
     mounts_data,
 )
 from replace_etcd.kubernetes.shapes.etcdctl_access import credentials_of
-from replace_etcd.kubernetes.shapes.pod_template import NotFound
 from replace_etcd.models.failure import Failure, as_line
 from replace_etcd.models.plan import Check, Verdict
 from replace_etcd.models.steps import UtilityPodReady
@@ -45,9 +45,9 @@ class Examination:
         self._tools = tools
         self._survivors = Survivors(tools)
 
-    async def of(self, target: ReplacementTarget, pod: Object, run: str) -> UtilityPodReady:
+    async def of(self, target: ReplacementTarget, pod: Pod, run: str) -> UtilityPodReady:
         """Examine the Pod, whose utility container runs; raise if the replacement must not continue."""
-        name = pod["metadata"]["name"]
+        name = pod.name
         trial = await self._try_volume(target, pod, run)
         note = f"pod {name} on {target.node}, {target.data_volume} mounted"
         if not mounts_data(target):
@@ -61,7 +61,7 @@ class Examination:
             of_history += await self._look_ahead(other)
         checks = [*trial.checks, *of_history]
         return UtilityPodReady(
-            uid=pod["metadata"]["uid"],
+            uid=pod.uid,
             member_inode=trial.member_inode,
             checks=checks,
             keeps_history=keeps_history,
@@ -69,7 +69,7 @@ class Examination:
         )
 
     async def _keeps_history(
-        self, target: ReplacementTarget, pod: Object, trial: VolumeTrial
+        self, target: ReplacementTarget, pod: Pod, trial: VolumeTrial
     ) -> tuple[bool, list[Check]]:
         """Return whether the wipe keeps the old data for good; raise if a person has to say whose data is right."""
         if not mounts_data(target):  # the preflight has warned
@@ -113,7 +113,7 @@ class Examination:
             checks = [Check.of(history.OLD_HISTORY, Verdict.WARN, evidence)]
         return [each.model_copy(update={"name": f"{each.name}, {other.replica}"}) for each in checks]
 
-    async def credentials(self, target: ReplacementTarget) -> list[Object]:
+    async def credentials(self, target: ReplacementTarget) -> list[EnvVar]:
         """Return etcdctl's credentials for the utility Pod.
 
         They are read from a survivor's pod at this point, because a password may be in plain text there and must not
@@ -123,8 +123,7 @@ class Examination:
         if target.client_secret:
             return credentials_of_client(target)
         pod = await self._tools.cluster.get(POD, target.survivors[0].pod, target.user_cluster)
-        containers = pod["spec"]["containers"] if pod else []
-        return [each for one in containers if one["name"] == target.container for each in credentials_of(one)]
+        return credentials_of(pod.find_container(target.container)) if pod else []
 
     async def _must_administer_etcd(self, target: ReplacementTarget) -> None:
         """Test the client Pod while a rollback is possible; `PreconditionFailed` if its Secret lacks root access."""
@@ -138,7 +137,7 @@ class Examination:
             why = f"Secret {target.client_secret} does not let etcdctl administer etcd"
             raise PreconditionFailed(error.failure.prefixed(why)) from error
 
-    async def _try_volume(self, target: ReplacementTarget, pod: Object, run: str) -> VolumeTrial:
+    async def _try_volume(self, target: ReplacementTarget, pod: Pod, run: str) -> VolumeTrial:
         """Check the volume, and fail without a retry if the wipe would fail or would leave too little free space."""
         trial = await try_volume(self._tools.cluster, target, pod, run)
         if not mounts_data(target):  # the Pod has an emptyDir instead, so only its tools matter

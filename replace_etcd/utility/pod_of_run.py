@@ -1,9 +1,8 @@
 """Recognises and deletes the Pod with a run's utility container, which has a fixed name and the run's label."""
 
-from replace_etcd.cluster import NODE, POD, Object
+from replace_etcd.cluster import NODE, POD
 from replace_etcd.errors import NotYet
-from replace_etcd.kubernetes.placement.nodes import node_is_ready
-from replace_etcd.kubernetes.placement.scheduling import labels_of
+from replace_etcd.kubernetes.objects import Pod
 from replace_etcd.kubernetes.pods import lifecycle
 from replace_etcd.kubernetes.pods.utility_pod import RUN_LABEL
 from replace_etcd.models.phase import Phase
@@ -15,16 +14,16 @@ from replace_etcd.toolbox import Toolbox
 GONE_SECONDS = 60.0
 
 
-def is_ours(pod: Object, input: StepInput) -> bool:
+def is_ours(pod: Pod, input: StepInput) -> bool:
     """Whether the Pod was created by this run, or by an earlier run that this run resumes."""
-    return labels_of(pod).get(RUN_LABEL) in (input.fence.first_run_id, *input.fence.previous_run_ids)
+    return pod.labels.get(RUN_LABEL) in (input.fence.first_run_id, *input.fence.previous_run_ids)
 
 
-def is_left_over(pod: Object, input: StepInput) -> bool:
+def is_left_over(pod: Pod, input: StepInput) -> bool:
     """Whether the Pod was left by an earlier run that this run resumes, or by a person following the runbook."""
-    run = labels_of(pod).get(RUN_LABEL)
+    run = pod.labels.get(RUN_LABEL)
     left_by_run = run != input.fence.first_run_id and run in input.fence.previous_run_ids
-    return left_by_run or pod["metadata"]["uid"] == input.target.stray_utility_uid
+    return left_by_run or pod.uid == input.target.stray_utility_uid
 
 
 async def delete_pod_of_run(tools: Toolbox, input: StepInput, name: str) -> LeftInPlace:
@@ -50,7 +49,7 @@ async def _node_answers(tools: Toolbox, target: ReplacementTarget) -> bool:
     if target.node_uid == UNSEEN:
         return False
     node = await tools.cluster.get(NODE, target.node)
-    return node is None or node_is_ready(node)
+    return node is None or node.is_ready
 
 
 async def note_history(attempt: Attempt, input: StepInput, ready: UtilityPodReady) -> None:

@@ -174,7 +174,7 @@ class Completion(Steps):
             [
                 *self._cordon(),
                 f"{delete} {self.utility} --grace-period=1",
-                fed(f"{self.kubectl} apply", manifest),
+                fed(f"{self.kubectl} apply", manifest.json),
                 *self._delete_replica(),
                 f"{self.kubectl} wait --for=condition=ContainersReady pod/{self.utility} --timeout=180s",
             ],

@@ -2,7 +2,8 @@
 
 from replace_etcd.kubernetes.edits.patches import replaced, tested
 from replace_etcd.kubernetes.edits.stateful_set import restore_hooks, stateful_set_name
-from replace_etcd.kubernetes.ordinals import ordinal_of, partition_of
+from replace_etcd.kubernetes.objects import UpdateStrategy
+from replace_etcd.kubernetes.ordinals import ordinal_of
 from replace_etcd.models.in_words import in_words
 from replace_etcd.models.variants import ON_DELETE
 from replace_etcd.record.by_hand.names import as_printed
@@ -60,7 +61,7 @@ class Rollback(Steps):
         """Return the condition that a rollout leaves the pod running. A partition counts from `ordinals.start`."""
         revision = "'{.metadata.labels.controller-revision-hash}'"
         is_current = f'[ "$(field pod {quote(pod)} {revision})" = "$(revision)" ]'
-        if not (partition := partition_of(self.target.update_strategy)):
+        if not (partition := UpdateStrategy(self.target.update_strategy).partition):
             return is_current
         start = f"$(field statefulset {quote(stateful_set_name(self.target))} '{{.spec.ordinals.start}}')"
         return f"{{ [ {ordinal_of(pod)} -lt $(({start} + {partition})) ] || {is_current}; }}"

@@ -6,7 +6,6 @@ lists, flags, object names) and skips what is already done (docs/contract.md).
 
 import json
 
-from replace_etcd.cluster import Object
 from replace_etcd.kubernetes.edits.cordon import EXCLUSIVE, HOLDER_PREFIX, RUN_PREFIX
 from replace_etcd.kubernetes.edits.disruption_budget import TEMPORARY
 from replace_etcd.kubernetes.edits.flag_copy import copy_of
@@ -14,6 +13,7 @@ from replace_etcd.kubernetes.edits.headless_service import OURS, restore_by_kube
 from replace_etcd.kubernetes.edits.out_of_service import OUR_TAINT, TAINT_PREFIX
 from replace_etcd.kubernetes.edits.patches import tested
 from replace_etcd.kubernetes.edits.stateful_set import stateful_set_name
+from replace_etcd.kubernetes.objects import ConfigMap, Object
 from replace_etcd.kubernetes.pods.client_pod import client_pod, client_pod_name
 from replace_etcd.kubernetes.pods.utility_pod import utility_pod_name
 from replace_etcd.kubernetes.shapes.flag_in_config_map import needs_copy
@@ -80,7 +80,8 @@ class Steps:
         name = quote(client_pod_name(self.settings))
         record = self.settings.record
         uid = f"$(field configmap {quote(record)} '{{.metadata.uid}}')"
-        manifest = client_pod(self.target, self.settings, {"metadata": {"name": record, "uid": RECORD_UID}})
+        owner = ConfigMap({"metadata": {"name": record, "uid": RECORD_UID}})
+        manifest = client_pod(self.target, self.settings, owner).json
         return [
             Step(
                 f"Create the Pod that administers etcd as its root (Secret {self.target.client_secret}).",
@@ -110,7 +111,7 @@ class Steps:
         exclusive = f"""[ "$(field node {node} '{{.metadata.annotations.{EXCLUSIVE}}}')" !="""
         off, run = (quote(f"{prefix}{target.user_cluster}") for prefix in (TAINT_PREFIX, RUN_PREFIX))
         tainted = held.replace(HOLDER_PREFIX, TAINT_PREFIX)
-        has_our_taint = f"field node {node} '{{.spec.taints[*].value}}' | grep -qw {OUR_TAINT['value']}"
+        has_our_taint = f"field node {node} '{{.spec.taints[*].value}}' | grep -qw {OUR_TAINT.value}"
         return Step(
             f"Uncordon {target.node}, unless another replacement has it cordoned, too.",
             [
@@ -120,7 +121,7 @@ class Steps:
                 "fi",
                 f"if {tainted} | grep -qxF {off}; then",
                 f"  {tainted} | grep -qvxF {off} || ! {has_our_taint} ||",
-                f"    kubectl taint node {node} {OUR_TAINT['key']}:NoSchedule-",
+                f"    kubectl taint node {node} {OUR_TAINT.key}:NoSchedule-",
                 f"  kubectl annotate node {node} {off}-",
                 "fi",
                 f"! field node {node} '{{.metadata.annotations}}' | grep -qF {run} ||",
@@ -166,7 +167,7 @@ class Steps:
         flag = self.target.flag
         if not needs_copy(target):
             return []
-        manifest = json.dumps({**copy_of({}, target), "data": None}).removesuffix("null}")
+        manifest = json.dumps({**copy_of(ConfigMap(), target).json, "data": None}).removesuffix("null}")
         key = flag.config_map_key.replace(".", r"\.")  # it has no other character that sed would interpret
         edits = [
             f's/"{key}":"new"/"{key}":"existing"/',
