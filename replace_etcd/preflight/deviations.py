@@ -8,7 +8,7 @@ from replace_etcd.etcd.command_results import CommandOutcome, OutcomeKind
 from replace_etcd.etcd.etcdctl import MemberStatus, same_member
 from replace_etcd.etcd.health import CLOSE_RAFT_INDEXES, ClusterHealth, unplanned_members
 from replace_etcd.etcd.quorum import quorum, tolerance_while_replacing
-from replace_etcd.kubernetes.objects import DisruptionBudget, Node, Pod
+from replace_etcd.kubernetes.objects import Claim, DisruptionBudget, Node, Pod
 from replace_etcd.kubernetes.placement.node_fit import obstacles_on
 from replace_etcd.kubernetes.placement.nodes import is_planned_node
 from replace_etcd.kubernetes.placement.storage import volume_problem
@@ -145,7 +145,7 @@ def _must_be_allowed(reason_of_stop: str | None) -> None:
 
 def _must_have_claim(target: ReplacementTarget, procedure: PlannedProcedure, seen: PlannedObjects) -> None:
     """The claim has the planned UID, and is not being deleted."""
-    claim = known(seen.claim)
+    claim: Claim | None = known(seen.claim)
     if target.claim and (claim is None or claim.uid != target.claim_uid):
         raise PreconditionFailed(f"claim {target.claim} was deleted or re-created since the plan")
     if claim and claim.is_terminating:
@@ -201,7 +201,7 @@ def _changed_survivors(pods: list[Pod], target: ReplacementTarget) -> list[str]:
 
 def problems_of_new_pod(seen: PlannedObjects, pod: Pod, others: list[Pod], refused: str) -> list[str]:
     """Return why the new pod could not start beside the `others`; `refused` is the answer to its dry run."""
-    node = known(seen.node)
+    node: Node | None = known(seen.node)
     volume = None if isinstance(seen.volume, FailedRead) else seen.volume
     is_read = seen.volume_name and not isinstance(seen.volume, FailedRead)
     problems = [volume_problem(seen.volume_name, volume)] if is_read else []

@@ -16,6 +16,7 @@ from replace_etcd.etcd.health import ClusterHealth, read_health, with_comparison
 from replace_etcd.etcd.survivors import LAST_PROBE_SECONDS, Survivors, pods_of_survivors
 from replace_etcd.kubernetes.edits.headless_service import must_publish_all_pods
 from replace_etcd.kubernetes.edits.stateful_set import must_be_edited, read_stateful_set
+from replace_etcd.kubernetes.objects import Claim
 from replace_etcd.kubernetes.placement.storage import claim_problem
 from replace_etcd.kubernetes.pods.gated_pod import pod_with_utility_container
 from replace_etcd.kubernetes.pods.new_pod import as_admitted, lasting_finalizers, new_pod, try_admission
@@ -175,7 +176,7 @@ async def _try_new_pod(
     pod = pods.pop(target.replica, None)
     utility = pods.pop(pod_with_utility_container(target, tools.settings), None)
     has_stopped = is_stopped(target, moment)
-    claim = known(seen.claim)
+    claim: Claim | None = known(seen.claim)
     problems = [claim_problem(claim)] if claim else []
     survivors = [pods[survivor.pod] for survivor in target.survivors]
     if not has_stopped and pod and (finalizers := ", ".join(lasting_finalizers(pod, survivors))):
