@@ -4,7 +4,7 @@ from collections.abc import Iterator, Mapping
 
 from replace_etcd.diagnosis.changes import Change
 from replace_etcd.diagnosis.etcd_log import has_failed_for_alarm
-from replace_etcd.diagnosis.pod import SIGNALS, failed_probe, last_termination, seconds_since_exit
+from replace_etcd.diagnosis.pod import SIGNALS, failed_probe, seconds_since_exit
 from replace_etcd.diagnosis.quota import (
     DEFAULT_QUOTA,
     FULL,
@@ -47,8 +47,8 @@ def killed_for_alarm(observed: Observation) -> list[str]:
 
 def _is_killed(member: MemberEvidence, observed: Observation) -> bool:
     """The Events of a member that serves are not read. Only a probe makes the kubelet stop a container of a pod."""
-    ended = last_termination(member.container_status)
-    was_stopped = ended.get("exitCode") in (0, *SIGNALS) and ended.get("reason") in ("Completed", "Error")
+    ended = member.container_status.last_termination
+    was_stopped = ended.exit_code in (0, *SIGNALS) and ended.reason in ("Completed", "Error")
     is_recent = seconds_since_exit(member, observed.now) < RECENTLY.total_seconds()
     is_killed = failed_probe(member) == probes.LIVENESS or (
         member.name in observed.following and was_stopped and is_recent
@@ -57,7 +57,7 @@ def _is_killed(member: MemberEvidence, observed: Observation) -> bool:
 
 
 def _shows_alarm(member: MemberEvidence) -> bool:
-    in_events = any(NOSPACE in each["message"] for each in member.events)
+    in_events = any(NOSPACE in event.message for event in member.events)
     return (
         in_events or has_failed_for_alarm(member.logs.current) or has_failed_for_alarm(member.logs.previous)
     )

@@ -11,7 +11,6 @@ from datetime import datetime
 from enum import Flag, auto
 from functools import cached_property
 
-from replace_etcd.cluster import Object
 from replace_etcd.diagnosis.etcd_log import LogFinding, is_etcd_log, last_error, last_lines, read_log
 from replace_etcd.diagnosis.etcd_messages import CURED_BY_REPLACEMENT, OF_PEERS, Trouble
 from replace_etcd.diagnosis.pod import (
@@ -19,9 +18,9 @@ from replace_etcd.diagnosis.pod import (
     STARTUP_SECONDS,
     Finding,
     failed_probe,
-    last_termination,
     seconds_running,
 )
+from replace_etcd.kubernetes.objects import ContainerStatus, Pod, Termination, Waiting
 from replace_etcd.observation.replica import BACK_OFF
 from replace_etcd.observation.value import MemberEvidence, Observation
 
@@ -70,18 +69,16 @@ class Case:
     @cached_property
     def stage(self) -> Stage:
         """The first stage that applies."""
-        member, pod = self.member, self.member.pod or {}
-        status = pod.get("status") or {}
-        state = self.container.get("state") or {}
-        has_started = "running" in state or "terminated" in state or self.waiting.get("reason") == BACK_OFF
+        member, pod, container = self.member, self.member.pod or Pod(), self.container
+        has_started = container.is_running or container.has_terminated or self.waiting.reason == BACK_OFF
         stages = {
             Stage.FOLLOWING: self.etcd and member.name in self.etcd.following,
             Stage.OUTSIDE: member.status,
             Stage.LOST_NODE: member.node and not member.node.is_ready,
             Stage.NO_POD: not pod,
-            Stage.DELETED: pod.get("metadata", {}).get("deletionTimestamp"),
-            Stage.UNSCHEDULED: not pod.get("spec", {}).get("nodeName"),
-            Stage.REJECTED: status.get("phase") == "Failed" and status.get("reason"),
+            Stage.DELETED: pod.is_terminating,
+            Stage.UNSCHEDULED: not pod.node_name,
+            Stage.REJECTED: pod.phase == "Failed" and pod.reason,
             Stage.NOT_STARTED: not has_started,
             Stage.INITIALIZING: member.unfinished_init_container,
             Stage.LOCKED: member.is_database_locked,
@@ -90,14 +87,14 @@ class Case:
         return next((stage for stage, applies in stages.items() if applies), Stage.SILENT)
 
     @property
-    def container(self) -> Object:
+    def container(self) -> ContainerStatus:
         """The status of the container that has to start next: an init container, or that of etcd."""
         return self.member.unfinished_init_container or self.member.container_status
 
     @property
-    def waiting(self) -> Object:
+    def waiting(self) -> Waiting:
         """Why the kubelet has not started that container."""
-        return (self.container.get("state") or {}).get("waiting") or {}
+        return self.container.waiting
 
     @property
     def seconds_running(self) -> float:
@@ -109,14 +106,14 @@ class Case:
         """Whether the container of a crash loop has only just been started again, or has yet to reach the damage."""
         if self._is_opening_damaged_data:
             return True
-        member, logs, ended = self.member, self.member.logs, last_termination(self.member.container_status)
-        is_looping = member.container_status.get("restartCount", 0) >= LOOPING_RESTARTS
+        member, logs, ended = self.member, self.member.logs, self.member.container_status.last_termination
+        is_looping = member.container_status.restarts >= LOOPING_RESTARTS
         if not (member.is_running and is_looping) or self.seconds_running >= STARTUP_SECONDS:
             return False
         has_crashed = last_error(logs.previous) or (
-            logs.previous and ended.get("exitCode", 0) not in (0, *SIGNALS)
+            logs.previous and ended.exit_code not in (None, 0, *SIGNALS)
         )
-        was_killed = ended.get("reason") == "OOMKilled" or failed_probe(member)
+        was_killed = ended.reason == "OOMKilled" or failed_probe(member)
         return bool(was_killed or (has_crashed and SERVING not in logs.current)) and not last_error(
             logs.current
         )
@@ -157,17 +154,17 @@ class Case:
         return last_error(self.log)
 
     @property
-    def ended(self) -> Object:
+    def ended(self) -> Termination:
         """How the container has last ended; empty if that was before the run whose error counts."""
         is_outdated = self.member.is_running and not self.is_between_crashes and self.error
-        return {} if is_outdated else last_termination(self.container)
+        return Termination() if is_outdated else self.container.last_termination
 
     @cached_property
     def logged(self) -> LogFinding | None:
         """The known message that explains the failure. A warning about a peer counts only while it is repeated."""
         whole = _failure_in(self.log)
         if self.stage is Stage.EXITED:
-            has_other_end = self.error or self.ended.get("reason") in ("OOMKilled", *NOT_STARTED)
+            has_other_end = self.error or self.ended.reason in ("OOMKilled", *NOT_STARTED)
             # A probe that needs the quorum fails if the member cannot reach its peers. The log then has the cause.
             is_by_probe = failed_probe(self.member) and not has_other_end
             return whole if whole and (whole.fatal or is_by_probe) else None

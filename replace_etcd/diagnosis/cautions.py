@@ -65,7 +65,7 @@ def reasons_against_restart(observed: Observation) -> Iterator[str]:
             " publishNotReadyAddresses on the Service"
         )
     pod = new_pod(observed.stateful_set, observed.members[0].name)
-    if data_ends_with_pod(pod, container["name"]):
+    if data_ends_with_pod(pod, container.name):
         yield "the data is in an emptyDir, and is deleted with each pod"
     elif len(observed.members) > 1 and has_start_scripts(container) and (harm := harm_of_hook(observed)):
         yield (

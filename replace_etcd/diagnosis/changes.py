@@ -9,19 +9,25 @@ from collections.abc import Sequence
 from dataclasses import dataclass
 from typing import Any
 
-from replace_etcd.cluster import Object
 from replace_etcd.diagnosis.images import image_for_data, release_of_data
 from replace_etcd.diagnosis.pod import Finding, failed_probe
 from replace_etcd.diagnosis.quoting import has_password
 from replace_etcd.diagnosis.restarts import is_outdated
 from replace_etcd.kubernetes.edits.field_owners import healers_of
-from replace_etcd.kubernetes.edits.stateful_set import revision_of
+from replace_etcd.kubernetes.objects import (
+    Container,
+    ControllerRevision,
+    Object,
+    Pod,
+    PodTemplate,
+    StatefulSet,
+)
 from replace_etcd.kubernetes.shapes import probes
 from replace_etcd.kubernetes.shapes.charts import MOVED, successor_of
 from replace_etcd.kubernetes.shapes.disaster_recovery import without_option
 from replace_etcd.kubernetes.shapes.hosted_etcd import has_config_file
-from replace_etcd.kubernetes.shapes.pod_template import container_in, memory_limit
-from replace_etcd.kubernetes.shapes.template_edits import differences, setting, value_at
+from replace_etcd.kubernetes.shapes.pod_template import memory_limit
+from replace_etcd.kubernetes.shapes.template_edits import differences, setting
 from replace_etcd.models.repair import Edit
 from replace_etcd.observation.value import MemberEvidence
 
@@ -59,24 +65,19 @@ ALREADY_MADE = Change("the pod template has been changed since the pod was creat
 class Templates:
     """The StatefulSet with the pod templates that it has had."""
 
-    stateful_set: Object
-    revisions: Sequence[Object] = ()
+    stateful_set: StatefulSet
+    revisions: Sequence[ControllerRevision] = ()
     """The ControllerRevisions, the newest first; empty if they were not read."""
     serving: Sequence[MemberEvidence] = ()
 
     @property
-    def template(self) -> Object:
+    def template(self) -> PodTemplate:
         """The present template."""
-        return dict(self.stateful_set["spec"]["template"])
-
-    @property
-    def spec(self) -> Object:
-        """The spec of the present template."""
-        return dict(self.template["spec"])
+        return self.stateful_set.template
 
     def setting(self, container: str, *path: str, to: Any) -> list[Edit]:
         """Return the edits after which a field of a container has a value; None removes the field."""
-        return setting(self.template, ["spec", "containers", container, *path], to)
+        return setting(self.template.json, ["spec", "containers", container, *path], to)
 
 
 def change_for(finding: Finding, member: MemberEvidence, templates: Templates) -> Change | None:
@@ -135,12 +136,15 @@ def access_to_files(_: Finding, member: MemberEvidence, templates: Templates) ->
     return _earlier_template(member, templates) or _group_for_files(member, templates)
 
 
-def with_variable(template: Object, container: str, name: str, value: str) -> list[Edit]:
+def with_variable(template: PodTemplate, container: str, name: str, value: str) -> list[Edit]:
     """Return the edits after which a variable has a value, whatever its source was."""
     path = ["spec", "containers", container, "env"]
-    present, entry = value_at(template, path) or [], {"name": name, "value": value}
-    entries = [entry if each["name"] == name else each for each in present]
-    return setting(template, path, entries if entry in entries else [*entries, entry])
+    entry = {"name": name, "value": value}
+    entries = [
+        entry if variable.name == name else variable.json
+        for variable in template.find_container(container).env
+    ]
+    return setting(template.json, path, entries if entry in entries else [*entries, entry])
 
 
 def time_to_start(_: Finding, member: MemberEvidence, templates: Templates) -> Change:
@@ -150,22 +154,22 @@ def time_to_start(_: Finding, member: MemberEvidence, templates: Templates) -> C
     worked is rolled back instead, unless the probe is known to pass after the start.
     """
     name, own, probe = member.container, member.own_container, failed_probe(member)
-    wanted = container_in(templates.spec, name)
+    wanted = templates.template.container_spec(name)
     if _if_already_made(member, templates) and any(
-        wanted.get(each) != own.get(each) for each in (probe, probes.STARTUP)
+        wanted.probe(field) != own.probe(field) for field in (probe, probes.STARTUP)
     ):
         return ALREADY_MADE
     earlier = None if probes.passes_after_start(wanted, probe) else _earlier_template(member, templates)
     if earlier and any(probe in each.path for each in earlier.edits):
         return earlier
-    if not (killing := wanted.get(probe)):
+    if not (killing := wanted.probe(probe)):
         return Change(f"allow the {probe} more time", is_unknown=True)
     minutes = f"{SLOWEST_START // 60} minutes"
     would_block = probes.needs_quorum(wanted, probe) and not probes.that_wait_for_quorum(wanted)
-    if probe == probes.LIVENESS and (would_block or probes.STARTUP in wanted):
+    if probe == probes.LIVENESS and (would_block or wanted.startup_probe):
         edits = templates.setting(name, probe, "initialDelaySeconds", to=SLOWEST_START)
         return Change(f"let the {probe} begin after {minutes}, so that the member can start", edits)
-    patient = killing | {"failureThreshold": math.ceil(SLOWEST_START / killing.get("periodSeconds", 10))}
+    patient = killing.json | {"failureThreshold": math.ceil(SLOWEST_START / killing.period_seconds)}
     sentence = f"allow the member {minutes} for its start, with a {probes.STARTUP}"
     return Change(sentence, templates.setting(name, probes.STARTUP, to=patient))
 
@@ -178,16 +182,16 @@ def more_memory(_: Finding | None, member: MemberEvidence, templates: Templates)
     own = member.own_container
     if not (limit := memory_limit(own)):
         return None
-    wanted = container_in(templates.spec, member.container)
+    wanted = templates.template.container_spec(member.container)
     if _if_already_made(member, templates) and (memory_limit(wanted) or math.inf) > limit:
         return ALREADY_MADE
     earlier = [memory_limit(each) for each in _earlier_containers(member.container, templates)]
     higher = as_quantity(max(2 * limit, LEAST_MEMORY, *earlier))
-    resources, before = wanted.get("resources") or {}, own["resources"]["limits"]["memory"]
-    request = value_at(own, ["resources", "requests", "memory"]) or before  # a LimitRange may have set it
-    raised = resources | {"limits": (resources.get("limits") or {}) | {"memory": higher}}
+    resources, before = wanted.resources, own.resources.limits["memory"]
+    request = own.resources.requests.get("memory") or before  # a LimitRange may have set it
+    raised = resources.json | {"limits": resources.limits | {"memory": higher}}
     if not (memory_limit(wanted) and healers_of(templates.stateful_set)):
-        raised["requests"] = {"memory": request} | (resources.get("requests") or {})
+        raised["requests"] = {"memory": request} | resources.requests
     edits = templates.setting(member.container, "resources", to=raised)
     return Change(f"raise the memory limit from {before} to {higher}", edits)
 
@@ -200,15 +204,15 @@ def as_quantity(size: float) -> str:
 
 def release_for_data(_: Finding, member: MemberEvidence, templates: Templates) -> Change:
     """etcd does not open the data of a later minor release, so a rollback of the image stops every member."""
-    own = member.own_container.get("image", "")
+    own = member.own_container.image
     if (
         _if_already_made(member, templates)
-        and container_in(templates.spec, member.container).get("image") != own
+        and templates.template.container_spec(member.container).image != own
     ):
         return ALREADY_MADE
     serving = [each.own_container for each in templates.serving if each.own_container]
     have_run = [
-        each.get("image", "") for each in (*serving, *_earlier_containers(member.container, templates))
+        container.image for container in (*serving, *_earlier_containers(member.container, templates))
     ]
     release = release_of_data(member.logs.current + member.logs.previous)
     why = f"etcd {release} has written the data, and an older release cannot open it" if release else ""
@@ -226,15 +230,15 @@ def toleration(_: Finding, member: MemberEvidence, templates: Templates) -> Chan
     """A toleration affects only etcd, unlike the removal of the taint. Kubernetes' own taints report a node's state."""
     taints = member.node.taints if member.node else ()
     pairs = [taint.rsplit(":", 1) for taint in taints if not taint.endswith(":PreferNoSchedule")]
-    present = templates.spec.get("tolerations") or []
-    missing = [pair for pair in pairs if pair[0] not in {each.get("key") for each in present}]
+    present = templates.template.tolerations
+    missing = [pair for pair in pairs if pair[0] not in {rule.key for rule in present}]
     if not missing or any(key.startswith(SYSTEM_TAINTS) for key, _ in missing):
         return None
     added = [{"key": key, "operator": "Exists", "effect": effect} for key, effect in missing]
     keys = ", ".join(key for key, _ in missing)
     return Change(
         f"if etcd may stay on that node, let its pods tolerate the taint {keys}",
-        setting(templates.template, ["spec", "tolerations"], [*present, *added]),
+        setting(templates.template.json, ["spec", "tolerations"], [*(rule.json for rule in present), *added]),
     )
 
 
@@ -246,19 +250,20 @@ def _earlier_template(
     member: MemberEvidence, templates: Templates, *, has_never_run: bool = False
 ) -> Change | None:
     """Return to a template that has worked, if the pod has failed since a change of the template."""
-    pod = member.pod or {}
-    own = revision_of(pod)
-    status = templates.stateful_set.get("status") or {}
-    worked = [revision_of(each.pod) for each in templates.serving if each.pod] or [
-        status.get("currentRevision", "")
+    pod = member.pod or Pod()
+    own = pod.revision
+    worked = [peer.pod.revision for peer in templates.serving if peer.pod] or [
+        templates.stateful_set.current_revision or ""
     ]
     if own not in worked and _if_already_made(member, templates):
         return ALREADY_MADE
-    by_name = {each["metadata"]["name"]: each for each in templates.revisions}
+    by_name: dict[str | None, ControllerRevision] = {
+        revision.name: revision for revision in templates.revisions
+    }
     found = None if own in worked else by_name.get(worked[0])
     if found and own in by_name and _differ_only_in_option(found, by_name[own]):
         found = None
-    is_of_template = has_never_run and not any(map(has_config_file, pod["spec"]["containers"]))
+    is_of_template = has_never_run and not any(map(has_config_file, pod.containers))
     if found is None and is_of_template and not templates.serving and own in by_name:
         # Without a readiness probe, a rollout also completes with pods that crash.
         found = next(
@@ -266,18 +271,11 @@ def _earlier_template(
         )
     if found is None:
         return None
-    edits = differences(templates.template, template_of(found))
+    edits = differences(templates.template.json, found.template.json)
     if edits and all(map(_only_restarts, edits)):
         return None
-    sentence = (
-        f"the pod has failed since a change of the pod template: roll back to revision {found['revision']}"
-    )
+    sentence = f"the pod has failed since a change of the pod template: roll back to revision {found.number}"
     return Change(sentence, edits)
-
-
-def template_of(revision: Object) -> Object:
-    """Return the pod template of a ControllerRevision."""
-    return {key: value for key, value in revision["data"]["spec"]["template"].items() if key != "$patch"}
 
 
 def _only_restarts(edit: Edit) -> bool:
@@ -288,33 +286,33 @@ def _only_restarts(edit: Edit) -> bool:
 
 
 def _moved_images(finding: Finding, member: MemberEvidence, templates: Templates) -> Change | None:
-    def moves(spec: Object) -> list[Edit]:
+    def moves(template: PodTemplate) -> list[Edit]:
         return [
-            Edit(path=["spec", kind, each["name"], "image"], before=each["image"], after=successor)
+            Edit(path=["spec", kind, container.name, "image"], before=container.image, after=successor)
             for kind in ("containers", "initContainers")
-            for each in spec.get(kind) or []
+            for container in template.containers_in(kind)
             if (
                 successor := successor_of(
-                    each.get("image", ""), finding.said, member.node.images if member.node else ()
+                    container.image, finding.said, member.node.images if member.node else ()
                 )
             )
         ]
 
-    if edits := moves(templates.spec):
+    if edits := moves(templates.template):
         return Change(f"{MOVED}: use {' and '.join(dict.fromkeys(each.after for each in edits))}", edits)
-    has_moved = member.pod and moves(member.pod["spec"]) and is_outdated(member.pod, templates.stateful_set)
+    has_moved = member.pod and moves(member.pod) and is_outdated(member.pod, templates.stateful_set)
     return ALREADY_MADE if has_moved else None
 
 
 def _group_for_files(member: MemberEvidence, templates: Templates) -> Change | None:
-    of_pod = templates.spec.get("securityContext") or {}
-    context = of_pod | (container_in(templates.spec, member.container).get("securityContext") or {})
-    group = context.get("runAsGroup") or context.get("runAsUser")
-    if "fsGroup" in of_pod or not group:
+    of_pod = templates.template.security_context
+    context = of_pod.with_fields(templates.template.container_spec(member.container).security_context.json)
+    group = context.group or context.user
+    if of_pod.fs_group is not None or not group:
         return None
     return Change(
         f"set fsGroup to {group}, so that the kubelet gives etcd access to the files on its volume",
-        setting(templates.template, ["spec", "securityContext", "fsGroup"], group),
+        setting(templates.template.json, ["spec", "securityContext", "fsGroup"], group),
     )
 
 
@@ -323,7 +321,7 @@ def _without_unknown_flag(finding: Finding, member: MemberEvidence, templates: T
     if not (unknown := _UNKNOWN_FLAG.search(finding.said)):
         return None
     for part in ("command", "args"):
-        words = container_in(templates.spec, member.container).get(part) or []
+        words = templates.template.container_spec(member.container).words(part)
         for position, word in enumerate(words):
             has_no_further_value = all(each.startswith("-") for each in words[position + 1 : position + 2])
             if re.fullmatch(rf"--?{unknown[1]}(=\S*)?", word) and has_no_further_value:
@@ -333,30 +331,17 @@ def _without_unknown_flag(finding: Finding, member: MemberEvidence, templates: T
     return None
 
 
-def _spec_of(revision: Object) -> Object:
-    return dict(revision["data"]["spec"]["template"]["spec"])
+def _earlier_containers(name: str, templates: Templates) -> list[Container]:
+    return [*filter(None, (revision.template.find_container(name) for revision in templates.revisions))]
 
 
-def _earlier_containers(name: str, templates: Templates) -> list[Object]:
-    return [
-        each
-        for revision in templates.revisions
-        for each in _spec_of(revision)["containers"]
-        if each["name"] == name
-    ]
-
-
-def _containers_of(revision: Object) -> list[Object]:
-    return [*(_spec_of(revision).get("initContainers") or []), *_spec_of(revision)["containers"]]
-
-
-def _start_of(revision: Object) -> list[object]:
+def _start_of(revision: ControllerRevision) -> list[Object]:
     parts = ("image", "command", "args", "env", "envFrom", "volumeMounts")
-    return [without_option(each).get(part) for each in _containers_of(revision) for part in parts]
+    return [without_option(container).only(*parts) for container in revision.template.all_containers]
 
 
-def _differ_only_in_option(one: Object, other: Object) -> bool:
+def _differ_only_in_option(one: ControllerRevision, other: ControllerRevision) -> bool:
     """Whether the change between two revisions is that of `safe_start`, which makes no pod fail."""
-    specs = [_spec_of(one), _spec_of(other)]
-    bare = [each | {"containers": [*map(without_option, each["containers"])]} for each in specs]
-    return specs[0] != specs[1] and bare[0] == bare[1]
+    templates = [one.template, other.template]
+    bare = [template.with_containers(map(without_option, template.containers)) for template in templates]
+    return templates[0].spec != templates[1].spec and bare[0].spec == bare[1].spec

@@ -5,12 +5,10 @@ from collections.abc import Iterator
 from datetime import datetime
 
 from replace_etcd.diagnosis.case import Case
-from replace_etcd.diagnosis.changes import template_of
 from replace_etcd.diagnosis.etcd_log import is_etcd_log, read_log, slow_syncs, warnings_in
 from replace_etcd.diagnosis.etcd_messages import CURED_BY_REPLACEMENT
-from replace_etcd.diagnosis.pod import failed_probe, last_termination, seconds_running
+from replace_etcd.diagnosis.pod import failed_probe, seconds_running
 from replace_etcd.diagnosis.quoting import quoted
-from replace_etcd.kubernetes.edits.stateful_set import revision_of
 from replace_etcd.kubernetes.shapes.template_edits import differences
 from replace_etcd.models.etcd_diagnosis import Clues
 from replace_etcd.models.in_words import counted, enumerated
@@ -60,9 +58,7 @@ def _ruled_out(observed: Observation) -> Iterator[str]:
 
 
 def _was_killed(member: MemberEvidence) -> bool:
-    return last_termination(member.container_status).get("reason") == "OOMKilled" or bool(
-        failed_probe(member)
-    )
+    return member.container_status.last_termination.reason == "OOMKilled" or bool(failed_probe(member))
 
 
 def what_has_changed(observed: Observation) -> list[str]:
@@ -75,17 +71,17 @@ def _of_template(observed: Observation) -> Iterator[str]:
     revisions = observed.revisions
     if len(revisions) < 2:
         return
-    in_use = {revision_of(pod) for pod in observed.pods.values()}
+    in_use = {pod.revision for pod in observed.pods.values()}
     newest, *earlier = revisions
-    before = next((each for each in earlier if each["metadata"]["name"] in in_use), earlier[0])
-    edits = differences(template_of(before), template_of(newest))
+    before = next((revision for revision in earlier if revision.name in in_use), earlier[0])
+    edits = differences(before.template.json, newest.template.json)
     fields = [*dict.fromkeys(each.field for each in edits)]
     more = [counted(len(fields) - MOST_FIELDS, "more field")] if len(fields) > MOST_FIELDS else []
-    pods = [name for name, pod in observed.pods.items() if revision_of(pod) == newest["metadata"]["name"]]
+    pods = [name for name, pod in observed.pods.items() if pod.revision == newest.name]
     if fields:
         yield (
-            f"revision {newest['revision']} of the template ({', '.join(pods) or 'no pod yet'}) differs from revision"
-            f" {before['revision']} in {enumerated([*fields[:MOST_FIELDS], *more])}"
+            f"revision {newest.number} of the template ({', '.join(pods) or 'no pod yet'}) differs from revision"
+            f" {before.number} in {enumerated([*fields[:MOST_FIELDS], *more])}"
         )
 
 

@@ -5,10 +5,10 @@ is. So a repair discards the history only if a higher quota can take the place o
 could copy all that is in use before the compaction.
 """
 
-from replace_etcd.cluster import Object
 from replace_etcd.diagnosis.changes import MEBIBYTE
 from replace_etcd.diagnosis.quota import FULL, in_mebibytes
 from replace_etcd.etcd.etcdctl import MemberStatus
+from replace_etcd.kubernetes.objects import Container
 from replace_etcd.kubernetes.shapes import probes
 from replace_etcd.kubernetes.shapes.pod_template import memory_limit
 from replace_etcd.models.commands import Command
@@ -48,7 +48,7 @@ def is_only_cure(status: MemberStatus, space: Space) -> bool:
     return status.db_size >= max(space.quota, space.higher_quota)
 
 
-def danger_to(container: Object, size: int, write_rate: float | None = None) -> str:
+def danger_to(container: Container, size: int, write_rate: float | None = None) -> str:
     """Return what could kill the container while etcd copies `size` bytes; empty if nothing could.
 
     `write_rate` is the measured speed of the disk, in bytes in a second.

@@ -10,6 +10,7 @@ from replace_etcd.diagnosis.etcd_log import slow_syncs
 from replace_etcd.diagnosis.pod import output_of_probe
 from replace_etcd.diagnosis.quoting import quoted
 from replace_etcd.diagnosis.slowness import Slowness, slow_members
+from replace_etcd.kubernetes.objects import Pod
 from replace_etcd.kubernetes.shapes import probes
 from replace_etcd.models.etcd_diagnosis import Doubt
 from replace_etcd.models.failure import Failure
@@ -75,15 +76,13 @@ def _awaits_hand_over(member: MemberEvidence) -> Sign:
 
 
 def _not_ready(member: MemberEvidence, now: datetime) -> Sign:
-    conditions = ((member.pod or {}).get("status") or {}).get("conditions") or []
-    unready = (each for each in conditions if (each["type"], each["status"]) == ("Ready", "False"))
-    since = next((each.get("lastTransitionTime") for each in unready), None)
-    is_lasting = since and now - datetime.fromisoformat(since) > UNREADY_FOR
+    ready = (member.pod or Pod()).condition("Ready")
+    is_lasting = ready.status == "False" and ready.changed_at and now - ready.changed_at > UNREADY_FOR
     if not is_lasting:
         return None
     if probe := failing_probe(member):
         return f"fails its {probe} although it serves", quoted(output_of_probe(member, probe))
-    return f"is not Ready since {since}", ""
+    return f"is not Ready since {ready.last_transition_time}", ""
 
 
 def failing_probe(member: MemberEvidence) -> str:
@@ -110,13 +109,13 @@ def _slow_disk(member: MemberEvidence) -> Sign:
 
 def _restarts(member: MemberEvidence, now: datetime) -> Sign:
     status = member.container_status
-    ended = (status.get("lastState") or {}).get("terminated") or {}
-    count, at = status.get("restartCount", 0), ended.get("finishedAt")
-    if count < RESTARTS or not at or now - datetime.fromisoformat(at) > RECENTLY:
+    ended = status.previous_termination
+    count, at = status.restarts, ended.finished_at
+    if count < RESTARTS or not at or now - at > RECENTLY:
         return None
-    created = (member.pod or {}).get("metadata", {}).get("creationTimestamp")
-    is_of_start = created and datetime.fromisoformat(at) - datetime.fromisoformat(created) < FIRST_STARTS
-    if is_of_start and ended.get("reason") != "OOMKilled":
+    created = (member.pod or Pod()).created_at
+    is_of_start = created and at - created < FIRST_STARTS
+    if is_of_start and ended.reason != "OOMKilled":
         return None
-    how = f"{ended.get('reason', 'ended')}, exit code {ended.get('exitCode')}"
-    return f"has restarted {count} times, last at {at}", how
+    how = f"{ended.reason or 'ended'}, exit code {ended.exit_code}"
+    return f"has restarted {count} times, last at {ended.finish_timestamp}", how

@@ -4,13 +4,12 @@ from collections.abc import Iterator
 from dataclasses import dataclass
 from datetime import datetime, timedelta
 
-from replace_etcd.cluster import Object
-from replace_etcd.diagnosis.changes import ALREADY_MADE, Change, template_of
+from replace_etcd.diagnosis.changes import ALREADY_MADE, Change
+from replace_etcd.kubernetes.objects import NotFound, PersistentVolume, Pod, PodTemplate, Resource
 from replace_etcd.kubernetes.placement.storage import KEPT_FOR
 from replace_etcd.kubernetes.pods.new_pod import new_pod
 from replace_etcd.kubernetes.shapes.config_maps import spec_as_started
 from replace_etcd.kubernetes.shapes.data_directory import locate_data
-from replace_etcd.kubernetes.shapes.pod_template import NotFound
 from replace_etcd.kubernetes.shapes.template_edits import differences
 from replace_etcd.models.data_volume import DataVolume
 from replace_etcd.models.way_out import WayOut
@@ -46,22 +45,20 @@ class Moved:
     """A template that has the data at another place than the pod that has found none."""
 
     evidence: str
-    template: Object
+    template: PodTemplate
     change: Change
     is_on_same_volume: bool
 
 
-def place_under(observed: Observation, template: Object, pod: str) -> Place | None:
+def place_under(observed: Observation, template: PodTemplate, pod: str) -> Place | None:
     """Return where a pod has its data under this template; None if the template does not show that."""
-    found = observed.stateful_set
-    return _place_of(observed, new_pod(found | {"spec": found["spec"] | {"template": template}}, pod))
+    return _place_of(observed, new_pod(observed.stateful_set.with_template(template), pod))
 
 
-def _place_of(observed: Observation, pod: Object) -> Place | None:
-    container = observed.container["name"]
+def _place_of(observed: Observation, pod: Pod) -> Place | None:
+    container = observed.container.name
     try:
-        spec = spec_as_started(pod, container, observed.config_maps, pod["metadata"]["name"])
-        location = locate_data(pod | {"spec": spec}, container)
+        location = locate_data(spec_as_started(pod, container, observed.config_maps, pod.name), container)
     except NotFound:
         return None
     return Place(location.volume, location.data_path, location.log_path or location.inner_log_path)
@@ -72,12 +69,12 @@ def _moves(observed: Observation) -> Iterator[Moved]:
     member = next((member for member in observed.members if member.own_container), None)
     if not (member and member.pod and observed.revisions and (own := _place_of(observed, member.pod))):
         return
-    present = observed.stateful_set["spec"]["template"]
+    present = observed.stateful_set.template
     for revision in observed.revisions:
-        template, name = template_of(revision), f"revision {revision['revision']}"
+        template, name = revision.template, f"revision {revision.number}"
         place = place_under(observed, template, member.name)
         if place and place != own and place.volume.outlives_pod:
-            edits = differences(present, template)
+            edits = differences(present.json, template.json)
             rollback = Change(f"return to the earlier data directory: roll back to {name}", edits)
             evidence = f"{member.name} looks for its data in {own}, but {name} of the template has {place}"
             is_same = place.volume == own.volume and not member.never_had_volume
@@ -100,14 +97,14 @@ def released_with_data(observed: Observation) -> list[str]:
     return [_about_released(volume) for volume in observed.released_volumes if not _is_stale(volume)]
 
 
-def _is_stale(volume: Object) -> bool:
-    return KEPT_FOR in (volume["metadata"].get("annotations") or {})
+def _is_stale(volume: PersistentVolume) -> bool:
+    return KEPT_FOR in volume.annotations
 
 
-def _about_released(volume: Object) -> str:
-    claim = volume["spec"]["claimRef"]["name"]
+def _about_released(volume: PersistentVolume) -> str:
+    claim = volume.claim.name
     data = f"older data of {claim}, which a run has left" if _is_stale(volume) else f"the data of {claim}"
-    return f"PersistentVolume {volume['metadata']['name']} may have {data}"
+    return f"PersistentVolume {volume.name} may have {data}"
 
 
 def _renewed_claims(observed: Observation) -> list[str]:
@@ -115,14 +112,14 @@ def _renewed_claims(observed: Observation) -> list[str]:
     if all(fact.what != RELEASED_VOLUMES for fact in observed.unread):
         return []
     return [
-        f"claim {claim['metadata']['name']} is younger than its StatefulSet, so an earlier volume may still exist"
+        f"claim {claim.name} is younger than its StatefulSet, so an earlier volume may still exist"
         for claim in observed.members[0].claims
         if _created(claim) - _created(observed.stateful_set) > FIRST_CLAIM_WITHIN
     ]
 
 
-def _created(found: Object) -> datetime:
-    return datetime.fromisoformat(found["metadata"]["creationTimestamp"])
+def _created(resource: Resource) -> datetime:
+    return datetime.fromisoformat(resource.creation_timestamp)
 
 
 TO_EARLIER_VOLUMES = (

@@ -4,12 +4,12 @@ from collections.abc import Callable, Collection, Iterable, Iterator, Mapping, S
 from dataclasses import dataclass, field
 from datetime import datetime
 
-from replace_etcd.cluster import Object
 from replace_etcd.diagnosis.case import Case, Stage
 from replace_etcd.diagnosis.changes import Change, Templates
 from replace_etcd.diagnosis.etcd_messages import Trouble
 from replace_etcd.diagnosis.pod import Finding, Mark, failed_probe
 from replace_etcd.diagnosis.quoting import quoted
+from replace_etcd.kubernetes.objects import Pod, StatefulSet
 from replace_etcd.kubernetes.shapes.data_directory import data_ends_with_pod
 from replace_etcd.models.commands import Command
 from replace_etcd.models.etcd_diagnosis import Cause
@@ -53,7 +53,7 @@ class Entry:
     """Empty if a replacement cures the cause."""
     change: Callable[[Finding, MemberEvidence, Templates], Change | None] | None = None
     """The change of the pod template, which takes the place of the remedy if there is one."""
-    commands: Callable[[MemberEvidence, Object, bool], list[Command]] | None = None
+    commands: Callable[[MemberEvidence, StatefulSet, bool], list[Command]] | None = None
     """The commands of the remedy. The function also gets the StatefulSet, and whether etcd has a quorum."""
     about_commands: str = ""
     """Follows the remedy if it has commands."""
@@ -102,12 +102,12 @@ def _fate_of_data(member: MemberEvidence) -> str:
 
 def _names_in(case: Case) -> dict[str, str]:
     member = case.member
-    claims = [each["metadata"].get("name", "") for each in member.claims]
-    node = member.node.name if member.node else (member.pod or {}).get("spec", {}).get("nodeName")
+    claims = [claim.name for claim in member.claims]
+    node = member.node.name if member.node else (member.pod or Pod()).node_name
     return {
         "pod": member.name,
         "stateful_set": member.name.rpartition("-")[0],
-        "container": case.container.get("name", member.container),
+        "container": case.container.name or member.container,
         "node": node or "its node",
         "claim": next(filter(None, claims), f"the volume of {member.name}"),
         "probe": failed_probe(member),

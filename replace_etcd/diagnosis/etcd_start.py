@@ -9,13 +9,13 @@ from collections.abc import Iterable, Iterator
 from itertools import chain
 from typing import NamedTuple
 
-from replace_etcd.cluster import Object, Patch
-from replace_etcd.etcd.survivors import container_runs
+from replace_etcd.cluster import Patch
 from replace_etcd.kubernetes import kubectl_commands as kubectl
 from replace_etcd.kubernetes.edits.patches import replaced, tested
-from replace_etcd.kubernetes.shapes.config_maps import ORIGIN, Origin, Variable, in_template, variables_of
+from replace_etcd.kubernetes.objects import Container, EnvVar, Pod, PodTemplate
+from replace_etcd.kubernetes.shapes.config_maps import Origin, Variable, in_template, origin_of, variables_of
 from replace_etcd.kubernetes.shapes.known_shapes import has_start_scripts
-from replace_etcd.kubernetes.shapes.pod_template import arguments, container_index, without_comments
+from replace_etcd.kubernetes.shapes.pod_template import without_comments
 from replace_etcd.models.plan import Check
 from replace_etcd.models.variants import Joining
 from replace_etcd.models.way_out import WayOut
@@ -50,27 +50,26 @@ def check_etcd_start(
     ]
 
 
-def _etcd_of(observed: Observation, pod: Object) -> Object:
-    container: Object = pod["spec"]["containers"][container_index(pod["spec"], observed.container["name"])]
-    return container
+def _etcd_of(observed: Observation, pod: Pod) -> Container:
+    return pod.container_spec(observed.container.name)
 
 
-def _container(observed: Observation) -> tuple[Object, str]:
-    spec = observed.stateful_set["spec"]["template"]["spec"]
-    index = container_index(spec, observed.container["name"])
-    return spec["containers"][index], f"/spec/template/spec/containers/{index}"
+def _container(observed: Observation) -> tuple[Container, str]:
+    template = observed.stateful_set.template
+    index = template.container_index(observed.container.name)
+    return template.containers[index], f"/spec/template/spec/containers/{index}"
 
 
-def _running(observed: Observation) -> list[Object]:
-    name = observed.container["name"]
-    return [_etcd_of(observed, pod) for pod in observed.pods.values() if container_runs(pod, name)]
+def _running(observed: Observation) -> list[Container]:
+    name = observed.container.name
+    return [_etcd_of(observed, pod) for pod in observed.pods.values() if pod.container(name).is_running]
 
 
 def _check_options(observed: Observation) -> Check:
     """Refuse an option that is set both as a flag and as an environment variable: etcd exits at once in that case."""
     name = "etcd options"
     container, _ = _container(observed)
-    if any(getattr(entry.get(ORIGIN), "is_file", False) for entry in observed.container["env"]):
+    if any(origin and origin.is_file for origin in map(origin_of, observed.container.env)):
         return Check.ok(name, "etcd takes its options from its config file alone")
     variables = variables_of(container, observed.config_maps)
     # If a running pod also sets an option twice, its script unsets the variable.
@@ -80,7 +79,7 @@ def _check_options(observed: Observation) -> Check:
             f"{_flag(each)} in its command line and {each} {_where(variables.found[each])}" for each in twice
         ]
         evidence = (
-            f"container {observed.container['name']} has {'; '.join(places)}; etcd does not start with both"
+            f"container {observed.container.name} has {'; '.join(places)}; etcd does not start with both"
         )
         return Check.refuse(
             name, evidence, way_to_set_once(observed, {each: variables.found[each] for each in twice})
@@ -94,8 +93,8 @@ def _check_options(observed: Observation) -> Check:
     return Check.ok(name, "each option is set only once, as a flag or as a variable")
 
 
-def _set_twice(container: Object, variables: Iterable[str]) -> set[str]:
-    text = " ".join(without_comments(word) for word in arguments(container))
+def _set_twice(container: Container, variables: Iterable[str]) -> set[str]:
+    text = " ".join(without_comments(word) for word in container.command_line)
     flags = {"ETCD_" + flag.upper().replace("-", "_") for flag in _OPTION.findall(text)}
     return flags.intersection(variables)
 
@@ -165,9 +164,7 @@ def check_force_new_cluster(observed: Observation) -> Check:
     found = list(_forced(container))
     pods = [pod for pod, each in observed.pods.items() if any(_forced(_etcd_of(observed, each)))]
     if found:
-        evidence = (
-            f"container {container['name']} has it in {', '.join(place for place, _ in found)}; {danger}"
-        )
+        evidence = f"container {container.name} has it in {', '.join(place for place, _ in found)}; {danger}"
         operations = list(chain(*(_without(f"{base}/{place}", text) for place, text in reversed(found))))
         way_out: WayOut | str = WayOut.of(
             "remove it",
@@ -190,20 +187,20 @@ def way_to_unforce_config_map(observed: Observation, origin: Origin) -> WayOut:
     return WayOut.of("set it to false", *edit, afterwards=kubectl.afterwards(observed.stateful_set))
 
 
-def _forced_by_config_map(container: Object) -> Origin | None:
-    forced: Object = next((entry for entry in container["env"] if entry["name"] == _FORCED), {})
-    return forced.get(ORIGIN) if str(forced.get("value")).lower() in _TRUE else None
+def _forced_by_config_map(container: Container) -> Origin | None:
+    forced = next((entry for entry in container.env if entry.name == _FORCED), EnvVar())
+    return origin_of(forced) if str(forced.value).lower() in _TRUE else None
 
 
-def _forced(container: Object) -> Iterator[tuple[str, str]]:
+def _forced(container: Container) -> Iterator[tuple[str, str]]:
     """Yield each place in the container that sets `--force-new-cluster`, with its text (empty for a variable)."""
     for field in ("command", "args"):
-        for position, text in enumerate(container.get(field) or []):
+        for position, text in enumerate(container.words(field)):
             match = _FORCE.search(without_comments(text))
             if match and (match[2] or "true").lower() in _TRUE:
                 yield f"{field}/{position}", text
-    for position, entry in enumerate(container.get("env") or []):
-        if entry["name"] == _FORCED and str(entry.get("value")).lower() in _TRUE:
+    for position, entry in enumerate(container.env):
+        if entry.name == _FORCED and str(entry.value).lower() in _TRUE:
             yield f"env/{position}", ""
 
 
@@ -219,9 +216,13 @@ def _without(path: str, text: str) -> Patch:
 
 def check_membership_scripts(observed: Observation, joining: Joining, *, allows_pre_stop: bool) -> Check:
     """Refuse a script in the pod that changes members or restores a snapshot: it would race with the replacement."""
-    spec = observed.stateful_set["spec"]["template"]["spec"]
+    template = observed.stateful_set.template
     name = "membership"
-    found = [each for each in membership_scripts(spec, joining) if not (allows_pre_stop and each.is_pre_stop)]
+    found = [
+        script
+        for script in membership_scripts(template, joining)
+        if not (allows_pre_stop and script.is_pre_stop)
+    ]
     if found:
         statements = [f"{each.what} runs `{each.change}`" for each in found]
         statements.append("nobody else may change the members during the replacement")
@@ -237,27 +238,27 @@ def check_membership_scripts(observed: Observation, joining: Joining, *, allows_
             afterwards=kubectl.afterwards(stateful_set),
         )
         return Check.refuse(name, statements, way_out)
-    others = ", ".join(container["name"] for container in spec.get("initContainers") or [])
+    others = ", ".join(container.name for container in template.init_containers)
     return Check.ok(name, [joining.membership_evidence, others and f"init containers: {others}"])
 
 
-def membership_scripts(spec: Object, joining: Joining) -> Iterator[MembershipScript]:
+def membership_scripts(template: PodTemplate, joining: Joining) -> Iterator[MembershipScript]:
     """Yield each script that changes members.
 
     Init containers are skipped if the image adds the new member, because that may be their job.
     """
     base = "/spec/template/spec"
     for field in joining.containers_without_member_changes:
-        for index, container in enumerate(spec.get(field) or []):
-            what = f"{_KINDS[field]} {container['name']}"
+        for index, container in enumerate(template.containers_in(field)):
+            what = f"{_KINDS[field]} {container.name}"
             pointer = f"{base}/{field}/{index}"
-            if change := _change(arguments(container)):
+            if change := _change(container.command_line):
                 yield MembershipScript(what, pointer if field == "initContainers" else "", change)
                 continue
-            for hook, action in (container.get("lifecycle") or {}).items():
+            for hook, action in (("postStart", container.post_start), ("preStop", container.pre_stop)):
                 if hook == "preStop" and has_start_scripts(container):
                     continue  # the replacement takes that hook out by itself
-                if change := _change((action.get("exec") or {}).get("command") or []):
+                if change := _change(action.command):
                     yield MembershipScript(
                         f"the {hook} hook of {what}",
                         f"{pointer}/lifecycle/{hook}",

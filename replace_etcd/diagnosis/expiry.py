@@ -89,9 +89,9 @@ def _complaint(member: MemberEvidence, finding: Finding) -> str:
 
 def way_to_renew(observed: Observation, expired: list[CertificateFile]) -> WayOut:
     """The commands change no Secret unless all its files exist, and put no private key on a command line."""
-    spec = observed.stateful_set["spec"]["template"]["spec"]
+    template = observed.stateful_set.template
     paths = dict.fromkeys(path for file in expired for path in _with_key(observed, file))
-    sources = [secret_key_of(spec, observed.container, path) for path in paths]
+    sources = [secret_key_of(template, observed.container, path) for path in paths]
     has_sub_path = any(each and each.by_sub_path for each in sources)
     needs_restart = any(file.is_authority for file in expired) or has_sub_path
     afterwards = NOT_REREAD if needs_restart else REREAD

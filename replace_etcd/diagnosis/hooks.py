@@ -2,7 +2,7 @@
 
 import re
 
-from replace_etcd.cluster import Object
+from replace_etcd.kubernetes.objects import Container, Hook, Pod, PodTemplate
 from replace_etcd.kubernetes.shapes.pod_template import containers_with_hook
 from replace_etcd.observation.value import Observation, Unread
 
@@ -12,11 +12,11 @@ _REMOVAL = re.compile(r"\bmember\s+remove\b")
 _IDLE = re.compile(r"(?:(?:/usr)?/bin/)?(?:sleep|echo|true|exit|set|:)(?:\s[^$`<>]*)?")
 
 
-def why_hook_may_remove(container: Object, runs: str | Unread) -> str:
+def why_hook_may_remove(container: Container, runs: str | Unread) -> str:
     """Return what the container's preStop hook does that may remove the member; empty if the hook is harmless."""
-    action = container["lifecycle"]["preStop"]
-    if "exec" not in action:
-        return "" if "sleep" in action else "sends a request, which may remove the member"
+    action = container.pre_stop
+    if not action.runs_command:
+        return "" if action.sleeps else "sends a request, which may remove the member"
     if isinstance(runs, Unread):
         return f"may remove the member: {runs.why}"
     if _REMOVAL.search(runs):
@@ -35,16 +35,15 @@ def harm_of_hook(observed: Observation) -> str:
 
 def may_run_harmful_hook(observed: Observation) -> bool:
     """Whether a hook of the template is harmful, or a pod has another hook, whose script was not read."""
-    read = _hooks_in(observed.stateful_set["spec"]["template"])
+    read = _hooks_in(observed.stateful_set.template)
     in_pods = [hook for pod in observed.pods.values() for hook in _hooks_in(pod)]
     return bool(harm_of_hook(observed)) or any(hook not in read for hook in in_pods)
 
 
-def has_hook(pod: Object | None) -> bool:
+def has_hook(pod: Pod | None) -> bool:
     """Whether a pod has a preStop hook. The template may have lost it, or have it back."""
     return bool(pod and _hooks_in(pod))
 
 
-def _hooks_in(pod: Object) -> list[Object]:
-    containers = [*(pod["spec"].get("containers") or []), *(pod["spec"].get("initContainers") or [])]
-    return [hook for each in containers if (hook := (each.get("lifecycle") or {}).get("preStop"))]
+def _hooks_in(template: PodTemplate) -> list[Hook]:
+    return [container.pre_stop for container in template.all_containers if container.pre_stop]

@@ -7,7 +7,6 @@ as failed even if it reports itself as healthy.
 from collections.abc import Iterable, Mapping
 from datetime import timedelta
 
-from replace_etcd.cluster import Object
 from replace_etcd.diagnosis import unfinished
 from replace_etcd.diagnosis.account import account_of
 from replace_etcd.diagnosis.causes import table
@@ -29,6 +28,7 @@ from replace_etcd.diagnosis.repairs import (
     way_to_repair,
 )
 from replace_etcd.diagnosis.slowness import slow_members
+from replace_etcd.kubernetes.objects import Object, StatefulSet
 from replace_etcd.models.etcd_diagnosis import Cure, Doubt, EtcdDiagnosis, MemberDiagnosis
 from replace_etcd.models.way_out import WayOut
 from replace_etcd.observation.value import MemberEvidence, Observation
@@ -100,7 +100,7 @@ def _by_members(incident: Incident) -> EtcdDiagnosis:
     return diagnosis.model_copy(update={"way_out": way_out})
 
 
-def diagnose_member(finding: Finding, member: MemberEvidence, stateful_set: Object) -> MemberDiagnosis:
+def diagnose_member(finding: Finding, member: MemberEvidence, stateful_set: StatefulSet) -> MemberDiagnosis:
     """Return the diagnosis of one member of a cluster that has a quorum: the finding, with the remedy for its cause."""
     return _of_member(member.name, finding, way_out_of(finding, member, stateful_set))
 

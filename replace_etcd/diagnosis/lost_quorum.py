@@ -9,7 +9,6 @@ from replace_etcd.diagnosis.waiting import PodWatch
 from replace_etcd.errors import CannotStart
 from replace_etcd.etcd.progress import TRANSIENT_ERRORS, Progress, Reached
 from replace_etcd.etcd.quorum import quorum
-from replace_etcd.etcd.survivors import container_runs
 from replace_etcd.models.failure import Failure
 from replace_etcd.models.target import ReplacementTarget
 from replace_etcd.runs.situations import way_to_diagnose
@@ -33,7 +32,7 @@ async def _why_lost(tools: Toolbox, target: ReplacementTarget, name: str) -> Fai
     watch = PodWatch(tools, target)
     with suppress(*TRANSIENT_ERRORS):  # the step reports its own error, and looks again
         pod = await tools.cluster.get(POD, name, target.user_cluster)
-        if pod and not container_runs(pod, target.container):
+        if pod and not pod.container(target.container).is_running:
             failure = await watch.failure(name, at_once=True)
             if failure and watch.waiting_cannot_help:
                 return failure.model_copy(update={"remedies": []})

@@ -9,18 +9,18 @@ import re
 from collections.abc import Mapping
 from urllib.parse import urlsplit
 
-from replace_etcd.cluster import Object
-from replace_etcd.diagnosis.restarts import in_pod, is_ordered, is_outdated
+from replace_etcd.diagnosis.restarts import in_pod, is_outdated
 from replace_etcd.diagnosis.safe_start import before_a_start
 from replace_etcd.etcd.etcdctl import NOBODY, MemberStatus, belongs_to
 from replace_etcd.etcd.quorum import quorum
 from replace_etcd.kubernetes.kubectl_commands import kubectl
-from replace_etcd.kubernetes.ordinals import first_ordinal, ordinal_of
+from replace_etcd.kubernetes.objects import Container, StatefulSet
+from replace_etcd.kubernetes.ordinals import ordinal_of
 from replace_etcd.kubernetes.shapes import probes
 from replace_etcd.kubernetes.shapes.config_maps import spec_as_started
 from replace_etcd.kubernetes.shapes.etcdctl_access import LOOPBACK
 from replace_etcd.kubernetes.shapes.known_shapes import accepts_learners
-from replace_etcd.kubernetes.shapes.pod_template import container_in, option
+from replace_etcd.kubernetes.shapes.pod_template import option
 from replace_etcd.models.commands import ours
 from replace_etcd.models.plan import Member
 from replace_etcd.models.repair import Repair
@@ -59,15 +59,15 @@ def pods_that_left(observed: Observation, following: Mapping[str, MemberStatus])
     return left if pods - len(left) < quorum(pods) else []
 
 
-def recovery_adds_members(stateful_set: Object, container: Object) -> bool:
+def recovery_adds_members(stateful_set: StatefulSet, container: Container) -> bool:
     """Whether `recover` can add members: a learner's data must outlive its pod, and nothing else may add that pod."""
-    has_claims = bool(stateful_set["spec"].get("volumeClaimTemplates"))
+    has_claims = bool(stateful_set.claim_templates)
     return has_claims and accepts_learners(stateful_set, container)
 
 
-def add_by_recovery(stateful_set: Object) -> WayOut:
+def add_by_recovery(stateful_set: StatefulSet) -> WayOut:
     """Return the remedy for members that have left. The recovery compares the data on their volumes first."""
-    namespace, name = stateful_set["metadata"]["namespace"], stateful_set["metadata"]["name"]
+    namespace, name = stateful_set.namespace, stateful_set.name
     return WayOut.of(
         "restore nothing. A recovery checks that no volume has newer data, and adds the members as learners",
         ours("recover", user_cluster=namespace, stateful_set=name),
@@ -76,7 +76,7 @@ def add_by_recovery(stateful_set: Object) -> WayOut:
 
 def way_to_add_again(observed: Observation) -> WayOut:
     """Return the remedy for members that have left."""
-    container = observed.container or {"name": observed.members[0].container}
+    container = observed.container or Container({"name": observed.members[0].container})
     by_recovery = recovery_adds_members(observed.stateful_set, container)
     return add_by_recovery(observed.stateful_set) if by_recovery else ADD_AGAIN
 
@@ -98,13 +98,13 @@ def way_to_scale(namespace: str, stateful_set: str, size: int) -> WayOut:
 def former_size(observed: Observation) -> int:
     """Return the replicas before a scale-down, which their claims show."""
     last = max(map(ordinal_of, observed.claims_without_replica))
-    return last - first_ordinal(observed.stateful_set) + 1
+    return last - observed.stateful_set.first_ordinal + 1
 
 
 def is_scaled_back_by_recovery(observed: Observation) -> bool:
     """Whether scaling alone would not help, because OrderedReady would wait for a pod that waits for the quorum."""
     is_scaled_down = observed.members and observed.claims_without_replica and not observed.has_majority
-    waits = is_ordered(observed.stateful_set) and probes.that_wait_for_quorum(observed.container)
+    waits = observed.stateful_set.is_ordered and probes.that_wait_for_quorum(observed.container)
     return bool(is_scaled_down and waits and not before_a_start(observed))
 
 
@@ -169,15 +169,15 @@ def repair_of_listener(observed: Observation) -> Repair | None:
         return None
     for pod, running in observed.pods.items():
         if pod in observed.following and is_outdated(running, observed.stateful_set):
-            name = observed.container["name"]
-            etcd = container_in(spec_as_started(running, name, observed.config_maps, pod), name)
+            name = observed.container.name
+            etcd = spec_as_started(running, name, observed.config_maps, pod).container_spec(name)
             if _listens_on_loopback(etcd) and not _listens_on_loopback(observed.container):
                 sentence = f"first restart {pod}, so that it listens for peers where other pods reach it"
                 return Repair(sentence=sentence, restarted=[pod], together=True)
     return None
 
 
-def _listens_on_loopback(container: Object) -> bool:
+def _listens_on_loopback(container: Container) -> bool:
     return all(map(_is_loopback, (option(container, "listen-peer-urls") or DEFAULT_PEER_URL).split(",")))
 
 

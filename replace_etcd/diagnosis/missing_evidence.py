@@ -13,7 +13,6 @@ from replace_etcd.diagnosis.pod import seconds_running
 from replace_etcd.diagnosis.quoting import quoted
 from replace_etcd.diagnosis.remedies import way_to_ask
 from replace_etcd.kubernetes.kubectl_commands import kubectl
-from replace_etcd.kubernetes.shapes.pod_template import is_ready
 from replace_etcd.models.commands import Command, ours
 from replace_etcd.models.etcd_diagnosis import Cause, Cure
 from replace_etcd.models.in_words import enumerated
@@ -51,7 +50,7 @@ def _unasked(observed: Observation) -> Look | None:
     said = [
         member.answer.words
         for member in observed.members
-        if member.answer and member.could_not_be_asked and is_ready(member.pod)
+        if member.answer and member.could_not_be_asked and member.is_ready
         if not member.denies_status and (member.node is None or member.node.is_ready)
     ]
     if observed.statuses or not said:
@@ -80,7 +79,7 @@ def _unread(member: MemberEvidence, namespace: str) -> Look | None:
         return f"{sentence}. Read that log", kubectl(
             namespace, "logs", member.runs_in, "-c", member.container
         )
-    if member.container_status.get("restartCount") and any(fact.what == EVENTS for fact in member.unread):
+    if member.container_status.restarts and any(fact.what == EVENTS for fact in member.unread):
         sentence = f"only the Events of {member.name} show whether a probe restarts it. Read those Events"
         return sentence, kubectl(namespace, "describe", "pod", member.name)
     return None
@@ -116,5 +115,5 @@ def _last_proof(observed: Observation) -> tuple[datetime, str]:
     ages = [seconds_running(observed.member(pod), observed.now) for pod in observed.statuses]
     if known := [*filter(math.isfinite, ages)]:
         return observed.now - timedelta(seconds=min(known)), f"the start of {enumerated(observed.statuses)}"
-    created = datetime.fromisoformat(observed.stateful_set["metadata"]["creationTimestamp"])
+    created = datetime.fromisoformat(observed.stateful_set.creation_timestamp)
     return created + INSTALLATION, "the installation"

@@ -5,7 +5,6 @@ from collections.abc import Mapping
 from replace_etcd.diagnosis.causes.table import incident_of
 from replace_etcd.diagnosis.doubts import has_slow_disk
 from replace_etcd.diagnosis.pod import Mark, blocking_taints
-from replace_etcd.kubernetes.pods.member_pods import claim_names
 from replace_etcd.models.commands import ours
 from replace_etcd.models.etcd_diagnosis import Cause, Cure, EtcdDiagnosis, Trait
 from replace_etcd.models.way_out import WayOut
@@ -32,7 +31,7 @@ def with_offer(
         return way_out
     member = observed.member(troubled[0])
     is_busy = observed.unfinished_replacement or observed.unfinished_recovery
-    if is_busy or observed.voters < 3 or not claim_names(observed.stateful_set, member.name):
+    if is_busy or observed.voters < 3 or not observed.stateful_set.claim_names(member.name):
         return way_out
     failed = diagnosis.of(member.name)
     if failed and failed.cause.has(Trait.OF_PLACE) and _fails_on_any_volume(observed, member):
@@ -57,9 +56,7 @@ def with_offer(
 
 def _fails_on_any_volume(observed: Observation, member: MemberEvidence) -> bool:
     finding = incident_of(observed).findings.get(member.name)
-    claims = claim_names(observed.stateful_set, member.name)
-    mounts = member.own_container.get("volumeMounts") or []
-    is_read_only = any(
-        mount.get("readOnly") and f"{mount['name']}-{member.name}" in claims for mount in mounts
-    )
+    claims = observed.stateful_set.claim_names(member.name)
+    mounts = member.own_container.mounts
+    is_read_only = any(mount.is_read_only and f"{mount.name}-{member.name}" in claims for mount in mounts)
     return is_read_only or bool(finding and Mark.ON_ANY_VOLUME in finding.marks)

@@ -12,11 +12,11 @@ from replace_etcd.diagnosis.earlier_data import Moved, moved_directory
 from replace_etcd.diagnosis.etcd_log import last_error
 from replace_etcd.diagnosis.etcd_messages import NOBODY_TO_JOIN
 from replace_etcd.diagnosis.pod import has_failed_probes
-from replace_etcd.diagnosis.restarts import is_ordered
+from replace_etcd.kubernetes.objects import NotFound, StatefulSet
 from replace_etcd.kubernetes.shapes import probes
 from replace_etcd.kubernetes.shapes.data_directory import data_ends_with_pod
-from replace_etcd.kubernetes.shapes.pod_template import FLAG, NotFound, find_flag, option, read_pointer
-from replace_etcd.kubernetes.shapes.template_edits import differences, value_at
+from replace_etcd.kubernetes.shapes.pod_template import FLAG, find_flag, option, write_pointer
+from replace_etcd.kubernetes.shapes.template_edits import differences
 from replace_etcd.models.repair import Edit, Repair
 from replace_etcd.observation.value import MemberEvidence, Observation
 
@@ -114,12 +114,14 @@ def _probes_that_hold_back(observed: Observation) -> list[Edit]:
     is_waiting = any(has_failed_probes(each, observed.now) for each in started) or bool(
         started and probes.that_wait_for_quorum(observed.container)
     )
-    if not (is_waiting and is_ordered(observed.stateful_set) and len(observed.pods) < len(observed.members)):
+    if not (is_waiting and observed.stateful_set.is_ordered and len(observed.pods) < len(observed.members)):
         return []
-    path = ["spec", "containers", observed.container["name"]]
-    container = value_at(observed.stateful_set["spec"]["template"], path)
+    path = ["spec", "containers", observed.container.name]
+    container = observed.stateful_set.template.find_container(observed.container.name)
     return [
-        Edit(path=[*path, name], before=container[name]) for name in probes.BLOCKING if container.get(name)
+        Edit(path=[*path, name], before=container.probe(name).json)
+        for name in probes.BLOCKING
+        if container.probe(name)
     ]
 
 
@@ -129,14 +131,12 @@ def change_to_form(observed: Observation) -> Change | None:
     if not has_started or option(observed.container, FLAG.lstrip("-")) != "existing":
         return None
     sentence = f"the members wait for a cluster that does not exist: set {FLAG} to new"
-    changed = copy.deepcopy(observed.stateful_set)
+    template = observed.stateful_set.template
     try:
-        flag = find_flag(changed["spec"]["template"]["spec"], observed.container["name"])
+        flag = find_flag(template, observed.container.name)
     except NotFound:
         return Change(sentence, is_unknown=True)
-    pointer, _, last = flag.path.rpartition("/")
-    read_pointer(changed, pointer)[int(last) if last.isdecimal() else last] = flag.original.replace(
-        "existing", "new"
-    )
-    edits = differences(observed.stateful_set["spec"]["template"], changed["spec"]["template"])
+    changed = copy.deepcopy(observed.stateful_set.json)
+    write_pointer(changed, flag.path, flag.original.replace("existing", "new"))
+    edits = differences(template.json, StatefulSet(changed).template.json)
     return Change(sentence, edits, is_unknown=flag.original.count("existing") != 1)

@@ -36,11 +36,7 @@ from replace_etcd.etcd.command_results import denial_in
 from replace_etcd.etcd.etcdctl import belongs_to
 from replace_etcd.etcd.health import CLOSE_RAFT_INDEXES, ClusterHealth
 from replace_etcd.kubernetes.kubectl_commands import kubectl
-from replace_etcd.kubernetes.shapes.hosted_etcd import (
-    is_of_runbook,
-    read_etcd,
-    why_not_in_place,
-)
+from replace_etcd.kubernetes.shapes.hosted_etcd import is_of_runbook, read_etcd, why_not_in_place
 from replace_etcd.kubernetes.shapes.known_shapes import accepts_learners
 from replace_etcd.models.commands import Command, OurCommand, ours
 from replace_etcd.models.etcd_diagnosis import (
@@ -114,7 +110,7 @@ def _look_before(action: NextAction, incident: Incident) -> NextAction | None:
 
 
 def _suggested_procedure(observed: Observation) -> ReplacementProcedure:
-    container = observed.container.get("name")
+    container = observed.container.name
     if is_of_runbook(observed.stateful_set, "kube-etcd") or not container:
         return Runbook()
     return (

@@ -8,11 +8,11 @@ outdated pod, even while another member is down.
 import json
 from collections.abc import Sequence
 
-from replace_etcd.cluster import Object
 from replace_etcd.diagnosis.quoting import has_password
 from replace_etcd.errors import NotPaused
 from replace_etcd.kubernetes import argo_cd
 from replace_etcd.kubernetes.edits.field_owners import appliers, healers_of
+from replace_etcd.kubernetes.objects import Container, Object, StatefulSet
 from replace_etcd.kubernetes.shapes.charts import helm_release_of, notes_on_values, values_for
 from replace_etcd.kubernetes.shapes.template_edits import diff_of
 from replace_etcd.models.commands import Command, in_sequence
@@ -67,7 +67,7 @@ def refuse_active(healers: Sequence[Healer], consequence: str) -> list[Check]:
     return [Check.refuse(PAUSE, [*state_in_words(healers), consequence], remedy)]
 
 
-def check_upgrades(stateful_set: Object) -> list[Check]:
+def check_upgrades(stateful_set: StatefulSet) -> list[Check]:
     """Return the plan's warning of what people start, which no pause prevents."""
     if not (source := _source_of(stateful_set)):
         return []
@@ -99,7 +99,7 @@ def way_to_pause_healers(healers: Sequence[Healer]) -> WayOut:
     )
 
 
-def way_to_pause(stateful_set: Object) -> WayOut:
+def way_to_pause(stateful_set: StatefulSet) -> WayOut:
     """Return the remedy for an edit that was reverted. After `retry`, the run reads the healers again."""
     names = " and ".join(healer.name for healer in healers_of(stateful_set))
     return WayOut.of(f"pause {names or 'whatever applies the StatefulSet'}, and start no sync or upgrade")
@@ -135,20 +135,22 @@ def ways_to_resume(healers: Sequence[Healer]) -> list[WayOut]:
     return remedies
 
 
-def what_makes_it_last(stateful_set: Object, container: Object, edits: Sequence[Edit], change: str) -> str:
+def what_makes_it_last(
+    stateful_set: StatefulSet, container: Container, edits: Sequence[Edit], change: str
+) -> str:
     """Return a clause that follows "will"; empty if nothing owns the StatefulSet."""
     if not (edits and (source := _source_of(stateful_set))):
         return ""
     return f"keep {change} only if, after the run, {source} gets {_change(stateful_set, container, edits)}"
 
 
-def what_to_commit(stateful_set: Object, container: Object, edits: Sequence[Edit]) -> list[str]:
+def what_to_commit(stateful_set: StatefulSet, container: Container, edits: Sequence[Edit]) -> list[str]:
     """Return the sentences about edits that stay. An apply merges fields, but replaces a command as a whole."""
     if not (edits and (source := _source_of(stateful_set))):
         return []
     sentences = [f"give {source} {_change(stateful_set, container, edits)}"]
     added = [edit.field for edit in edits if edit.before is None and not edit.is_word]
-    if added and not stateful_set["metadata"].get("ownerReferences"):
+    if added and not stateful_set.owners:
         is_probe = any(field.endswith("Probe") for field in added)
         sentences.append(
             f"note that the run has added {enumerated(added)}: while the source lacks such a field, Helm and a sync"
@@ -158,11 +160,11 @@ def what_to_commit(stateful_set: Object, container: Object, edits: Sequence[Edit
     return sentences
 
 
-def service_to_commit(stateful_set: Object, spec: Object) -> list[str]:
+def service_to_commit(stateful_set: StatefulSet, spec: Object) -> list[str]:
     """Return the sentence about a corrected Service, which usually has the same source as the StatefulSet."""
     if not (spec and (source := _source_of(stateful_set))):
         return []
-    name, fields = stateful_set["spec"]["serviceName"], json.dumps(spec, separators=(",", ":"))
+    name, fields = stateful_set.service_name, json.dumps(spec, separators=(",", ":"))
     return [f"if {source} defines the headless Service {name}, give its spec these fields there: {fields}"]
 
 
@@ -171,17 +173,16 @@ def _with_policy(healers: Sequence[Healer]) -> list[Application]:
     return [application for application in applications if application.policy is not None]
 
 
-def _source_of(stateful_set: Object) -> str:
-    owners = stateful_set["metadata"].get("ownerReferences") or []
-    sources = [f"{each['kind']} {each['name']}" for each in owners]
+def _source_of(stateful_set: StatefulSet) -> str:
+    sources = [f"{owner.kind} {owner.name}" for owner in stateful_set.owners]
     sources += [f"the source that {tool} applies" for tool, _, _ in appliers(stateful_set)]
     sources += [f"the Helm release {release}"] if (release := helm_release_of(stateful_set)) else []
     return sources[0] if sources else ""
 
 
-def _change(stateful_set: Object, container: Object, edits: Sequence[Edit]) -> str:
+def _change(stateful_set: StatefulSet, container: Container, edits: Sequence[Edit]) -> str:
     values, others = values_for(stateful_set, container, edits)
-    if not values or has_password(values) or stateful_set["metadata"].get("ownerReferences"):
+    if not values or has_password(values) or stateful_set.owners:
         return f"the same change ({', '.join(diff_of(edits))})"
     notes = notes_on_values(stateful_set, container, edits)
     notes += [f"no value is known for {line}" for line in diff_of(others)]

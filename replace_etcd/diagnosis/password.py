@@ -3,11 +3,10 @@
 from collections.abc import Sequence
 from datetime import datetime, timedelta
 
-from replace_etcd.cluster import Object
 from replace_etcd.diagnosis.quoting import quoted
 from replace_etcd.etcd.command_results import PASSWORD_REJECTED, denial_in
+from replace_etcd.kubernetes.objects import Event
 from replace_etcd.kubernetes.shapes.etcdctl_access import ROOT_PASSWORD, credentials_of
-from replace_etcd.kubernetes.shapes.pod_template import is_ready
 from replace_etcd.kubernetes.shapes.root_password import may_have_password, password_source
 from replace_etcd.models.commands import ours
 from replace_etcd.models.way_out import WayOut
@@ -39,7 +38,7 @@ def way_to_set_password(observed: Observation) -> WayOut:
             " NAME/KEY, and set root's password from that Secret",
             command,
         )
-    source = password_source(observed.stateful_set["spec"]["template"]["spec"], observed.container)
+    source = password_source(observed.stateful_set.template, observed.container)
     return WayOut.of(
         f"set root's password from {source}; the old password is not needed, and nothing is restored", command
     )
@@ -47,13 +46,13 @@ def way_to_set_password(observed: Observation) -> WayOut:
 
 def untried_password(observed: Observation, said: Sequence[str]) -> WayOut | None:
     """Return how to try a password that the pods have, if the members want a login that needs a missing shell."""
-    has_password = any(each["name"] in ROOT_PASSWORD for each in credentials_of(observed.container))
+    has_password = any(variable.name in ROOT_PASSWORD for variable in credentials_of(observed.container))
     if (
         not (has_password and any(map(denial_in, said)) and observed.etcdctl)
         or observed.etcdctl.logs_in_as_root
     ):
         return None
-    source = password_source(observed.stateful_set["spec"]["template"]["spec"], observed.container)
+    source = password_source(observed.stateful_set.template, observed.container)
     return WayOut.of(
         "the members run, but etcdctl cannot read root's password in their pods. If etcd does not work, a recovery"
         f" tries the password of {source}, and sets it only if etcd rejects it. It then asks the members as root from"
@@ -67,14 +66,13 @@ def _is_rejected(member: MemberEvidence, observed: Observation) -> bool:
     if member.answer and PASSWORD_REJECTED in member.answer.words:
         return True
     has_logged_in = bool(observed.statuses and observed.etcdctl and observed.etcdctl.logs_in_as_root)
-    if has_logged_in or is_ready(member.pod):
+    if has_logged_in or member.is_ready:
         return False
     return any(
-        PASSWORD_REJECTED in event.get("message", "") and _is_recent(event, observed.now)
-        for event in member.events
+        PASSWORD_REJECTED in event.message and _is_recent(event, observed.now) for event in member.events
     )
 
 
-def _is_recent(event: Object, now: datetime) -> bool:
-    seen = (event.get("series") or {}).get("lastObservedTime") or event.get("lastTimestamp")
+def _is_recent(event: Event, now: datetime) -> bool:
+    seen = event.last_observed_time or event.last_timestamp
     return not seen or now - datetime.fromisoformat(seen) <= RECENTLY

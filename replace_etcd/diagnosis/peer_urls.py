@@ -109,9 +109,7 @@ def _former_addresses(observed: Observation) -> tuple[str, WayOut] | None:
                 text = f"The peer URLs have changed: the member list has {url}, and no pod has that address any more."
                 if not is_address(now):
                     return text, by_recovery(observed, f"the data is not the cause. {NEW_URLS}")
-                name = (
-                    f"$(POD_NAME).{observed.stateful_set['spec'].get('serviceName')}.{observed.namespace}.svc"
-                )
+                name = f"$(POD_NAME).{observed.stateful_set.service_name}.{observed.namespace}.svc"
                 sentence = (
                     "the data is not the cause. Let --initial-advertise-peer-urls have a name that a pod keeps, such as"
                     f" {name}, in place of the pod's address"

@@ -10,12 +10,10 @@ from collections.abc import Iterator, Sequence
 from datetime import datetime
 from typing import Any
 
-from replace_etcd.cluster import Object
-from replace_etcd.diagnosis.changes import template_of
 from replace_etcd.diagnosis.images import exact_release
 from replace_etcd.diagnosis.pod import seconds_running
 from replace_etcd.diagnosis.quoting import has_password
-from replace_etcd.kubernetes.edits.stateful_set import revision_of
+from replace_etcd.kubernetes.objects import Object, PodTemplate, StatefulSet
 from replace_etcd.kubernetes.shapes.charts import Image
 from replace_etcd.kubernetes.shapes.probes import LIVENESS, READINESS, STARTUP
 from replace_etcd.kubernetes.shapes.template_edits import applied, differences, value_at
@@ -38,7 +36,7 @@ _PUBLIC_OPTION = re.compile(
 
 def pending_changes(observed: Observation, edits: Sequence[Edit]) -> list[PendingChange]:
     """Return each difference between the pods and the edited template that is not one of the edits."""
-    template, edited = observed.stateful_set["spec"]["template"], edited_template(observed, edits)
+    template, edited = observed.stateful_set.template, edited_template(observed, edits)
     by_text: dict[str, PendingChange] = {}
     for member in observed.members:
         foreign = foreign_edits(running_template(observed, member), template, edited)
@@ -48,27 +46,32 @@ def pending_changes(observed: Observation, edits: Sequence[Edit]) -> list[Pendin
     return [*by_text.values()]
 
 
-def edited_template(observed: Observation, edits: Sequence[Edit]) -> Object:
+def edited_template(observed: Observation, edits: Sequence[Edit]) -> PodTemplate:
     """Return the template with those of the edits that are not of a ConfigMap."""
-    return applied(observed.stateful_set["spec"]["template"], [edit for edit in edits if not edit.config_map])
+    of_template = [edit for edit in edits if not edit.config_map]
+    return PodTemplate(applied(observed.stateful_set.template.json, of_template))
 
 
-def foreign_edits(running: Object, template: Object, edited: Object) -> list[Edit]:
+def foreign_edits(running: PodTemplate, template: PodTemplate, edited: PodTemplate) -> list[Edit]:
     """Return the differences from `running` to `edited`, without those from `template` to `edited`."""
-    own = [(edit.path, edit.before, edit.after) for edit in differences(template, edited)]
-    return [edit for edit in differences(running, edited) if (edit.path, edit.before, edit.after) not in own]
+    own = [(edit.path, edit.before, edit.after) for edit in differences(template.json, edited.json)]
+    return [
+        edit
+        for edit in differences(running.json, edited.json)
+        if (edit.path, edit.before, edit.after) not in own
+    ]
 
 
-def running_template(observed: Observation, member: MemberEvidence) -> Object:
+def running_template(observed: Observation, member: MemberEvidence) -> PodTemplate:
     """Return the template with which a member runs; without a pod, that of the last complete rollout."""
-    template: Object = observed.stateful_set["spec"]["template"]
+    template = observed.stateful_set.template
     origin = _origin_of(observed, member)
-    if not member.own_container:
+    if not (member.pod and member.own_container):
         return origin or template
     if origin is None:
-        origin = _without_admission(member.pod, template)
-        origin["spec"]["volumes"] = _volumes_of(origin, observed.stateful_set)
-    return applied(origin, _changed_in_place(origin, member))
+        origin = PodTemplate(_without_admission(member.pod.json, template.json))
+        origin = origin.with_spec({"volumes": _volumes_of(origin, observed.stateful_set)})
+    return PodTemplate(applied(origin.json, _changed_in_place(origin, member)))
 
 
 def config_maps_written_since_start(observed: Observation, member: MemberEvidence) -> list[str]:
@@ -77,9 +80,9 @@ def config_maps_written_since_start(observed: Observation, member: MemberEvidenc
         name
         for name, config_map in observed.config_maps.found.items()
         if any(
-            has_run_since_before(member, datetime.fromisoformat(write["time"]))
-            for write in value_at(config_map, ["metadata", "managedFields"]) or []
-            if "time" in write
+            has_run_since_before(member, write.written_at)
+            for write in config_map.managed_fields
+            if write.written_at
         )
     ]
 
@@ -94,13 +97,12 @@ def shown(edit: Edit) -> PendingChange:
     return PendingChange(field=edit.field, before=_text(edit, edit.before), after=_text(edit, edit.after))
 
 
-def _origin_of(observed: Observation, member: MemberEvidence) -> Object | None:
-    status = observed.stateful_set.get("status") or {}
-    name = revision_of(member.pod) if member.pod else status.get("currentRevision")
-    templates = {revision["metadata"]["name"]: template_of(revision) for revision in observed.revisions}
-    if status.get("observedGeneration") == observed.stateful_set["metadata"].get("generation"):
-        templates[status.get("updateRevision")] = observed.stateful_set["spec"]["template"]
-    return templates.get(name)
+def _origin_of(observed: Observation, member: MemberEvidence) -> PodTemplate | None:
+    stateful_set = observed.stateful_set
+    name = member.pod.revision if member.pod else stateful_set.current_revision
+    if stateful_set.observed_generation == stateful_set.generation and name == stateful_set.update_revision:
+        return stateful_set.template
+    return next((revision.template for revision in observed.revisions if revision.name == name), None)
 
 
 def _without_admission(own: Any, stated: Any) -> Any:
@@ -121,25 +123,24 @@ def _without_admission(own: Any, stated: Any) -> Any:
     ]
 
 
-def _volumes_of(origin: Object, stateful_set: Object) -> list[Object] | None:
+def _volumes_of(origin: PodTemplate, stateful_set: StatefulSet) -> list[Object] | None:
     """The controller replaces a volume that has the name of a claim template, and puts that volume first."""
-    spec = stateful_set["spec"]
-    claims = {claim["metadata"]["name"] for claim in spec.get("volumeClaimTemplates") or []}
+    claims = {claim.name for claim in stateful_set.claim_templates}
     volumes = [
-        volume if volume["name"] in claims else value_at(origin, ["spec", "volumes", volume["name"]])
-        for volume in spec["template"]["spec"].get("volumes") or []
+        volume if volume.name in claims else origin.volume(volume.name)
+        for volume in stateful_set.template.volumes
     ]
-    return [*filter(None, volumes)] or None
+    return [volume.json for volume in volumes if volume] or None
 
 
-def _changed_in_place(origin: Object, member: MemberEvidence) -> Iterator[Edit]:
+def _changed_in_place(origin: PodTemplate, member: MemberEvidence) -> Iterator[Edit]:
     """Only the image and the resources of a container can change. A webhook for a mirror keeps the image's tag."""
     path, own = ["spec", "containers", member.container], member.own_container
-    stated = value_at(origin, path) or {}
-    if stated and Image.of(own.get("image", "")).tag not in ("", Image.of(stated.get("image", "")).tag):
-        yield Edit(path=[*path, "image"], after=own["image"])
-    if resources := stated.get("resources"):
-        yield Edit(path=[*path, "resources"], after=_without_admission(own.get("resources"), resources))
+    stated = origin.find_container(member.container)
+    if stated and Image.of(own.image).tag not in ("", Image.of(stated.image).tag):
+        yield Edit(path=[*path, "image"], after=own.image)
+    if resources := stated.resources.json:
+        yield Edit(path=[*path, "resources"], after=_without_admission(own.resources.json, resources))
 
 
 def _outside_template(observed: Observation, member: MemberEvidence) -> Iterator[PendingChange]:
@@ -147,8 +148,8 @@ def _outside_template(observed: Observation, member: MemberEvidence) -> Iterator
         yield PendingChange(field=UNREAD)
     if not (member.status and member.is_running):
         return
-    image = observed.container.get("image", "")
-    if observed.container.get("imagePullPolicy") == "Always" and not ("@" in image or exact_release(image)):
+    image = observed.container.image
+    if observed.container.image_pull_policy == "Always" and not ("@" in image or exact_release(image)):
         yield PendingChange(field=f"whichever etcd release the registry has for {image} by now")
     for name in config_maps_written_since_start(observed, member):
         yield PendingChange(field=f"ConfigMap {name}, which was written after etcd's start")

@@ -7,10 +7,9 @@ from datetime import datetime
 from enum import Flag, auto
 from typing import Any, Protocol
 
-from replace_etcd.cluster import Object
 from replace_etcd.diagnosis.etcd_messages import OF_PEERS, Trouble
+from replace_etcd.kubernetes.objects import Node, Termination
 from replace_etcd.kubernetes.placement.scheduling import untolerated_taints
-from replace_etcd.kubernetes.shapes.pod_template import is_ready
 from replace_etcd.kubernetes.shapes.probes import seconds_until_ready
 from replace_etcd.models.etcd_diagnosis import Cause, Cure
 from replace_etcd.models.failure import Failure
@@ -105,7 +104,7 @@ class Finding:
 
 def failed_probe(member: MemberEvidence) -> str:
     """Return "livenessProbe" or "startupProbe" if the kubelet restarts etcd because that probe fails; otherwise ""."""
-    kills = [event["message"] for event in member.events if event.get("reason") == "Killing"]
+    kills = [event.message for event in member.events if event.reason == "Killing"]
     of_etcd = [message for message in kills if member.container in message.split()]
     found = [match[1] for message in of_etcd if (match := _FAILED_PROBE.search(message))]
     return f"{found[-1]}Probe" if found else ""
@@ -113,34 +112,28 @@ def failed_probe(member: MemberEvidence) -> str:
 
 def output_of_probe(member: MemberEvidence, probe: str) -> str:
     """Return the kubelet's last report of a failure of this probe; empty if there is none."""
-    failures = [each["message"] for each in member.events if each.get("reason") == "Unhealthy"]
+    failures = [event.message for event in member.events if event.reason == "Unhealthy"]
     return next(
         (each for each in reversed(failures) if each.lower().startswith(probe.removesuffix("Probe"))), ""
     )
 
 
-def last_termination(status: Object) -> Object:
-    """Return how the container with this status has last ended; empty if it has never ended."""
-    ended = (status.get("state") or {}).get("terminated") or (status.get("lastState") or {}).get("terminated")
-    return ended or {}
-
-
-def describe_exit(terminated: Object) -> str:
+def describe_exit(terminated: Termination) -> str:
     """Format the reason and the exit code of a terminated container."""
-    reason = terminated.get("reason", "")
-    code = f"exit code {terminated.get('exitCode')}"
+    reason = terminated.reason
+    code = f"exit code {terminated.exit_code}"
     return code if reason in ("", "Error", "Completed") else f"{reason}, {code}"
 
 
 def seconds_since_exit(member: MemberEvidence, now: datetime) -> float:
     """Return how long ago the etcd container has last ended; infinity if it has never ended."""
-    ended = last_termination(member.container_status).get("finishedAt")
-    return (now - datetime.fromisoformat(ended)).total_seconds() if ended else float("inf")
+    ended = member.container_status.last_termination.finished_at
+    return (now - ended).total_seconds() if ended else float("inf")
 
 
 def has_failed_probes(member: MemberEvidence, now: datetime) -> bool:
     """Whether the pod is not Ready although each probe has had its turn."""
-    if not member.is_running or is_ready(member.pod):
+    if not member.is_running or member.is_ready:
         return False
     turns = seconds_until_ready(member.own_container)
     return 0 < turns < seconds_running(member, now)
@@ -148,16 +141,16 @@ def has_failed_probes(member: MemberEvidence, now: datetime) -> bool:
 
 def seconds_running(member: MemberEvidence, now: datetime) -> float:
     """Return how long the etcd container has been running; infinity if the kubelet reports no start time."""
-    started = ((member.container_status.get("state") or {}).get("running") or {}).get("startedAt")
-    return (now - datetime.fromisoformat(started)).total_seconds() if started else float("inf")
+    started = member.container_status.running_since
+    return (now - started).total_seconds() if started else float("inf")
 
 
 def blocking_taints(member: MemberEvidence) -> str:
     """Return the taints of the member's Ready node for whose keys its pod has no toleration."""
     if member.pod is None or member.node is None or not member.node.is_ready:
         return ""
-    values = {rule.get("key"): rule.get("value") for rule in member.pod["spec"].get("tolerations") or []}
+    values = {rule.key: rule.value for rule in member.pod.tolerations}
     pairs = [taint.rsplit(":", 1) for taint in member.node.taints]
     taints = [{"key": key, "effect": effect, "value": values.get(key)} for key, effect in pairs]
-    blocking = untolerated_taints(member.pod, {"spec": {"taints": taints}})
-    return ", ".join(f"{taint['key']}:{taint['effect']}" for taint in blocking)
+    blocking = untolerated_taints(member.pod, Node({"spec": {"taints": taints}}))
+    return ", ".join(f"{taint.key}:{taint.effect}" for taint in blocking)

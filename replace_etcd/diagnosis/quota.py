@@ -5,14 +5,14 @@ import re
 from collections.abc import Iterator, Mapping
 from itertools import pairwise
 
-from replace_etcd.cluster import Object
 from replace_etcd.diagnosis.changes import MEBIBYTE, Change, with_variable
 from replace_etcd.etcd.etcdctl import MemberStatus
+from replace_etcd.kubernetes.objects import Container
 from replace_etcd.kubernetes.quantity import quantity
 from replace_etcd.kubernetes.shapes.config_maps import config_file_in, spec_as_started
 from replace_etcd.kubernetes.shapes.hosted_etcd import has_config_file
-from replace_etcd.kubernetes.shapes.pod_template import arguments, container_in, expand, without_comments
-from replace_etcd.kubernetes.shapes.template_edits import applied, differences
+from replace_etcd.kubernetes.shapes.pod_template import expand, without_comments
+from replace_etcd.kubernetes.shapes.template_edits import differences, edited_template
 from replace_etcd.models.repair import Edit
 from replace_etcd.observation.value import Observation
 
@@ -44,8 +44,8 @@ def quota_of(observed: Observation, members: Mapping[str, MemberStatus]) -> int 
     if reported := [status.db_size_quota for status in members.values() if status.db_size_quota > 0]:
         return min(reported)
     containers = [
-        container_in(
-            spec_as_started(member.pod, member.container, observed.config_maps, member.name), member.container
+        spec_as_started(member.pod, member.container, observed.config_maps, member.name).container_spec(
+            member.container
         )
         for member in observed.members
         if member.pod and member.own_container and (member.name in members or not members)
@@ -55,7 +55,7 @@ def quota_of(observed: Observation, members: Mapping[str, MemberStatus]) -> int 
         return None
     quota = min(value or DEFAULT_QUOTA for value in written)
     size = max((status.db_size for status in members.values()), default=0)
-    has_unread = any(container.get("envFrom") or config_file_in(container) for container in containers)
+    has_unread = any(container.env_from or config_file_in(container) for container in containers)
     agrees = (FULL * quota if has_unread else 0) <= size <= quota / FULL
     return quota if quota in written or agrees else None
 
@@ -70,7 +70,7 @@ def higher_quota(observed: Observation, quota: int) -> int:
     if (written := _written_in(observed.container, observed) or 0) > needed:
         return written
     claims = [claim for member in observed.members for claim in member.claims]
-    sizes = [((claim.get("status") or {}).get("capacity") or {}).get("storage") for claim in claims]
+    sizes = [claim.capacity for claim in claims]
     higher = min(
         2 * needed, LARGEST_QUOTA, *(int(SHARE_OF_VOLUME * int(quantity(size))) for size in sizes if size)
     )
@@ -83,10 +83,10 @@ def is_lowered_below_size(observed: Observation) -> bool:
     return bool(written and any(status.db_size > written for status in observed.following.values()))
 
 
-def _written_in(container: Object, observed: Observation) -> int | None:
+def _written_in(container: Container, observed: Observation) -> int | None:
     """Return the option's value; 0 if nothing that was read sets it, and None if it is computed or ambiguous."""
-    words = [without_comments(word) for word in arguments(container)]
-    variables = {variable["name"]: variable.get("value", "$") for variable in container.get("env") or []}
+    words = [without_comments(word) for word in container.command_line]
+    variables = {name: "$" if value is None else value for name, value in container.env_values.items()}
     files = [
         text
         for name in observed.config_maps.found
@@ -111,18 +111,17 @@ def quota_change(observed: Observation, quota: int) -> Change:
         return Change(sentence, is_unknown=written is None)
     if edits := _rewritten(observed, _WRITTEN, rf"\g<1>{quota}"):
         return Change(sentence, edits)
-    template, name = observed.stateful_set["spec"]["template"], observed.container["name"]
-    container = container_in(template["spec"], name)
+    template, name = observed.stateful_set.template, observed.container.name
+    container = template.container_spec(name)
     if config_file_in(container) or has_config_file(observed.container):
         edits = [] if written else _rewritten(observed, _LINE_OF_A_CONFIG_FILE, rf"\1{OPTION}: {quota}\n\1")
         return Change(sentence, edits, is_unknown=not edits)
     edits = _value_after_flag(observed, quota) or with_variable(
         template, name, variable_of_quota(container), str(quota)
     )
-    edited = container_in(spec_as_started(applied(template, edits), name, observed.config_maps), name)
-    has_effect = (
-        _written_in(edited, observed) == quota
-    )  # a flag may use a variable as only a part of its value
+    edited = spec_as_started(edited_template(template, edits), name, observed.config_maps)
+    # A flag may use a variable as only a part of its value.
+    has_effect = _written_in(edited.container_spec(name), observed) == quota
     return Change(sentence, edits) if has_effect else Change(sentence, is_unknown=True)
 
 
@@ -153,17 +152,16 @@ def _value_after_flag(observed: Observation, quota: int) -> list[Edit]:
     return []
 
 
-def variable_of_quota(container: Object) -> str:
+def variable_of_quota(container: Container) -> str:
     """A flag may take its value from a variable of any name. etcd does not start with both the flag and its own."""
-    words = " ".join(arguments(container))
+    words = " ".join(container.command_line)
     found = re.search(rf"{OPTION}[= ][\"']?\$[({{]?(\w+)", words)
     return found[1] if found else VARIABLE
 
 
 def _arguments(observed: Observation) -> Iterator[tuple[list[str], list[str]]]:
     """Yield the path and the words of each `command` and `args`, because any container may write a file."""
-    spec = observed.stateful_set["spec"]["template"]["spec"]
     for kind in ("initContainers", "containers"):
-        for container in spec.get(kind) or []:
+        for container in observed.stateful_set.template.containers_in(kind):
             for part in ("command", "args"):
-                yield ["spec", kind, container["name"], part], container.get(part) or []
+                yield ["spec", kind, container.name, part], container.words(part)

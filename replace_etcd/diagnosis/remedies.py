@@ -3,12 +3,12 @@
 import math
 from collections.abc import Collection
 
-from replace_etcd.cluster import Object
 from replace_etcd.diagnosis.hooks import has_hook
 from replace_etcd.diagnosis.pod import Finding
-from replace_etcd.diagnosis.restarts import is_ordered, why_not_deleted
+from replace_etcd.diagnosis.restarts import why_not_deleted
 from replace_etcd.etcd.command_results import denial_in
 from replace_etcd.kubernetes import kubectl_commands as kubectl
+from replace_etcd.kubernetes.objects import StatefulSet
 from replace_etcd.kubernetes.quantity import quantity
 from replace_etcd.models.commands import Command, ShellLine, ours
 from replace_etcd.models.way_out import WayOut
@@ -78,7 +78,7 @@ def way_to_ask(said: Collection[str]) -> WayOut:
 
 
 def way_outside_template(
-    finding: Finding, member: MemberEvidence, stateful_set: Object, *, has_quorum: bool
+    finding: Finding, member: MemberEvidence, stateful_set: StatefulSet, *, has_quorum: bool
 ) -> WayOut | None:
     """Return the remedy for a cause that is not in the pod template; None if a replacement cures the cause."""
     entry = finding.entry
@@ -89,9 +89,9 @@ def way_outside_template(
     return WayOut.of(sentence, *commands)
 
 
-def retry(member: MemberEvidence, stateful_set: Object, _: bool) -> list[Command]:
+def retry(member: MemberEvidence, stateful_set: StatefulSet, _: bool) -> list[Command]:
     """Return the command after which the StatefulSet creates the pod at once."""
-    return way_to_create(stateful_set["metadata"]["namespace"], member.name).typed_commands
+    return way_to_create(stateful_set.namespace, member.name).typed_commands
 
 
 def uncordon(member: MemberEvidence, *_: object) -> list[Command]:
@@ -104,26 +104,23 @@ def dns_pods(*_: object) -> list[Command]:
     return [kubectl.kubectl("kube-system", "get", "pods", "--selector=k8s-app=kube-dns")]
 
 
-def new_pod(member: MemberEvidence, stateful_set: Object, has_quorum: bool) -> list[Command]:
+def new_pod(member: MemberEvidence, stateful_set: StatefulSet, has_quorum: bool) -> list[Command]:
     """Return the deletion of a pod that is cut off, unless that could do harm."""
     is_safe = not why_not_deleted(member) and (has_quorum or _returns_safely(member, stateful_set))
-    return [kubectl.delete_pod(stateful_set["metadata"]["namespace"], member.name)] if is_safe else []
+    return [kubectl.delete_pod(stateful_set.namespace, member.name)] if is_safe else []
 
 
-def _returns_safely(member: MemberEvidence, stateful_set: Object) -> bool:
+def _returns_safely(member: MemberEvidence, stateful_set: StatefulSet) -> bool:
     """Whether a running pod may be deleted without a quorum: it has no hook, and nothing holds it back."""
-    return not has_hook(member.pod) and not is_ordered(stateful_set)
+    return not has_hook(member.pod) and not stateful_set.is_ordered
 
 
-def expansion(member: MemberEvidence, stateful_set: Object, _: bool) -> list[Command]:
+def expansion(member: MemberEvidence, stateful_set: StatefulSet, _: bool) -> list[Command]:
     """Return the commands that double the member's claims. Only a CSI driver expands a volume."""
-    namespace, commands = stateful_set["metadata"]["namespace"], []
+    namespace, commands = stateful_set.namespace, []
     for claim in member.claims:
-        name, size = (
-            claim["metadata"]["name"],
-            ((claim.get("status") or {}).get("capacity") or {}).get("storage"),
-        )
-        if size and "csi" in member.volumes.get(name, {}).get("spec", {}):
+        name, size = claim.name, claim.capacity
+        if size and name in member.volumes and member.volumes[name].is_csi:
             requests = {"storage": f"{math.ceil(2 * int(quantity(size)) / GIBIBYTE)}Gi"}
             commands.append(
                 kubectl.patch(namespace, "pvc", name, {"spec": {"resources": {"requests": requests}}})

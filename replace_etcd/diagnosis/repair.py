@@ -28,7 +28,7 @@ from replace_etcd.diagnosis.never_formed import has_never_formed, repair_to_form
 from replace_etcd.diagnosis.owners import service_to_commit, what_makes_it_last, what_to_commit
 from replace_etcd.diagnosis.password import wrong_password
 from replace_etcd.diagnosis.pending import edited_template
-from replace_etcd.diagnosis.pod import Finding, last_termination
+from replace_etcd.diagnosis.pod import Finding
 from replace_etcd.diagnosis.quota import is_lowered_below_size
 from replace_etcd.diagnosis.restarts import in_pod, is_outdated, why_not_deleted
 from replace_etcd.diagnosis.rollout import (
@@ -44,11 +44,10 @@ from replace_etcd.diagnosis.safe_start import has_healthy_peers, has_option, pod
 from replace_etcd.diagnosis.template_proof import repair_of_unproved_template
 from replace_etcd.etcd.quorum import quorum
 from replace_etcd.kubernetes.edits.halted_rollout import former_strategy, is_halted, suspended_in
-from replace_etcd.kubernetes.ordinals import partition_of
 from replace_etcd.kubernetes.shapes import probes
 from replace_etcd.kubernetes.shapes.disaster_recovery import DELETES, VARIABLE
 from replace_etcd.kubernetes.shapes.known_shapes import recognise
-from replace_etcd.kubernetes.shapes.template_edits import applied, differences, setting, value_at
+from replace_etcd.kubernetes.shapes.template_edits import applied, differences, setting
 from replace_etcd.models.etcd_diagnosis import Cause
 from replace_etcd.models.repair import Edit, Repair
 from replace_etcd.models.way_out import WayOut
@@ -131,7 +130,7 @@ def _why_pods_are_kept(observed: Observation, repair: Repair, working: Sequence[
     """Return why no working member may get the template. A pending change may be what the repair is for."""
     found = observed.stateful_set
     only_finishes = is_halted(found) and not (repair.begins_with_restarts or repair.space)
-    resumes_rollout = only_finishes and not partition_of(former_strategy(found))
+    resumes_rollout = only_finishes and not former_strategy(found).partition
     if why := other_release(observed, working, repair.edits, upgrades=resumes_rollout):
         return why
     is_tried_by_failed = repair.failed and not (repair.restarted or repair.space)
@@ -183,16 +182,14 @@ def _of_failed_members(observed: Observation, findings: Findings) -> Repair | No
 def _is_in_script(member: MemberEvidence, observed: Observation) -> bool:
     """Whether the container has failed before, and its start script has not come as far as etcd since."""
     case = Case(member, observed.now)
-    has_failed = member.container_status.get("restartCount") and not why_not_deleted(member)
+    has_failed = member.container_status.restarts and not why_not_deleted(member)
     return bool(has_failed and case.stage is Stage.SILENT and case.has_only_script_log)
 
 
 def _of_restarting_members(observed: Observation, _: Findings) -> Repair | None:
     """A member that serves may still be killed again and again for lack of memory."""
     doubted = [observed.member(each.pod) for each in doubts_about(observed)]
-    killed = [
-        each for each in doubted if last_termination(each.container_status).get("reason") == "OOMKilled"
-    ]
+    killed = [member for member in doubted if member.container_status.last_termination.reason == "OOMKilled"]
     change = more_memory(None, killed[0], templates_of(observed)) if killed else None
     return _by_changes([change], restarted=[each.name for each in killed]) if change else None
 
@@ -238,7 +235,7 @@ NEEDS: Sequence[Callable[[Observation, Findings], Repair | None]] = (
 
 
 def _sum_of(observed: Observation, parts: Sequence[Repair]) -> Repair:
-    template = observed.stateful_set["spec"]["template"]
+    template = observed.stateful_set.template.json
     edits = [edit for each in parts for edit in each.edits]
     changed = applied(template, [each for each in edits if not each.config_map])
     return Repair(
@@ -285,7 +282,7 @@ def _with_precautions(
         "down": down,
         "crashing": [] if hook else crashing,
         "restarted": [*dict.fromkeys([*repair.restarted, *renewed])],
-        "pod_uids": {name: pod["metadata"].get("uid", "") for name, pod in observed.pods.items()},
+        "pod_uids": {name: pod.uid for name, pod in observed.pods.items()},
         "rolls_out": may_restart
         and bool(repair.edits or suspended or suspended_in(found) or former_strategy(found)),
         "together": together,
@@ -304,7 +301,7 @@ def _probe_is_faster(observed: Observation, hook: str) -> bool:
         return bool(killed_for_alarm(observed))
     for member in observed.members:
         container = member.own_container
-        is_starting = member.container_status.get("started") is False and probes.STARTUP in container
+        is_starting = member.container_status.has_passed_startup is False and container.startup_probe
         probe = probes.STARTUP if is_starting else probes.LIVENESS
         if probes.fails_during_alarm(container, probe) and (
             probes.seconds_of_failures(container, probe) < RESTART_SECONDS * observed.voters
@@ -315,7 +312,7 @@ def _probe_is_faster(observed: Observation, hook: str) -> bool:
 
 def _crashes_for_its_data(member: MemberEvidence, finding: Finding) -> bool:
     """Whether a new pod would end at the same data, which stays on its volume."""
-    has_crashed = member.container_status.get("restartCount") and not member.status
+    has_crashed = member.container_status.restarts and not member.status
     return bool(has_crashed and finding.cause is Cause.DAMAGED_DATA and not why_not_deleted(member))
 
 
@@ -324,13 +321,13 @@ def _suspensions(
 ) -> list[Edit]:
     """`is_exposed` means that a pod may start without enough healthy peers."""
     changed = as_changed(observed, repair)
-    template, name = changed.stateful_set["spec"]["template"], observed.container["name"]
+    template, name = changed.stateful_set.template, observed.container.name
     suspended = [*repair.suspended, *of_probes]
     sets_variables = any({"env", "envFrom"} & {*each.path} for each in repair.edits)  # as a rollback may
     if is_exposed and (has_option(observed) or (sets_variables and has_option(changed))):
         suspended += turning_off(template, observed.container)
     if suspended and hook and observed.has_majority:  # or the restarts that end the suspension run it again
-        suspended += setting(template, ["spec", "containers", name, "lifecycle", "preStop"], None)
+        suspended += setting(template.json, ["spec", "containers", name, "lifecycle", "preStop"], None)
     return suspended
 
 
@@ -357,11 +354,11 @@ def has_spare_voter(voters: int, down: Sequence[str]) -> bool:
 
 def _probes_that_kill(observed: Observation, repair: Repair) -> list[Edit]:
     container = as_changed(observed, repair).container
-    path = ["spec", "containers", container["name"]]
+    path = ["spec", "containers", container.name]
     killing = [
         each for each in (probes.LIVENESS, probes.STARTUP) if probes.fails_during_alarm(container, each)
     ]
-    return [Edit(path=[*path, each], before=container[each]) for each in killing]
+    return [Edit(path=[*path, probe], before=container.probe(probe).json) for probe in killing]
 
 
 def _obstacles_to(observed: Observation, repair: Repair) -> Iterator[str]:
@@ -419,8 +416,6 @@ def why_members_would_not_return(observed: Observation, repair: Repair) -> str:
 
 def as_changed(observed: Observation, repair: Repair) -> Observation:
     """Return the observation with the template that the repair writes, without the options of ConfigMaps."""
-    found, template = observed.stateful_set, edited_template(observed, repair.edits)
-    container = value_at(template, ["spec", "containers", observed.container["name"]])
-    return replace(
-        observed, stateful_set=found | {"spec": found["spec"] | {"template": template}}, container=container
-    )
+    template = edited_template(observed, repair.edits)
+    container = template.find_container(observed.container.name)
+    return replace(observed, stateful_set=observed.stateful_set.with_template(template), container=container)

@@ -3,7 +3,6 @@
 from collections.abc import Mapping, Sequence
 from dataclasses import replace
 
-from replace_etcd.cluster import Object
 from replace_etcd.diagnosis.alarms import Statuses, way_without_run
 from replace_etcd.diagnosis.changes import Change, Templates, change_for
 from replace_etcd.diagnosis.expiry import repair_of_authority
@@ -20,6 +19,7 @@ from replace_etcd.kubernetes import kubectl_commands as kubectl
 from replace_etcd.kubernetes.edits.field_owners import healers_of
 from replace_etcd.kubernetes.edits.halted_rollout import halting
 from replace_etcd.kubernetes.edits.patches import as_patch
+from replace_etcd.kubernetes.objects import StatefulSet
 from replace_etcd.kubernetes.shapes.charts import helm_release_of
 from replace_etcd.models.commands import OurCommand, ours
 from replace_etcd.models.etcd_diagnosis import Cause, Cure, EtcdDiagnosis
@@ -103,23 +103,23 @@ def first_step(incident: Incident, diagnosis: EtcdDiagnosis) -> WayOut | None:
     return way_to_run_repair(incident) or before_a_start(observed)
 
 
-def recover_instead(stateful_set: Object) -> WayOut:
+def recover_instead(stateful_set: StatefulSet) -> WayOut:
     """Return the remedy for a lost quorum. The recovery itself refuses if something less than a restore helps."""
-    namespace, name = stateful_set["metadata"]["namespace"], stateful_set["metadata"]["name"]
+    namespace, name = stateful_set.namespace, stateful_set.name
     command = ours("recover", user_cluster=namespace, stateful_set=name)
     return WayOut.of(f"{NO_QUORUM}. {RECOVER}", command)
 
 
-def way_out_of(finding: Finding, member: MemberEvidence, stateful_set: Object) -> WayOut | None:
+def way_out_of(finding: Finding, member: MemberEvidence, stateful_set: StatefulSet) -> WayOut | None:
     """Return the remedy for the member of a replacement that holds; None if a replacement cures the member."""
     if (change := change_for(finding, member, Templates(stateful_set))) is None:
         return way_outside_template(finding, member, stateful_set, has_quorum=True)
     return way_to_change(stateful_set, change, member)
 
 
-def way_to_change(stateful_set: Object, change: Change, member: MemberEvidence) -> WayOut:
+def way_to_change(stateful_set: StatefulSet, change: Change, member: MemberEvidence) -> WayOut:
     """Return the edit for a pod that does not serve, while a replacement has the lock that a repair would need."""
-    namespace, name = stateful_set["metadata"]["namespace"], stateful_set["metadata"]["name"]
+    namespace, name = stateful_set.namespace, stateful_set.name
     if change.is_by_hand:
         return way_to_change_by_hand(stateful_set, change)
     operations = [*halting(stateful_set), *as_patch(stateful_set, change.edits)]
@@ -133,9 +133,9 @@ def way_to_change(stateful_set: Object, change: Change, member: MemberEvidence) 
     return WayOut.of(sentence, *edit, kubectl.delete_pod(namespace, member.name))
 
 
-def way_to_change_by_hand(stateful_set: Object, change: Change) -> WayOut:
+def way_to_change_by_hand(stateful_set: StatefulSet, change: Change) -> WayOut:
     """Return the remedy for a change that only a person can make. Its command keeps a rollout from starting."""
-    namespace, name = stateful_set["metadata"]["namespace"], stateful_set["metadata"]["name"]
+    namespace, name = stateful_set.namespace, stateful_set.name
     where = IN_THE_SOURCE if healers_of(stateful_set) else ""
     editor = kubectl.editor(stateful_set)
     if not (halt := halting(stateful_set)):

@@ -1,8 +1,7 @@
 """Says whether a member's pod may be deleted, and whether the StatefulSet would create it again. No I/O."""
 
-from replace_etcd.cluster import Object
 from replace_etcd.etcd.etcdctl import etcdctl
-from replace_etcd.kubernetes.edits.stateful_set import revision_of
+from replace_etcd.kubernetes.objects import Pod, StatefulSet
 from replace_etcd.kubernetes.shapes import probes
 from replace_etcd.kubernetes.shapes.data_directory import data_ends_with_pod
 from replace_etcd.models.commands import EtcdctlInPod
@@ -13,22 +12,17 @@ COMMAND_SECONDS = 600
 
 def why_not_deleted(member: MemberEvidence) -> str:
     """Return why the member's pod has to stay; empty if its data outlives the pod."""
-    if any(claim["metadata"].get("deletionTimestamp") for claim in member.claims):
+    if any(claim.is_terminating for claim in member.claims):
         return "its claim is being deleted"
     if not member.claims or (member.own_container and data_ends_with_pod(member.pod, member.container)):
         return "its data would be deleted with it"
     return ""
 
 
-def is_outdated(pod: Object, stateful_set: Object) -> bool:
+def is_outdated(pod: Pod, stateful_set: StatefulSet) -> bool:
     """Whether the pod is known to have an earlier template."""
-    newest = (stateful_set.get("status") or {}).get("updateRevision")
-    return bool(newest and revision_of(pod)) and revision_of(pod) != newest
-
-
-def is_ordered(stateful_set: Object) -> bool:
-    """Whether the StatefulSet creates a pod only when the pods before it are Ready."""
-    return bool(stateful_set["spec"].get("podManagementPolicy", "OrderedReady") == "OrderedReady")
+    newest = stateful_set.update_revision
+    return bool(newest and pod.revision) and pod.revision != newest
 
 
 def waits_in_order(observed: Observation) -> bool:
@@ -36,7 +30,7 @@ def waits_in_order(observed: Observation) -> bool:
     has_peers = len(observed.members) > 1
     return (
         has_peers
-        and is_ordered(observed.stateful_set)
+        and observed.stateful_set.is_ordered
         and bool(probes.that_wait_for_quorum(observed.container))
     )
 
@@ -51,6 +45,6 @@ def in_pod(
     return EtcdctlInPod(
         namespace=observed.namespace,
         pod=observed.learner_pods.get(pod, pod),
-        container=observed.container["name"],
+        container=observed.container.name,
         words=command,
     )

@@ -7,7 +7,6 @@ import math
 import re
 from collections.abc import Collection, Sequence
 
-from replace_etcd.cluster import Object
 from replace_etcd.diagnosis.etcd_log import is_etcd_log
 from replace_etcd.diagnosis.images import is_downgrade, is_same_release
 from replace_etcd.diagnosis.pending import (
@@ -20,18 +19,13 @@ from replace_etcd.diagnosis.pending import (
 )
 from replace_etcd.diagnosis.quota import variable_of_quota
 from replace_etcd.kubernetes.edits.halted_rollout import is_halted
-from replace_etcd.kubernetes.edits.stateful_set import revision_of
 from replace_etcd.kubernetes.kubectl_commands import kubectl
+from replace_etcd.kubernetes.objects import Container, PodTemplate
 from replace_etcd.kubernetes.shapes import probes
 from replace_etcd.kubernetes.shapes.config_maps import spec_as_started
 from replace_etcd.kubernetes.shapes.known_shapes import data_directory
-from replace_etcd.kubernetes.shapes.pod_template import (
-    arguments,
-    container_in,
-    memory_limit,
-    mount_of_file,
-)
-from replace_etcd.kubernetes.shapes.template_edits import applied, value_at
+from replace_etcd.kubernetes.shapes.pod_template import memory_limit, mount_of_file
+from replace_etcd.kubernetes.shapes.template_edits import applied
 from replace_etcd.models.repair import Edit
 from replace_etcd.models.way_out import WayOut
 from replace_etcd.observation.value import MemberEvidence, Observation
@@ -69,10 +63,10 @@ def other_release(
     upgrades: bool = False,
 ) -> str:
     """Return which member would get another etcd release; empty if none would, apart from wanted `upgrades`."""
-    path = ["spec", "containers", observed.container["name"], "image"]
-    image = value_at(edited_template(observed, edits), path) or ""
+    name = observed.container.name
+    image = edited_template(observed, edits).find_container(name).image
     for member in members:
-        own = value_at(running_template(observed, member), path) or ""
+        own = running_template(observed, member).find_container(name).image
         if is_downgrade(own, image) if upgrades else not is_same_release(own, image):
             return f"a restart would change the etcd release of {member.name}, from {own} to {image}"
     return ""
@@ -83,9 +77,7 @@ def started_members(observed: Observation) -> list[MemberEvidence]:
     return [
         member
         for member in observed.members
-        if member.is_running
-        and not member.container_status.get("restartCount")
-        and is_etcd_log(member.logs.current)
+        if member.is_running and not member.container_status.restarts and is_etcd_log(member.logs.current)
     ]
 
 
@@ -138,20 +130,20 @@ def why_not_restarted(
 def would_leave_data(observed: Observation, member: MemberEvidence, edits: Sequence[Edit]) -> bool:
     """Whether a pending change makes the member's next pod look for its data in another place."""
 
-    def place_in(template: Object) -> tuple[object, ...]:
-        spec = spec_as_started(template, member.container, observed.config_maps, member.name)
-        container = container_in(spec, member.container)
+    def place_in(template: PodTemplate) -> tuple[object, ...]:
+        started = spec_as_started(template, member.container, observed.config_maps, member.name)
+        container = started.container_spec(member.container)
         directory = data_directory(container)
         return directory, mount_of_file(container, f"{directory}/member")
 
-    templates = (observed.stateful_set["spec"]["template"], edited_template(observed, edits))
+    templates = (observed.stateful_set.template, edited_template(observed, edits))
     return place_in(running_template(observed, member)) not in map(place_in, templates)
 
 
 def way_to_undo(observed: Observation, members: Sequence[MemberEvidence]) -> WayOut:
     """Return the remedy for an obstacle. It has a command only if that command restarts none of the members."""
-    running = {revision_of(member.pod) for member in members if member.pod}
-    newest = (observed.stateful_set.get("status") or {}).get("updateRevision")
+    running = {member.pod.revision for member in members if member.pod}
+    newest = observed.stateful_set.update_revision
     if running == {newest} and _new_authority(observed, members):
         return WayOut.of(
             "put the former certificates back, or restart all members at once, which pauses etcd"
@@ -164,12 +156,12 @@ def way_to_undo(observed: Observation, members: Sequence[MemberEvidence]) -> Way
         "give the template the values that the members run with, and make that change once etcd is healthy"
     )
     for revision in observed.revisions:
-        if running == {revision["metadata"]["name"]} != {newest}:
+        if running == {revision.name} != {newest}:
             undo = (
                 "rollout",
                 "undo",
                 f"statefulset/{observed.name}",
-                f"--to-revision={revision['revision']}",
+                f"--to-revision={revision.number}",
             )
             return WayOut.of(sentence, kubectl(observed.namespace, *undo), afterwards="then diagnose again")
     return WayOut.of(sentence if len(running) == 1 else "finish that rollout yourself")
@@ -177,25 +169,25 @@ def way_to_undo(observed: Observation, members: Sequence[MemberEvidence]) -> Way
 
 def _risky_edits(observed: Observation, member: MemberEvidence, edits: Sequence[Edit]) -> list[Edit]:
     running, edited = running_template(observed, member), edited_template(observed, edits)
-    if running == observed.stateful_set["spec"]["template"]:
+    if running == observed.stateful_set.template:
         return []
-    templates = (running, observed.stateful_set["spec"]["template"], edited)
-    before, after = member.own_container, container_in(edited["spec"], member.container)
+    templates = (running, observed.stateful_set.template, edited)
+    before, after = member.own_container, edited.container_spec(member.container)
 
     def is_risky(edit: Edit) -> bool:
         match edit.path:
             case ["spec", "containers", _, "resources", *_]:
                 return (memory_limit(after) or math.inf) < (memory_limit(before) or math.inf)
             case ["spec", "containers", _, "lifecycle", *_]:
-                return "postStart" in (after.get("lifecycle") or {})
+                return bool(after.post_start)
             case ["spec", "containers", _, probes.LIVENESS | probes.STARTUP as probe, *_]:
-                is_put_back = is_halted(observed.stateful_set) and probe not in before
+                is_put_back = is_halted(observed.stateful_set) and not before.probe(probe)
                 is_relaxed = probes.fails_during_alarm(before, probe) and probes.can_pass(
                     before, after, probe
                 )
-                return probe in after and not (is_put_back or is_relaxed)
+                return bool(after.probe(probe)) and not (is_put_back or is_relaxed)
             case ["spec", "containers", _, probes.READINESS as probe, *_]:
-                return probe in after and not probes.can_pass(before, after, probe)
+                return bool(after.probe(probe)) and not probes.can_pass(before, after, probe)
             case ["spec", "containers", _, field, *_] | ["spec", field, *_]:
                 return field not in _TRIED_BY_GUARD
         return False
@@ -204,16 +196,15 @@ def _risky_edits(observed: Observation, member: MemberEvidence, edits: Sequence[
     return [*filter(is_risky, foreign_edits(*comparable))]
 
 
-def _without_accepted_options(template: Object, name: str) -> Object:
+def _without_accepted_options(template: PodTemplate, name: str) -> PodTemplate:
     path = ["spec", "containers", name]
-    container = value_at(template, path) or {"name": name}
+    container = template.find_container(name) or Container({"name": name})
     variables = [
         variable
-        for variable in container.get("env") or []
-        if not _ACCEPTED.fullmatch(f"{variable['name']}={variable.get('value')}")
-        and not (variable["name"] == variable_of_quota(container) and variable.get("value", "").isdecimal())
+        for variable in container.env
+        if not _ACCEPTED.fullmatch(f"{variable.name}={variable.value}")
+        and not (variable.name == variable_of_quota(container) and (variable.value or "").isdecimal())
     ]
-    words = _ACCEPTED.sub("", " ".join(arguments(container))).split()
-    return applied(
-        template, [Edit(path=path, after=container | {"command": [], "args": words, "env": variables})]
-    )
+    words = _ACCEPTED.sub("", " ".join(container.command_line)).split()
+    bare = container.with_fields({"command": [], "args": words}).with_env(variables)
+    return PodTemplate(applied(template.json, [Edit(path=path, after=bare.json)]))

@@ -1,6 +1,5 @@
 """Finds out whether a pod that starts could delete its data (`shapes/disaster_recovery.py`). No I/O."""
 
-from replace_etcd.cluster import Object
 from replace_etcd.diagnosis.changes import with_variable
 from replace_etcd.diagnosis.hooks import harm_of_hook
 from replace_etcd.diagnosis.restarts import why_not_deleted
@@ -10,10 +9,10 @@ from replace_etcd.kubernetes import kubectl_commands as kubectl
 from replace_etcd.kubernetes.edits.field_owners import healers_of
 from replace_etcd.kubernetes.edits.halted_rollout import halting, suspended_in
 from replace_etcd.kubernetes.edits.patches import as_patch
+from replace_etcd.kubernetes.objects import Container, PodTemplate, StatefulSet
 from replace_etcd.kubernetes.shapes.config_maps import spec_as_started
 from replace_etcd.kubernetes.shapes.disaster_recovery import DELETES, VARIABLE, may_be_on
-from replace_etcd.kubernetes.shapes.pod_template import container_in, option
-from replace_etcd.kubernetes.shapes.template_edits import value_at
+from replace_etcd.kubernetes.shapes.pod_template import option
 from replace_etcd.models.repair import Edit
 from replace_etcd.models.way_out import WayOut
 from replace_etcd.observation.value import MemberEvidence, Observation
@@ -21,9 +20,9 @@ from replace_etcd.observation.value import MemberEvidence, Observation
 
 def before_a_start(observed: Observation) -> WayOut | None:
     """Return how to turn the option off, if a new pod could get it. During a rollout, it may get an old template."""
-    strategy = observed.stateful_set["spec"].get("updateStrategy") or {}
-    if has_option(observed) and (may_be_on(observed.container) or strategy.get("type") != "OnDelete"):
-        return way_to_turn_off(observed.stateful_set, observed.container["name"])
+    strategy = observed.stateful_set.update_strategy
+    if has_option(observed) and (may_be_on(observed.container) or strategy.type != "OnDelete"):
+        return way_to_turn_off(observed.stateful_set, observed.container.name)
     return None
 
 
@@ -47,17 +46,17 @@ def pods_with_option(observed: Observation) -> list[MemberEvidence]:
     return [each for each in observed.members if may_be_on(_as_started(each, observed))]
 
 
-def turning_off(template: Object, container: Object) -> list[Edit]:
+def turning_off(template: PodTemplate, container: Container) -> list[Edit]:
     """Return the edits after which a new pod does not have the option. `container` has the options of ConfigMaps."""
-    name = container["name"]
-    is_on = may_be_on(container) or may_be_on(value_at(template, ["spec", "containers", name]))
+    name = container.name
+    is_on = may_be_on(container) or may_be_on(template.find_container(name))
     return with_variable(template, name, VARIABLE, "no") if is_on else []
 
 
-def way_to_turn_off(stateful_set: Object, container: str) -> WayOut:
+def way_to_turn_off(stateful_set: StatefulSet, container: str) -> WayOut:
     """Return one patch, for a run that waits. It restarts no pod, and notes what a later repair puts back."""
-    namespace, name = stateful_set["metadata"]["namespace"], stateful_set["metadata"]["name"]
-    edits = with_variable(stateful_set["spec"]["template"], container, VARIABLE, "no")
+    namespace, name = stateful_set.namespace, stateful_set.name
+    edits = with_variable(stateful_set.template, container, VARIABLE, "no")
     operations = [
         *halting(stateful_set, [*suspended_in(stateful_set), *edits]),
         *as_patch(stateful_set, edits),
@@ -76,16 +75,16 @@ def pods_to_renew(observed: Observation) -> list[str]:
     return [each.name for each in pods_with_option(observed) if _may_be_deleted(each, observed)]
 
 
-def _as_started(member: MemberEvidence, observed: Observation) -> Object:
+def _as_started(member: MemberEvidence, observed: Observation) -> Container:
     if not member.pod or not may_be_on(member.own_container):
-        return {}
-    spec = spec_as_started(member.pod, member.container, observed.config_maps, member.name)
-    return container_in(spec, member.container)
+        return Container()
+    pod = spec_as_started(member.pod, member.container, observed.config_maps, member.name)
+    return pod.container_spec(member.container)
 
 
 def _may_be_deleted(member: MemberEvidence, observed: Observation) -> bool:
     """A member that may answer may have data that its files lack, and a preStop hook may remove a running member."""
-    if not member.pod or "deletionTimestamp" in member.pod["metadata"] or why_not_deleted(member):
+    if not member.pod or member.pod.is_terminating or why_not_deleted(member):
         return False
     if member.status or member.is_only_ready or member.could_not_be_asked:
         return False

@@ -27,16 +27,10 @@ from replace_etcd.etcd.first_ids import DEFAULT_TOKEN, first_cluster_id, first_m
 from replace_etcd.etcd.health import largest_group_with_leader
 from replace_etcd.etcd.histories import EMPTY_REVISION
 from replace_etcd.kubernetes.shapes.hosted_etcd import read_etcd
-from replace_etcd.kubernetes.shapes.pod_template import container_in, option
+from replace_etcd.kubernetes.shapes.pod_template import option
 from replace_etcd.models.commands import ours
 from replace_etcd.models.discovery import JoinMethod
-from replace_etcd.models.etcd_diagnosis import (
-    Cause,
-    Cure,
-    EtcdDiagnosis,
-    MemberDiagnosis,
-    Problem,
-)
+from replace_etcd.models.etcd_diagnosis import Cause, Cure, EtcdDiagnosis, MemberDiagnosis, Problem
 from replace_etcd.models.in_words import enumerated
 from replace_etcd.models.plan import Member
 from replace_etcd.models.way_out import WayOut
@@ -218,7 +212,7 @@ def _are_the_founders(observed: Observation, listed: list[Member]) -> bool:
 def _has_started_without(observed: Observation, new: list[MemberEvidence]) -> bool:
     """Whether a member runs with an `--initial-cluster` that names its own pod, and none of the new pods."""
     for name in observed.following:
-        etcd = container_in(observed.pods[name]["spec"], observed.member(name).container)
+        etcd = observed.pods[name].container_spec(observed.member(name).container)
         stated = {*re.split(r"[,=/.:]", option(etcd, "initial-cluster") or "")}
         if name in stated and stated.isdisjoint(each.name for each in new):
             return True

@@ -2,7 +2,6 @@
 
 from collections.abc import Mapping
 
-from replace_etcd.cluster import Object
 from replace_etcd.diagnosis.etcd_log import peer_errors, unresolved_hosts
 from replace_etcd.diagnosis.etcd_messages import Trouble
 from replace_etcd.diagnosis.members import may_regain_quorum, pods_held_back
@@ -10,9 +9,9 @@ from replace_etcd.diagnosis.pod import Finding, failed_probe, has_failed_probes
 from replace_etcd.diagnosis.restarts import why_not_deleted
 from replace_etcd.diagnosis.safe_start import has_option
 from replace_etcd.kubernetes import kubectl_commands as kubectl
-from replace_etcd.kubernetes.edits.headless_service import ALL_PODS, publishes_all_pods
+from replace_etcd.kubernetes.edits.headless_service import ALL_PODS
+from replace_etcd.kubernetes.objects import Object, Service
 from replace_etcd.kubernetes.shapes import probes
-from replace_etcd.kubernetes.shapes.pod_template import is_ready
 from replace_etcd.models.commands import Command
 from replace_etcd.models.etcd_diagnosis import Cause, Trait
 from replace_etcd.models.repair import Repair
@@ -29,15 +28,14 @@ def why_no_names(observed: Observation) -> str:
         return ""
     if service is None:
         return f"the headless Service {name} does not exist"
-    selector = service["spec"].get("selector") or {}
-    labels = observed.stateful_set["spec"]["template"].get("metadata", {}).get("labels") or {}
+    selector, labels = service.selector, observed.stateful_set.template.labels
     return "" if selector.items() <= labels.items() else f"the headless Service {name} selects other pods"
 
 
 def hides_unready_pods(observed: Observation) -> bool:
     """Whether the members use a Service that names only the pods that are Ready."""
     service = observed.service
-    return isinstance(service, dict) and _is_used(observed) and not publishes_all_pods(service)
+    return isinstance(service, Service) and _is_used(observed) and not service.publishes_all_pods
 
 
 def why_unresolved(observed: Observation, findings: Mapping[str, Finding]) -> str:
@@ -63,7 +61,7 @@ def _are_unready_for_good(observed: Observation) -> bool:
     waits = probes.that_wait_for_quorum(observed.container)
     started = [each for each in observed.members if each.is_running or failed_probe(each)]
     return any(
-        not is_ready(each.pod) and (waits or has_failed_probes(each, observed.now)) for each in started
+        not member.is_ready and (waits or has_failed_probes(member, observed.now)) for member in started
     )
 
 
@@ -112,8 +110,8 @@ def correction(observed: Observation) -> Command:
     namespace, name, spec = observed.namespace, _name(observed), _spec(observed)
     if observed.service is None:
         return kubectl.create(namespace, new_service(name, spec))
-    if isinstance(observed.service, dict) and "selector" in spec:
-        spec["selector"] = dict.fromkeys(observed.service["spec"]["selector"]) | spec["selector"]
+    if isinstance(observed.service, Service) and "selector" in spec:
+        spec["selector"] = dict.fromkeys(observed.service.selector) | spec["selector"]
     return kubectl.patch(namespace, "service", name, {"spec": spec})
 
 
@@ -124,12 +122,12 @@ def new_service(name: str, spec: Object) -> Object:
 
 
 def _spec(observed: Observation) -> Object:
-    selector = observed.stateful_set["spec"].get("selector", {}).get("matchLabels") or {}
+    selector = observed.stateful_set.selector.labels
     return {ALL_PODS: True} | ({"selector": selector} if why_no_names(observed) else {})
 
 
 def _name(observed: Observation) -> str:
-    return str(observed.stateful_set["spec"].get("serviceName") or "")
+    return observed.stateful_set.service_name
 
 
 def _has_peer_tls(observed: Observation) -> bool:

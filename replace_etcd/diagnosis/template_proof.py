@@ -6,12 +6,10 @@ A new member has to start from the template. If no etcd is known to do so, the t
 import re
 from collections.abc import Mapping
 
-from replace_etcd.cluster import Object
-from replace_etcd.diagnosis.changes import template_of
 from replace_etcd.diagnosis.pod import Finding
 from replace_etcd.diagnosis.restarts import why_not_deleted
-from replace_etcd.kubernetes.edits.stateful_set import has_other_revision, revision_of
-from replace_etcd.kubernetes.shapes.pod_template import arguments
+from replace_etcd.kubernetes.edits.stateful_set import has_other_revision
+from replace_etcd.kubernetes.objects import Container, Object, Pod, PodTemplate, StatefulSet
 from replace_etcd.kubernetes.shapes.template_edits import differences
 from replace_etcd.models.etcd_diagnosis import Cause, Cure, Trait
 from replace_etcd.models.repair import Repair
@@ -26,20 +24,19 @@ _START_VARIABLES = (
 
 
 def proof_of_template(
-    stateful_set: Object, survivors: Mapping[str, Object], failed: Object, cause: Cause | None
+    stateful_set: StatefulSet, survivors: Mapping[str, Pod], failed: Pod, cause: Cause | None
 ) -> str:
     """Return the evidence that a new member can start from the template; empty if there is no such evidence."""
-    spec = stateful_set["spec"]
     if ahead := [name for name, pod in survivors.items() if not has_other_revision(pod, stateful_set)]:
         return f"the template is proved by {', '.join(ahead)}"
     differs_only_at_start = any(
-        _same_for_a_running_member(pod, spec["template"]) for pod in survivors.values()
+        _same_for_a_running_member(pod, stateful_set.template) for pod in survivors.values()
     )
     has_failed_with_it = not has_other_revision(failed, stateful_set)
     if has_failed_with_it and cause and cause.has(Trait.UNSOUND_DATA):
-        return f"etcd starts from the template in {failed['metadata']['name']}, and fails because of its data"
+        return f"etcd starts from the template in {failed.name}, and fails because of its data"
     # An edit that follows one of our remedies sets OnDelete. Otherwise the rollout itself may have broken the pod.
-    if differs_only_at_start and not (has_failed_with_it and spec["updateStrategy"] != ON_DELETE):
+    if differs_only_at_start and not (has_failed_with_it and stateful_set.update_strategy.json != ON_DELETE):
         return "the templates differ only in what matters when a member starts"
     return ""
 
@@ -54,39 +51,36 @@ def repair_of_unproved_template(observed: Observation, findings: Mapping[str, Fi
         return None
     if any(proof_of_template(found, survivors, pod, findings[name].cause) for name, pod in failed.items()):
         return None
-    own = revision_of(next(iter(survivors.values())))
-    earlier = next((each for each in observed.revisions if each["metadata"]["name"] == own), None)
+    own = next(iter(survivors.values())).revision
+    earlier = next((revision for revision in observed.revisions if revision.name == own), None)
     if earlier is None:
         return None
     # The deletion of a pod on a lost node would never end.
     renewed = [
         name
         for name, pod in failed.items()
-        if revision_of(pod) != own
+        if pod.revision != own
         and findings[name].cause is not Cause.NODE_DOWN
         and not why_not_deleted(observed.member(name))
     ]
     return Repair(
         sentence=f"no member has run with the pod template, which a new member would need: roll back to revision"
-        f" {earlier['revision']}",
-        edits=differences(found["spec"]["template"], template_of(earlier)),
+        f" {earlier.number}",
+        edits=differences(found.template.json, earlier.template.json),
         failed=renewed,
     )
 
 
-def _same_for_a_running_member(pod: Object, template: Object) -> bool:
+def _same_for_a_running_member(pod: Pod, template: PodTemplate) -> bool:
     """Whether pod and template are equal apart from init containers, hooks, probes and etcd's bootstrap options."""
-    wanted = template["metadata"].get("annotations") or {}
-    has = pod["metadata"].get("annotations") or {}
-    mine = {container["name"]: _running_part(container) for container in pod["spec"]["containers"]}
-    return wanted.items() <= has.items() and all(
-        mine.get(container["name"]) == _running_part(container)
-        for container in template["spec"]["containers"]
+    mine = {container.name: _running_part(container) for container in pod.containers}
+    return template.annotations.items() <= pod.annotations.items() and all(
+        mine.get(container.name) == _running_part(container) for container in template.containers
     )
 
 
-def _running_part(container: Object) -> Object:
+def _running_part(container: Container) -> Object:
     """Return the container's image, command line and variables, without etcd's bootstrap options."""
-    variables = [entry for entry in container.get("env") or [] if entry["name"] not in _START_VARIABLES]
-    words = _START_FLAGS.sub("", " ".join(arguments(container))).split()
-    return {"image": container.get("image"), "words": words, "env": variables}
+    variables = [entry.json for entry in container.env if entry.name not in _START_VARIABLES]
+    words = _START_FLAGS.sub("", " ".join(container.command_line)).split()
+    return {"image": container.image, "words": words, "env": variables}

@@ -1,7 +1,6 @@
 """Explains what an unfinished replacement does to the pods, and how anybody continues it on any machine. No I/O."""
 
 from replace_etcd.kubernetes.held_back_pods import held_back
-from replace_etcd.kubernetes.pods.member_pods import claim_names
 from replace_etcd.models.commands import ours
 from replace_etcd.models.etcd_diagnosis import Cause, Trait
 from replace_etcd.models.phase import Phase
@@ -91,7 +90,5 @@ def has_claims(observed: Observation, member: MemberEvidence) -> bool:
     """Whether the member's claims exist and last, or may not be read."""
     if any(fact.what == STORAGE for fact in member.unread):
         return True
-    lasting = {
-        each["metadata"]["name"] for each in member.claims if "deletionTimestamp" not in each["metadata"]
-    }
-    return lasting >= set(claim_names(observed.stateful_set, member.name))
+    lasting = {claim.name for claim in member.claims if not claim.is_terminating}
+    return lasting >= set(observed.stateful_set.claim_names(member.name))

@@ -7,7 +7,7 @@ import time
 from collections.abc import AsyncIterator
 from contextlib import asynccontextmanager
 
-from replace_etcd.cluster import NODE, POD, STATEFUL_SET, Object
+from replace_etcd.cluster import NODE, POD, STATEFUL_SET
 from replace_etcd.diagnosis.case import Case
 from replace_etcd.diagnosis.causes.table import finding_about
 from replace_etcd.diagnosis.judge import diagnose_member
@@ -15,6 +15,7 @@ from replace_etcd.diagnosis.pod import Finding
 from replace_etcd.diagnosis.unfinished import way_past_stale_dns
 from replace_etcd.errors import CannotStart, NotYet, PodRefused, PreconditionFailed, RecordGone
 from replace_etcd.etcd.progress import TRANSIENT_ERRORS, Progress, Reached
+from replace_etcd.kubernetes.objects import Node, Pod
 from replace_etcd.models.etcd_diagnosis import Cause, Cure, MemberDiagnosis, Trait
 from replace_etcd.models.failure import Failure
 from replace_etcd.models.recovery import Target
@@ -80,16 +81,16 @@ class PodWatch:
         ) is None:
             raise PreconditionFailed(f"somebody has deleted StatefulSet {target.stateful_set}")
         found = diagnose_member(finding, member, stateful_set)
-        has_started = member.is_running or member.container_status.get("restartCount")
+        has_started = member.is_running or member.container_status.restarts
         if has_started and (way_out := way_past_stale_dns(finding.cause)):
             found = found.model_copy(update={"way_out": way_out})
         self._found = found
         self._failure = failure_of_member(finding, self._found)
         self.waiting_cannot_help = needs_a_person(finding, member, time.monotonic() - self._since)
 
-    async def _node_of(self, pod: Object | None) -> Object | None:
+    async def _node_of(self, pod: Pod | None) -> Node | None:
         """Return the pod's node, or the only node that a replacement's new pod can use."""
-        target, name = self._target, pod and pod["spec"].get("nodeName")
+        target, name = self._target, pod.node_name if pod else None
         if isinstance(target, ReplacementTarget):
             if target.node_uid == UNSEEN:
                 return None
@@ -110,8 +111,7 @@ def _may_be_joining(case: Case, finding: Finding) -> bool:
 def needs_a_person(finding: Finding, member: MemberEvidence, seconds: float) -> bool:
     """Whether a person must intervene, because waiting cannot help a new member whose problem has lasted `seconds`."""
     status = member.container_status
-    waiting = (status.get("state") or {}).get("waiting") or {}
-    if waiting.get("reason") in FINAL_REASONS:
+    if status.waiting.reason in FINAL_REASONS:
         return True
     is_cordoned = (
         CORDONED in finding.said
@@ -119,7 +119,7 @@ def needs_a_person(finding: Finding, member: MemberEvidence, seconds: float) -> 
     if finding.cause.has(Trait.MAY_PASS) and seconds >= LASTING_SECONDS and not is_cordoned:
         return True
     has_crashed = not member.is_running or finding.cause in (Cause.PROBE, Cause.OUT_OF_MEMORY)
-    return has_crashed and status.get("restartCount", 0) >= finding.cause.restarts
+    return has_crashed and status.restarts >= finding.cause.restarts
 
 
 def failure_of_member(finding: Finding, found: MemberDiagnosis) -> Failure:

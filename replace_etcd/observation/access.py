@@ -10,12 +10,12 @@ from dataclasses import dataclass, replace
 from typing import Self
 from urllib.parse import urlsplit
 
-from replace_etcd.cluster import Object
 from replace_etcd.etcd.client import EtcdClient
 from replace_etcd.etcd.client_pod import TrialClient
 from replace_etcd.etcd.command_results import PASSWORD_REJECTED, OutcomeKind
 from replace_etcd.etcd.etcdctl import etcdctl
 from replace_etcd.etcd.health import ClusterHealth, read_statuses
+from replace_etcd.kubernetes.objects import Container, Object
 from replace_etcd.kubernetes.shapes.etcdctl_access import (
     DOCUMENTED,
     LOOPBACK,
@@ -52,7 +52,7 @@ class ReachedBy:
     @classmethod
     def of(cls, observed: Observation) -> Self:
         """Return how the members of this observation were reached."""
-        return cls(observed.namespace, observed.container["name"], observed.etcdctl, observed.trial_client)
+        return cls(observed.namespace, observed.container.name, observed.etcdctl, observed.trial_client)
 
 
 async def try_other_accesses(
@@ -115,7 +115,7 @@ def _is_listening(asked: Observation, pods: Collection[str]) -> bool:
 def _other_identities(observed: Observation, settings: Settings) -> list[EtcdctlAccess]:
     """Return the current options with each other identity of the container: root's password, or another certificate."""
     container, current = observed.container, observed.etcdctl or documented_access(settings)
-    has_password = any(each["name"] in ROOT_PASSWORD for each in credentials_of(container))
+    has_password = any(variable.name in ROOT_PASSWORD for variable in credentials_of(container))
     changes: list[Object] = (
         [{"logs_in_as_root": True}] if has_password and not current.logs_in_as_root else []
     )
@@ -134,9 +134,7 @@ def client_secrets(observed: Observation, settings: Settings) -> tuple[dict[str,
     if (
         not of_product and observed.etcdctl and not observed.etcdctl.logs_in_as_root
     ):  # an image without a shell
-        of_product = secret_with_password(
-            observed.stateful_set["spec"]["template"]["spec"], observed.container
-        )
+        of_product = secret_with_password(observed.stateful_set.template, observed.container)
     entries = [of_product, *settings.client_secrets]
     named = [entry.replace("{stateful_set}", observed.name).partition("/")[::2] for entry in entries]
     return {name: key for name, key in named if name}, named[1 if len(named) == 2 else 0][0]
@@ -145,7 +143,9 @@ def client_secrets(observed: Observation, settings: Settings) -> tuple[dict[str,
 class AccessSearch:
     """Yields each candidate once. The caller passes the errors of a failed attempt to `failed_with`."""
 
-    def __init__(self, container: Object, settings: Settings, namespace: str, errors: Iterable[str]) -> None:
+    def __init__(
+        self, container: Container, settings: Settings, namespace: str, errors: Iterable[str]
+    ) -> None:
         """`errors` are those of the first attempt, which used the first of `accesses`."""
         self._container, self._settings, self._namespace = container, settings, namespace
         self._errors = list(errors)
@@ -171,7 +171,9 @@ class AccessSearch:
         self._errors += errors
 
 
-def other_accesses(container: Object, settings: Settings, namespace: str, said: str) -> list[EtcdctlAccess]:
+def other_accesses(
+    container: Container, settings: Settings, namespace: str, said: str
+) -> list[EtcdctlAccess]:
     """Return the etcdctl options that can still work after the errors in `said`, the most promising first."""
     seen = conflicts_in(said)
     found = accesses(container, settings, namespace)

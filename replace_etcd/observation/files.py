@@ -6,9 +6,9 @@ from collections.abc import Awaitable, Collection, Iterable, Sequence
 from contextlib import suppress
 from dataclasses import dataclass, replace
 
-from replace_etcd.cluster import NETWORK_POLICY, AdminCluster, Object
+from replace_etcd.cluster import NETWORK_POLICY, AdminCluster
 from replace_etcd.errors import ClusterError, NotSent, NotStarted, OutcomeUnknown, ReplacementError
-from replace_etcd.kubernetes.pods.new_pod import all_containers
+from replace_etcd.kubernetes.objects import Container, Pod, Resource
 from replace_etcd.kubernetes.pods.wipe import TOOLS
 from replace_etcd.kubernetes.shapes.config_maps import in_template
 from replace_etcd.kubernetes.shapes.disaster_recovery import may_be_on
@@ -69,16 +69,20 @@ class NoReader(NotRead):
 
 
 async def read_files(
-    cluster: AdminCluster, observed: Observation, container: Object, paths: Sequence[str], pods: Iterable[str]
+    cluster: AdminCluster,
+    observed: Observation,
+    container: Container,
+    paths: Sequence[str],
+    pods: Iterable[str],
 ) -> str:
     """Return the text of those files that exist, from the first of the pods that runs the container's image."""
     pod = next((pod for pod in pods if _runs_image(observed.pods[pod], container)), None)
     if pod is None:
-        raise NotRead(f"no survivor runs {container['image']}")
+        raise NotRead(f"no survivor runs {container.image}")
     for reader in (["cat"], ["sh", "-c", _BY_SHELL, "sh"]):
         try:
             answer = await cluster.execute(
-                observed.namespace, pod, container["name"], [*reader, *paths], seconds=READ_SECONDS
+                observed.namespace, pod, container.name, [*reader, *paths], seconds=READ_SECONDS
             )
         except OutcomeUnknown as error:
             if NO_PROGRAM not in str(error):
@@ -87,7 +91,7 @@ async def read_files(
         if errors := [line for line in answer.stderr.splitlines() if "No such file" not in line]:
             raise NotRead(printable(errors[0]))
         return answer.stdout
-    raise NoReader(f"{container['image']} has neither cat nor sh")
+    raise NoReader(f"{container.image} has neither cat nor sh")
 
 
 async def read_entrypoint(cluster: AdminCluster, observed: Observation, pods: Iterable[str]) -> str:
@@ -134,12 +138,12 @@ async def with_hooks(cluster: AdminCluster, observed: Observation, pods: Collect
 
 
 async def read_hook(
-    cluster: AdminCluster, observed: Observation, container: Object, pods: Collection[str]
+    cluster: AdminCluster, observed: Observation, container: Container, pods: Collection[str]
 ) -> Text:
     """Return what the container's preStop hook runs, with each script's text in place of its path."""
 
     async def read() -> str:
-        runs = _without_shell(container["lifecycle"]["preStop"].get("exec", {}).get("command") or [])
+        runs = _without_shell(container.pre_stop.command)
         for path in dict.fromkeys(_SCRIPT.findall(runs)):
             try:
                 script = await read_files(cluster, observed, container, [path], pods)
@@ -166,7 +170,7 @@ def _without_shell(words: list[str]) -> str:
     return " ".join(without_comments(word) for word in words)
 
 
-async def read_pod_needs(tools: Toolbox, observed: Observation) -> tuple[list[Object], bool]:
+async def read_pod_needs(tools: Toolbox, observed: Observation) -> tuple[list[Resource], bool]:
     """Return the namespace's NetworkPolicies, and whether etcd's image has the tools of a utility image.
 
     Both only improve the chances of our Pods, which are tried before any change. So what cannot be read counts as
@@ -174,7 +178,7 @@ async def read_pod_needs(tools: Toolbox, observed: Observation) -> tuple[list[Ob
     """
     if is_of_runbook(observed.stateful_set, tools.settings.stateful_set):
         return [], False
-    container, cluster, policies, has_tools = observed.container, tools.cluster, list[Object](), False
+    container, cluster, policies, has_tools = observed.container, tools.cluster, list[Resource](), False
     running = [each.name for each in observed.members if each.pod and each.is_running]
     # A variable that the image itself sets would be set in our Pods, too.
     cleared = set(observed.etcdctl.clear if observed.etcdctl else ()) - set(in_template(container))
@@ -183,7 +187,7 @@ async def read_pod_needs(tools: Toolbox, observed: Observation) -> tuple[list[Ob
             policies = await cluster.find(NETWORK_POLICY, observed.namespace)
     pod = next((pod for pod in running if _runs_image(observed.pods[pod], container)), None)
     if pod and not cleared and "utility_image" not in tools.settings.model_fields_set:
-        has_tools = await has_utility_tools(cluster, observed.namespace, pod, container["name"])
+        has_tools = await has_utility_tools(cluster, observed.namespace, pod, container.name)
     return policies, has_tools
 
 
@@ -195,9 +199,9 @@ async def has_utility_tools(cluster: AdminCluster, namespace: str, pod: str, con
     return False
 
 
-def _runs_image(pod: Object, container: Object) -> bool:
-    images = [(each["name"], each.get("image")) for each in all_containers(pod["spec"])]
-    return (container["name"], container["image"]) in images
+def _runs_image(pod: Pod, container: Container) -> bool:
+    images = [(own.name, own.image) for own in pod.all_containers]
+    return (container.name, container.image) in images
 
 
 async def read_certificates(cluster: AdminCluster, observed: Observation) -> Observation:
@@ -213,7 +217,7 @@ async def read_certificates(cluster: AdminCluster, observed: Observation) -> Obs
         command = ["cat", *(expand(path, container, pod, observed.namespace) for path in paths)]
         try:
             answer = await cluster.execute(
-                observed.namespace, pod, container["name"], command, seconds=READ_SECONDS
+                observed.namespace, pod, container.name, command, seconds=READ_SECONDS
             )
             texts.setdefault(pod, answer.stdout)
             return parse_certificates(answer.stdout), answer.stderr.strip()[-300:]
@@ -240,7 +244,7 @@ async def read_certificates(cluster: AdminCluster, observed: Observation) -> Obs
     return replace(observed, certificates=files, certificates_in_pods=in_pods)
 
 
-def certificate_files(container: Object, access: EtcdctlAccess) -> list[str]:
+def certificate_files(container: Container, access: EtcdctlAccess) -> list[str]:
     """Return the paths of the certificates that etcd and `etcdctl` use, without duplicates."""
     named = [path for name in OPTIONS if (path := option(container, name)) is not None]
     return list(dict.fromkeys([*named, *(file for file in (access.cert, access.cacert) if file)]))

@@ -2,17 +2,20 @@
 
 from http import HTTPStatus
 
-from replace_etcd.cluster import STATEFUL_SET, AdminCluster, Kind, Object
+from replace_etcd.cluster import STATEFUL_SET, AdminCluster, Kind
 from replace_etcd.errors import ClusterError
 from replace_etcd.kubernetes.argo_cd import APPLICATION, ARGO_CD, UNKNOWN, applies, state_of, tracked_by
 from replace_etcd.kubernetes.edits.field_owners import healers_of
+from replace_etcd.kubernetes.objects import ArgoApplication, Resource, StatefulSet
 from replace_etcd.models.healer import Healer
 from replace_etcd.toolbox import Toolbox
 
 
-async def read_healers(tools: Toolbox, stateful_set: Object) -> list[Healer]:
+async def read_healers(tools: Toolbox, stateful_set: StatefulSet) -> list[Healer]:
     """Return the healers in the order in which to pause them: a parent would end the pause of its child."""
-    healers, kind, found = healers_of(stateful_set), STATEFUL_SET, stateful_set
+    healers = healers_of(stateful_set)
+    kind: Kind[Resource] = STATEFUL_SET
+    found: Resource = stateful_set
     while parent := await _application_of(tools.cluster, kind, found):
         state = state_of(parent)
         read = Healer(name=f"{ARGO_CD}'s Application {state.namespace}/{state.name}", application=state)
@@ -25,7 +28,9 @@ async def read_healers(tools: Toolbox, stateful_set: Object) -> list[Healer]:
     return healers
 
 
-async def _application_of(cluster: AdminCluster, kind: Kind, found: Object) -> Object | None:
+async def _application_of(
+    cluster: AdminCluster, kind: Kind[Resource], found: Resource
+) -> ArgoApplication | None:
     """None without the permission, or if Argo CD runs in another cluster. No mark names Argo CD's own namespace."""
     namespace, _, name = tracked_by(found).rpartition("/")
     if name in ("", UNKNOWN):

@@ -12,6 +12,7 @@ from replace_etcd.cluster import CommandResult
 from replace_etcd.errors import OutcomeUnknown, ReplacementError
 from replace_etcd.etcd.etcdctl import belongs_to
 from replace_etcd.etcd.first_ids import DEFAULT_TOKEN, first_member_id
+from replace_etcd.kubernetes.objects import NotFound
 from replace_etcd.kubernetes.pods.kept_data import (
     HISTORY,
     LAST_HISTORY,
@@ -25,7 +26,6 @@ from replace_etcd.kubernetes.pods.kept_data import (
 )
 from replace_etcd.kubernetes.shapes.config_maps import spec_as_started
 from replace_etcd.kubernetes.shapes.data_directory import data_directory_in_container, locate_data
-from replace_etcd.kubernetes.shapes.pod_template import NotFound
 from replace_etcd.models.data_volume import DataVolume
 from replace_etcd.models.kept_data import KeptDirectory
 from replace_etcd.observation.files import NO_PROGRAM, READ_SECONDS
@@ -75,12 +75,12 @@ async def find_kept_data(tools: Toolbox, observed: Observation, member: MemberEv
 def _beside_the_data(observed: Observation, member: MemberEvidence) -> tuple[str, DataVolume]:
     """Return the container's directory in which runs keep data, and its volume; `NotFound` if it is not mounted."""
     pod = observed.pods[member.name]
-    pod = pod | {"spec": spec_as_started(pod, member.container, observed.config_maps, member.name)}
+    pod = spec_as_started(pod, member.container, observed.config_maps, member.name)
     location, directory = (
         locate_data(pod, member.container),
         data_directory_in_container(pod, member.container),
     )
-    if location.data_path != "." and directory == posixpath.normpath(location.mount["mountPath"]):
+    if location.data_path != "." and directory == posixpath.normpath(location.mount.path):
         raise NotFound("the container mounts only the data directory, and kept data lies beside it")
     return place_of_kept_data(directory, location.data_path), location.volume
 

@@ -33,6 +33,6 @@ async def _has_recovery(tools: Toolbox, observed: Observation) -> bool:
     name = tools.settings.record.removesuffix(RECORD_SUFFIX) + RECORD_SUFFIX
     record = await if_permitted(tools.cluster.get(CONFIG_MAP, name, observed.namespace))
     try:
-        return record is not None and Record.to_show(record["data"]).phase is not Phase.EXAMINING
+        return record is not None and Record.to_show(record.data).phase is not Phase.EXAMINING
     except (KeyError, ValueError):  # the plan reports a malformed record
         return True

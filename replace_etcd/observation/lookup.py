@@ -6,7 +6,8 @@ settings; the only StatefulSet in the namespace that runs etcd.
 
 from dataclasses import dataclass, field
 
-from replace_etcd.cluster import STATEFUL_SET, Object
+from replace_etcd.cluster import STATEFUL_SET
+from replace_etcd.kubernetes.objects import StatefulSet
 from replace_etcd.kubernetes.shapes.hosted_etcd import read_etcd
 from replace_etcd.models.invalid import did_you_mean
 from replace_etcd.models.request import ReplacementRequest
@@ -21,10 +22,10 @@ NAME_ONE = "name the StatefulSet to use: --stateful-set NAME, or stateful_set in
 class FoundEtcd:
     """The result of the lookup: the StatefulSet, or the reason why none was found and the remedy."""
 
-    stateful_set: Object | None
+    stateful_set: StatefulSet | None
     why_not: str = ""
     way_out: str = CHECK_NAMESPACE
-    several: list[Object] = field(default_factory=list)
+    several: list[StatefulSet] = field(default_factory=list)
     """The etcd StatefulSets of the namespace, if there are several and the request names none."""
     begun_exists: bool | None = None
     """If another StatefulSet has an unfinished replacement, whether that StatefulSet still exists."""
@@ -54,7 +55,7 @@ async def find_stateful_set(
         near = did_you_mean(name, [one.name for one, _ in etcds])
         return FoundEtcd(None, f"{evidence}, but etcd runs in {names}{near}", NAME_ONE)
     everywhere = await if_permitted(tools.cluster.find(STATEFUL_SET)) or []
-    others = {one["metadata"]["namespace"] for one in everywhere if read_etcd(one)} - {namespace}
+    others = {stateful_set.namespace for stateful_set in everywhere if read_etcd(stateful_set)} - {namespace}
     return FoundEtcd(None, evidence + did_you_mean(namespace, others))
 
 
@@ -63,12 +64,12 @@ async def find_requested(tools: Toolbox, request: ReplacementRequest, begun: str
     namespace, replica = request.user_cluster, request.failed_replica
     named = request.stateful_set or (None if replica else begun)
     found = await find_stateful_set(tools, namespace, named=named, replica=replica)
-    if begun and (found.stateful_set["metadata"]["name"] != begun if found.stateful_set else named == begun):
+    if begun and (found.stateful_set.name != begun if found.stateful_set else named == begun):
         return FoundEtcd(None, begun_exists=bool(await tools.cluster.get(STATEFUL_SET, begun, namespace)))
     return found
 
 
-async def _of_replica(tools: Toolbox, namespace: str, replica: str) -> Object | None:
+async def _of_replica(tools: Toolbox, namespace: str, replica: str) -> StatefulSet | None:
     """Return the StatefulSet whose name the replica's name begins with, if that StatefulSet runs etcd."""
     name = replica.rpartition("-")[0]
     if name == tools.settings.stateful_set:

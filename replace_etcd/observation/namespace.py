@@ -2,12 +2,12 @@
 
 from collections.abc import Iterable
 
-from replace_etcd.cluster import CONFIG_MAP, PDB, POD, SECRET, USER_CLUSTER, Object
+from replace_etcd.cluster import CONFIG_MAP, PDB, POD, SECRET, USER_CLUSTER
 from replace_etcd.errors import Forbidden
 from replace_etcd.kubernetes.edits.flag_copy import copy_of
 from replace_etcd.kubernetes.edits.stateful_set import owned_pods
-from replace_etcd.kubernetes.ordinals import first_pod
-from replace_etcd.kubernetes.placement.scheduling import labels_of, matches_labels
+from replace_etcd.kubernetes.objects import ConfigMap, DisruptionBudget, Pod, StatefulSet, UserCluster
+from replace_etcd.kubernetes.placement.scheduling import matches_labels
 from replace_etcd.kubernetes.pods.new_pod import required_keys
 from replace_etcd.kubernetes.shapes.config_maps import ConfigMaps, read_config_maps
 from replace_etcd.kubernetes.shapes.flag_in_config_map import copy_name, is_in_config_map, needs_copy
@@ -20,7 +20,7 @@ from replace_etcd.runtime.gather import gather
 from replace_etcd.temporal.runs import Chain
 from replace_etcd.toolbox import Toolbox
 
-References = dict[tuple[str, str], Object | Unread | None]
+References = dict[tuple[str, str], ConfigMap | Unread | None]
 """By kind and name, the Secrets and ConfigMaps that a pod requires; None for an object that does not exist."""
 
 
@@ -29,7 +29,7 @@ async def read_version(tools: Toolbox) -> str:
     return await tools.cluster.version()
 
 
-async def read_owner(tools: Toolbox, name: str) -> Object | Unread | None:
+async def read_owner(tools: Toolbox, name: str) -> UserCluster | Unread | None:
     """Return the OnPremUserCluster, which only GKE on-prem has."""
     read = tools.cluster.get(USER_CLUSTER, name, name + tools.settings.management_namespace_suffix)
     return await or_unread("the user cluster", read, Forbidden)
@@ -38,7 +38,7 @@ async def read_owner(tools: Toolbox, name: str) -> Object | Unread | None:
 async def record_in(tools: Toolbox, namespace: str) -> Record | None:
     """Return the record of the namespace's replacement."""
     found = await tools.cluster.get(CONFIG_MAP, tools.settings.record, namespace)
-    return Record.from_data(found["data"]) if found else None
+    return Record.from_data(found.data) if found else None
 
 
 async def observe_record(tools: Toolbox, namespace: str, workflow_id: str) -> tuple[Record, Chain] | None:
@@ -55,17 +55,17 @@ async def observe_record(tools: Toolbox, namespace: str, workflow_id: str) -> tu
     return record, Chain.CLOSED if is_closed else await tools.runs.state_of(record)
 
 
-async def read_pods(tools: Toolbox, stateful_set: Object) -> dict[str, Object]:
+async def read_pods(tools: Toolbox, stateful_set: StatefulSet) -> dict[str, Pod]:
     """Return the StatefulSet's pods by name, from the list of the whole namespace, which later observations need."""
-    pods = await tools.cluster.find(POD, stateful_set["metadata"]["namespace"])
-    return {pod["metadata"]["name"]: pod for pod in owned_pods(pods, stateful_set)}
+    pods = await tools.cluster.find(POD, stateful_set.namespace)
+    return {pod.name: pod for pod in owned_pods(pods, stateful_set)}
 
 
 async def read_options(
     tools: Toolbox,
-    stateful_set: Object,
+    stateful_set: StatefulSet,
     container: str,
-    pods: Iterable[Object] = (),
+    pods: Iterable[Pod] = (),
     *,
     known: ConfigMaps | None = None,
     begun: ReplacementTarget | None = None,
@@ -74,9 +74,11 @@ async def read_options(
 
     If somebody has deleted the edited copy, the next step re-creates it; here it is derived from the original.
     """
-    namespace, first = stateful_set["metadata"]["namespace"], first_pod(stateful_set)
-    specs = [each["spec"] for each in (stateful_set["spec"]["template"], *pods)]
-    read = await read_config_maps(tools.cluster, namespace, specs, container, first_pod=first, known=known)
+    namespace, first = stateful_set.namespace, stateful_set.first_pod
+    templates = [stateful_set.template, *pods]
+    read = await read_config_maps(
+        tools.cluster, namespace, templates, container, first_pod=first, known=known
+    )
     if (
         begun
         and needs_copy(begun)
@@ -88,46 +90,48 @@ async def read_options(
     return read
 
 
-async def read_copy(tools: Toolbox, namespace: str, flag: FlagPlace) -> Object | None:
+async def read_copy(tools: Toolbox, namespace: str, flag: FlagPlace) -> ConfigMap | None:
     """Return the ConfigMap that has the name of the flag's edited copy, if the flag needs a copy."""
     is_needed = is_in_config_map(flag) and flag.original != flag.existing
     return await tools.cluster.get(CONFIG_MAP, flag.existing, namespace) if is_needed else None
 
 
-async def read_budget(tools: Toolbox, stateful_set: Object, name: str, *, may_search: bool) -> Object | None:
+async def read_budget(
+    tools: Toolbox, stateful_set: StatefulSet, name: str, *, may_search: bool
+) -> DisruptionBudget | None:
     """Return the PodDisruptionBudget (PDB) by its name, or else by its selector."""
-    found = await tools.cluster.get(PDB, name, stateful_set["metadata"]["namespace"])
+    found = await tools.cluster.get(PDB, name, stateful_set.namespace)
     return found or (await find_budget(tools, stateful_set) if may_search else None)
 
 
-async def find_budget(tools: Toolbox, stateful_set: Object) -> Object | None:
+async def find_budget(tools: Toolbox, stateful_set: StatefulSet) -> DisruptionBudget | None:
     """Return the PDB that selects the StatefulSet's pods and no others; None unless exactly one PDB does."""
-    namespace = stateful_set["metadata"]["namespace"]
+    namespace = stateful_set.namespace
     both = gather(tools.cluster.find(PDB, namespace), tools.cluster.find(POD, namespace))
     budgets, pods = await if_permitted(both) or ([], [])
-    labels = labels_of(stateful_set["spec"]["template"])
+    labels = stateful_set.template.labels
     others = [pod for pod in pods if not owned_pods([pod], stateful_set)]
     of_etcd = [budget for budget in budgets if _selects(budget, labels)]
-    found = [budget for budget in of_etcd if not any(_selects(budget, labels_of(pod)) for pod in others)]
+    found = [budget for budget in of_etcd if not any(_selects(budget, pod.labels) for pod in others)]
     return found[0] if len(found) == 1 else None
 
 
-def _selects(budget: Object, labels: dict[str, str]) -> bool:
-    selector = budget["spec"].get("selector")
+def _selects(budget: DisruptionBudget, labels: dict[str, str]) -> bool:
+    selector = budget.selector
     return selector is not None and matches_labels(selector, labels)
 
 
-async def secrets_with_prefix(tools: Toolbox, namespace: str, pod: Object, prefix: str) -> list[str] | None:
+async def secrets_with_prefix(tools: Toolbox, namespace: str, pod: Pod, prefix: str) -> list[str] | None:
     """Return the names of such Secrets that the pod mounts, or else of all; None if Secrets may not be listed."""
-    mounted = [each["secret"]["secretName"] for each in pod["spec"].get("volumes") or [] if "secret" in each]
+    mounted = [volume.secret.name for volume in pod.volumes if volume.secret]
     if names := [name for name in mounted if name.startswith(prefix)]:
         return names
     if (secrets := await if_permitted(tools.cluster.find(SECRET, namespace))) is None:
         return None
-    return [name for each in secrets if (name := each["metadata"]["name"]).startswith(prefix)]
+    return [secret.name for secret in secrets if secret.name.startswith(prefix)]
 
 
-async def observe_references(tools: Toolbox, namespace: str, pod: Object, known: ConfigMaps) -> References:
+async def observe_references(tools: Toolbox, namespace: str, pod: Pod, known: ConfigMaps) -> References:
     """Return the Secrets and ConfigMaps that the pod requires, without the flag's copy: a step creates that again."""
     cluster, found = tools.cluster, References()
     needed = [each for each in required_keys(pod) if each != (CONFIG_MAP.kind, copy_name(tools.settings))]

@@ -12,7 +12,7 @@ from dataclasses import dataclass, replace
 from functools import partial
 from typing import Any
 
-from replace_etcd.cluster import POD, STATEFUL_SET, AdminCluster, Object
+from replace_etcd.cluster import POD, STATEFUL_SET, AdminCluster
 from replace_etcd.errors import NotSent
 from replace_etcd.etcd.client import EtcdClient
 from replace_etcd.etcd.client_pod import TrialClient
@@ -21,9 +21,9 @@ from replace_etcd.etcd.etcdctl import ALARM_LIST, MEMBER_LIST
 from replace_etcd.etcd.health import read_statuses
 from replace_etcd.etcd.keyspace import compare_data
 from replace_etcd.kubernetes.edits.stateful_set import pods_of
+from replace_etcd.kubernetes.objects import Pod, StatefulSet
 from replace_etcd.kubernetes.shapes.etcdctl_access import accesses
 from replace_etcd.kubernetes.shapes.hosted_etcd import container_name
-from replace_etcd.kubernetes.shapes.pod_template import is_ready
 from replace_etcd.models.hashes import DataComparison
 from replace_etcd.models.plan import Check
 from replace_etcd.observation import replica
@@ -78,14 +78,14 @@ def while_quorum_is_uncertain(observed: Observation, limits: WaitLimits) -> floa
 
 
 async def read_objects(
-    tools: Toolbox, stateful_set: Object, pods: Iterable[Object] | None = None
+    tools: Toolbox, stateful_set: StatefulSet, pods: Iterable[Pod] | None = None
 ) -> Observation:
     """Return what Kubernetes has of an etcd, before any member is asked. The pods are listed unless they are given."""
     name = container_name(stateful_set, tools.settings.container)
     config_maps = await read_options(tools, stateful_set, name)
     if pods is None:
         pods = await pods_of(tools, stateful_set)
-    return of_objects(stateful_set, name, config_maps, {pod["metadata"]["name"]: pod for pod in pods})
+    return of_objects(stateful_set, name, config_maps, {pod.name: pod for pod in pods})
 
 
 async def observe(
@@ -234,9 +234,7 @@ async def _with_the_rest(cluster: AdminCluster, observed: Observation) -> Observ
             replica.with_storage(cluster, observed.namespace, member, observed.stateful_set),
         )
         member = replace(member, logs=logs)
-        return (
-            member if is_ready(member.pod) else await replica.with_events(cluster, observed.namespace, member)
-        )
+        return member if member.is_ready else await replica.with_events(cluster, observed.namespace, member)
 
     members, observed = await gather(
         gather(*map(completed, observed.members)), replica.with_unused_volumes(cluster, observed)

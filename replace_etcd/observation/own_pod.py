@@ -3,12 +3,12 @@
 from contextlib import suppress
 from dataclasses import dataclass
 
-from replace_etcd.cluster import CLAIM, NODE, POD, VOLUME, Kind, Object
+from replace_etcd.cluster import CLAIM, NODE, POD, VOLUME, Kind
 from replace_etcd.errors import ClusterError
 from replace_etcd.etcd.serving import learner_pod_of
 from replace_etcd.kubernetes.edits.held_pod import is_held
+from replace_etcd.kubernetes.objects import Claim, Node, PersistentVolume, Pod, ResourceQuota, StatefulSet
 from replace_etcd.kubernetes.placement.resources import growth
-from replace_etcd.kubernetes.placement.storage import claims_of
 from replace_etcd.kubernetes.shapes.config_maps import ConfigMaps
 from replace_etcd.kubernetes.shapes.pod_template import template_digest
 from replace_etcd.models.recovery import Target
@@ -17,7 +17,7 @@ from replace_etcd.observation.namespace import References, observe_references
 from replace_etcd.observation.reading import if_permitted
 from replace_etcd.toolbox import Toolbox
 
-RESOURCE_QUOTA = Kind("v1", "resourcequotas", "ResourceQuota")
+RESOURCE_QUOTA = Kind("v1", "resourcequotas", "ResourceQuota", view=ResourceQuota)
 
 
 @dataclass(frozen=True)
@@ -25,47 +25,47 @@ class Succession:
     """A member's present pod, and the pod in which that member would start next."""
 
     target: Target
-    held: Object | None
+    held: Pod | None
     """The pod that has the replica's name."""
-    learner: Object | None
+    learner: Pod | None
     """The learner Pod, if the member runs there."""
-    stateful_set: Object
-    own: Object
+    stateful_set: StatefulSet
+    own: Pod
     """The successor."""
-    claims: dict[str, Object | None]
+    claims: dict[str, Claim | None]
     references: References
-    others: list[Object]
+    others: list[Pod]
     """The known pods that stay."""
-    nodes: list[Object] | None
+    nodes: list[Node] | None
     """None if nodes may not be read."""
-    volumes: list[Object]
+    volumes: list[PersistentVolume]
     """The PersistentVolumes of all claims, if the data is on a claim; empty if one of them is not known."""
 
     @property
     def replica(self) -> str:
         """The name of the member's own pod."""
-        return str(self.own["metadata"]["name"])
+        return self.own.name
 
     @property
-    def present(self) -> Object | None:
+    def present(self) -> Pod | None:
         """The pod that has the member now."""
         return self.learner or self.held
 
     @property
     def node(self) -> str:
         """The node of the present pod; empty if there is none."""
-        return str(self.present["spec"].get("nodeName", "")) if self.present else ""
+        return self.present.node_name if self.present else ""
 
     @property
-    def leaving(self) -> list[Object]:
+    def leaving(self) -> list[Pod]:
         """The pods that make room for the own pod."""
         return [*filter(None, [self.learner, self.held])]
 
     @property
     def shares_claims(self) -> bool:
         """Whether the data is on a claim, and a second pod may name all claims."""
-        modes = [each["spec"]["accessModes"] for each in self.claims.values() if each]
-        return _is_on_claim(self.target) and not any("ReadWriteOncePod" in each for each in modes)
+        modes = [mode for claim in self.claims.values() if claim for mode in claim.access_modes]
+        return _is_on_claim(self.target) and "ReadWriteOncePod" not in modes
 
     @property
     def has_planned_template(self) -> bool:
@@ -73,34 +73,34 @@ class Succession:
         target = self.target
         if isinstance(target, ReplacementTarget):
             return template_digest(self.stateful_set, target.flag) == target.template_digest
-        revision = self.stateful_set["status"].get("updateRevision")
+        revision = self.stateful_set.update_revision
         # A repair checks the revision itself, and takes its change back if the first member does not start.
         return bool(target.repair or (target.addition and target.addition.revision == revision))
 
 
-async def read_present_pods(
-    tools: Toolbox, target: Target, replica: str
-) -> tuple[Object | None, Object | None]:
+async def read_present_pods(tools: Toolbox, target: Target, replica: str) -> tuple[Pod | None, Pod | None]:
     """Return the pod that has the replica's name, and the learner Pod if the member runs there."""
     namespace = target.user_cluster
     held = await tools.cluster.get(POD, replica, namespace)
     return held, await learner_pod_of(tools, namespace, replica, target.container) if is_held(held) else None
 
 
-async def observe_succession(tools: Toolbox, target: Target, stateful_set: Object, own: Object) -> Succession:
+async def observe_succession(
+    tools: Toolbox, target: Target, stateful_set: StatefulSet, own: Pod
+) -> Succession:
     """Read what the pod `own` needs. The pods of other namespaces matter only if it needs more of its node."""
     cluster, namespace = tools.cluster, target.user_cluster
-    held, learner = await read_present_pods(tools, target, own["metadata"]["name"])
+    held, learner = await read_present_pods(tools, target, own.name)
     present = learner or held
     pods = await cluster.find(POD, namespace)
-    if present and growth(own, present) and (node := present["spec"].get("nodeName")):
+    if present and growth(own, present) and (node := present.node_name):
         pods += await if_permitted(cluster.find(POD, fields=f"spec.nodeName={node}")) or []
-    leaving = [pod["metadata"]["uid"] for pod in (held, learner) if pod]
-    others = {pod["metadata"]["uid"]: pod for pod in pods if pod["metadata"]["uid"] not in leaving}
-    claims = {name: await cluster.get(CLAIM, name, namespace) for name in claims_of(own)}
+    leaving = [pod.uid for pod in (held, learner) if pod]
+    others = {pod.uid: pod for pod in pods if pod.uid not in leaving}
+    claims = {name: await cluster.get(CLAIM, name, namespace) for name in own.claim_names}
     is_unseen = isinstance(target, ReplacementTarget) and target.node_uid == UNSEEN
     nodes = None if is_unseen else await if_permitted(cluster.find(NODE))
-    bound = [(each or {}).get("spec", {}).get("volumeName") for each in claims.values()]
+    bound = [claim.volume_name if claim else "" for claim in claims.values()]
     is_known = nodes and all(bound) and _is_on_claim(target)
     volumes = [await if_permitted(cluster.get(VOLUME, name)) for name in bound] if is_known else []
     return Succession(
@@ -117,7 +117,7 @@ async def observe_succession(tools: Toolbox, target: Target, stateful_set: Objec
     )
 
 
-async def read_quotas(tools: Toolbox, namespace: str) -> list[Object]:
+async def read_quotas(tools: Toolbox, namespace: str) -> list[ResourceQuota]:
     """Return the namespace's ResourceQuotas; none if they cannot be listed, so that a dry run alone decides."""
     with suppress(ClusterError):
         if await tools.cluster.permitted("list", "", RESOURCE_QUOTA.plural, namespace):

@@ -4,8 +4,9 @@ import asyncio
 from collections import Counter
 from dataclasses import dataclass
 
-from replace_etcd.cluster import SERVICE, Object
-from replace_etcd.kubernetes.edits.headless_service import is_ours_to_restore, publishes_all_pods
+from replace_etcd.cluster import SERVICE
+from replace_etcd.kubernetes.edits.headless_service import is_ours_to_restore
+from replace_etcd.kubernetes.objects import Node, ResourceRule, StatefulSet
 from replace_etcd.observation.reading import if_permitted
 from replace_etcd.observation.replica import visible_nodes
 from replace_etcd.runtime.gather import gather
@@ -35,15 +36,15 @@ class Right:
         where = f"namespace {self.namespace}" if self.namespace else "cluster-wide"
         return f"{self.verb} {what}{' ' + self.name if self.name else ''} ({where})"
 
-    def is_granted_by(self, rule: Object) -> bool:
+    def is_granted_by(self, rule: ResourceRule) -> bool:
         """Whether an RBAC rule grants this permission, given that the rule applies in the permission's namespace."""
-        names = rule.get("resourceNames") or []
+        names = rule.resource_names
         whole = f"{self.resource}/{self.subresource}" if self.subresource else self.resource
         every = f"*/{self.subresource}" if self.subresource else "*"
         return (
-            not {self.verb, "*"}.isdisjoint(rule.get("verbs") or [])
-            and not {self.group, "*"}.isdisjoint(rule.get("apiGroups") or [])
-            and not {whole, every, "*"}.isdisjoint(rule.get("resources") or [])
+            not {self.verb, "*"}.isdisjoint(rule.verbs)
+            and not {self.group, "*"}.isdisjoint(rule.api_groups)
+            and not {whole, every, "*"}.isdisjoint(rule.resources)
             and (not names or self.name in names)
         )
 
@@ -98,7 +99,7 @@ async def observe_service(tools: Toolbox, namespace: str, name: str) -> Headless
     if not await tools.cluster.permitted("get", "", SERVICE.plural, namespace, name=name):
         return HeadlessService(name)
     found = await tools.cluster.get(SERVICE, name, namespace)
-    if found is None or (publishes_all_pods(found) and not is_ours_to_restore(found)):
+    if found is None or (found.publishes_all_pods and not is_ours_to_restore(found)):
         return HeadlessService(name, True)
     may_patch = await tools.cluster.permitted("patch", "", SERVICE.plural, namespace, name=name)
     return HeadlessService(name, False, may_patch)
@@ -111,18 +112,18 @@ class InPlaceLimits:
     missing: list[str]
     closed_service: str = ""
     """The Service, if it publishes only Ready pods and may not be patched."""
-    nodes: list[Object] | None = None
+    nodes: list[Node] | None = None
 
 
 async def observe_limits(
-    tools: Toolbox, stateful_set: Object, wanted: list[Right], *, with_nodes: bool
+    tools: Toolbox, stateful_set: StatefulSet, wanted: list[Right], *, with_nodes: bool
 ) -> InPlaceLimits:
     """Return the limits. A Service that may not be read is left to the check of the new member, which warns."""
     if missing := await missing_rights(tools, wanted):
         return InPlaceLimits(missing)
-    namespace, name = stateful_set["metadata"]["namespace"], stateful_set["spec"].get("serviceName")
+    namespace, name = stateful_set.namespace, stateful_set.service_name
     if name and not await tools.cluster.permitted("patch", "", SERVICE.plural, namespace, name=name):
         service = await if_permitted(tools.cluster.get(SERVICE, name, namespace))
-        if service and not publishes_all_pods(service):
+        if service and not service.publishes_all_pods:
             return InPlaceLimits([], name)
     return InPlaceLimits([], nodes=await visible_nodes(tools.cluster) if with_nodes else None)

@@ -1,14 +1,15 @@
 """Observes again, just before a change, the objects that a plan names. All reads run concurrently."""
 
 from dataclasses import dataclass, field
+from typing import TypeAlias
 
-from replace_etcd.cluster import CLAIM, NODE, PDB, POD, VOLUME, Kind, Object
+from replace_etcd.cluster import CLAIM, NODE, PDB, POD, VOLUME, Kind
 from replace_etcd.kubernetes.edits.stateful_set import read_stateful_set
 from replace_etcd.kubernetes.fleet_stop import stop_reason
+from replace_etcd.kubernetes.objects import Claim, DisruptionBudget, Node, NotFound, PersistentVolume, Pod, R
 from replace_etcd.kubernetes.shapes.config_maps import spec_as_started
 from replace_etcd.kubernetes.shapes.data_directory import locate_data
-from replace_etcd.kubernetes.shapes.pod_template import NotFound
-from replace_etcd.models.data_volume import Claim
+from replace_etcd.models import data_volume
 from replace_etcd.models.target import UNSEEN, ReplacementTarget
 from replace_etcd.observation.observe import read_objects
 from replace_etcd.observation.reading import or_unread
@@ -16,7 +17,7 @@ from replace_etcd.observation.value import FailedRead
 from replace_etcd.runtime.gather import gather
 from replace_etcd.toolbox import Toolbox
 
-Fact = Object | FailedRead | None
+Fact: TypeAlias = R | FailedRead | None
 """None if the object does not exist, or if the target does not depend on the object."""
 
 
@@ -24,22 +25,22 @@ Fact = Object | FailedRead | None
 class PlannedObjects:
     """The objects of a target, as they are now."""
 
-    claim: Fact = None
-    node: Fact = None
-    budget: Fact = None
-    pods: list[Object] | FailedRead = field(default_factory=list)
+    claim: Fact[Claim] = None
+    node: Fact[Node] = None
+    budget: Fact[DisruptionBudget] = None
+    pods: list[Pod] | FailedRead = field(default_factory=list)
     stop: str | FailedRead | None = None
     """The reason of the fleet-wide stop, which a replacement whose member is already removed does not obey."""
-    volume: Fact = None
+    volume: Fact[PersistentVolume] = None
     volume_name: str = ""
 
 
-async def read_kept_budget(tools: Toolbox, target: ReplacementTarget) -> Object | None:
+async def read_kept_budget(tools: Toolbox, target: ReplacementTarget) -> DisruptionBudget | None:
     """Return the PDB of a target that relies on its PDB as it is."""
     return await tools.cluster.get(PDB, target.pdb, target.user_cluster)
 
 
-async def read_trial_claim(tools: Toolbox, target: ReplacementTarget) -> Object | None:
+async def read_trial_claim(tools: Toolbox, target: ReplacementTarget) -> Claim | None:
     """Return the claim with which the target's new volume is tried."""
     return await tools.cluster.get(CLAIM, target.trial_claim, target.user_cluster)
 
@@ -51,26 +52,26 @@ async def with_own_volume(tools: Toolbox, other: ReplacementTarget) -> Replaceme
     """
     objects = await read_objects(tools, await read_stateful_set(tools, other))
     pod = objects.pods.get(other.replica)
-    if pod is None or not (node := pod["spec"].get("nodeName")):
+    if pod is None or not (node := pod.node_name):
         raise NotFound(f"pod {other.replica} is not on a node")
-    spec = spec_as_started(pod, other.container, objects.config_maps, other.replica)
-    location = locate_data(pod | {"spec": spec}, other.container)
-    fields = {
+    started = spec_as_started(pod, other.container, objects.config_maps, other.replica)
+    location = locate_data(started, other.container)
+    fields: dict[str, object] = {
         "node": node,
         "node_hostname": "",
         "data_path": location.data_path,
         "log_path": location.log_path,
     }
-    if isinstance(volume := location.volume, Claim):
+    if isinstance(volume := location.volume, data_volume.Claim):
         claim = await _existing(tools, CLAIM, volume.name, other.user_cluster)
         # The held pod has ended, so it no longer has a ReadWriteOncePod claim to itself.
-        fields |= {"claim": volume.name, "claim_uid": claim["metadata"]["uid"], "claim_is_exclusive": False}
+        fields |= {"claim": volume.name, "claim_uid": claim.uid, "claim_is_exclusive": False}
     else:
-        fields |= {"pod_volume": volume, "node_uid": (await _existing(tools, NODE, node))["metadata"]["uid"]}
+        fields |= {"pod_volume": volume, "node_uid": (await _existing(tools, NODE, node)).uid}
     return other.model_copy(update=fields)
 
 
-async def _existing(tools: Toolbox, kind: Kind, name: str, namespace: str | None = None) -> Object:
+async def _existing(tools: Toolbox, kind: Kind[R], name: str, namespace: str | None = None) -> R:
     if (found := await tools.cluster.get(kind, name, namespace)) is None:
         raise NotFound(f"{kind.kind} {name} does not exist")
     return found
@@ -81,14 +82,12 @@ async def observe_planned(
 ) -> PlannedObjects:
     """Return the target's objects."""
 
-    async def get(kind: Kind, name: str, namespace: str | None = None) -> Fact:
+    async def get(kind: Kind[R], name: str, namespace: str | None = None) -> Fact[R]:
         return await or_unread(name, tools.cluster.get(kind, name, namespace)) if name else None
 
-    async def storage() -> tuple[Fact, Fact, str]:
+    async def storage() -> tuple[Fact[Claim], Fact[PersistentVolume], str]:
         claim = await get(CLAIM, target.claim, target.user_cluster)
-        name = (
-            (claim.get("spec") or {}).get("volumeName", "") if with_volume and isinstance(claim, dict) else ""
-        )
+        name = claim.volume_name if with_volume and isinstance(claim, Claim) else ""
         return claim, await get(VOLUME, name), name
 
     async def stop() -> str | FailedRead | None:

@@ -3,8 +3,9 @@
 from collections.abc import Awaitable
 from typing import Any, cast
 
-from replace_etcd.cluster import NODE, AdminCluster, Kind, Object
+from replace_etcd.cluster import NODE, AdminCluster, Kind
 from replace_etcd.errors import Forbidden, ReplacementError
+from replace_etcd.kubernetes.objects import R, Resource
 from replace_etcd.observation.value import FailedRead, T
 from replace_etcd.runtime.node_list import NodeList
 
@@ -35,19 +36,19 @@ class _ReadOnce:
     def __init__(self, cluster: AdminCluster, nodes: NodeList) -> None:
         self._cluster = cluster
         self._nodes = nodes
-        self._found: dict[tuple[Kind, str | None, str | None, str | None], list[Object]] = {}
+        self._found: dict[tuple[Kind[Resource], str | None, str | None, str | None], list[Any]] = {}
 
     def __getattr__(self, name: str) -> Any:
         return getattr(self._cluster, name)
 
     async def find(
         self,
-        kind: Kind,
+        kind: Kind[R],
         namespace: str | None = None,
         *,
         fields: str | None = None,
         labels: str | None = None,
-    ) -> list[Object]:
+    ) -> list[R]:
         asked = (kind, namespace, fields, labels)
         if asked not in self._found:
             self._found[asked] = await (

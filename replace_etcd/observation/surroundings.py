@@ -3,13 +3,22 @@
 from dataclasses import dataclass, field, replace
 from datetime import datetime
 
-from replace_etcd.cluster import CLAIM, LEASE, NODE, POD, STORAGE_CLASS, VOLUME, Object
+from replace_etcd.cluster import CLAIM, LEASE, NODE, POD, STORAGE_CLASS, VOLUME
 from replace_etcd.errors import Forbidden, ReplacementError
 from replace_etcd.kubernetes.edits.drain import pods_on
-from replace_etcd.kubernetes.placement.binding import Binding, class_of, matching_volumes, predict_binding
-from replace_etcd.kubernetes.placement.nodes import NODE_LEASES, node_is_ready
+from replace_etcd.kubernetes.objects import (
+    Claim,
+    Lease,
+    Node,
+    PersistentVolume,
+    Pod,
+    StatefulSet,
+    Storage,
+    StorageClass,
+)
+from replace_etcd.kubernetes.placement.binding import Binding, matching_volumes, predict_binding
+from replace_etcd.kubernetes.placement.nodes import NODE_LEASES
 from replace_etcd.kubernetes.placement.scheduling import volume_fits
-from replace_etcd.kubernetes.placement.storage import claims_of
 from replace_etcd.kubernetes.shapes.hosted_etcd import is_etcd_pod
 from replace_etcd.models.free_volumes import VolumeDemand
 from replace_etcd.models.phase import PAST_THE_REMOVAL
@@ -25,18 +34,18 @@ from replace_etcd.toolbox import Toolbox
 class Surroundings:
     """The nodes, pods and storage around one replica."""
 
-    nodes: list[Object] = field(default_factory=list)
-    pods: list[Object] = field(default_factory=list)
+    nodes: list[Node] = field(default_factory=list)
+    pods: list[Pod] = field(default_factory=list)
     """All pods of the namespace."""
-    claims: dict[str, Object] = field(default_factory=dict)
+    claims: dict[str, Claim] = field(default_factory=dict)
     """By name, the existing claims of the replica's pod and of its next pod."""
-    volumes: dict[str, Object] = field(default_factory=dict)
+    volumes: dict[str, PersistentVolume] = field(default_factory=dict)
     """By name, the PersistentVolumes of the pod's claims."""
     node_name: str = ""
-    lease: Object | Unread | None = None
-    on_node: list[Object] | Unread = field(default_factory=list)
+    lease: Lease | Unread | None = None
+    on_node: list[Pod] | Unread = field(default_factory=list)
     """The pods of all namespaces on the node."""
-    neighbours: dict[str, list[Object]] = field(default_factory=dict)
+    neighbours: dict[str, list[Pod]] = field(default_factory=dict)
     """By namespace, all etcd pods of each other namespace that has an etcd pod on the node."""
     sees_nodes: bool = True
     sees_volumes: bool = True
@@ -45,17 +54,17 @@ class Surroundings:
 
 
 async def observe_surroundings(
-    tools: Toolbox, stateful_set: Object, member: MemberEvidence, last_node: str = ""
+    tools: Toolbox, stateful_set: StatefulSet, member: MemberEvidence, last_node: str = ""
 ) -> Surroundings:
     """Return the surroundings. A pod that is not scheduled belongs to `last_node`, or else to its volume's node."""
-    cluster, namespace = tools.cluster, stateful_set["metadata"]["namespace"]
+    cluster, namespace = tools.cluster, stateful_set.namespace
     if why := next((fact.why for fact in member.unread if fact.what == STORAGE), ""):
         raise ReplacementError(why)
     nodes, pods = await gather(visible_nodes(cluster), cluster.find(POD, namespace))
-    claims = {claim["metadata"]["name"]: claim for claim in member.claims}
-    for name in set(claims_of(stateful_set["spec"]["template"])) - set(claims):
+    claims = {claim.name: claim for claim in member.claims}
+    for name in set(stateful_set.template.claim_names) - set(claims):
         claims |= {name: claim} if (claim := await cluster.get(CLAIM, name, namespace)) else {}
-    volumes = {volume["metadata"]["name"]: volume for volume in member.volumes.values()}
+    volumes = {volume.name: volume for volume in member.volumes.values()}
     node = node_name_of(member, nodes or [], last_node)
     seen = Surroundings(nodes or [], pods, claims, volumes, node, sees_nodes=nodes is not None)
     seen = replace(seen, sees_volumes=all(fact.what != VOLUMES for fact in member.unread), now=cluster.now())
@@ -67,17 +76,17 @@ async def observe_surroundings(
         or_unread(f"the pods on {node}", pods_on(tools, node), Forbidden),
     )
     etcds = [] if isinstance(on_node, Unread) else _etcd_pods(tools, on_node)
-    others = sorted({pod["metadata"]["namespace"] for pod in etcds} - {namespace})
+    others = sorted({pod.namespace for pod in etcds} - {namespace})
     listed = await gather(*(cluster.find(POD, each) for each in others))
     neighbours = {each: _etcd_pods(tools, found) for each, found in zip(others, listed, strict=True)}
     return replace(seen, lease=lease, on_node=on_node, neighbours=neighbours)
 
 
-def _etcd_pods(tools: Toolbox, pods: list[Object]) -> list[Object]:
+def _etcd_pods(tools: Toolbox, pods: list[Pod]) -> list[Pod]:
     return [pod for pod in pods if is_etcd_pod(pod, tools.settings.stateful_set)]
 
 
-async def read_nodes(tools: Toolbox) -> list[Object]:
+async def read_nodes(tools: Toolbox) -> list[Node]:
     """Return all nodes, for a caller that cannot do without them."""
     return await tools.cluster.find(NODE)
 
@@ -87,7 +96,7 @@ class NewStorage:
     """The storage that a replica's next claim could get."""
 
     binding: Binding
-    storage_class: Object | None
+    storage_class: StorageClass | None
     assumed_class: str | None
     """The old claim's class, if the next claim names none: it then gets the default class, as the old claim did."""
     earlier: dict[str, VolumeDemand]
@@ -95,40 +104,40 @@ class NewStorage:
 
 
 async def observe_storage(
-    tools: Toolbox, claim: Object, old: Object, places: list[Object], nodes: list[Object], *, may_wait: bool
+    tools: Toolbox, claim: Claim, old: Storage, places: list[Node], nodes: list[Node], *, may_wait: bool
 ) -> NewStorage:
     """Return the storage for the claim on one of the `places`. Unless it `may_wait`, no other replacement counts."""
-    assumed = class_of(old) if class_of(claim) is None else None
-    claim = claim if assumed is None else {**claim, "spec": {**claim["spec"], "storageClassName": assumed}}
-    storage_class = await tools.cluster.get(STORAGE_CLASS, name) if (name := class_of(claim)) else None
+    assumed = old.storage_class if claim.storage_class is None else None
+    claim = claim if assumed is None else claim.with_spec({"storageClassName": assumed})
+    storage_class = await tools.cluster.get(STORAGE_CLASS, name) if (name := claim.storage_class) else None
     volumes = await tools.cluster.find(VOLUME)
-    binding, own = predict_binding(claim, storage_class, volumes, places), claim["metadata"]["namespace"]
+    binding, own = predict_binding(claim, storage_class, volumes, places), claim.namespace
     earlier = await _earlier_demands(tools, own, volumes, nodes) if binding.volumes and may_wait else {}
     return NewStorage(binding, storage_class, assumed, earlier)
 
 
 async def _earlier_demands(
-    tools: Toolbox, own_namespace: str, volumes: list[Object], nodes: list[Object]
+    tools: Toolbox, own_namespace: str, volumes: list[PersistentVolume], nodes: list[Node]
 ) -> dict[str, VolumeDemand]:
     """Return the demands of other replacements that are about to leave a volume, and have precedence over this one.
 
     A replacement has precedence if it has removed its member, or began earlier.
     """
-    ready, demands = [node for node in nodes if node_is_ready(node)], {}
+    ready, demands = [node for node in nodes if node.is_ready], {}
     own = await record_in(tools, own_namespace)
     for volume in volumes:
-        user = volume["spec"].get("claimRef") or {}
-        namespace = user.get("namespace", own_namespace)
-        is_bound = (volume.get("status") or {}).get("phase") == "Bound"
+        user = volume.claim
+        namespace = user.namespace or own_namespace
+        is_bound = volume.phase == "Bound"
         if namespace == own_namespace or not is_bound or any(volume_fits(volume, node) for node in ready):
             continue
         record = await if_permitted(record_in(tools, namespace))  # else this worker replaces nothing there
-        if not (record and record.target and record.target.volume_to_leave == volume["metadata"]["name"]):
+        if not (record and record.target and record.target.volume_to_leave == volume.name):
             continue
         has_precedence = (
             own is None or record.furthest in PAST_THE_REMOVAL or record.started_at < own.started_at
         )
-        if has_precedence and (claim := await tools.cluster.get(CLAIM, user["name"], namespace)):
-            names = [each["metadata"]["name"] for each in matching_volumes(claim, volumes)]
+        if has_precedence and (claim := await tools.cluster.get(CLAIM, user.name, namespace)):
+            names = [matching.name for matching in matching_volumes(claim, volumes)]
             demands[namespace] = VolumeDemand(volumes=names)
     return demands

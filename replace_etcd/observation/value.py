@@ -10,7 +10,6 @@ from datetime import UTC, datetime
 from enum import StrEnum, auto
 from typing import Self, TypeVar
 
-from replace_etcd.cluster import Object
 from replace_etcd.errors import NotStarted, ReplacementError
 from replace_etcd.etcd.client_pod import TrialClient
 from replace_etcd.etcd.command_results import CommandOutcome, OutcomeKind
@@ -19,9 +18,20 @@ from replace_etcd.etcd.health import ClusterHealth, largest_group_with_leader
 from replace_etcd.etcd.histories import Comparison
 from replace_etcd.etcd.quorum import quorum
 from replace_etcd.kubernetes.edits.field_owners import is_run_by_people, owners
-from replace_etcd.kubernetes.pods.member_pods import pod_names
+from replace_etcd.kubernetes.objects import (
+    Claim,
+    Container,
+    ContainerStatus,
+    ControllerRevision,
+    Event,
+    PersistentVolume,
+    Pod,
+    Service,
+    StatefulSet,
+    StorageClass,
+)
 from replace_etcd.kubernetes.shapes.config_maps import ConfigMaps, spec_as_started
-from replace_etcd.kubernetes.shapes.pod_template import container_index, expand, is_ready, option
+from replace_etcd.kubernetes.shapes.pod_template import expand, option
 from replace_etcd.models.hashes import DataComparison, HashKv
 from replace_etcd.models.plan import Check, Member
 from replace_etcd.models.record import Record
@@ -150,20 +160,20 @@ class MemberEvidence:
 
     name: str
     container: str
-    pod: Object | None
+    pod: Pod | None
     answer: CommandOutcome[MemberStatus] | None = None
     """The outcome of `etcdctl endpoint status` in the pod; None if the command was not attempted."""
     is_database_locked: bool = False
     """Whether `member list` works while `endpoint status` does not, as during a defragmentation."""
     node: NodeEvidence | None = None
-    claims: list[Object] = field(default_factory=list)
-    events: list[Object] = field(default_factory=list)
+    claims: list[Claim] = field(default_factory=list)
+    events: list[Event] = field(default_factory=list)
     """The warning Events about the pod, or about its creation if there is no pod; the newest last."""
     logs: Logs = Logs()
     """The logs of the failing init container, if there is one; otherwise the logs of the etcd container."""
     never_had_volume: bool = False
     """Whether the replica's claims are known to be missing or to wait for a volume, so that it can have no data."""
-    volumes: dict[str, Object] = field(default_factory=dict)
+    volumes: dict[str, PersistentVolume] = field(default_factory=dict)
     """By the name of its claim, each PersistentVolume."""
     is_volume_lost: bool = False
     """Whether a member that does not serve has a volume that no Ready node can use."""
@@ -172,11 +182,11 @@ class MemberEvidence:
     """Only of a member that answers outside the majority, and only in a full observation."""
     is_held: bool = False
     """Whether a replacement holds the pod."""
-    learner_pod: Object | None = None
+    learner_pod: Pod | None = None
     """The Pod of ours in which the member runs while its own pod is held."""
-    claim_events: list[Object] = field(default_factory=list)
+    claim_events: list[Event] = field(default_factory=list)
     """The Events of the unbound claims for which the pod waits; the newest last."""
-    storage_classes: list[Object] | None = None
+    storage_classes: list[StorageClass] | None = None
     """Read only together with those Events."""
     cluster_domain: str = ""
     """According to the pod's resolver settings, which are read only after a failed lookup."""
@@ -186,7 +196,7 @@ class MemberEvidence:
     @property
     def runs_in(self) -> str:
         """The name of the pod that has the member's process and log."""
-        return str(self.learner_pod["metadata"]["name"]) if self.learner_pod else self.name
+        return self.learner_pod.name if self.learner_pod else self.name
 
     @property
     def status(self) -> MemberStatus | None:
@@ -194,41 +204,44 @@ class MemberEvidence:
         return self.answer.value if self.answer else None
 
     @property
-    def own_container(self) -> Object:
+    def own_container(self) -> Container:
         """The etcd container of the pod; empty without a pod, and for a Ready pod of which a survey keeps no spec."""
-        containers = (self.pod or {}).get("spec", {}).get("containers") or []
-        return next((each for each in containers if each["name"] == self.container), {})
+        return (self.pod or Pod()).find_container(self.container)
 
     @property
     def cpu_limit(self) -> str:
         """The CPU limit of the etcd container; empty if it has none."""
-        return str(((self.own_container.get("resources") or {}).get("limits") or {}).get("cpu", ""))
+        return self.own_container.resources.limits.get("cpu", "")
 
     @property
-    def container_status(self) -> Object:
+    def container_status(self) -> ContainerStatus:
         """The etcd container's entry in `containerStatuses`; empty before the kubelet has seen the pod."""
-        statuses = self._pod_status.get("containerStatuses") or []
-        return next((status for status in statuses if status["name"] == self.container), {})
+        return self._pod_with_process.container(self.container)
 
     @property
     def address(self) -> str:
         """The IP address of the pod; empty if it has none."""
-        return str(self._pod_status.get("podIP", ""))
+        return self._pod_with_process.ip
 
     @property
     def is_running(self) -> bool:
         """Whether the etcd container runs."""
-        return "running" in (self.container_status.get("state") or {})
+        return self.container_status.is_running
 
     @property
     def is_in_back_off(self) -> bool:
         """Whether the container has ended, and waits for up to five minutes until the kubelet starts it again."""
-        return bool(self.container_status.get("restartCount")) and not self.is_running
+        return bool(self.container_status.restarts) and not self.is_running
+
+    @property
+    def is_ready(self) -> bool:
+        """Whether the member's own pod exists, and is Ready."""
+        return self.pod is not None and self.pod.is_ready
 
     @property
     def is_only_ready(self) -> bool:
         """Whether the member counts as healthy without a status: a survey does not ask a Ready pod on a Ready node."""
-        return self.answer is None and is_ready(self.pod) and (self.node is None or self.node.is_ready)
+        return self.answer is None and self.is_ready and (self.node is None or self.node.is_ready)
 
     @property
     def denies_status(self) -> bool:
@@ -252,21 +265,20 @@ class MemberEvidence:
         """Whether the exec may have failed because the container has ended again, which the kubelet reports late."""
         has_kubelet = self.node is None or self.node.is_ready
         has_answered = self.denies_status or self.is_database_locked
-        has_restarted = bool(self.container_status.get("restartCount"))
+        has_restarted = bool(self.container_status.restarts)
         return self.could_not_be_asked and has_kubelet and has_restarted and not has_answered
 
     @property
-    def unfinished_init_container(self) -> Object:
+    def unfinished_init_container(self) -> ContainerStatus:
         """The status of the init container that keeps the etcd container from starting; empty if none does."""
-        waiting = (self.container_status.get("state") or {}).get("waiting") or {}
-        if self.container_status and waiting.get("reason") != "PodInitializing":
-            return {}
-        statuses = self._pod_status.get("initContainerStatuses") or []
-        return next((status for status in statuses if not status.get("ready")), {})
+        if self.container_status and self.container_status.waiting.reason != "PodInitializing":
+            return ContainerStatus()
+        statuses = self._pod_with_process.init_container_statuses
+        return next((status for status in statuses if not status.is_ready), ContainerStatus())
 
     @property
-    def _pod_status(self) -> Object:
-        return (self.learner_pod or self.pod or {}).get("status") or {}
+    def _pod_with_process(self) -> Pod:
+        return self.learner_pod or self.pod or Pod()
 
 
 @dataclass(frozen=True)
@@ -312,13 +324,13 @@ class CertificatesInPods:
 class Observation:
     """All that is known about one etcd cluster."""
 
-    stateful_set: Object
+    stateful_set: StatefulSet
     members: list[MemberEvidence]
     """One for each replica, whether its pod exists or not."""
     now: datetime
     """According to the API server."""
     majority: MajorityView = MajorityView()
-    container: Object = field(default_factory=dict)
+    container: Container = field(default_factory=Container)
     """The etcd container of the pod template, with the options from its ConfigMaps."""
     etcdctl: EtcdctlAccess | None = None
     """The options with which `etcdctl` has reached the members."""
@@ -328,13 +340,13 @@ class Observation:
     config_maps: ConfigMaps = field(default_factory=ConfigMaps)
     hooks: dict[str, str | FailedRead] = field(default_factory=dict)
     """By the JSON pointer of its `lifecycle`, what each preStop hook runs. A survey reads none."""
-    service: Object | Unread | None = NOT_NEEDED
+    service: Service | Unread | None = NOT_NEEDED
     """The headless Service; None if it does not exist."""
-    revisions: list[Object] = field(default_factory=list)
+    revisions: list[ControllerRevision] = field(default_factory=list)
     """The ControllerRevisions, the newest first. They are read if a member does not serve, or is outdated."""
     former: list[MemberEvidence] = field(default_factory=list)
     """The replicas beyond `spec.replicas` that still have a claim or a pod."""
-    released_volumes: list[Object] = field(default_factory=list)
+    released_volumes: list[PersistentVolume] = field(default_factory=list)
     """The PersistentVolumes whose claim was a member's, and is gone. They are looked for if no majority serves."""
     unread: tuple[Unread, ...] = ()
     unfinished_recovery: WayOut | None = None
@@ -360,15 +372,15 @@ class Observation:
     @property
     def namespace(self) -> str:
         """The namespace of the StatefulSet."""
-        return str(self.stateful_set["metadata"]["namespace"])
+        return self.stateful_set.namespace
 
     @property
     def name(self) -> str:
         """The name of the StatefulSet."""
-        return str(self.stateful_set["metadata"]["name"])
+        return self.stateful_set.name
 
     @property
-    def pods(self) -> dict[str, Object]:
+    def pods(self) -> dict[str, Pod]:
         """The pods that exist, by name."""
         return {each.name: each.pod for each in (*self.members, *self.former) if each.pod}
 
@@ -385,10 +397,9 @@ class Observation:
     @property
     def managers(self) -> list[str]:
         """The owners of the StatefulSet, and the controllers that apply its size."""
-        named = self.stateful_set["metadata"].get("ownerReferences") or []
         applying = [each for each in owners(self.stateful_set, ["/spec/replicas"]) if each.applies]
         controllers = [each.manager for each in applying if not is_run_by_people(each)]
-        return [*(f"{each['kind']} {each['name']}" for each in named), *controllers]
+        return [*(f"{owner.kind} {owner.name}" for owner in self.stateful_set.owners), *controllers]
 
     @property
     def all_unread(self) -> list[Unread]:
@@ -459,9 +470,9 @@ class Observation:
             logs = [each.logs.recent if each.is_running else each.logs.current for each in self.members]
             stated |= {*_LOOKED_UP.findall("".join(logs))}
         return {
-            each.name: each.claims[0]["metadata"]["name"]
-            for each in self.former
-            if each.claims and (is_computed or each.name in stated)
+            replica.name: replica.claims[0].name
+            for replica in self.former
+            if replica.claims and (is_computed or replica.name in stated)
         }
 
     @property
@@ -485,10 +496,10 @@ class Observation:
     def advertised_peer_url(self, pod: str) -> str:
         """Return the first peer URL that the template gives a pod, with the pod's address; empty if it is computed."""
         url = self.option_of(pod, "initial-advertise-peer-urls").partition(",")[0]
-        for variable in self.container.get("env") or []:
-            if ((variable.get("valueFrom") or {}).get("fieldRef") or {}).get("fieldPath") == "status.podIP":
+        for variable in self.container.env:
+            if variable.field_path == "status.podIP":
                 url = re.sub(
-                    rf"\$[({{]?{re.escape(variable['name'])}\b[)}}]?", self.member(pod).address or "$", url
+                    rf"\$[({{]?{re.escape(variable.name)}\b[)}}]?", self.member(pod).address or "$", url
                 )
         return "" if "$" in url else url
 
@@ -506,16 +517,16 @@ class Observation:
 
 
 def of_objects(
-    stateful_set: Object, container: str, config_maps: ConfigMaps, pods: Mapping[str, Object]
+    stateful_set: StatefulSet, container: str, config_maps: ConfigMaps, pods: Mapping[str, Pod]
 ) -> Observation:
     """Return the observation of an etcd whose members were not asked."""
-    spec = spec_as_started(stateful_set["spec"]["template"], container, config_maps)
-    names = pod_names(stateful_set)
+    template = spec_as_started(stateful_set.template, container, config_maps)
+    names = stateful_set.pod_names
     return Observation(
         stateful_set,
         [MemberEvidence(name, container, pods.get(name)) for name in names],
         datetime.now(UTC),
-        container=spec["containers"][container_index(spec, container)],
+        container=template.container_spec(container),
         config_maps=config_maps,
         former=[MemberEvidence(name, container, pod) for name, pod in pods.items() if name not in names],
     )

@@ -4,10 +4,11 @@ from collections.abc import Iterator
 from dataclasses import replace
 from datetime import datetime
 
-from replace_etcd.cluster import CONFIG_MAP, SECRET, SERVICE, AdminCluster, Kind, Object
+from replace_etcd.cluster import CONFIG_MAP, SECRET, SERVICE, AdminCluster, Kind
 from replace_etcd.errors import Forbidden
 from replace_etcd.kubernetes.edits.stateful_set import has_other_revision
 from replace_etcd.kubernetes.held_back_pods import REVISION
+from replace_etcd.kubernetes.objects import ControllerRevision, Resource, StatefulSet
 from replace_etcd.observation.reading import or_unread
 from replace_etcd.observation.value import (
     CLOSED_BY_PEER,
@@ -20,7 +21,7 @@ from replace_etcd.observation.value import (
 from replace_etcd.runtime.gather import gather
 
 NOT_RESOLVED = "no such host"
-SOURCES = {
+SOURCES: dict[str, Kind[Resource]] = {
     **dict.fromkeys(("secret", "secretRef", "secretKeyRef"), SECRET),
     **dict.fromkeys(("configMap", "configMapRef", "configMapKeyRef"), CONFIG_MAP),
 }
@@ -32,28 +33,25 @@ async def with_service_and_templates(cluster: AdminCluster, observed: Observatio
     has_alarm = any(status.errors for status in observed.statuses.values())
     if has_alarm or not observed.has_majority or any(map(_may_lack_a_name, failed)):
         observed = await with_service(cluster, observed)
-    found = observed.stateful_set
-    if found["metadata"].get("generation", 1) == 1:
+    stateful_set = observed.stateful_set
+    if stateful_set.generation <= 1:
         return observed
-    if not (failed or any(has_other_revision(pod, found) for pod in observed.pods.values())):
+    if not (failed or any(has_other_revision(pod, stateful_set) for pod in observed.pods.values())):
         return observed
-    revisions = await read_revisions(cluster, found)
+    revisions = await read_revisions(cluster, stateful_set)
     return _without_templates(observed) if revisions is None else replace(observed, revisions=revisions)
 
 
-async def read_revisions(cluster: AdminCluster, stateful_set: Object) -> list[Object] | None:
+async def read_revisions(cluster: AdminCluster, stateful_set: StatefulSet) -> list[ControllerRevision] | None:
     """Return the ControllerRevisions, the newest first; None if they may not be listed."""
-    metadata = stateful_set["metadata"]
     # Check the permission first, so that no forbidden request appears in the API server's audit log.
-    if not await cluster.permitted("list", "apps", REVISION.plural, metadata["namespace"]):
+    if not await cluster.permitted("list", "apps", REVISION.plural, stateful_set.namespace):
         return None
-    found = await cluster.find(REVISION, metadata["namespace"])
+    revisions = await cluster.find(REVISION, stateful_set.namespace)
     own = [
-        each
-        for each in found
-        if any(owner["uid"] == metadata["uid"] for owner in each["metadata"].get("ownerReferences") or [])
+        revision for revision in revisions if any(owner.uid == stateful_set.uid for owner in revision.owners)
     ]
-    return sorted(own, key=lambda each: each["revision"], reverse=True)
+    return sorted(own, key=lambda revision: revision.number, reverse=True)
 
 
 def _without_templates(observed: Observation) -> Observation:
@@ -72,7 +70,7 @@ def _may_lack_a_name(member: MemberEvidence) -> bool:
 
 async def with_service(cluster: AdminCluster, observed: Observation) -> Observation:
     """Add the headless Service, unless it has been read."""
-    name = observed.stateful_set["spec"].get("serviceName")
+    name = observed.stateful_set.service_name
     if not name or observed.service is not NOT_NEEDED:
         return observed
     read = cluster.get(SERVICE, name, observed.namespace)
@@ -82,13 +80,13 @@ async def with_service(cluster: AdminCluster, observed: Observation) -> Observat
 async def with_times_of_sources(cluster: AdminCluster, observed: Observation) -> Observation:
     """Add when the Secrets and ConfigMaps of the template were last written. Their data is not requested."""
 
-    async def written(kind: Kind, name: str) -> datetime | FailedRead | None:
+    async def written(kind: Kind[Resource], name: str) -> datetime | FailedRead | None:
         read = cluster.get(replace(kind, is_only_metadata=True), name, observed.namespace)
         found = await or_unread(f"{kind.kind} {name}", read)
         if found is None or isinstance(found, FailedRead):
             return found
-        times = [each.get("time") for each in found["metadata"].get("managedFields") or []]
-        return datetime.fromisoformat(max(filter(None, [found["metadata"]["creationTimestamp"], *times])))
+        times = [write.timestamp for write in found.managed_fields]
+        return datetime.fromisoformat(max([found.creation_timestamp, *times]))
 
     sources = sources_of(observed.stateful_set)
     times = await gather(*(written(*each) for each in sources))
@@ -96,12 +94,12 @@ async def with_times_of_sources(cluster: AdminCluster, observed: Observation) ->
     return replace(observed, changed_at=changed_at)
 
 
-def sources_of(stateful_set: Object) -> list[tuple[Kind, str]]:
+def sources_of(stateful_set: StatefulSet) -> list[tuple[Kind[Resource], str]]:
     """Return each Secret and ConfigMap of the pod template once."""
-    return [*dict.fromkeys(_sources_in(stateful_set["spec"]["template"]["spec"]))]
+    return [*dict.fromkeys(_sources_in(stateful_set.template.spec))]
 
 
-def _sources_in(value: object) -> Iterator[tuple[Kind, str]]:
+def _sources_in(value: object) -> Iterator[tuple[Kind[Resource], str]]:
     """Yield each Secret and ConfigMap that a volume, a projection or a variable names."""
     if isinstance(value, list):
         for each in value:

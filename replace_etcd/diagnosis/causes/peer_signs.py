@@ -17,6 +17,7 @@ from replace_etcd.diagnosis.entry import Evidence, Sign
 from replace_etcd.diagnosis.etcd_log import peer_errors
 from replace_etcd.diagnosis.etcd_messages import OF_PEERS, Trouble
 from replace_etcd.diagnosis.pod import STARTUP_SECONDS, failed_probe, seconds_running, seconds_since_exit
+from replace_etcd.kubernetes.objects import Pod
 from replace_etcd.kubernetes.shapes import probes
 from replace_etcd.models.etcd_diagnosis import Cause, Cure
 from replace_etcd.models.in_words import enumerated
@@ -55,13 +56,13 @@ def failed_lookup(why: Lookup) -> Sign:
 
 
 def _why_unresolved(case: Case, error: str) -> Lookup:
-    spec = (case.member.pod or {}).get("spec", {})
-    policy = spec.get("dnsPolicy", "ClusterFirst")
+    pod = case.member.pod or Pod()
+    policy = pod.dns_policy or "ClusterFirst"
     is_answered = any(words in error for words in _ANSWERS_OF_DNS)
     domain, cluster_domain = _domain_in(error), _cluster_domain(case)
     if any(words in error for words in _WITHOUT_ROUTE):
         return Lookup.POD_IS_CUT_OFF
-    if ".svc" in error and (policy == "Default" or (policy == "ClusterFirst" and spec.get("hostNetwork"))):
+    if ".svc" in error and (policy == "Default" or (policy == "ClusterFirst" and pod.uses_host_network)):
         return Lookup.RESOLVER_OF_NODE
     if domain and cluster_domain and domain != cluster_domain and not _resolves_in_peer(case):
         return Lookup.OTHER_DOMAIN

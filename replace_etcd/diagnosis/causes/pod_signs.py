@@ -5,7 +5,6 @@ from collections.abc import Callable, Sequence
 from dataclasses import replace
 from datetime import datetime, timedelta
 
-from replace_etcd.cluster import Object
 from replace_etcd.diagnosis.case import Case
 from replace_etcd.diagnosis.entry import Evidence, Sign
 from replace_etcd.diagnosis.etcd_log import last_lines
@@ -18,6 +17,7 @@ from replace_etcd.diagnosis.pod import (
 )
 from replace_etcd.diagnosis.quoting import quoted
 from replace_etcd.kubernetes.held_back_pods import held_back
+from replace_etcd.kubernetes.objects import Event, Pod, StorageClass, Waiting
 from replace_etcd.kubernetes.placement.scheduling import CORDON
 from replace_etcd.observation.replica import ATTACHED, PULLING
 
@@ -84,36 +84,32 @@ def order(case: Case) -> Evidence | None:
 
 def refused_creation(case: Case) -> Evidence | None:
     """The Event with which the StatefulSet reports that the API server has refused the pod."""
-    return Evidence(case.member.events[-1]["message"]) if case.member.events else None
+    return Evidence(case.member.events[-1].message) if case.member.events else None
 
 
 def deletion(case: Case) -> Evidence:
     """The pod's grace period has not been over for long."""
-    ends = _metadata(case)["deletionTimestamp"]
+    ends = _pod(case).deletion_due_at
     return replace(finalizers(case) or Evidence(), until=_after(case, ends, DELETION))
 
 
 def finalizers(case: Case) -> Evidence | None:
     """The pod has finalizers."""
-    names = ", ".join(_metadata(case).get("finalizers") or [])
+    names = ", ".join(_pod(case).finalizers)
     return Evidence(facts=[f"finalizers: {names}"], names={"finalizers": names}) if names else None
 
 
 def scheduler(case: Case) -> Evidence | None:
     """The scheduler has said why no node takes the pod."""
-    conditions = ((case.member.pod or {}).get("status") or {}).get("conditions") or []
-    found, node = (
-        next((each for each in conditions if each["type"] == "PodScheduled"), None),
-        case.member.node,
-    )
-    if found is None:
+    condition, node = _pod(case).condition("PodScheduled"), case.member.node
+    if not condition:
         return None
     taints = (
         [f"its volume is on {node.name}, which has the taints {', '.join(node.taints)}"]
         if node and node.taints
         else []
     )
-    said = found.get("message") or found.get("reason") or "no reason"
+    said = condition.message or condition.reason or "no reason"
     said = said.partition(" preemption: ")[0]
     full = INSUFFICIENT.search(said)
     room = f". A node that lacks {full[1]} may also fit, once it has room" if full else ""
@@ -155,13 +151,13 @@ def taint(case: Case) -> Evidence | None:
 
 def no_verdict(case: Case) -> Evidence | None:
     """No scheduler has looked at the pod."""
-    name = (case.member.pod or {})["spec"].get("schedulerName", "default-scheduler")
+    name = _pod(case).scheduler_name
     return None if scheduler(case) else Evidence(names={"scheduler": name})
 
 
 def new_pod(case: Case) -> Evidence | None:
     """The scheduler may still look at the pod."""
-    until = _after(case, _metadata(case).get("creationTimestamp"), SCHEDULING)
+    until = _after(case, _pod(case).created_at, SCHEDULING)
     return None if scheduler(case) else Evidence(until=until)
 
 
@@ -170,45 +166,43 @@ def unbound_claim(*reasons: str, has_class: bool = True) -> Sign:
 
     def sign(case: Case) -> Evidence | None:
         member = case.member
-        failures = [each for each in member.claim_events if each.get("reason") == "ProvisioningFailed"]
+        failures = [event for event in member.claim_events if event.reason == "ProvisioningFailed"]
         event = next(reversed(failures or member.claim_events), None)
-        if event is None or event.get("reason") not in reasons:
+        if event is None or event.reason not in reasons:
             return None
-        name = event["involvedObject"]["name"]
-        claim = next(each for each in member.claims if each["metadata"]["name"] == name)
-        own = claim["spec"].get("storageClassName") or ""
+        name = event.subject.name
+        claim = next(claim for claim in member.claims if claim.name == name)
+        own = claim.class_in_spec or ""
         if bool(own) != has_class:
             return None
         names = {"claim": name, "class": own, "classes": _classes(member.storage_classes)}
-        return Evidence(event["message"], names=names)
+        return Evidence(event.message, names=names)
 
     return sign
 
 
-def _classes(found: Sequence[Object] | None) -> str:
+def _classes(found: Sequence[StorageClass] | None) -> str:
     if found is None:
         return "the classes could not be listed"
-    return f"the cluster has {', '.join(each['metadata']['name'] for each in found) or 'none'}"
+    return f"the cluster has {', '.join(storage_class.name for storage_class in found) or 'none'}"
 
 
 def rejection(case: Case) -> Evidence:
     """The kubelet has evicted the pod, or has not admitted it."""
-    return Evidence(_words_of((case.member.pod or {})["status"]))
+    return Evidence(_words_of(_pod(case)))
 
 
 def pull_error(case: Case) -> Evidence | None:
     """During the back-off, kubelets before 1.32 report the registry's error only in an Event."""
-    if case.waiting.get("reason") not in IMAGE_REASONS:
+    if case.waiting.reason not in IMAGE_REASONS:
         return None
-    errors = [each["message"] for each in case.member.events if each["message"].startswith("Failed to pull")]
-    return Evidence(
-        errors[-1] if errors else _words_of(case.waiting), names={"image": case.container.get("image", "")}
-    )
+    errors = [event.message for event in case.member.events if event.message.startswith("Failed to pull")]
+    return Evidence(errors[-1] if errors else _words_of(case.waiting), names={"image": case.container.image})
 
 
 def kubelet_error(case: Case) -> Evidence | None:
     """The kubelet cannot start the container. No such reason concerns etcd's data."""
-    is_other = case.waiting.get("reason", "") not in (*BEING_CREATED, *IMAGE_REASONS)
+    is_other = case.waiting.reason not in (*BEING_CREATED, *IMAGE_REASONS)
     return Evidence(_words_of(case.waiting)) if is_other else None
 
 
@@ -217,7 +211,7 @@ def obstacle(*reasons: str) -> Sign:
 
     def sign(case: Case) -> Evidence | None:
         event = _last_obstacle(case)
-        return Evidence(_words_of(event)) if event and event["reason"] in reasons else None
+        return Evidence(_words_of(event)) if event and event.reason in reasons else None
 
     return sign
 
@@ -229,17 +223,15 @@ def any_of(*signs: Callable[[Case], Evidence | None]) -> Sign:
 
 def creation(case: Case) -> Evidence | None:
     """The kubelet is creating the container, and reports no obstacle."""
-    if case.waiting.get("reason", "") not in BEING_CREATED or _last_obstacle(case):
+    if case.waiting.reason not in BEING_CREATED or _last_obstacle(case):
         return None
-    began = ((case.member.pod or {}).get("status") or {}).get("startTime") or _metadata(case).get(
-        "creationTimestamp"
-    )
-    return Evidence(until=_after(case, case.ended.get("finishedAt") or began, CREATION))
+    began = _pod(case).started_at or _pod(case).created_at
+    return Evidence(until=_after(case, case.ended.finished_at or began, CREATION))
 
 
 def last_warning(case: Case) -> Evidence:
     """A warning that is not known to stop a pod is only a clue."""
-    warnings = [event for event in case.member.events if event.get("type") != "Normal"]
+    warnings = [event for event in case.member.events if event.type != "Normal"]
     return Evidence(facts=[f"its last warning is {quoted(_words_of(event))}" for event in warnings[-1:]])
 
 
@@ -252,41 +244,39 @@ def init_log(case: Case) -> Evidence:
 def init_failure(case: Case) -> Evidence | None:
     """An init container has failed."""
     return (
-        replace(init_log(case), names={"exit": describe_exit(case.ended)})
-        if case.ended.get("exitCode")
-        else None
+        replace(init_log(case), names={"exit": describe_exit(case.ended)}) if case.ended.exit_code else None
     )
 
 
 def init_progress(case: Case) -> Evidence | None:
     """An init container has not been running for long."""
-    began = ((case.container.get("state") or {}).get("running") or {}).get("startedAt")
+    began = case.container.running_since
     return (
         None if init_failure(case) else Evidence(log=init_log(case).log, until=_after(case, began, CREATION))
     )
 
 
-def _last_obstacle(case: Case) -> Object | None:
+def _last_obstacle(case: Case) -> Event | None:
     """An Event outlives its obstacle. The kubelet pulls an image only when the volumes and the sandbox are ready."""
-    events: list[Object] = []
+    events: list[Event] = []
     for event in case.member.events:
-        reason = event.get("reason")
+        reason = event.reason
         if reason == PULLING:
             events = []
         elif reason == ATTACHED:
-            events = [earlier for earlier in events if earlier["reason"] != "FailedAttachVolume"]
-        elif reason in OBSTACLES and not (events and ONLY_A_TIMEOUT.match(event["message"])):
+            events = [earlier for earlier in events if earlier.reason != "FailedAttachVolume"]
+        elif reason in OBSTACLES and not (events and ONLY_A_TIMEOUT.match(event.message)):
             events.append(event)
-    return events[-1] if events and case.waiting.get("reason", "") in BEING_CREATED else None
+    return events[-1] if events and case.waiting.reason in BEING_CREATED else None
 
 
-def _metadata(case: Case) -> Object:
-    return dict((case.member.pod or {})["metadata"])
+def _pod(case: Case) -> Pod:
+    return case.member.pod or Pod()
 
 
-def _after(case: Case, began: str | None, limit: timedelta) -> datetime:
-    return (datetime.fromisoformat(began) if began else case.now) + limit
+def _after(case: Case, began: datetime | None, limit: timedelta) -> datetime:
+    return (began or case.now) + limit
 
 
-def _words_of(state: Object) -> str:
-    return ": ".join(state[key] for key in ("reason", "message") if state.get(key))
+def _words_of(state: Pod | Waiting | Event) -> str:
+    return ": ".join(filter(None, (state.reason, state.message)))

@@ -6,7 +6,6 @@ from dataclasses import replace
 from datetime import datetime, timedelta
 from pathlib import PurePosixPath
 
-from replace_etcd.cluster import Object
 from replace_etcd.diagnosis.case import NOT_STARTED, OPENS_DATA, SERVING, STARTS_SERVER, Case, Stage
 from replace_etcd.diagnosis.changes import SLOWEST_START
 from replace_etcd.diagnosis.doubts import SLOW_SYNCS
@@ -24,6 +23,7 @@ from replace_etcd.diagnosis.pod import SIGNALS, STARTUP_SECONDS, describe_exit, 
 from replace_etcd.diagnosis.quoting import quoted
 from replace_etcd.diagnosis.safe_start import has_option, pods_with_option
 from replace_etcd.diagnosis.slowness import slowness_of
+from replace_etcd.kubernetes.objects import Object, Pod, Probe
 from replace_etcd.kubernetes.shapes.known_shapes import BEFORE_HIDDEN_START, has_start_scripts
 from replace_etcd.models.large_database import LARGE_DATABASE
 from replace_etcd.observation.value import MemberEvidence
@@ -66,8 +66,8 @@ def denied_access(*, by_owner: bool) -> Sign:
         member = case.member
         source = _volume_with(evidence.said, member)
         kind = next((kind for kind in _WITHOUT_FS_GROUP if kind in source), "")
-        of_pod = (member.pod or {})["spec"].get("securityContext") or {}
-        user = (of_pod | (member.own_container.get("securityContext") or {})).get("runAsUser")
+        of_pod = (member.pod or Pod()).security_context
+        user = of_pod.with_fields(member.own_container.security_context.json).user
         names = {
             "user": "the image's user" if user is None else f"user {user}",
             "kind": kind,
@@ -83,17 +83,14 @@ def _volume_with(error: str, member: MemberEvidence) -> Object:
     path = _DENIED_PATH.search(error)
     mounts = [
         mount
-        for mount in member.own_container.get("volumeMounts") or []
-        if path and PurePosixPath(path[1]).is_relative_to(mount["mountPath"])
+        for mount in member.own_container.mounts
+        if path and PurePosixPath(path[1]).is_relative_to(mount.path)
     ]
     if not mounts:
         return {}
-    name = max(mounts, key=lambda mount: len(mount["mountPath"]))["name"]
-    volume: Object = next(
-        (volume for volume in (member.pod or {})["spec"]["volumes"] if volume["name"] == name), {}
-    )
-    claim = volume.get("persistentVolumeClaim", {}).get("claimName")
-    return member.volumes[claim]["spec"] if claim in member.volumes else volume
+    name = max(mounts, key=lambda mount: len(mount.path)).name
+    volume = (member.pod or Pod()).volume(name)
+    return member.volumes[volume.claim_name].spec if volume.claim_name in member.volumes else volume.json
 
 
 def rejected_certificate(case: Case) -> Evidence | None:
@@ -104,16 +101,16 @@ def rejected_certificate(case: Case) -> Evidence | None:
 
 def certificate_of_probe(case: Case) -> Evidence | None:
     """A probe that runs a client, and so has a certificate of its own, has failed in the handshake."""
-    return _handshake_of_probe(case, _CERTIFICATE_ERROR) if "exec" in _failed_probe_of(case) else None
+    return _handshake_of_probe(case, _CERTIFICATE_ERROR) if _failed_probe_of(case).runs_command else None
 
 
 def probe_against_tls(case: Case) -> Evidence | None:
     """The kubelet's own request has no client certificate, or the wrong scheme."""
-    return None if "exec" in _failed_probe_of(case) else _handshake_of_probe(case, _OF_KUBELETS_REQUEST)
+    return None if _failed_probe_of(case).runs_command else _handshake_of_probe(case, _OF_KUBELETS_REQUEST)
 
 
-def _failed_probe_of(case: Case) -> Object:
-    return dict(case.member.own_container.get(failed_probe(case.member)) or {})
+def _failed_probe_of(case: Case) -> Probe:
+    return case.member.own_container.probe(failed_probe(case.member))
 
 
 def _handshake_of_probe(case: Case, error: re.Pattern[str]) -> Evidence | None:
@@ -132,7 +129,7 @@ def slow_start(case: Case) -> Evidence | None:
 
 def slow_disk(case: Case) -> Evidence | None:
     """The disk takes seconds for a sync. A member that is killed before it serves needs more time in any case."""
-    is_by_probe = failed_probe(case.member) and not case.error and case.ended.get("reason") != "OOMKilled"
+    is_by_probe = failed_probe(case.member) and not case.error and case.ended.reason != "OOMKilled"
     if case.stage is Stage.EXITED and not (is_by_probe and SERVING in case.log):
         return None
     earlier = case.member.logs.previous if case.seconds_running < CRASH_LOOP_SECONDS else ""
@@ -168,29 +165,25 @@ def start_without_peers(case: Case) -> Evidence | None:
         or each.is_only_ready
         or (each.could_not_be_asked and not each.may_have_just_crashed)
     ]
-    has_started_again = case.stage is Stage.EXITED or (
-        member.container_status.get("restartCount") and script(case)
-    )
+    has_started_again = case.stage is Stage.EXITED or (member.container_status.restarts and script(case))
     return last_line(case) if has_started_again and len(may_serve) < etcd.quorum else None
 
 
 def failed_command(case: Case) -> Evidence | None:
     """The container runtime could not run the command."""
     ended = case.ended
-    return (
-        Evidence(ended.get("message") or describe_exit(ended)) if ended.get("reason") in NOT_STARTED else None
-    )
+    return Evidence(ended.message or describe_exit(ended)) if ended.reason in NOT_STARTED else None
 
 
 def killed_for_memory(case: Case) -> Evidence | None:
     """The kernel has killed the container."""
-    return Evidence("OOMKilled") if case.ended.get("reason") == "OOMKilled" and _end_counts(case) else None
+    return Evidence("OOMKilled") if case.ended.reason == "OOMKilled" and _end_counts(case) else None
 
 
 def killed_by_probe(case: Case) -> Evidence | None:
     """The kubelet has stopped the container, and the log shows nothing that made the probe fail."""
     probe = failed_probe(case.member)
-    has_other_end = case.error or case.ended.get("reason") in ("OOMKilled", *NOT_STARTED)
+    has_other_end = case.error or case.ended.reason in ("OOMKilled", *NOT_STARTED)
     if (
         not (probe and _end_counts(case))
         or has_other_end
@@ -222,18 +215,18 @@ def unread_log(case: Case) -> Evidence | None:
 def signal(case: Case) -> Evidence | None:
     """An exit by a signal is no evidence about the data."""
     ended = case.ended
-    is_killed = ended.get("exitCode") in SIGNALS or ended.get("reason") == "Unknown"
+    is_killed = ended.exit_code in SIGNALS or ended.reason == "Unknown"
     return Evidence(facts=[describe_exit(ended)]) if is_killed and not case.error else None
 
 
 def single_signal(case: Case) -> Evidence | None:
     """The log of the next run will show more, unless each run ends like this."""
-    evidence, began, ended = signal(case), case.ended.get("startedAt"), case.ended.get("finishedAt")
+    evidence, began = signal(case), case.ended.started_at
     if evidence is None:
         return None
-    at = datetime.fromisoformat(ended) if ended else case.now
-    was_short = began and (at - datetime.fromisoformat(began)).total_seconds() < CRASH_LOOP_SECONDS
-    is_repeated = was_short and case.container.get("restartCount", 0) >= KILLS
+    at = case.ended.finished_at or case.now
+    was_short = began and (at - began).total_seconds() < CRASH_LOOP_SECONDS
+    is_repeated = was_short and case.container.restarts >= KILLS
     return None if is_repeated else replace(evidence, until=at + BACK_OFF)
 
 
