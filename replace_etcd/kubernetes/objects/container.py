@@ -62,6 +62,7 @@ class VolumeMount(View):
 
     name = text("name")
     path = text("mountPath")
+    is_read_only = flag("readOnly")
     sub_path = text("subPath")
     sub_path_expression = text("subPathExpr")
 

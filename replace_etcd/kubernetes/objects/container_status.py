@@ -17,6 +17,7 @@ class Termination(View):
     message = text("message")
     exit_code = optional(int, "exitCode")
     started_at = time("startedAt")
+    finish_timestamp = text("finishedAt")
     finished_at = time("finishedAt")
 
 

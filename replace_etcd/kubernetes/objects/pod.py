@@ -91,6 +91,10 @@ class PodTemplate(Resource):
             raise NotFound(f"the pod template has no container {name!r}, only {', '.join(names)}")
         return names.index(name)
 
+    def containers_in(self, field: str) -> list[Container]:
+        """Return the `containers` or the `initContainers` by the name of their field."""
+        return [Container(container) for container in self.spec.get(field) or ()]
+
     def container_spec(self, name: str) -> Container:
         """Return the container with this name; raise `NotFound` if there is no such container."""
         return self.containers[self.container_index(name)]

@@ -2,7 +2,7 @@
 
 from replace_etcd.kubernetes.objects.resource import Reference, Resource
 from replace_etcd.kubernetes.objects.selectors import LabelSelector, NodeSelector
-from replace_etcd.kubernetes.objects.view import View, exists, many, one, optional, text, texts
+from replace_etcd.kubernetes.objects.view import View, exists, many, one, optional, raw, text, texts
 
 BETA_CLASS = "volume.beta.kubernetes.io/storage-class"
 
@@ -25,6 +25,7 @@ class Storage(Resource):
 class Claim(Storage):
     """A PersistentVolumeClaim, or a StatefulSet's template for claims."""
 
+    status = raw("status")
     volume_name = text("spec.volumeName")
     selector = optional(LabelSelector, "spec.selector")
     requested_size = text("spec.resources.requests.storage")

@@ -6,7 +6,7 @@ from pathlib import Path
 
 ROOT = Path(__file__).parents[3]
 KEYS = ("metadata", "spec", "status")
-JSON_OF_A_VIEW = ("json", "metadata", "spec")
+JSON_OF_A_VIEW = ("json", *KEYS)
 
 
 def lookup_in(node):
