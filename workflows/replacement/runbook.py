@@ -44,15 +44,7 @@ async def replace_member(run: Run) -> None:
     await reserve(run)                                            # lock the record
     await reserve_node(run)                                       # lock the node; 1: back up the PDB
     while run.target.volume_to_leave:                             # --new-volume
-        await try_new_volume(run)
-        await run.step(Budget.protect_survivors)
-        await run.step(Template.join_existing_on_delete)          # 3
-        run.enter(Phase.DRAINING)
-        if not run.target.leaves_ready_node:
-            await run.step(Node.cordon_node)                      # 4
-        await move_to_new_volume(run)                             # removes the member, then plans again
-        await reserve(run)
-        await reserve_node(run)
+        await _leave_volume(run)
 
     if run.todo.wipe and run.target.pod_volume:                   # a hostPath or an emptyDir
         await remove_member_then_pod(run)
@@ -93,6 +85,19 @@ async def replace_member(run: Run) -> None:
     if run.target.keeps_old_data:
         await run.step(OldData.delete_old_data)
     await run.step(Record.delete_replacement_record)
+
+
+async def _leave_volume(run: Run) -> None:
+    """Remove the member, and give its claim a new volume. The runbook then continues on that volume's node."""
+    await try_new_volume(run)
+    await run.step(Budget.protect_survivors)
+    await run.step(Template.join_existing_on_delete)              # 3
+    run.enter(Phase.DRAINING)
+    if not run.target.leaves_ready_node:
+        await run.step(Node.cordon_node)                          # 4
+    await move_to_new_volume(run)                                 # removes the member, then plans again
+    await reserve(run)
+    await reserve_node(run)
 # fmt: on
 
 
