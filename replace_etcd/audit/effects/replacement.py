@@ -11,6 +11,7 @@ from replace_etcd.audit.effects.effect import (
     widening_of_service,
 )
 from replace_etcd.audit.views import NOT_RECORDED, StepView
+from replace_etcd.kubernetes.objects import DisruptionBudget
 from replace_etcd.models.in_words import in_words
 from replace_etcd.models.plan import Plan
 from replace_etcd.models.target import ReplacementTarget
@@ -37,7 +38,7 @@ def _on_budget(step: StepView, target: ReplacementTarget, earlier: Sequence[Step
     backup = _latest_evidence(earlier, "backup") or {}
     original = "absent" if backup else NOT_RECORDED
     if manifest := backup.get("manifest"):
-        original = in_words(manifest["spec"], without="selector")
+        original = in_words(DisruptionBudget(manifest).spec, without="selector")
     match step.name:
         case "protect_survivors":
             yield Effect(budget, original, "maxUnavailable: 0")

@@ -7,6 +7,8 @@ from pathlib import Path
 ROOT = Path(__file__).parents[3]
 KEYS = ("metadata", "spec", "status")
 JSON_OF_A_VIEW = ("json", *KEYS)
+EXEMPT = ("kubernetes", "api/middleware.py", "temporal/encryption.py")
+"""The two files read a message of ASGI and a payload of Temporal."""
 
 
 def lookup_in(node):
@@ -41,7 +43,7 @@ def main():
     findings = [
         f"{path.relative_to(ROOT)}:{line}: use a field of a view in replace_etcd/kubernetes/objects/"
         for path in sorted([ROOT / "worker.py", *paths])
-        if not path.is_relative_to(ROOT / "replace_etcd/kubernetes")
+        if not any(path.is_relative_to(ROOT / "replace_etcd" / exempt) for exempt in EXEMPT)
         for line in lines_with_reads(path.read_text())
     ]
     return "\n".join(findings) or 0
