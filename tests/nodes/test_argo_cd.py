@@ -12,6 +12,7 @@ from lab.fixture import user_cluster
 from lab.fixture.names import DATA_DIRECTORY, NAMESPACE, STATEFUL_SET
 from lab.real_nodes.models import Reset
 from replace_etcd.kubernetes import argo_cd
+from replace_etcd.kubernetes.objects import ArgoApplication
 from tests.support.backends.real_nodes import CONTAINER, ON_REAL_NODES, reset, setting
 from tests.support.gitops.argo_cd import running_argo_cd
 from tests.support.gitops.team import Team, keeping_quorum
@@ -121,7 +122,7 @@ async def test_tenant_states_a_pause_that_a_parent_has_ended(product, install, t
     argo = await short_of_memory(product, install, UNDER_A_PARENT)
     team, before = Team(product, argo), await product.stateful_set()
     found = await argo.applications()
-    pauses = [str(argo_cd.pause(argo_cd.state_of(found[name]))) for name in argo.names]
+    pauses = [str(argo_cd.pause(argo_cd.state_of(ArgoApplication(found[name])))) for name in argo.names]
     await product.replace_worker(KUBECONFIG=str(await tenant_of(product, tmp_path)))
     try:
         async with keeping_quorum(product):

@@ -22,10 +22,11 @@ from lab.client import LabClient
 from lab.control_plane import ControlPlane
 from lab.kube_client import KubeClient
 from lab.options import LabOptions
-from replace_etcd.cluster import NODE, SERVICE, STATEFUL_SET, AdminCluster, Object
+from replace_etcd.cluster import NODE, SERVICE, STATEFUL_SET, AdminCluster
 from replace_etcd.errors import Forbidden
 from replace_etcd.etcd.survivors import Survivors
 from replace_etcd.kubernetes.client.admin_cluster import connect
+from replace_etcd.kubernetes.objects import Object, StatefulSet
 from replace_etcd.kubernetes.shapes.pod_template import find_flag
 from replace_etcd.models.phase import Phase
 from replace_etcd.models.plan import Plan
@@ -160,7 +161,7 @@ class ActivityHarness:
         """Return the product's client for the surviving members."""
         return Survivors(self.tools)
 
-    async def stateful_set(self) -> Object:
+    async def stateful_set(self) -> StatefulSet:
         """Read etcd's StatefulSet."""
         found = await self.cluster.get(STATEFUL_SET, "kube-etcd", self.target.user_cluster)
         assert found is not None
@@ -179,7 +180,7 @@ async def harness(scratch: ScratchNamespace, cluster: AdminCluster) -> ActivityH
             "user_cluster": scratch.namespace,
             "stateful_set_uid": made["metadata"]["uid"],
             "update_strategy": made["spec"]["updateStrategy"],
-            "flag": find_flag(made["spec"]["template"]["spec"], "kube-etcd"),
+            "flag": find_flag(made.template, "kube-etcd"),
             "node": node,
             "node_uid": made_node["metadata"]["uid"],
             "pdb_uid": None,

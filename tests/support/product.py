@@ -26,8 +26,9 @@ from lab.models import Fault, LabReport
 from lab.options import LabOptions
 from lab.processes import Component
 from lab.temporal_server import TemporalServer, running_temporal
-from replace_etcd.cluster import CONFIG_MAP, NODE, PDB, POD, STATEFUL_SET, AdminCluster, CommandResult, Object
+from replace_etcd.cluster import CONFIG_MAP, NODE, PDB, POD, STATEFUL_SET, AdminCluster, CommandResult
 from replace_etcd.etcd.etcdctl import etcdctl, parse_members
+from replace_etcd.kubernetes.objects import Object
 from replace_etcd.kubernetes.shapes.etcdctl_access import documented_access
 from replace_etcd.models.plan import Member
 from replace_etcd.models.result import Progress, ReplacementResult

@@ -8,8 +8,9 @@ import pytest
 
 from activities.record import RecordActivities
 from activities.stateful_set import GuardActivities
-from replace_etcd.cluster import EVENT, AdminCluster, Kind, Object
+from replace_etcd.cluster import EVENT, AdminCluster, Kind
 from replace_etcd.errors import Forbidden
+from replace_etcd.kubernetes.objects import Object
 from replace_etcd.models.phase import Phase
 from replace_etcd.models.result import Outcome
 from replace_etcd.models.steps import ClosingInput, HoldInput, StepInput

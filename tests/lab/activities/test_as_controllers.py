@@ -8,10 +8,12 @@ from typing import Any
 import pytest
 
 from lab.control_plane import ControlPlane
-from replace_etcd.cluster import NODE, POD, STORAGE_CLASS, VOLUME, AdminCluster, Object
+from replace_etcd.cluster import NODE, POD, STORAGE_CLASS, VOLUME, AdminCluster
 from replace_etcd.errors import Invalid
 from replace_etcd.kubernetes.edits.stateful_set import would_restart
-from replace_etcd.kubernetes.placement.binding import BETA_CLASS, NO_PROVISIONER, predict_binding
+from replace_etcd.kubernetes.objects import Claim, Object, Pod, StatefulSet, UpdateStrategy
+from replace_etcd.kubernetes.objects.storage import BETA_CLASS
+from replace_etcd.kubernetes.placement.binding import NO_PROVISIONER, predict_binding
 from replace_etcd.kubernetes.quantity import quantity
 from replace_etcd.models.target import Survivor
 from replace_etcd.record.by_hand.rollback import Rollback
@@ -69,8 +71,10 @@ async def test_partition_counts_from_the_first_ordinal(
         before = await scratch.running_set(updateStrategy={"type": "OnDelete"}, ordinals={"start": 5})
         await scratch.set_flag("existing")
         await scratch.settled()
-        found = await scratch.get("statefulsets", "etcd")
-        predicted = {name for name, pod in before.items() if would_restart(pod, found, strategy)}
+        found = StatefulSet(await scratch.get("statefulsets", "etcd"))
+        predicted = {
+            name for name, pod in before.items() if would_restart(Pod(pod), found, UpdateStrategy(strategy))
+        }
 
         survivors = [Survivor(pod=name, pod_uid=name, member_id=name) for name in before]
         target = TARGET.model_copy(
@@ -188,7 +192,7 @@ async def test_binding_is_predicted(scratch: ScratchNamespace, cluster: AdminClu
     if situation.class_by_annotation:
         claim["metadata"]["annotations"] = {BETA_CLASS: claim["spec"].pop("storageClassName")}
     stored = await scratch.client.create("persistentvolumeclaims", claim, scratch.namespace, dryRun="All")
-    binding = predict_binding(stored, storage_class, await cluster.find(VOLUME), [node])
+    binding = predict_binding(Claim(stored), storage_class, await cluster.find(VOLUME), [node])
 
     await scratch.create("persistentvolumeclaims", claim)
     if situation.mode == "Immediate" or any(disk.is_reserved for disk in situation.disks):

@@ -5,8 +5,8 @@ from dataclasses import replace
 import pytest
 
 from activities.node import NodeActivities
-from replace_etcd.cluster import Object
 from replace_etcd.kubernetes.edits.drain import pods_on
+from replace_etcd.kubernetes.objects import Object
 from replace_etcd.models.plan import Verdict
 from replace_etcd.models.request import DrainMode, ReplacementRequest
 from replace_etcd.models.steps import DrainInput

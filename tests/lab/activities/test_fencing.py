@@ -13,7 +13,7 @@ from activities import node as node_activities
 from activities.etcd_members import EtcdMemberActivities
 from activities.node import NodeActivities
 from activities.record import RecordActivities
-from replace_etcd.cluster import CONFIG_MAP, NODE, Object
+from replace_etcd.cluster import CONFIG_MAP, NODE
 from replace_etcd.errors import (
     EarlierChangesUnknown,
     Forbidden,
@@ -28,6 +28,7 @@ from replace_etcd.errors import (
 )
 from replace_etcd.etcd import removal
 from replace_etcd.kubernetes.edits.patches import guarded_patch
+from replace_etcd.kubernetes.objects import Object
 from replace_etcd.models.phase import Phase
 from replace_etcd.models.plan import Backup, Member
 from replace_etcd.models.record import TAKEN_BY_HAND, Record

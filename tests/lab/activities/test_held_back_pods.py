@@ -3,12 +3,13 @@
 import pytest
 
 from activities.in_place import InPlaceActivities
-from replace_etcd.cluster import NAMESPACE
+from replace_etcd.cluster import NAMESPACE, POD
 from replace_etcd.errors import Forbidden, NotYet
 from replace_etcd.kubernetes.deletion import why_deleted
 from replace_etcd.kubernetes.edits import held_pod
 from replace_etcd.kubernetes.edits.patches import UNFENCED, added
 from replace_etcd.kubernetes.held_back_pods import create_held_back_pods
+from replace_etcd.kubernetes.objects import Pod
 from replace_etcd.models.steps import StepInput
 from replace_etcd.record.letting_go import find_deleted, let_go
 from tests.support.activity_harness import ActivityHarness
@@ -36,7 +37,7 @@ async def tools(cluster, scratch, kubelet):
 
 async def with_held_pod(tools, scratch, **spec):
     pods = await scratch.running_set(**spec)
-    await held_pod.hold(tools, UNFENCED, pods["etcd-1"])
+    await held_pod.hold(tools, UNFENCED, Pod(pods["etcd-1"]))
     await scratch.settled()
     return pods
 
@@ -123,7 +124,9 @@ async def test_only_a_deletion_with_the_pods_releases_the_held_pod(tools, scratc
     assert [each.held for each in found] == ([] if policy == "Orphan" else [["etcd-1"]])
     for each in found:
         await let_go(tools, scratch.namespace, each)
-    assert held_pod.has_finalizer((await scratch.pods()).get("etcd-1")) == (policy == "Orphan")
+    assert held_pod.has_finalizer(await tools.cluster.get(POD, "etcd-1", scratch.namespace)) == (
+        policy == "Orphan"
+    )
 
 
 async def test_foreground_deletion_gets_no_pod_and_ends(tools, scratch):

@@ -13,8 +13,9 @@ from temporalio.testing import ActivityEnvironment
 
 from activities.janitor import JanitorActivities
 from activities.node import NodeActivities
-from replace_etcd.cluster import CONFIG_MAP, PDB, AdminCluster, Object
+from replace_etcd.cluster import CONFIG_MAP, PDB, AdminCluster
 from replace_etcd.errors import LockLost
+from replace_etcd.kubernetes.objects import Object
 from replace_etcd.models.janitor import (
     JanitorAction,
     ProtectInput,

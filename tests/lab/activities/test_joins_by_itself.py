@@ -12,11 +12,12 @@ from activities.node import NodeActivities
 from activities.pod_disruption_budget import PodDisruptionBudgetActivities
 from activities.restart import RestartActivities
 from activities.stateful_set import StatefulSetActivities
-from replace_etcd.cluster import PDB, Object
+from replace_etcd.cluster import PDB
 from replace_etcd.errors import NotYet, RemovalDidNotStart
 from replace_etcd.etcd import joining
 from replace_etcd.etcd.client import EtcdClient
 from replace_etcd.etcd.survivors import Survivors
+from replace_etcd.kubernetes.objects import Object
 from replace_etcd.kubernetes.shapes.pod_template import nothing_to_edit
 from replace_etcd.models.phase import Phase
 from replace_etcd.models.plan import Member
@@ -37,8 +38,7 @@ def added(member_id: str, name: str = "") -> list[Member]:
 
 @pytest.fixture
 async def image(harness: ActivityHarness) -> ActivityHarness:
-    spec = (await harness.stateful_set())["spec"]["template"]["spec"]
-    flag = nothing_to_edit(spec, "kube-etcd")
+    flag = nothing_to_edit((await harness.stateful_set()).template, "kube-etcd")
     harness.target = harness.target.model_copy(
         update={"flag": flag, "joins_by_itself": True, "join_as_learner": False}
     )

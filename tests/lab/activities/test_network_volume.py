@@ -16,8 +16,9 @@ from activities.node import NodeActivities
 from lab.control_plane import ControlPlane
 from lab.control_plane.real import RealControlPlane
 from lab.pki import AdminPki
-from replace_etcd.cluster import NODE, AdminCluster, Kind, Object
+from replace_etcd.cluster import NODE, AdminCluster, Kind
 from replace_etcd.kubernetes.edits.out_of_service import is_out_of_service
+from replace_etcd.kubernetes.objects import Node, Object
 from replace_etcd.models.steps import NodeDownInput, StepInput
 from replace_etcd.record.by_hand.steps import Steps
 from tests.support.activity_harness import SETTINGS, ActivityHarness
@@ -158,5 +159,5 @@ async def test_instructions_release_the_taint_and_the_lock(
     script = "\n".join(["set -e", 'field() { kubectl get "$1" "$2" -o "jsonpath=$3"; }', *step.commands])
     await paste([script, script], control_plane.kubeconfig, tmp_path)
     found = await scratch.client.get("nodes", node)
-    assert not is_out_of_service(found)
+    assert not is_out_of_service(Node(found))
     assert "replace-etcd/" not in str(found["metadata"].get("annotations"))

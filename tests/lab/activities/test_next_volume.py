@@ -6,6 +6,7 @@ import pytest
 
 from replace_etcd.cluster import CLAIM, VOLUME
 from replace_etcd.kubernetes.edits.patches import added
+from replace_etcd.kubernetes.objects import Claim
 from replace_etcd.kubernetes.pods.next_volume import WAS_RESERVED, NextVolume
 from replace_etcd.kubernetes.pods.volume_trial import trial_claim
 from replace_etcd.record.by_hand import next_volume
@@ -55,7 +56,7 @@ class Trial:
     async def begin(self):
         own = self.scratch.claim(self.target.claim, self.scratch.namespace)
         await self.volume.borrow_reserved()
-        return await self.volume.create(CLAIM, trial_claim(own, self.target, self.steps.settings))
+        return await self.volume.create(CLAIM, trial_claim(Claim(own), self.target, self.steps.settings))
 
     async def bound(self, claim):
         found = await self.scratch.until(

@@ -14,7 +14,8 @@ from activities.doctor import DoctorActivities
 from activities.janitor import JanitorActivities
 from activities.node import NodeActivities
 from lab.control_plane import ControlPlane
-from replace_etcd.cluster import CONFIG_MAP, NAMESPACE, NODE, POD, AdminCluster, Object
+from replace_etcd.cluster import CONFIG_MAP, NAMESPACE, NODE, POD, AdminCluster
+from replace_etcd.kubernetes.objects import Node
 from replace_etcd.models.doctor import DoctorRequest
 from replace_etcd.models.janitor import Search
 from replace_etcd.models.plan import Check, Verdict
@@ -58,7 +59,7 @@ async def other(harness: ActivityHarness, scratch: ScratchNamespace) -> Activity
     return made
 
 
-async def node_of(harness: ActivityHarness) -> Object:
+async def node_of(harness: ActivityHarness) -> Node:
     found = await harness.cluster.get(NODE, harness.target.node)
     assert found is not None
     return found

@@ -17,6 +17,7 @@ from replace_etcd.cluster import AdminCluster
 from replace_etcd.etcd.health import read_statuses
 from replace_etcd.etcd.survivors import Survivors
 from replace_etcd.kubernetes.client.admin_cluster import connect
+from replace_etcd.kubernetes.objects import StatefulSet
 from replace_etcd.models.plan import Check
 from replace_etcd.models.request import ReplacementRequest
 from replace_etcd.observation.access import ReachedBy
@@ -49,7 +50,7 @@ async def access(cluster: AdminCluster, scratch: ScratchNamespace, node: str) ->
     pod = await scratch.client.patch("pods", POD, {"status": status}, scratch.namespace, subresource="status")
     tools = Toolbox(cluster, SETTINGS, IDENTITY, ScriptedRuns())
     attempt = Attempt(tools, ReplacementRequest(user_cluster=scratch.namespace))
-    stateful_set = {"metadata": {"name": "etcd", "namespace": scratch.namespace}, "spec": {}}
+    stateful_set = StatefulSet({"metadata": {"name": "etcd", "namespace": scratch.namespace}, "spec": {}})
     objects = Observation(stateful_set, [MemberEvidence(POD, "main", pod)], datetime.now(UTC))
     answers = await read_statuses(Survivors(tools), ReachedBy(scratch.namespace, "main", None), [POD])
     manifest = Manifest(stateful_set, "main")

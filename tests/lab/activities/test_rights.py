@@ -6,7 +6,8 @@ from collections.abc import Callable
 import pytest
 from temporalio.testing import ActivityEnvironment
 
-from replace_etcd.cluster import AdminCluster, Object
+from replace_etcd.cluster import AdminCluster
+from replace_etcd.kubernetes.objects import Container, Object, PodTemplate, StatefulSet
 from replace_etcd.kubernetes.shapes.config_maps import Variables, read_config_maps, variables_of
 from replace_etcd.kubernetes.shapes.flag_in_config_map import copy_name
 from replace_etcd.models.flag import FlagPlace
@@ -46,7 +47,7 @@ async def checked(
     tools: Toolbox, request: ReplacementRequest, stateful_set: Object, flag: FlagPlace
 ) -> list[Check]:
     """Check the permissions of the runbook inside an activity."""
-    objects = ExaminedObjects(Manifest.of(stateful_set, SETTINGS), PlannedRunbook(flag=flag))
+    objects = ExaminedObjects(Manifest.of(StatefulSet(stateful_set), SETTINGS), PlannedRunbook(flag=flag))
     checks = []
 
     @step(attempt=60)
@@ -154,9 +155,9 @@ async def test_with_the_right_the_options_in_a_config_map_are_known(
     container = {"name": "etcd", "envFrom": [{"configMapRef": {"name": "options"}}]}
 
     async def variables() -> Variables:
-        specs = [{"containers": [container]}]
-        found = await read_config_maps(worker, scratch.namespace, specs, "etcd", first_pod="etcd-0")
-        return variables_of(container, found)
+        templates = [PodTemplate({"spec": {"containers": [container]}})]
+        found = await read_config_maps(worker, scratch.namespace, templates, "etcd", first_pod="etcd-0")
+        return variables_of(Container(container), found)
 
     assert (await variables()).unread == ["ConfigMap options"]
     await grant(scratch, template_rights(scratch.namespace))

@@ -8,11 +8,12 @@ from activities import restart
 from activities.node import NodeActivities
 from activities.restart import RestartActivities
 from activities.stateful_set import StatefulSetActivities
-from replace_etcd.cluster import POD, SERVICE, STATEFUL_SET, Object
+from replace_etcd.cluster import POD, SERVICE, STATEFUL_SET
 from replace_etcd.errors import Forbidden, LockLost, PreconditionFailed
 from replace_etcd.kubernetes.edits.headless_service import must_publish_all_pods
 from replace_etcd.kubernetes.edits.patches import added
 from replace_etcd.kubernetes.edits.stateful_set import flag_in_pod, flag_of, must_be_edited
+from replace_etcd.kubernetes.objects import Object, Pod
 from replace_etcd.kubernetes.shapes.pod_template import template_digest
 from replace_etcd.models.data_volume import EmptyDir
 from replace_etcd.models.phase import Phase
@@ -270,7 +271,7 @@ async def test_a_survivor_that_was_re_created_is_not_restarted_by_the_rollback(
         POD, "kube-etcd-0", harness.target.user_cluster, uid=pod["metadata"]["uid"], grace=0
     )
     await scratch.until_pods(
-        lambda pods: flag_in_pod(pods.get("kube-etcd-0", {}), harness.target) == EXISTING
+        lambda pods: flag_in_pod(Pod(pods.get("kube-etcd-0", {})), harness.target) == EXISTING
     )
     done = await harness.run(
         activities.restore_flag_and_strategy, harness.input(StepInput, Phase.ROLLING_BACK)

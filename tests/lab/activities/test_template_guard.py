@@ -10,10 +10,10 @@ from temporalio.testing import ActivityEnvironment
 
 from activities.node import NodeActivities
 from activities.stateful_set import GuardActivities, StatefulSetActivities
-from replace_etcd.cluster import CONFIG_MAP, SERVICE, STATEFUL_SET, Object, Patch
+from replace_etcd.cluster import CONFIG_MAP, SERVICE, STATEFUL_SET, Patch
 from replace_etcd.errors import RecordGone
-from replace_etcd.kubernetes.edits.headless_service import publishes_all_pods
 from replace_etcd.kubernetes.edits.stateful_set import flag_of
+from replace_etcd.kubernetes.objects import StatefulSet
 from replace_etcd.models.phase import Phase
 from replace_etcd.models.steps import StepInput
 from replace_etcd.models.variants import ON_DELETE
@@ -65,7 +65,7 @@ async def patch(harness: ActivityHarness, operations: Patch) -> None:
     await harness.cluster.patch(STATEFUL_SET, "kube-etcd", harness.target.user_cluster, operations)
 
 
-async def until(harness: ActivityHarness, holds: Callable[[Object | None], bool]) -> Object:
+async def until(harness: ActivityHarness, holds: Callable[[StatefulSet | None], bool]) -> StatefulSet:
     found = await harness.cluster.wait_for(
         STATEFUL_SET, "kube-etcd", harness.target.user_cluster, holds, seconds=30
     )
@@ -73,8 +73,8 @@ async def until(harness: ActivityHarness, holds: Callable[[Object | None], bool]
     return found
 
 
-def stands(harness: ActivityHarness) -> Callable[[Object | None], bool]:
-    def holds(found: Object | None) -> bool:
+def stands(harness: ActivityHarness) -> Callable[[StatefulSet | None], bool]:
+    def holds(found: StatefulSet | None) -> bool:
         assert found is not None
         strategy = found["spec"]["updateStrategy"]
         return strategy == ON_DELETE and flag_of(found, harness.target) == harness.target.flag.existing
@@ -129,7 +129,7 @@ async def test_guard_reapplies_a_reverted_service_edit(
             SERVICE,
             "guarded",
             namespace,
-            lambda found: found is not None and publishes_all_pods(found),
+            lambda found: found is not None and found.publishes_all_pods,
             seconds=30,
         )
 

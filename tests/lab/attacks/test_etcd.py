@@ -13,13 +13,13 @@ from activities.data_directory import DataDirectoryActivities
 from lab.client import LabClient
 from replace_etcd.cluster import POD
 from replace_etcd.errors import PreconditionFailed
-from replace_etcd.kubernetes.shapes.pod_template import is_ready
 from replace_etcd.models.phase import Phase
 from replace_etcd.models.result import Outcome
 from replace_etcd.models.steps import UtilityPodInput
 from replace_etcd.models.variants import ON_DELETE
 from tests.lab.attacks.labs import simulated
 from tests.support.faults.proxy import Held, Passage, Rule, answers, on
+from tests.support.kubernetes.readiness import is_ready
 from tests.support.product import (
     FAILED,
     NAMESPACE,

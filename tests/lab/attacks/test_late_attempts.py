@@ -12,11 +12,11 @@ from activities.data_directory import DataDirectoryActivities
 from activities.etcd_members import EtcdMemberActivities
 from replace_etcd.cluster import POD, STATEFUL_SET
 from replace_etcd.errors import Invalid, LockLost, RecordGone
-from replace_etcd.kubernetes.shapes.pod_template import is_ready
 from replace_etcd.models.result import Outcome
 from replace_etcd.models.steps import StepInput, UtilityPodInput
 from tests.lab.attacks.labs import simulated
 from tests.support.faults.proxy import Held, Rule, answers, on
+from tests.support.kubernetes.readiness import is_ready
 from tests.support.product import (
     FAILED,
     NAMESPACE,

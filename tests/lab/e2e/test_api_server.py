@@ -18,7 +18,6 @@ import pytest
 from lab.client import LabClient
 from lab.options import LabOptions
 from replace_etcd.cluster import NODE
-from replace_etcd.kubernetes.placement.nodes import node_is_ready
 from tests.support.backends.lab import newer_etcd
 from tests.support.kubernetes.busy_api_server import too_busy_for
 from tests.support.product import (
@@ -177,7 +176,7 @@ async def test_run_survives_nodes_that_become_not_ready(tmp_path: Path) -> None:
 async def _is_silent(product: ProductHarness, name: str) -> bool:
     node = await product.cluster.get(NODE, name)
     assert node is not None
-    return not node_is_ready(node)
+    return not node.is_ready
 
 
 @pytest.mark.needs("kubectl")

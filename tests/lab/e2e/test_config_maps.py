@@ -6,7 +6,8 @@ import pytest
 
 from lab.fixture.shapes import CONFIG_MAP as OPTIONS
 from lab.options import LabOptions
-from replace_etcd.cluster import CONFIG_MAP, POD, Object
+from replace_etcd.cluster import CONFIG_MAP, POD
+from replace_etcd.kubernetes.objects import Object
 from replace_etcd.kubernetes.shapes.config_maps import names_in
 from replace_etcd.models.result import Outcome
 from tests.support.product import NAMESPACE, ProductHarness, as_before, nothing_lost, product_in_lab, replaced
@@ -26,7 +27,7 @@ async def config_maps(product: ProductHarness) -> dict[str, Object]:
 async def started_with(product: ProductHarness) -> set[str]:
     """The ConfigMaps that etcd's pods name."""
     pods = [await product.cluster.get(POD, f"kube-etcd-{ordinal}", NAMESPACE) for ordinal in range(3)]
-    return {name for pod in pods if pod for name in names_in(pod["spec"], "kube-etcd")}
+    return {name for pod in pods if pod for name in names_in(pod, "kube-etcd")}
 
 
 @pytest.mark.tier("all")

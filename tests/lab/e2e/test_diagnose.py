@@ -16,6 +16,7 @@ from lab.options import LabOptions
 from replace_etcd.diagnosis.changes import Change
 from replace_etcd.diagnosis.repairs import way_to_change, way_to_change_by_hand
 from replace_etcd.diagnosis.safe_start import way_to_turn_off
+from replace_etcd.kubernetes.objects import StatefulSet
 from replace_etcd.kubernetes.shapes.template_edits import setting
 from replace_etcd.models.result import ReplacementResult
 from replace_etcd.models.survey import SurveyRequest
@@ -341,7 +342,7 @@ class TestOnOneLab:
             lambda found: way_to_turn_off(found, name),
             more_memory,
         ):
-            found = await own.kube.get("statefulsets", "kube-etcd", own.namespace)
+            found = StatefulSet(await own.kube.get("statefulsets", "kube-etcd", own.namespace))
             await paste(remedy(found).commands, own.kubeconfig, tmp_path, KUBE_EDITOR="true")
         await own.when(lambda etcd: is_healthy(etcd) and etcd["next"])
         assert await own.restarts(but=member.name) == survivors

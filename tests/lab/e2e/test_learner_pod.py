@@ -11,7 +11,7 @@ from lab.options import LabOptions
 from replace_etcd.cluster import POD
 from replace_etcd.errors import Invalid
 from replace_etcd.kubernetes.edits.patches import added
-from replace_etcd.kubernetes.pods.utility_pod import CONTAINER, statuses_of
+from replace_etcd.kubernetes.pods.utility_pod import CONTAINER
 from replace_etcd.kubernetes.pods.wipe import Mode, wipe_command
 from replace_etcd.models.steps import UtilityPodInput
 from tests.support.backends.lab import proxied_lab_backend
@@ -74,8 +74,8 @@ async def test_one_pod_takes_the_snapshot_wipes_and_runs_the_learner(tmp_path):
         handle = await product.start(procedure="in-place")
 
         before = await learner_at(product, removal)
-        assert "running" in statuses_of(before)[CONTAINER]["state"]
-        assert "waiting" in statuses_of(before)[ETCD]["state"]
+        assert before.container(CONTAINER).is_running
+        assert before.container(ETCD).is_waiting
         removal.release()
 
         after = await learner_at(product, promotion)
@@ -96,7 +96,7 @@ async def stale_wipe(product, handle):
 
     async def has_restarted():
         pod = await product.cluster.get(POD, LEARNER, NAMESPACE)
-        return "running" in statuses_of(pod)[CONTAINER]["state"]
+        return pod.container(CONTAINER).is_running
 
     await until(has_restarted)
     return (await product.cluster.execute(NAMESPACE, LEARNER, CONTAINER, command, seconds=30)).exit_code
@@ -119,7 +119,7 @@ async def test_a_missing_image_rolls_back_and_a_refused_second_container_becomes
 
         async def crashes_again():
             pod = await product.cluster.get(POD, FAILED, NAMESPACE)
-            return pod and statuses_of(pod).get(ETCD, {}).get("restartCount")
+            return pod and pod.container(ETCD).restarts
 
         await until(crashes_again)
         removal = Held()

@@ -9,7 +9,6 @@ from lab.binaries import etcd_assets
 from lab.options import LabOptions
 from replace_etcd.cli.exits import Exit
 from replace_etcd.cluster import POD, STATEFUL_SET
-from replace_etcd.etcd.survivors import container_runs
 from replace_etcd.kubernetes.edits.patches import added
 from replace_etcd.models.result import ReplacementResult
 from replace_etcd.temporal.any_id import describe
@@ -117,7 +116,7 @@ async def start_alone(product, pod):
         if found and found["spec"]["containers"][0]["args"] != alone:
             await cluster.delete(POD, pod, NAMESPACE, uid=found["metadata"]["uid"], grace=1)
             return False
-        return found and container_runs(found, "kube-etcd")
+        return found and found.container("kube-etcd").is_running
 
     await until(has_them)
     await product.lab.destroy(pod, "wipe")

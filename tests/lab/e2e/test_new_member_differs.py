@@ -5,10 +5,10 @@ import asyncio
 import pytest
 
 from replace_etcd.cluster import POD
-from replace_etcd.kubernetes.shapes.pod_template import is_ready
 from replace_etcd.models.phase import Phase
 from tests.support.backends.lab import newer_etcd
 from tests.support.faults.proxy import Held, Rule, on
+from tests.support.kubernetes.readiness import is_ready
 from tests.support.lab.kubectl import Kubectl, KubectlError
 from tests.support.product import FAILED, NAMESPACE, WITHIN, product_behind_proxy, replaced, until
 from tests.support.recoveries.recovery import change_value

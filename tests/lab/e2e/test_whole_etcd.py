@@ -11,10 +11,9 @@ from lab.options import LabOptions
 from replace_etcd.cluster import CONFIG_MAP, POD, STATEFUL_SET
 from replace_etcd.cluster import NAMESPACE as NAMESPACES
 from replace_etcd.kubernetes.edits.held_pod import FINALIZER, has_finalizer
-from replace_etcd.kubernetes.edits.stateful_set import revision_of
-from replace_etcd.kubernetes.shapes.pod_template import is_ready
 from tests.support.clients.local_mode import hold, person
 from tests.support.faults.proxy import Held, Rule, answers, on
+from tests.support.kubernetes.readiness import is_ready
 from tests.support.lab.kubectl import Kubectl
 from tests.support.product import FAILED, NAMESPACE, SETTINGS, product_behind_proxy, until
 from tests.support.remedies.diagnosing import diagnosed_when
@@ -52,7 +51,7 @@ async def comes_back_after_deletion(product, kubectl):
 
     new = await until(successor)
     assert has_finalizer(await product.cluster.get(POD, FAILED, NAMESPACE))
-    assert revision_of(new) == revision_of(old)
+    assert new.revision == old.revision
     (owner,) = new["metadata"]["ownerReferences"]
     assert owner["uid"] == (await product.stateful_set())["metadata"]["uid"]
     return new

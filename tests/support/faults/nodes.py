@@ -27,6 +27,7 @@ from lab.history import restart_count
 from lab.judge import Sighting
 from lab.kube_client import ApiError, Json, KubeClient
 from replace_etcd.etcd.client import END, in_one_command
+from replace_etcd.kubernetes.objects import Pod
 from replace_etcd.kubernetes.pods import gate
 from replace_etcd.kubernetes.pods.gated_pod import END_UTILITY_CONTAINER
 from replace_etcd.kubernetes.pods.utility_pod import CONTAINER as UTILITY_CONTAINER
@@ -478,7 +479,7 @@ class Nodes(Generic[C]):
 
     async def _run_in_utility_container(self, cluster: C, running: Running, command: list[str]) -> Answer:
         if command[-1] == END_UTILITY_CONTAINER:
-            running.restarts += gate.is_closed(running.pod)
+            running.restarts += gate.is_closed(Pod(running.pod))
             await self._report(cluster.namespace, running)
             return Answer()
         if command[0] == "etcdctl":
@@ -509,7 +510,7 @@ class Nodes(Generic[C]):
         scratch = self._root / "pods" / running.uid
         (scratch / ".utility").mkdir(parents=True, exist_ok=True)
         volume = cluster.disks.path(FAILED)
-        if is_of_volume_trial(running.pod):
+        if is_of_volume_trial(Pod(running.pod)):
             volume = scratch / "new-volume"
             volume.mkdir(exist_ok=True)
         places = {
@@ -531,7 +532,7 @@ class Nodes(Generic[C]):
 
 def _member_of(pod: Json) -> str:
     name = str(pod["metadata"]["name"])
-    return name if gate.is_closed(pod) else name.removesuffix(LEARNER)
+    return name if gate.is_closed(Pod(pod)) else name.removesuffix(LEARNER)
 
 
 def _pod_status(running: Running, *, ready: bool) -> Json:
@@ -548,7 +549,7 @@ def _pod_status(running: Running, *, ready: bool) -> Json:
             "message": f"missing value for {gate.GATE_VARIABLE}",
         }
     }
-    is_closed = gate.is_closed(running.pod)
+    is_closed = gate.is_closed(Pod(running.pod))
     if is_closed and running.restarts:
         last = {"lastState": {"terminated": {"exitCode": 0}}}
     return {

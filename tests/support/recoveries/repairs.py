@@ -3,8 +3,8 @@
 import shlex
 
 from lab.fixture.names import CONTAINER, NAMESPACE, REPLICAS, STATEFUL_SET
-from replace_etcd.etcd.survivors import container_runs
 from replace_etcd.kubernetes.edits.halted_rollout import FORMER
+from replace_etcd.kubernetes.objects import Pod
 from tests.support.product import until
 from tests.support.recoveries.recovery import read
 from tests.support.remedies.diagnosing import ETCDCTL
@@ -93,7 +93,7 @@ class Troubles:
             name
             for name, pod in pods.items()
             if name.removesuffix("-learner") in REPLICAS
-            and container_runs(pod, CONTAINER)
+            and Pod(pod).container(CONTAINER).is_running
             and "deletionTimestamp" not in pod["metadata"]
         ]
 

@@ -9,8 +9,8 @@ from replace_etcd.cluster import STATEFUL_SET
 from replace_etcd.errors import ReplacementError
 from replace_etcd.etcd.command_results import PASSWORD_REJECTED
 from replace_etcd.etcd.etcdctl import LOG_IN
-from replace_etcd.etcd.survivors import container_runs
 from replace_etcd.kubernetes.edits.patches import added
+from replace_etcd.kubernetes.objects import Pod
 from tests.support.product import NAMESPACE
 from tests.support.recoveries.recovery import workloads, write
 from tests.support.waiting import until
@@ -125,7 +125,7 @@ class ChartWithPassword:
         places = [
             (pod["spec"]["containers"][0]["image"], pod["metadata"]["ownerReferences"][0]["kind"])
             for pod in pods
-            if pod and container_runs(pod, NAME)
+            if pod and Pod(pod).container(NAME).is_running
         ]
         return await workloads(self.product) | {"members": places}
 

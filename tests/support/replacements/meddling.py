@@ -14,11 +14,12 @@ from lab.binaries import default_control_plane, etcd_assets
 from lab.fixture.shapes import CONFIG_MAP as OPTIONS
 from lab.models import LabReport
 from lab.options import LabOptions
-from replace_etcd.cluster import CONFIG_MAP, NODE, PDB, POD, STATEFUL_SET, Object, Patch
+from replace_etcd.cluster import CONFIG_MAP, NODE, PDB, POD, STATEFUL_SET, Patch
+from replace_etcd.kubernetes.objects import Object
 from replace_etcd.kubernetes.shapes.config_maps import names_in
-from replace_etcd.kubernetes.shapes.pod_template import is_ready
 from replace_etcd.models.record import Record
 from replace_etcd.models.result import Progress, ReplacementResult
+from tests.support.kubernetes.readiness import is_ready
 from tests.support.product import NAMESPACE, ProductHarness, replaced
 from tests.support.replacements.afterwards import BLOCKING
 from tests.support.waiting import until
@@ -166,7 +167,7 @@ async def nothing_left(product: ProductHarness) -> None:
         ours = [k for k in node["metadata"].get("annotations") or {} if k.startswith("replace-etcd/")]
         assert not ours, node["metadata"]["name"]
     for pod in await product.cluster.find(POD, NAMESPACE, labels="app=kube-etcd"):
-        config_maps = names_in(pod["spec"], pod["spec"]["containers"][0]["name"])
+        config_maps = names_in(pod, pod.container_names[0])
         assert config_maps == [OPTIONS] or flag_in(pod) == "new", pod["metadata"]["name"]
 
 

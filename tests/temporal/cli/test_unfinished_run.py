@@ -4,6 +4,7 @@ import shlex
 
 import pytest
 
+from replace_etcd.kubernetes.objects import StatefulSet
 from replace_etcd.models.phase import Phase
 from replace_etcd.models.request import ReplacementRequest
 from replace_etcd.survey.unfinished import way_to_finish
@@ -22,7 +23,9 @@ async def test_printed_command_shows_the_hold(client, terminal, script, user_clu
     async with working(client, script):
         run = await replacements.start(client, ReplacementRequest(user_cluster=user_cluster), script.queue)
         await asked(run)
-        stateful_set = {"metadata": {"namespace": user_cluster, "name": "kube-etcd"}, "spec": {"replicas": 3}}
+        stateful_set = StatefulSet(
+            {"metadata": {"namespace": user_cluster, "name": "kube-etcd"}, "spec": {"replicas": 3}}
+        )
         (command,) = way_to_finish(stateful_set, [record(phase=Phase.HELD, workflow_id=run.id)]).commands
         shown = await terminal(*shlex.split(command)[1:])
         await run.terminate()

@@ -4,7 +4,7 @@ import asyncio
 import re
 
 from lab.fixture.names import CONTAINER, NAMESPACE, REPLICAS, SERVICE, STATEFUL_SET, claim_of
-from replace_etcd.etcd.survivors import container_runs
+from replace_etcd.kubernetes.objects import Pod
 from replace_etcd.models.record import Record
 from tests.lab.matrix.recovery.judge import SURVIVOR, Observed
 from tests.support.product import until
@@ -92,7 +92,7 @@ class LabCluster:
             found = {each["metadata"]["name"]: each for each in await self._kube.list("pods", NAMESPACE)}
             are_new = all(each["metadata"]["uid"] not in old for each in found.values())
             return are_new and all(
-                pod in found and container_runs(found[pod], CONTAINER) for pod in returning
+                pod in found and Pod(found[pod]).container(CONTAINER).is_running for pod in returning
             )
 
         await until(is_observed)
@@ -128,7 +128,9 @@ class LabCluster:
             for pod in await self._kube.list("pods", NAMESPACE)
             if pod["metadata"]["name"] in REPLICAS and "deletionTimestamp" not in pod["metadata"]
         ]
-        running = frozenset(pod["metadata"]["name"] for pod in pods if container_runs(pod, CONTAINER))
+        running = frozenset(
+            pod["metadata"]["name"] for pod in pods if Pod(pod).container(CONTAINER).is_running
+        )
         asked = sorted(running) if len(running) > 1 else []
         found = await asyncio.gather(*(read(self._product, pod) for pod in asked))
         answers = {pod: answer for pod, answer in zip(asked, found, strict=True) if answer}
