@@ -134,7 +134,7 @@ def missing_budget(name: str) -> Failure:
 
 def strict_spec(selector: LabelSelector | None) -> Object:
     """Return the spec of a PDB that forbids all evictions."""
-    return {"selector": None if selector is None else selector.json, "maxUnavailable": 0}
+    return ({} if selector is None else {"selector": selector.json}) | {"maxUnavailable": 0}
 
 
 def is_temporary(budget: DisruptionBudget) -> bool:
