@@ -329,11 +329,18 @@ def _match(table: Iterable[Message], entries: Sequence[_Entry], *, fatal: bool) 
 
 
 def _entries_starting_with(entries: Iterable[_Entry], phrases: Sequence[str]) -> list[_Entry]:
-    return [entry for entry in entries if entry.level and _starts_with(entry, phrases)]
+    pattern = _any_of(*phrases)
+    return [entry for entry in entries if entry.level and pattern.match(entry.message)]
 
 
 def _starts_with(entry: _Entry, phrases: Sequence[str]) -> bool:
-    return any(_pattern(phrase).match(entry.message) for phrase in phrases)
+    return bool(_any_of(*phrases).match(entry.message))
+
+
+@cache
+def _any_of(*phrases: str) -> re.Pattern[str]:
+    """Without a phrase, the pattern matches nothing."""
+    return re.compile("|".join(_pattern(phrase).pattern for phrase in phrases) or "(?!)")
 
 
 @cache
