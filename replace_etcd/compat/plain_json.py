@@ -75,8 +75,13 @@ def _as_annotated(value: Any, annotation: Any) -> Any:
     if type(value) is dict and annotation.__module__.startswith(VIEWS):
         return annotation(value)
     is_cluster = getattr(annotation, "__name__", "") == "AdminCluster" and value is not None
-    is_ours = type(value).__module__.startswith("replace_etcd.")
-    return ClusterWithViews(value) if is_cluster and not is_ours else value
+    return ClusterWithViews(value) if is_cluster and not _returns_views(value) else value
+
+
+def _returns_views(cluster: Any) -> bool:
+    """Whether the client is ours, or of a subclass. The Protocol itself implements nothing."""
+    modules = {base.__module__ for base in type(cluster).__mro__} - {"replace_etcd.cluster"}
+    return any(module.startswith("replace_etcd.") for module in modules)
 
 
 def accepting_json(function: Function) -> Function:
