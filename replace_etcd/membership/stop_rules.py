@@ -238,5 +238,6 @@ def _is_about_to_stop(facts: StopFacts, name: str) -> bool:
 
 
 def _has_started_within(period: timedelta, facts: StopFacts, name: str) -> bool:
-    started = facts.pods[name].container(facts.target.container).running_since
-    return started is not None and facts.now - started < period
+    """A running container without a start time may have just started."""
+    etcd = facts.pods[name].container(facts.target.container)
+    return etcd.is_running and facts.now - (etcd.running_since or facts.now) < period
