@@ -8,7 +8,7 @@ from replace_etcd.diagnosis.causes.table import incident_of
 from replace_etcd.diagnosis.etcd_start import check_etcd_start
 from replace_etcd.diagnosis.scaled_up import scale_up_of
 from replace_etcd.diagnosis.unfinished import voters_to_hand_over
-from replace_etcd.errors import Forbidden, PreconditionFailed
+from replace_etcd.errors import Forbidden, NotYet, PreconditionFailed
 from replace_etcd.etcd.client import EtcdClient
 from replace_etcd.etcd.etcdctl import (
     LEARNERS_SINCE,
@@ -60,12 +60,14 @@ async def plan_addition(tools: Toolbox, observed: Observation, request: Recovery
     listed = await EtcdClient(tools).members_by(ReachedBy.of(observed), voters[0])
     if not (departed := [*joined, *membership.pods_without_vote(observed, following, listed)]):
         return None
+    if (revision := observed.stateful_set.update_revision) is None:
+        raise NotYet(f"the controller manager has not seen StatefulSet {observed.name} yet")
     return Addition(
         cluster_id=following[voters[0]].cluster_id,
         voters=voters,
         departed=sorted(departed, key=ordinal_of),
         update_strategy=observed.stateful_set.update_strategy.json,
-        revision=observed.stateful_set.update_revision or "",
+        revision=revision,
         command=observed.container.command,
         joined=joined,
         trusts_voters=request.source is not None,
