@@ -17,7 +17,7 @@ from replace_etcd.models.way_out import WayOut
 from replace_etcd.observation.replica import RELEASED_VOLUMES
 from replace_etcd.observation.value import Observation
 
-FIRST_CLAIM_WITHIN = timedelta(minutes=10)
+FIRST_CLAIM_WITHIN = timedelta(minutes=1)
 BY_HAND = "do the following by hand, and then delete the pods"
 
 
@@ -115,7 +115,8 @@ def _renewed_claims(observed: Observation) -> list[str]:
     if all(fact.what != RELEASED_VOLUMES for fact in observed.unread):
         return []
     return [
-        f"claim {claim['metadata']['name']} is younger than its StatefulSet, so an earlier volume may still exist"
+        f"PersistentVolumeClaim {claim['metadata']['name']} is younger than its StatefulSet, so an earlier volume"
+        " may still exist"
         for claim in observed.members[0].claims
         if _created(claim) - _created(observed.stateful_set) > FIRST_CLAIM_WITHIN
     ]

@@ -134,11 +134,11 @@ def test_volumes_decide_if_etcd_has_not_logged(found, verdict, is_empty):
     assert (check.verdict, repair.has_no_data) == (verdict, is_empty)
 
 
-@pytest.mark.parametrize(("day", "verdict"), [("01", "warn"), ("02", "refuse")])
-def test_young_claim_is_a_trace_if_volumes_may_not_be_listed(day, verdict):
+@pytest.mark.parametrize(("minute", "verdict"), [("00", "warn"), ("02", "refuse")])
+def test_young_claim_is_a_trace_if_volumes_may_not_be_listed(minute, verdict):
     observed = replace(new_etcd(), unread=(Unread(RELEASED_VOLUMES, "forbidden"),))
     observed.stateful_set["metadata"]["creationTimestamp"] = "2025-01-01T00:00:00Z"
-    observed.members[0].claims[0]["metadata"]["creationTimestamp"] = f"2025-01-{day}T00:00:01Z"
+    observed.members[0].claims[0]["metadata"]["creationTimestamp"] = f"2025-01-01T00:{minute}:01Z"
     _, (check,) = check_earlier_data(observed, repair_for(new_etcd()), {}, [])
     assert check.verdict == verdict
     assert (RECOVER in assess(observed).next.way_out.commands) == (verdict == "warn")
