@@ -166,6 +166,9 @@ class Learner:
             await lifecycle.delete(self.tools, self.permit, found, grace=grace, seconds=GONE_SECONDS)
 
     async def delete_and_release(self, grace: int = GRACE_SECONDS) -> None:
-        """Let the member's own pod take over. For a member that serves, `membership` has the guarded way."""
+        """Let the member's own pod take over. For a member that serves, `membership` has the guarded way.
+
+        That pod starts on the new member's data, so etcd ignores `--initial-cluster-state=new`.
+        """
         await self.delete(grace)
         await held_pod.release(self.tools, self.permit, self.replica, self.target.user_cluster)

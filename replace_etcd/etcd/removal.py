@@ -1,6 +1,7 @@
 """Determines the outcome of a `member remove`, which etcd may apply seconds after the command timed out, or never.
 
 The outcome is decided only by a member list on which all survivors agree, never by an exit code or an error message.
+etcd does not prevent the removal of a healthy member, so a member is identified by its ID.
 """
 
 import asyncio

@@ -2,8 +2,8 @@
 
 User input (`Input`) rejects unknown fields, so that a misspelt field is not silently ignored. Step inputs and results
 (`Message`) ignore unknown fields, so that workers of different releases can read each other's data (docs/contract.md,
-Names); `shown.py` also accepts their unknown values, for display. A model is built at its first use, because a command
-needs only a few of them.
+Mixed releases); `shown.py` also accepts their unknown values, for display. A model is built at its first use, because a
+command needs only a few of them.
 """
 
 import builtins

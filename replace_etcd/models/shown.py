@@ -1,7 +1,8 @@
 """Reads what a newer release has written, for display: a value that this release does not know is kept as it is.
 
 Only data that is shown is read this way. Everything that a worker acts on, such as the input of a step, the result of
-the preflight and the record, rejects an unknown value.
+the preflight and the record, rejects an unknown value. The readers of the first releases reject unknown values, so a
+release adds no value to a field that they read.
 """
 
 from collections.abc import Callable

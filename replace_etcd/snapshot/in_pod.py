@@ -149,7 +149,8 @@ class SnapshotInPod:
     async def begin_early(self) -> None:
         """Begin the snapshot, and offer it to `take_snapshot`. That step reports whatever is in the way.
 
-        Nothing is killed or removed, so a stale attempt cannot harm the snapshot of a later step.
+        Nothing is killed or removed, so a stale attempt cannot harm the snapshot of a later step. The runbook begins
+        its snapshot only after the drain, which may take long.
         """
         with suppress(CommandFailed, SnapshotRefused, ValueError):
             (survivor, db_size), df = await gather(self.choose(), self._shell("df", ROOM_IF_UNUSED, SCRATCH))

@@ -3,7 +3,7 @@
 Each container that mounts the data has one more mount, whose path comes from an annotation. While the Pod lacks that
 annotation, the kubelet pulls the image and resolves the variables, but cannot create the container. So the gate needs
 no shell in etcd's image and no knowledge of its entrypoint, and a mesh's proxy runs meanwhile. One patch opens the
-gate, and passes the member list and the new member's ID.
+gate, and passes the member list and the new member's ID. No container may open the data before the wipe.
 """
 
 from replace_etcd.cluster import Patch

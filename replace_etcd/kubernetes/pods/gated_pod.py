@@ -1,4 +1,8 @@
-"""The manifest of the learner Pod as it starts before the removal, with a utility container and the gate; no I/O."""
+"""The manifest of the learner Pod as it starts before the removal, with a utility container and the gate; no I/O.
+
+A running Pod proves that admission, scheduling, the volume and the images work, and it reserves the member's resources
+on the node.
+"""
 
 import copy
 import posixpath

@@ -1,8 +1,8 @@
 """The manifest of the learner Pod, in which a new member runs until it is a voter; no I/O.
 
-The Pod is the member's own pod under another name. Its hostname, subdomain and labels give it the member's DNS name.
-It is never Ready: a learner passes `/health`, and a PodDisruptionBudget would then let a survivor go. docs/contract.md
-lists every difference from the member's own pod, with its reason.
+The Pod is the member's own pod under another name. Its hostname, subdomain and labels give it the member's DNS name. It
+is never Ready: a learner passes `/health`, and a PodDisruptionBudget would then let a survivor go. docs/contract.md
+lists the differences from the member's own pod.
 """
 
 import copy
@@ -113,7 +113,10 @@ def has_same_template(own: Pod, held: Pod) -> bool:
 
 
 def _with_name_of_member(own: Object, name: str) -> Object:
-    """Return a copy of the spec in which whatever derives from the pod's name derives from the member's name."""
+    """Return a copy of the spec in which whatever derives from the pod's name derives from the member's name.
+
+    The member thus keeps its name and its certificate.
+    """
     spec: Object = json.loads(json.dumps(own).replace(OWN_NAME, MEMBERS_NAME))
     for volume in spec.get("volumes") or []:
         attributes = (volume.get("csi") or {}).get("volumeAttributes") or {}
@@ -126,7 +129,10 @@ def _containers_to_edit(spec: Object) -> list[Object]:
 
 
 def _disarm_probes_and_hooks(spec: Object, index_of_etcd: int) -> None:
-    """A hook may remove the member, and a probe may kill a learner that is still receiving its snapshot."""
+    """A hook may remove the member, and a probe may kill a learner that is still receiving its snapshot.
+
+    The probes are delayed instead of removed, because some policies demand that probes are present.
+    """
     etcd = spec["containers"][index_of_etcd]
     for container in _containers_to_edit(spec):
         container.pop("lifecycle", None)
@@ -140,6 +146,7 @@ def _place_on_node(spec: Object, held: Pod) -> None:
     """Let the scheduler place the Pod on the held pod's node, so that the scheduler also preempts for the Pod.
 
     Before Kubernetes 1.27 a held pod does not end. The scheduler then keeps its room for it, and lets it repel the Pod.
+    The volume was checked for that node.
     """
     spec.pop("schedulingGates", None)
     node = held.node_name
