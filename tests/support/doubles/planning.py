@@ -5,6 +5,7 @@ from datetime import UTC, datetime
 
 from replace_etcd.cluster import CommandResult
 from replace_etcd.errors import Conflict, NotYet
+from replace_etcd.kubernetes.objects import Claim, Node, PersistentVolume
 from replace_etcd.kubernetes.pods.new_pod import new_pod
 from replace_etcd.kubernetes.shapes.etcdctl_access import documented_access
 from replace_etcd.kubernetes.shapes.pod_template import nothing_to_edit
@@ -115,22 +116,31 @@ def planning(**container):
         each.pod: status_of(each.member_id, 1, 1).model_copy(update={"version": "3.6.4"})
         for each in survivors
     }
-    claim = {
-        "metadata": {"name": "disk-kube-etcd-1", "uid": "claim"},
-        "spec": {"volumeName": "pv", "accessModes": []},
-    }
-    around = Surroundings(
-        pods=[*pods.values()], volumes={"pv": {"metadata": {"name": "pv"}, "spec": {}}}, now=datetime.now(UTC)
+    claim = Claim(
+        {
+            "metadata": {"name": "disk-kube-etcd-1", "uid": "claim"},
+            "spec": {"volumeName": "pv", "accessModes": []},
+        }
     )
-    node = ReplicaNode({"metadata": {"name": "node-1", "uid": "node"}, "spec": {}, "status": READY})
+    around = Surroundings(
+        pods=[*pods.values()],
+        volumes={"pv": PersistentVolume({"metadata": {"name": "pv"}, "spec": {}})},
+        now=datetime.now(UTC),
+    )
+    node = ReplicaNode(Node({"metadata": {"name": "node-1", "uid": "node"}, "spec": {}, "status": READY}))
     return Situation(
         manifest,
-        PlannedRunbook(flag=nothing_to_edit(manifest.pod_spec, "etcd")),
+        PlannedRunbook(flag=nothing_to_edit(found.template, "etcd")),
         members_of(manifest, listed, statuses),
         Failure(NAMES[1], listed[1], survivors),
         Resumption(),
         Site(around, Volume("db", claim=claim), CertificateMounts(), node),
     )
+
+
+def pod_spec_of(manifest):
+    """Return the JSON of the pod template's spec, for a test to edit."""
+    return manifest.stateful_set["spec"]["template"]["spec"]
 
 
 def bitnami(cluster_state, **container):

@@ -3,6 +3,7 @@
 import pytest
 
 from replace_etcd.cluster import Object
+from replace_etcd.kubernetes.objects import Pod, PodTemplate, StatefulSet
 from replace_etcd.kubernetes.shapes.config_maps import ConfigMaps, as_started, names_in, options_of
 from replace_etcd.kubernetes.shapes.flag_in_config_map import (
     COPY_OF,
@@ -30,16 +31,18 @@ peer-transport-security: {cert-file: /certs/peer.crt}
 """
 
 
-def spec(**container: object) -> Object:
+def spec(**container: object) -> PodTemplate:
     """A pod template whose sidecar comes first."""
-    return {"containers": [{"name": "proxy"}, {"name": "etcd", "command": ["etcd"], **container}]}
+    return PodTemplate(
+        {"spec": {"containers": [{"name": "proxy"}, {"name": "etcd", "command": ["etcd"], **container}]}}
+    )
 
 
-def with_file(path: str = "/etc/etcd/$(POD_NAME).yaml", **mount: object) -> Object:
+def with_file(path: str = "/etc/etcd/$(POD_NAME).yaml", **mount: object) -> PodTemplate:
     mounts = [{"name": "config", "mountPath": "/etc/etcd", **mount}]
     field = {"name": "POD_NAME", "valueFrom": {"fieldRef": {"fieldPath": "metadata.name"}}}
     container = {"args": ["--name=ignored", f"--config-file={path}"], "volumeMounts": mounts, "env": [field]}
-    return {**spec(**container), "volumes": [{"name": "config", "configMap": {"name": "files"}}]}
+    return spec(**container).with_spec({"volumes": [{"name": "config", "configMap": {"name": "files"}}]})
 
 
 def maps(**found: dict[str, str]) -> ConfigMaps:
@@ -107,7 +110,7 @@ BASE = "/spec/template/spec/containers/1"
     ],
 )
 def test_the_flag_is_found_where_etcd_takes_it_from(
-    template: Object, config_maps: ConfigMaps, place: FlagPlace
+    template: PodTemplate, config_maps: ConfigMaps, place: FlagPlace
 ) -> None:
     assert find_flag_anywhere(template, "etcd", config_maps, COPY) == place
 
@@ -144,7 +147,7 @@ def test_the_flag_is_found_where_etcd_takes_it_from(
     ],
 )
 def test_a_flag_that_a_copy_would_not_change_is_refused(
-    template: Object, config_maps: ConfigMaps, kind: type[NotFound], said: str
+    template: PodTemplate, config_maps: ConfigMaps, kind: type[NotFound], said: str
 ) -> None:
     with pytest.raises(NotFound, match=said) as caught:
         find_flag_anywhere(template, "etcd", config_maps, COPY)
@@ -165,7 +168,7 @@ def test_the_copy_differs_in_the_flag_alone() -> None:
 
 def test_with_a_config_file_etcd_ignores_everything_else() -> None:
     config_maps = maps(files={"kube-etcd-0.yaml": FILE})
-    (_, container) = as_started(with_file(), "etcd", config_maps)["containers"]
+    (_, container) = as_started(with_file(), "etcd", config_maps).containers
     assert expand(option(container, "name") or "", container, "kube-etcd-2", "") == "kube-etcd-2"
     assert option(container, "cert-file") == "/certs/etcd.crt"
     assert option(container, "client-cert-auth") == "true"
@@ -176,9 +179,9 @@ def test_with_a_config_file_etcd_ignores_everything_else() -> None:
 
 def test_a_pod_spec_shows_whether_it_uses_the_original_or_the_copy() -> None:
     flag = FlagPlace(pointer="#kube-etcd-0.yaml", original="files", existing=COPY)
-    pod = {"spec": with_file()}
+    pod = Pod(with_file())
     pod["spec"]["volumes"].insert(0, {"name": "data", "persistentVolumeClaim": {"claimName": "data"}})
-    assert names_in(pod["spec"], "etcd") == ["files"]
+    assert names_in(pod, "etcd") == ["files"]
     assert flag_in_config_map_of(pod, "etcd", flag) == "files"
     pod["spec"]["volumes"][1]["configMap"]["name"] = COPY
     assert flag_in_config_map_of(pod, "etcd", flag) == COPY
@@ -190,7 +193,7 @@ def test_without_the_record_the_original_flag_is_read_from_the_copy() -> None:
     config_maps.found[COPY]["metadata"]["annotations"] = {COPY_OF: "options"}
     flag = find_flag_anywhere(spec(envFrom=[of(COPY)]), "etcd", config_maps, COPY)
     assert flag.original == COPY
-    manifest = Manifest({}, "etcd", config_maps)
+    manifest = Manifest(StatefulSet(), "etcd", config_maps)
     procedure = PlannedRunbook(flag=flag)
     assert procedure.original_flag(manifest, Unfinished(), []) == flag.model_copy(
         update={"original": "options"}

@@ -7,19 +7,19 @@ import pytest
 from hypothesis import given
 from hypothesis import strategies as st
 
-from replace_etcd.cluster import Object
 from replace_etcd.errors import PreconditionFailed
 from replace_etcd.kubernetes.edits.cordon import cordon, uncordon
+from replace_etcd.kubernetes.objects import Node
 
 
-def node(unschedulable: bool = False) -> Object:
+def node(unschedulable: bool = False) -> Node:
     spec: dict[str, Any] = {"unschedulable": True} if unschedulable else {}
-    return {"metadata": {"name": "node-1", "annotations": {"theirs": "x"}}, "spec": spec}
+    return Node({"metadata": {"name": "node-1", "annotations": {"theirs": "x"}}, "spec": spec})
 
 
-def apply(subject: Object, change: Any, holder: str) -> Object:
-    patched: Object = jsonpatch.apply_patch(subject, change(subject, f"replace-etcd/cordon.{holder}")[0])
-    return patched
+def apply(subject: Node, change: Any, holder: str) -> Node:
+    patched = jsonpatch.apply_patch(subject, change(subject, f"replace-etcd/cordon.{holder}")[0])
+    return Node(patched)
 
 
 @given(st.permutations(["a", "b", "c"]))

@@ -5,10 +5,11 @@ from typing import Any
 
 import pytest
 
-from replace_etcd.cluster import Eviction, Object
+from replace_etcd.cluster import Eviction
 from replace_etcd.errors import ClusterError, OutcomeUnknown
 from replace_etcd.kubernetes.edits import drain
 from replace_etcd.kubernetes.edits.drain import MIRROR, Drain, verdict
+from replace_etcd.kubernetes.objects import Pod
 from replace_etcd.models.phase import Phase
 from replace_etcd.models.steps import DrainInput, Fence
 from replace_etcd.record.fence import Attempt
@@ -23,12 +24,14 @@ SCRATCH = [{"name": "scratch", "emptyDir": {}}]
 
 def pod(
     name: str = "web-1", phase: str = "Running", volumes: list[Any] | None = None, **metadata: Any
-) -> Object:
-    return {
-        "metadata": {"name": name, **metadata},
-        "spec": {"volumes": volumes or []},
-        "status": {"phase": phase},
-    }
+) -> Pod:
+    return Pod(
+        {
+            "metadata": {"name": name, **metadata},
+            "spec": {"volumes": volumes or []},
+            "status": {"phase": phase},
+        }
+    )
 
 
 @pytest.mark.parametrize(
@@ -45,7 +48,7 @@ def pod(
         (pod(name="kube-etcd-2", ownerReferences=MANAGED), False, "--drain replica"),
     ],
 )
-def test_pods_are_filtered_as_by_kubectl_drain(subject: Object, evict: bool, forbidden: str) -> None:
+def test_pods_are_filtered_as_by_kubectl_drain(subject: Pod, evict: bool, forbidden: str) -> None:
     answer = verdict(subject, delete_emptydir_data=False, force=False, etcd_name="kube-etcd")
     assert answer[0] is evict
     assert (forbidden in str(answer[2])) if forbidden else (answer[2] is None)
@@ -66,11 +69,12 @@ class FakeNode:
 
     def __init__(self, *names: str) -> None:
         self._pods = [
-            pod(name, namespace="tenant", uid=name, ownerReferences=MANAGED) | {"spec": {}} for name in names
+            pod(name, namespace="tenant", uid=name, ownerReferences=MANAGED).with_fields({"spec": {}})
+            for name in names
         ]
         self.asked: list[str] = []
 
-    async def find(self, *_: object, **__: object) -> list[Object]:
+    async def find(self, *_: object, **__: object) -> list[Pod]:
         return self._pods
 
     async def evict(self, _: str, name: str, *, uid: str) -> Eviction:

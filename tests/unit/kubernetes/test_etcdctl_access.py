@@ -4,6 +4,7 @@ import pytest
 
 from activities.data_directory import belongs_to_member
 from replace_etcd.etcd.etcdctl import etcdctl
+from replace_etcd.kubernetes.objects import Container, Pod
 from replace_etcd.kubernetes.shapes.certificate_volumes import certificate_volumes, secrets_of
 from replace_etcd.kubernetes.shapes.etcdctl_access import accesses, documented_access
 from replace_etcd.settings import Settings
@@ -16,7 +17,7 @@ VENDORS = "/etcd.local.config/certificates"
 
 def container(*args, variables=None, **fields):
     env = [POD_NAME, *({"name": name, "value": value} for name, value in (variables or {}).items())]
-    return {"name": "etcd", "args": list(args), "env": env, **fields}
+    return Container({"name": "etcd", "args": list(args), "env": env, **fields})
 
 
 def first(found, **settings):
@@ -96,7 +97,7 @@ def test_the_volumes_of_the_files_are_mounted_as_in_the_container():
     access = documented_access(
         Settings(ca_file="/tls/ca/..data/ca.crt", certificate_file="/tls/crt", key_file="/d/key")
     )
-    found = certificate_volumes({"spec": {"volumes": volumes}}, container(volumeMounts=mounts), access)
+    found = certificate_volumes(Pod({"spec": {"volumes": volumes}}), container(volumeMounts=mounts), access)
     assert [each["mount"]["mountPath"] for each in found] == ["/tls/ca", "/tls"]
     assert secrets_of(found) == ["etcd-tls"]
 

@@ -6,6 +6,7 @@ import pytest
 
 from replace_etcd.cluster import Object
 from replace_etcd.kubernetes.edits.field_owners import owners
+from replace_etcd.kubernetes.objects import StatefulSet
 
 ARGS = "/spec/template/spec/containers/0/args/3"
 ENV = "/spec/template/spec/containers/0/env/1/value"
@@ -19,14 +20,16 @@ CONTAINER: dict[str, Any] = {
 }
 
 
-def of(fields: Object, **entry: str) -> Object:
+def of(fields: Object, **entry: str) -> StatefulSet:
     """A StatefulSet with one manager."""
     managed = {"manager": "argocd", "operation": "Apply", "time": "2026-01-01T00:00:00Z", "fieldsV1": fields}
     template = {"spec": {"containers": [CONTAINER]}}
-    return {
-        "metadata": {"managedFields": [{**managed, **entry}]},
-        "spec": {"template": template, "updateStrategy": {"type": "RollingUpdate"}},
-    }
+    return StatefulSet(
+        {
+            "metadata": {"managedFields": [{**managed, **entry}]},
+            "spec": {"template": template, "updateStrategy": {"type": "RollingUpdate"}},
+        }
+    )
 
 
 def in_container(fields: Object) -> Object:
@@ -62,4 +65,4 @@ def test_managers_of_the_status_subresource_are_ignored() -> None:
 
 
 def test_an_object_without_managed_fields_has_no_owners() -> None:
-    assert owners({"metadata": {}, "spec": {"updateStrategy": {}}}, [STRATEGY]) == []
+    assert owners(StatefulSet({"metadata": {}, "spec": {"updateStrategy": {}}}), [STRATEGY]) == []

@@ -37,7 +37,7 @@ def own_pod(resources=None, **spec):
 
 
 def held_pod(own, phase="Failed"):
-    held = copy.deepcopy(own) | {"status": {"phase": phase}}
+    held = copy.deepcopy(own).with_fields({"status": {"phase": phase}})
     held["metadata"]["uid"] = "held"
     held["spec"]["nodeName"] = "node-2"
     return held
@@ -56,7 +56,7 @@ def reported(pod, **states):
     statuses = [
         {"name": name.replace("_", "-"), "state": state, "restartCount": 0} for name, state in states.items()
     ]
-    return pod | {"status": {"containerStatuses": statuses}}
+    return pod.with_fields({"status": {"containerStatuses": statuses}})
 
 
 def test_no_arrangement_needs_more_room_on_the_node_than_the_member():

@@ -4,7 +4,7 @@ from __future__ import annotations
 
 import pytest
 
-from replace_etcd.cluster import Object
+from replace_etcd.kubernetes.objects import Pod, StatefulSet
 from replace_etcd.kubernetes.shapes.config_maps import ConfigMaps
 from replace_etcd.kubernetes.shapes.hosted_etcd import container_name, is_etcd_pod, is_of_runbook, read_etcd
 from replace_etcd.models.discovery import Certificates, DataDirectory, HostedEtcd, JoinMethod
@@ -12,7 +12,7 @@ from tests.support.doubles import stateful_sets
 from tests.support.doubles.stateful_sets import FLAGS, POD_NAME, stateful_set
 
 
-def read(made: Object) -> HostedEtcd:
+def read(made: StatefulSet) -> HostedEtcd:
     etcd = read_etcd(made)
     assert etcd is not None
     return etcd
@@ -53,7 +53,7 @@ def read(made: Object) -> HostedEtcd:
     ],
 )
 def test_product_is_recognised_by_its_unique_signs(
-    made: Object, name: str, join_method: JoinMethod, evidence: list[str]
+    made: StatefulSet, name: str, join_method: JoinMethod, evidence: list[str]
 ) -> None:
     etcd = read(made)
     assert (etcd.recognised_as, etcd.join_method, etcd.evidence) == (name, join_method, evidence)
@@ -117,7 +117,7 @@ def test_stateful_set_without_etcd_has_no_description() -> None:
         (stateful_sets.BITNAMI, ""),
     ],
 )
-def test_description_says_why_a_member_cannot_be_replaced(made: Object, why_not: str) -> None:
+def test_description_says_why_a_member_cannot_be_replaced(made: StatefulSet, why_not: str) -> None:
     found = read(made).why_not
     assert why_not in found
     assert bool(found) == bool(why_not)
@@ -160,7 +160,7 @@ def test_without_a_claim_there_is_nothing_to_wipe() -> None:
     ],
 )
 def test_runbook_applies_to_the_vendors_etcd_or_an_unknown_etcd_with_the_configured_name(
-    made: Object, usual_name: str, expected: bool
+    made: StatefulSet, usual_name: str, expected: bool
 ) -> None:
     assert is_of_runbook(made, usual_name) is expected
 
@@ -171,11 +171,11 @@ def test_etcd_container_is_found_without_the_initial_cluster_state_flag() -> Non
 
 
 def test_etcd_pod_is_recognised_by_its_name_or_its_containers() -> None:
-    def pod(name: str, owner: str) -> Object:
+    def pod(name: str, owner: str) -> Pod:
         owners = [{"kind": owner, "controller": True}]
         spec = stateful_sets.KAMAJI["spec"]["template"]["spec"]
-        return {"metadata": {"name": name, "ownerReferences": owners}, "spec": spec}
+        return Pod({"metadata": {"name": name, "ownerReferences": owners}, "spec": spec})
 
-    assert is_etcd_pod({"metadata": {"name": "kube-etcd-1"}, "spec": {}}, "kube-etcd")
+    assert is_etcd_pod(Pod({"metadata": {"name": "kube-etcd-1"}, "spec": {}}), "kube-etcd")
     assert is_etcd_pod(pod("kamaji-etcd-1", "StatefulSet"), "kube-etcd")
     assert not is_etcd_pod(pod("etcd-of-the-node", "Node"), "kube-etcd")

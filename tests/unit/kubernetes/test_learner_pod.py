@@ -4,6 +4,7 @@ import subprocess
 
 import pytest
 
+from replace_etcd.kubernetes.objects import Pod, Resource
 from replace_etcd.kubernetes.pods.learner_pod import learner_pod
 from replace_etcd.kubernetes.pods.new_pod import new_pod
 from replace_etcd.kubernetes.pods.utility_image import pod_labels
@@ -13,7 +14,7 @@ from tests.support.doubles.stateful_sets import stateful_set
 from tests.support.scripted.script import TARGET, VOTERS
 
 LISTED = ",".join(f"{each.name}={each.peer_urls[0]}" for each in VOTERS)
-HELD = {"metadata": {"name": "kube-etcd-1", "uid": "held"}, "spec": {"nodeName": "node-2"}}
+HELD = Pod({"metadata": {"name": "kube-etcd-1", "uid": "held"}, "spec": {"nodeName": "node-2"}})
 STATE = "ETCD_INITIAL_CLUSTER_STATE"
 
 
@@ -79,6 +80,8 @@ def test_labels_without_a_value_are_refused():
 def test_a_selecting_label_keeps_its_value_only_for_a_network_policy():
     made = stateful_set()
     made["spec"]["template"]["metadata"] = {"labels": {"app": "kube-etcd", "team": "shop"}}
-    policy = {"spec": {"ingress": [{"from": [{"podSelector": {"matchLabels": {"app": "kube-etcd"}}}]}]}}
+    policy = Resource(
+        {"spec": {"ingress": [{"from": [{"podSelector": {"matchLabels": {"app": "kube-etcd"}}}]}]}}
+    )
     assert pod_labels(made, []) == {"app": "replace-etcd", "team": "shop"}
     assert pod_labels(made, [policy]) == {"app": "kube-etcd", "team": "shop"}

@@ -4,6 +4,7 @@ from decimal import Decimal
 
 import pytest
 
+from replace_etcd.kubernetes.objects import Node, Pod
 from replace_etcd.kubernetes.placement.node_fit import obstacles_in_cluster, obstacles_on
 from replace_etcd.kubernetes.placement.resources import demands, fits_quota_without, quantity
 
@@ -11,11 +12,13 @@ HOST, ZONE, REQUIRED = "kubernetes.io/hostname", "zone", "requiredDuringScheduli
 
 
 def node(name, zone, *, taints=(), conditions=()):
-    return {
-        "metadata": {"name": name, "labels": {HOST: name, ZONE: zone}},
-        "spec": {"taints": list(taints)},
-        "status": {"allocatable": {"cpu": "2", "memory": "1Gi"}, "conditions": list(conditions)},
-    }
+    return Node(
+        {
+            "metadata": {"name": name, "labels": {HOST: name, ZONE: zone}},
+            "spec": {"taints": list(taints)},
+            "status": {"allocatable": {"cpu": "2", "memory": "1Gi"}, "conditions": list(conditions)},
+        }
+    )
 
 
 NODES = [node("a", "east"), node("b", "east"), node("c", "west")]
@@ -23,7 +26,7 @@ NODES = [node("a", "east"), node("b", "east"), node("c", "west")]
 
 def pod(name="etcd-1", *, app="etcd", on=None, namespace="tenant", container=None, **spec):
     metadata = {"name": name, "namespace": namespace, "labels": {"app": app}}
-    return {"metadata": metadata, "spec": {"nodeName": on, "containers": [container or {}], **spec}}
+    return Pod({"metadata": metadata, "spec": {"nodeName": on, "containers": [container or {}], **spec}})
 
 
 def cpu(amount, **fields):
@@ -98,7 +101,10 @@ def test_an_obstacle_is_named(subject, other, words):
     [
         (pod(container=cpu(1)), pod("x", on="a", container=cpu(1))),
         (pod(container=cpu(2)), pod("x", on="b", container=cpu(1))),
-        (pod(container=cpu(2)), pod("x", on="a", container=cpu(1)) | {"status": {"phase": "Succeeded"}}),
+        (
+            pod(container=cpu(2)),
+            pod("x", on="a", container=cpu(1)).with_fields({"status": {"phase": "Succeeded"}}),
+        ),
         (pod(container=cpu(2), priority=10), pod("x", on="a", container=cpu(1))),
         (pod(container=port(hostPort=2379, protocol="UDP")), ON_PORT),
         (pod(container=port(hostPort=2379, hostIP="10.0.0.2")), ON_PORT),

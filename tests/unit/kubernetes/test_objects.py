@@ -38,6 +38,9 @@ def type_at(model, path):
     for key in path:
         if model == "object":
             break
+        if model.startswith("Dict["):
+            model = model.removeprefix("Dict[str, ").removesuffix("]")
+            continue
         official = getattr(client, model)
         types = {official.attribute_map[name]: kind for name, kind in official.openapi_types.items()}
         if (model := types.get(key)) is None:

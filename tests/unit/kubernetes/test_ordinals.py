@@ -3,6 +3,7 @@
 import copy
 from dataclasses import replace
 
+from replace_etcd.kubernetes.objects import StatefulSet
 from replace_etcd.kubernetes.pods.member_pods import MISSING
 from replace_etcd.kubernetes.shapes.hosted_etcd import read_etcd
 from replace_etcd.survey.conclusions import unfinished_rollout
@@ -23,6 +24,6 @@ def test_peer_urls_are_taken_from_the_first_pod() -> None:
 def test_survey_knows_which_pods_a_partition_holds() -> None:
     spec = {"ordinals": {"start": 5}, "updateStrategy": {"rollingUpdate": {"partition": 2}}}
     pods = {f"db-{number}": replace(MISSING, ready=True, revision="old") for number in (5, 6, 7)}
-    assert unfinished_rollout({"spec": spec, "status": {"updateRevision": "new"}}, pods).endswith(
-        "since db-7 started"
-    )
+    assert unfinished_rollout(
+        StatefulSet({"spec": spec, "status": {"updateRevision": "new"}}), pods
+    ).endswith("since db-7 started")

@@ -6,6 +6,7 @@ import pytest
 
 from replace_etcd.cluster import Object
 from replace_etcd.etcd.etcdctl import etcdctl
+from replace_etcd.kubernetes.objects import Container
 from replace_etcd.kubernetes.shapes.etcdctl_access import accesses
 from replace_etcd.kubernetes.shapes.hosted_etcd import read_etcd
 from replace_etcd.kubernetes.shapes.known_shapes import client_secret
@@ -35,7 +36,7 @@ def test_variables_from_annotations_and_labels_are_resolved() -> None:
 @pytest.mark.parametrize("flag", ['"--data-dir=/data"', "'--data-dir' '/data'", '--data-dir="/data"'])
 def test_quoted_flags_of_a_shell_command_are_read(flag: str) -> None:
     """Pachyderm quotes every word."""
-    assert option({"command": ["sh", "-c", f'"etcd" {flag} "--name=a"']}, "data-dir") == "/data"
+    assert option(Container({"command": ["sh", "-c", f'"etcd" {flag} "--name=a"']}), "data-dir") == "/data"
 
 
 @pytest.mark.parametrize(
@@ -50,7 +51,7 @@ def test_quoted_flags_of_a_shell_command_are_read(flag: str) -> None:
 )
 def test_only_a_certificate_that_etcd_signs_itself_is_not_verified(container: Object, skips: bool) -> None:
     """groundhog2k's chart has this as `autoTls`."""
-    started = {"command": ["etcd", "--listen-client-urls=https://0.0.0.0:2379"], **container}
+    started = Container({"command": ["etcd", "--listen-client-urls=https://0.0.0.0:2379"], **container})
     access, *_ = accesses(started, Settings(), "space")
     command = etcdctl([], access, endpoint=access.endpoint, seconds=5)
     assert ("--insecure-skip-tls-verify=true" in command) is skips
@@ -71,7 +72,7 @@ def test_kamaji_with_cert_manager_has_another_name_for_root_s_secret(
     made = copy.deepcopy(KAMAJI)
     made["metadata"]["name"], spec = name, made["spec"]["template"]["spec"]
     spec["volumes"] = [{"name": "certs", **volume}]
-    assert client_secret(made, spec["containers"][0]) == secret
+    assert client_secret(made, made.template.containers[0]) == secret
 
 
 @pytest.mark.parametrize(
@@ -83,4 +84,4 @@ def test_kamaji_with_cert_manager_has_another_name_for_root_s_secret(
     ],
 )
 def test_the_last_of_a_repeated_option_counts(container):
-    assert option(container, "quota-backend-bytes") == "2"
+    assert option(Container(container), "quota-backend-bytes") == "2"

@@ -4,6 +4,7 @@ from datetime import UTC, datetime
 
 import pytest
 
+from replace_etcd.kubernetes.objects import ConfigMap, Container, Pod, PodTemplate
 from replace_etcd.kubernetes.pods.client_pod import client_pod
 from replace_etcd.kubernetes.pods.lifecycle import obstacle_of
 from replace_etcd.kubernetes.pods.trial_pod import trial_pod
@@ -23,7 +24,7 @@ TAKEN = {
 }
 OF_TEMPLATE = TARGET.model_copy(
     update={
-        "pod_fields": pod_fields({**TAKEN, "subdomain": "etcd"}),
+        "pod_fields": pod_fields(PodTemplate({"spec": {**TAKEN, "subdomain": "etcd"}})),
         "security_contexts": {"pod": {"runAsNonRoot": True}, "container": {"readOnlyRootFilesystem": True}},
         "image_user": 1001,
         "resources": {"requests": {"cpu": "0"}},
@@ -37,7 +38,7 @@ OF_TEMPLATE = TARGET.model_copy(
     [
         utility_pod(OF_TEMPLATE, Settings(), "run", 1),
         trial_pod(OF_TEMPLATE, Settings()),
-        client_pod(OF_TEMPLATE, Settings(), {"metadata": {"name": "record", "uid": "uid"}}),
+        client_pod(OF_TEMPLATE, Settings(), ConfigMap({"metadata": {"name": "record", "uid": "uid"}})),
     ],
     ids=["utility", "trial", "client"],
 )
@@ -51,7 +52,7 @@ def test_every_pod_has_the_fields_of_the_template(manifest):
 
 
 def why_not_ready(pod):
-    return str(obstacle_of(pod))
+    return str(obstacle_of(Pod(pod)))
 
 
 def test_pod_fields_do_not_change_the_target_that_an_approval_is_bound_to():
@@ -62,12 +63,12 @@ def test_pod_fields_do_not_change_the_target_that_an_approval_is_bound_to():
 
 def test_resource_choices_start_at_zero_respect_a_limit_range_and_end_with_etcds_own():
     own = {"requests": {"cpu": "2", "memory": "4Gi"}, "limits": {"memory": "8Gi", "ephemeral-storage": "1Mi"}}
-    first, *_, last = resource_choices({}, {"resources": own})
+    first, *_, last = resource_choices(PodTemplate(), Container({"resources": own}))
     assert (first, last) == ({"requests": {"cpu": "0", "memory": "0"}, "limits": {"memory": "8Gi"}}, own)
     said = "[minimum memory usage per Container is 1Gi, but request is 0, maximum cpu usage per Pod is 100m.  No limit"
-    modest = resource_choices({}, {"resources": own}, said)[1]
+    modest = resource_choices(PodTemplate(), Container({"resources": own}), said)[1]
     assert modest == {"requests": {"cpu": "0", "memory": "1Gi"}, "limits": {"cpu": "100m", "memory": "1Gi"}}
-    assert resource_choices({}, {})[0] == {}
+    assert resource_choices(PodTemplate(), Container())[0] == {}
 
 
 def test_a_pod_that_is_not_scheduled_says_why():

@@ -9,10 +9,11 @@ import pytest
 from replace_etcd.errors import ALWAYS_FINAL, FINAL, Forbidden, Invalid, OutcomeUnknown, PodRefused
 from replace_etcd.kubernetes.client.responses import command_result
 from replace_etcd.kubernetes.edits.patches import UNFENCED
+from replace_etcd.kubernetes.objects import Pod
 from replace_etcd.kubernetes.pods import lifecycle
 from replace_etcd.observation.access import NO_SHELL
 
-POD = {"metadata": {"name": "etcd-1-learner", "namespace": "tenant"}}
+POD = Pod({"metadata": {"name": "etcd-1-learner", "namespace": "tenant"}})
 QUOTA = Forbidden(403, "Forbidden", "exceeded quota: tight, requested: count/pods=1, used: count/pods=3")
 POLICY = Invalid(422, "Invalid", "ValidatingAdmissionPolicy 'owners' denied request")
 

@@ -4,7 +4,7 @@ from typing import Any
 
 import pytest
 
-from replace_etcd.cluster import Object
+from replace_etcd.kubernetes.objects import Pod, PodTemplate
 from replace_etcd.kubernetes.shapes.data_directory import LogElsewhere, locate_data
 from replace_etcd.kubernetes.shapes.pod_template import (
     NotFound,
@@ -15,8 +15,8 @@ from replace_etcd.kubernetes.shapes.pod_template import (
 )
 
 
-def template(**container: Any) -> Object:
-    return {"containers": [{"name": "sidecar"}, {"name": "kube-etcd", **container}]}
+def template(**container: Any) -> PodTemplate:
+    return PodTemplate({"spec": {"containers": [{"name": "sidecar"}, {"name": "kube-etcd", **container}]}})
 
 
 BASE = "/spec/template/spec/containers/1"
@@ -108,10 +108,10 @@ BASE = "/spec/template/spec/containers/1"
 def test_the_flag_is_found_in_every_spelling(
     container: Any, pointer: str, original: str, existing: str
 ) -> None:
-    spec = template(**container)
-    flag = find_flag(spec, "kube-etcd")
+    made = template(**container)
+    flag = find_flag(made, "kube-etcd")
     assert (flag.pointer, flag.original, flag.existing) == (BASE + pointer, original, existing)
-    assert read_pointer({"spec": {"template": {"spec": spec}}}, flag.pointer) == original
+    assert read_pointer({"spec": {"template": made.json}}, flag.pointer) == original
 
 
 KAMAJI = ["etcd", "--data-dir=/var/run/etcd", "--initial-cluster-state=new", "--initial-cluster-token=kamaji"]
@@ -181,23 +181,23 @@ def test_the_error_for_an_unknown_container_lists_the_existing_containers() -> N
 
 
 def test_the_container_is_the_preferred_one_or_the_only_one_with_the_flag() -> None:
-    spec = template(args=["--initial-cluster-state=new"])
-    assert etcd_container(spec, "sidecar") == "sidecar"
-    assert etcd_container(spec, "etcd") == "kube-etcd"
-    spec["containers"].append({"name": "other", "env": [{"name": "ETCD_INITIAL_CLUSTER_STATE"}]})
+    made = template(args=["--initial-cluster-state=new"])
+    assert etcd_container(made, "sidecar") == "sidecar"
+    assert etcd_container(made, "etcd") == "kube-etcd"
+    made["spec"]["containers"].append({"name": "other", "env": [{"name": "ETCD_INITIAL_CLUSTER_STATE"}]})
     with pytest.raises(NotFound, match="of which kube-etcd, other has"):
-        etcd_container(spec, "etcd")
+        etcd_container(made, "etcd")
 
 
 def test_the_flag_is_found_in_a_pod_with_injected_containers_and_arguments() -> None:
     container = {"name": "kube-etcd", "args": ["--injected", "--initial-cluster-state=existing"]}
-    injected = {"spec": {"containers": [{"name": "istio-proxy"}, container]}}
+    injected = Pod({"spec": {"containers": [{"name": "istio-proxy"}, container]}})
     assert flag_text_in(injected, "kube-etcd") == "--initial-cluster-state=existing"
-    assert flag_text_in({"spec": {"containers": []}}, "kube-etcd") == ""
-    assert flag_text_in({}, "kube-etcd") == ""
+    assert flag_text_in(Pod({"spec": {"containers": []}}), "kube-etcd") == ""
+    assert flag_text_in(Pod(), "kube-etcd") == ""
 
 
-def pod(data_dir: str, mount: dict[str, str], *more: str) -> Object:
+def pod(data_dir: str, mount: dict[str, str], *more: str) -> Pod:
     container = {
         "name": "kube-etcd",
         "args": [f"--data-dir={data_dir}", *more],
@@ -210,7 +210,7 @@ def pod(data_dir: str, mount: dict[str, str], *more: str) -> Object:
     }
     volumes = [{"name": "data", "persistentVolumeClaim": {"claimName": "data-kube-etcd-1"}}]
     metadata = {"name": "kube-etcd-1", "namespace": "user-cluster-1"}
-    return {"metadata": metadata, "spec": {"containers": [container], "volumes": volumes}}
+    return Pod({"metadata": metadata, "spec": {"containers": [container], "volumes": volumes}})
 
 
 @pytest.mark.parametrize(

@@ -12,6 +12,7 @@ from replace_etcd.cluster import Eviction
 from replace_etcd.etcd.joining import describe_lag
 from replace_etcd.kubernetes.edits import drain
 from replace_etcd.kubernetes.edits.drain import Drain
+from replace_etcd.kubernetes.objects import Pod
 from replace_etcd.settings import Settings
 from tests.support.etcd.scripted_etcd import status_of
 
@@ -24,10 +25,15 @@ class FakeNode:
         self.slow = asyncio.Event()
         self.tries = 0
 
-    async def find(self, *_: Any, **__: Any) -> list[dict[str, Any]]:
+    async def find(self, *_: Any, **__: Any) -> list[Pod]:
         owner = [{"kind": "ReplicaSet", "name": "web", "controller": True}]
         return [
-            {"metadata": {"name": name, "namespace": "x", "uid": name, "ownerReferences": owner}, "spec": {}}
+            Pod(
+                {
+                    "metadata": {"name": name, "namespace": "x", "uid": name, "ownerReferences": owner},
+                    "spec": {},
+                }
+            )
             for name in self.names
         ]
 

@@ -4,6 +4,7 @@ from decimal import Decimal
 
 import pytest
 
+from replace_etcd.kubernetes.objects import Container, PodTemplate
 from replace_etcd.kubernetes.pods.utility_image import resource_choices
 from replace_etcd.kubernetes.quantity import quantity
 
@@ -38,4 +39,4 @@ def test_other_text_is_refused(written: str) -> None:
 )
 def test_minimum_of_a_limit_range_is_read_in_every_form(resource: str, minimum: str) -> None:
     refusal = f"minimum {resource} usage per Container is {minimum}, but request is 0"
-    assert resource_choices({}, {}, refusal)[1]["limits"][resource] == minimum
+    assert resource_choices(PodTemplate(), Container(), refusal)[1]["limits"][resource] == minimum

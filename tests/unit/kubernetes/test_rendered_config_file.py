@@ -7,6 +7,7 @@ import subprocess
 import pytest
 import yaml
 
+from replace_etcd.kubernetes.objects import Pod
 from replace_etcd.kubernetes.pods.joining_config_file import MERGED_FILE, has_fixed_members
 from replace_etcd.kubernetes.pods.learner_pod import initial_cluster, learner_pod
 from replace_etcd.kubernetes.pods.new_pod import new_pod
@@ -19,7 +20,7 @@ from tests.support.doubles.stateful_sets import POD_NAME, stateful_set
 from tests.support.scripted.script import TARGET, VOTERS
 
 POD = "kube-etcd-1"
-HELD = {"metadata": {"name": POD, "uid": "held"}, "spec": {}}
+HELD = Pod({"metadata": {"name": POD, "uid": "held"}, "spec": {}})
 NAMESPACE = {"name": "NS", "valueFrom": {"fieldRef": {"fieldPath": "metadata.namespace"}}}
 START = "exec etcd --config-file /tmp/etcd.yml"
 
@@ -88,7 +89,7 @@ RENDERED["bitnami"][0]["spec"]["template"]["spec"]["containers"][0].pop("command
 @pytest.mark.parametrize("how", RENDERED)
 def test_the_options_are_known_and_the_member_is_replaced_in_place(how):
     made, config_maps = RENDERED[how]
-    (container,) = as_started(made["spec"]["template"]["spec"], "etcd", config_maps, POD)["containers"]
+    (container,) = as_started(made.template, "etcd", config_maps, POD).containers
     found = [option(container, name) for name in ("name", "data-dir", "initial-advertise-peer-urls")]
     assert found == [POD, f"/data/{POD}", f"http://{POD}.tenant:2380"]
     assert has_start_scripts(container) == (how == "bitnami")
@@ -120,7 +121,7 @@ def test_a_manifest_alone_shows_the_data_directory_of_a_here_document():
 
 def learner_of(made, config_maps):
     own = with_visible_config_file(new_pod(made, POD), "etcd", config_maps)
-    script_id = "a1" * has_start_scripts(own["spec"]["containers"][0])
+    script_id = "a1" * has_start_scripts(own.containers[0])
     return learner_pod(
         own,
         HELD,

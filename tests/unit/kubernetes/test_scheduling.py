@@ -5,6 +5,7 @@ from typing import Any
 import pytest
 
 from replace_etcd.cluster import Object
+from replace_etcd.kubernetes.objects import Node, PersistentVolume, Pod
 from replace_etcd.kubernetes.placement.scheduling import (
     excluded_domains,
     obstacles,
@@ -12,22 +13,24 @@ from replace_etcd.kubernetes.placement.scheduling import (
     volume_fits,
 )
 
-NODES: list[Object] = [
-    {
-        "metadata": {
-            "name": f"node-{n}",
-            "labels": {"kubernetes.io/hostname": f"node-{n}", "disk": "ssd", "cpus": str(n)},
-        },
-        "spec": {},
-    }
+NODES: list[Node] = [
+    Node(
+        {
+            "metadata": {
+                "name": f"node-{n}",
+                "labels": {"kubernetes.io/hostname": f"node-{n}", "disk": "ssd", "cpus": str(n)},
+            },
+            "spec": {},
+        }
+    )
     for n in range(3)
 ]
 NOT_READY = {"key": "node.kubernetes.io/unreachable", "effect": "NoSchedule"}
 CORDON = {"key": "node.kubernetes.io/unschedulable", "effect": "NoSchedule"}
 
 
-def pod(**spec: Any) -> Object:
-    return {"metadata": {"name": "kube-etcd-0", "labels": {"app": "etcd"}}, "spec": spec}
+def pod(**spec: Any) -> Pod:
+    return Pod({"metadata": {"name": "kube-etcd-0", "labels": {"app": "etcd"}}, "spec": spec})
 
 
 def expression(key: str, operator: str, *values: str) -> Object:
@@ -38,12 +41,12 @@ def expression(key: str, operator: str, *values: str) -> Object:
     }
 
 
-def tied_to(selector: Object) -> Object:
-    return {"spec": {"nodeAffinity": {"required": selector}}}
+def tied_to(selector: Object) -> PersistentVolume:
+    return PersistentVolume({"spec": {"nodeAffinity": {"required": selector}}})
 
 
 def found(
-    subject: Object, node: Object = NODES[1], volume: Object | None = None, *others: Object
+    subject: Pod, node: Node = NODES[1], volume: PersistentVolume | None = None, *others: Pod
 ) -> list[str]:
     return obstacles(subject, node, volume, excluded_domains(subject, list(others), NODES))
 
@@ -85,8 +88,8 @@ def test_a_volume_and_a_pod_follow_the_same_selectors(selector: Object, fits: bo
 
 
 def test_a_volume_without_affinity_may_be_anywhere() -> None:
-    assert volume_fits({"spec": {}}, NODES[1])
-    assert found(pod(), NODES[1], {"spec": {}}) == []
+    assert volume_fits(PersistentVolume({"spec": {}}), NODES[1])
+    assert found(pod(), NODES[1], PersistentVolume({"spec": {}})) == []
 
 
 def test_a_node_selector_must_match_the_node_s_labels() -> None:
@@ -103,7 +106,7 @@ def test_only_required_anti_affinity_is_an_obstacle(key: str) -> None:
     subject = pod(affinity={"podAntiAffinity": {key: [term]}})
     other, stranger = (
         pod(nodeName="node-1"),
-        {"metadata": {"labels": {"app": "x"}}, "spec": {"nodeName": "node-2"}},
+        Pod({"metadata": {"labels": {"app": "x"}}, "spec": {"nodeName": "node-2"}}),
     )
     required = key.startswith("required")
     assert soft_anti_affinity(subject) is not required
@@ -123,7 +126,7 @@ def test_only_required_anti_affinity_is_an_obstacle(key: str) -> None:
     ],
 )
 def test_taints_and_tolerations(toleration: Object, tolerated: bool) -> None:
-    tainted = NODES[1] | {"spec": {"taints": [NOT_READY]}}
+    tainted = NODES[1].with_fields({"spec": {"taints": [NOT_READY]}})
     assert found(pod(tolerations=[toleration]), tainted) == (
         [] if tolerated else [f"the taint {NOT_READY['key']}"]
     )
@@ -131,9 +134,12 @@ def test_taints_and_tolerations(toleration: Object, tolerated: bool) -> None:
 
 @pytest.mark.parametrize("taints", [[], [CORDON]])
 def test_a_cordon_counts_once(taints: list[Object]) -> None:
-    cordoned = NODES[1] | {"spec": {"unschedulable": True, "taints": taints}}
+    cordoned = NODES[1].with_fields({"spec": {"unschedulable": True, "taints": taints}})
     assert found(pod(), cordoned) == [f"the taint {CORDON['key']}"]
 
 
 def test_a_prefer_no_schedule_taint_is_no_obstacle() -> None:
-    assert found(pod(), NODES[1] | {"spec": {"taints": [{"key": "x", "effect": "PreferNoSchedule"}]}}) == []
+    assert (
+        found(pod(), NODES[1].with_fields({"spec": {"taints": [{"key": "x", "effect": "PreferNoSchedule"}]}}))
+        == []
+    )

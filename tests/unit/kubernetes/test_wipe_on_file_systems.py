@@ -4,6 +4,7 @@ from urllib.parse import quote
 
 import pytest
 
+from replace_etcd.kubernetes.objects import Pod
 from replace_etcd.kubernetes.pods.kept_data import LAST_HISTORY, parse_listing, with_data
 from replace_etcd.kubernetes.pods.volume_contents import CONTENTS
 from replace_etcd.kubernetes.pods.wipe import (
@@ -22,7 +23,7 @@ from tests.support.scripted.script import TARGET
 
 pytestmark = [pytest.mark.tier("ci"), pytest.mark.needs("mounts")]
 
-POD = {"metadata": {"name": "etcd-utility-1", "uid": "uid"}}
+POD = Pod({"metadata": {"name": "etcd-utility-1", "uid": "uid"}})
 KEEPING = TARGET.model_copy(update={"keeps_old_data": True})
 OLD = ".replace-etcd-old-b1"
 FILL = "cat /dev/zero >backup.db 2>/dev/null || true; sync -f ."

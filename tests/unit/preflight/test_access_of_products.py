@@ -6,9 +6,9 @@ import subprocess
 
 import pytest
 
-from replace_etcd.cluster import Object
 from replace_etcd.diagnosis.remedies import way_to_ask
 from replace_etcd.etcd.etcdctl import etcdctl, reachable_urls
+from replace_etcd.kubernetes.objects import Container
 from replace_etcd.kubernetes.shapes.etcdctl_access import accesses, without_env
 from replace_etcd.models.plan import Member
 from replace_etcd.models.target import EtcdctlAccess
@@ -19,17 +19,19 @@ POD_NAME = {"name": "POD_NAME", "valueFrom": {"fieldRef": {"fieldPath": "metadat
 LISTEN = "--listen-client-urls=https://0.0.0.0:2379"
 
 
-def container(advertised: str, *files: str, **variables: str) -> Object:
+def container(advertised: str, *files: str, **variables: str) -> Container:
     """Return an etcd container. `files` are CA, certificate and key for clients, then the same for peers."""
     flags = ["trusted-ca-file", "cert-file", "key-file"]
     flags += [f"peer-{flag}" for flag in flags]
     named = [f"--{flag}={file}" for flag, file in zip(flags, files, strict=False)]
     env = [POD_NAME, *({"name": name, "value": value} for name, value in variables.items())]
-    return {
-        "name": "etcd",
-        "command": ["etcd", LISTEN, f"--advertise-client-urls={advertised}", *named],
-        "env": env,
-    }
+    return Container(
+        {
+            "name": "etcd",
+            "command": ["etcd", LISTEN, f"--advertise-client-urls={advertised}", *named],
+            "env": env,
+        }
+    )
 
 
 PKI = "/etc/etcd/pki"
@@ -49,7 +51,7 @@ KARMADA = container(
 LOOPBACK = ["https://127.0.0.1:2379", "https://localhost:2379"]
 
 
-def tried(found: Object) -> list[tuple[str, str]]:
+def tried(found: Container) -> list[tuple[str, str]]:
     return [(access.endpoint, access.cert) for access in accesses(found, Settings(), "space")]
 
 
@@ -68,7 +70,7 @@ def test_an_endpoint_that_all_members_share_is_not_tried() -> None:
 
 
 @pytest.mark.parametrize("found", [KAMAJI, KCP, KARMADA])
-def test_etcdctl_runs_without_a_wrapper_if_no_variables_are_set(found: Object) -> None:
+def test_etcdctl_runs_without_a_wrapper_if_no_variables_are_set(found: Container) -> None:
     for access in accesses(found, Settings(), "space"):
         assert etcdctl(["member", "list"], access, endpoint=access.endpoint, seconds=5)[0] == "etcdctl"
 
@@ -129,7 +131,9 @@ def test_without_env_a_variable_for_the_output_format_must_be_unset() -> None:
 
 
 def test_without_env_a_shell_unsets_conflicting_variables() -> None:
-    found = KARMADA | {"env": [POD_NAME, {"name": "ETCDCTL_ENDPOINTS", "value": "https://etcd:2379"}]}
+    found = KARMADA.with_fields(
+        {"env": [POD_NAME, {"name": "ETCDCTL_ENDPOINTS", "value": "https://etcd:2379"}]}
+    )
     access = other_accesses(found, Settings(), "space", 'exec: "env": executable file not found in $PATH')[0]
     command = etcdctl(["member", "list"], access, endpoint=access.endpoint, seconds=5)
     script = 'unset ETCDCTL_ENDPOINTS; exec "$(command -v "$0" || echo "$0")" "$@"'
@@ -153,7 +157,7 @@ def test_error_of_etcdctl_determines_the_next_options_to_try(
 
 
 def test_without_a_shell_the_status_is_read_without_logging_in() -> None:
-    found = KCP | {"env": [POD_NAME, {"name": "ETCD_ROOT_PASSWORD"}]}
+    found = KCP.with_fields({"env": [POD_NAME, {"name": "ETCD_ROOT_PASSWORD"}]})
     assert accesses(found, Settings(), "space")[0].logs_in_as_root
     said = 'exec: "sh": executable file not found in $PATH'
     left = other_accesses(found, Settings(), "space", said)
@@ -163,7 +167,7 @@ def test_without_a_shell_the_status_is_read_without_logging_in() -> None:
 
 def test_command_line_beside_start_scripts_does_not_begin_with_etcd(tmp_path):
     """The scripts look for their own etcd with `pgrep -f ^etcd`. Without a shell, the image has no scripts."""
-    container = {"name": "etcd", "env": [{"name": "ETCD_ON_K8S", "value": "yes"}]}
+    container = Container({"name": "etcd", "env": [{"name": "ETCD_ON_K8S", "value": "yes"}]})
     (tmp_path / "etcdctl").symlink_to(shutil.which("sh"))
     access = accesses(container, Settings(), "tenant")[0]
     *words, _, _, _ = etcdctl([], access, endpoint="http://127.0.0.1:2379", seconds=1)

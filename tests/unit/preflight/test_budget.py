@@ -9,6 +9,7 @@ import pytest
 
 from replace_etcd.cluster import PDB, Kind, Object
 from replace_etcd.errors import Forbidden, NotYet
+from replace_etcd.kubernetes.objects import DisruptionBudget, Pod, StatefulSet
 from replace_etcd.models.plan import Verdict
 from replace_etcd.preflight.facts import Budget, Judged, Manifest, Unfinished
 from replace_etcd.preflight.procedures.runbook import PlannedRunbook
@@ -18,23 +19,27 @@ from replace_etcd.settings import Settings
 from tests.support.doubles import stateful_sets
 from tests.support.doubles.recheck import TARGET, still
 
-WEB: Object = {"metadata": {"name": "web-1", "labels": {"app": "web"}}}
+WEB = Pod({"metadata": {"name": "web-1", "labels": {"app": "web"}}})
 
 
-def budget(name: str, selector: Object | None) -> Object:
-    return {"metadata": {"name": name}, "spec": {"maxUnavailable": 1, "selector": selector}}
+def budget(name: str, selector: Object | None) -> DisruptionBudget:
+    return DisruptionBudget({"metadata": {"name": name}, "spec": {"maxUnavailable": 1, "selector": selector}})
 
 
-async def preflight_result(made: Object, *budgets: Object, may_list: bool = True) -> Judged[Budget]:
+async def preflight_result(
+    made: StatefulSet, *budgets: DisruptionBudget, may_list: bool = True
+) -> Judged[Budget]:
     """Run the check in a namespace with one pod of the StatefulSet and one unrelated pod."""
-    made = made | {"metadata": made["metadata"] | {"uid": "sts"}}
-    member = {
-        "metadata": {
-            "name": "etcd-0",
-            "labels": made["metadata"]["labels"],
-            "ownerReferences": [{"uid": "sts"}],
+    made = made.with_metadata({"uid": "sts"})
+    member = Pod(
+        {
+            "metadata": {
+                "name": "etcd-0",
+                "labels": made["metadata"]["labels"],
+                "ownerReferences": [{"uid": "sts"}],
+            }
         }
-    }
+    )
 
     async def get(_: Kind, name: str, __: str) -> Object | None:
         return next((one for one in budgets if one["metadata"]["name"] == name), None)
@@ -61,7 +66,7 @@ OWN = budget("of-etcd", {"matchExpressions": [{"key": "app", "operator": "In", "
     ],
 )
 async def test_pdb_is_found_if_it_selects_only_the_etcd_pods(
-    made: Object, budgets: list[Object], name: str, is_there: bool
+    made: StatefulSet, budgets: list[DisruptionBudget], name: str, is_there: bool
 ) -> None:
     found, _ = await preflight_result(made, *budgets)
     assert (found.name, found.found is not None) == (name, is_there)
@@ -72,7 +77,7 @@ async def test_pdb_is_found_if_it_selects_only_the_etcd_pods(
     ("made", "verdict"), [(stateful_sets.KUBECEPTION, Verdict.WARN), (stateful_sets.KAMAJI, Verdict.OK)]
 )
 async def test_missing_pdb_is_a_warning_only_for_the_runbooks_etcd(
-    made: Object, verdict: Verdict, may_list: bool
+    made: StatefulSet, verdict: Verdict, may_list: bool
 ) -> None:
     _, (check,) = await preflight_result(made, may_list=may_list)
     assert check.verdict is verdict

@@ -8,6 +8,7 @@ import trustme
 
 from replace_etcd.cluster import AdminCluster, CommandResult
 from replace_etcd.errors import PreconditionFailed
+from replace_etcd.kubernetes.objects import Container
 from replace_etcd.kubernetes.shapes.etcdctl_access import documented_access
 from replace_etcd.observation.files import certificate_files
 from replace_etcd.preflight.trials.certificates import check_in_utility_pod
@@ -48,9 +49,9 @@ def test_remaining_validity_is_formatted(left: timedelta, said: str) -> None:
 
 
 def test_files_of_etcd_and_etcdctl_are_listed_without_duplicates() -> None:
-    container = {
-        "args": ["--cert-file=/c/etcd.crt", "--peer-cert-file", "/peer/p.crt", "--key-file=/c/etcd.key"]
-    }
+    container = Container(
+        {"args": ["--cert-file=/c/etcd.crt", "--peer-cert-file", "/peer/p.crt", "--key-file=/c/etcd.key"]}
+    )
     access = documented_access(Settings(certificates_directory="/c"))
     assert certificate_files(container, access) == [
         "/c/etcd.crt",

@@ -11,6 +11,7 @@ from temporalio.testing import ActivityEnvironment
 
 from replace_etcd.cluster import STATEFUL_SET, Kind, Object
 from replace_etcd.errors import Forbidden
+from replace_etcd.kubernetes.objects import StatefulSet
 from replace_etcd.models.plan import Check, Verdict
 from replace_etcd.models.record import Record
 from replace_etcd.models.request import ReplacementRequest
@@ -29,7 +30,7 @@ from tests.support.doubles.records import record
 from tests.support.scripted.script import TARGET
 
 
-def tools_for(*there: Object, may_list: bool = True, **settings: str) -> Any:
+def tools_for(*there: StatefulSet, may_list: bool = True, **settings: str) -> Any:
     """A worker's tools in an admin cluster with these StatefulSets."""
 
     async def get(kind: Kind, name: str, _: str) -> Object | None:
@@ -52,10 +53,10 @@ def tools_for(*there: Object, may_list: bool = True, **settings: str) -> Any:
     )
 
 
-def created(made: Object) -> Object:
+def created(made: StatefulSet) -> StatefulSet:
     """Add the fields that the API server sets."""
     added = {"uid": made["metadata"]["name"], "creationTimestamp": "2026-07-01T12:00:00+00:00"}
-    return made | {"metadata": made["metadata"] | added}
+    return made.with_metadata(added)
 
 
 async def examined(
@@ -80,7 +81,9 @@ async def examined(
     return results[0]
 
 
-async def refusal(*there: Object, may_list: bool = True, named: str | None = None, **settings: str) -> Check:
+async def refusal(
+    *there: StatefulSet, may_list: bool = True, named: str | None = None, **settings: str
+) -> Check:
     """Return the only refusal for a namespace with these StatefulSets."""
 
     tools = tools_for(*there, may_list=may_list, **settings)
@@ -112,7 +115,7 @@ async def refusal(*there: Object, may_list: bool = True, named: str | None = Non
     ],
 )
 async def test_refusal_names_the_operator_and_its_own_procedure(
-    made: Object, evidence: str, own_way: str
+    made: StatefulSet, evidence: str, own_way: str
 ) -> None:
     """This also holds if the settings name a StatefulSet that does not exist in the namespace."""
     check = await refusal(made)
@@ -139,7 +142,7 @@ async def test_refusal_names_the_operator_and_its_own_procedure(
         ),
     ],
 )
-def test_the_plan_says_who_adds_the_new_member(made: Object, evidence: str) -> None:
+def test_the_plan_says_who_adds_the_new_member(made: StatefulSet, evidence: str) -> None:
     _, (check,) = check_who_replaces(made, Unfinished())
     assert (check.name, check.verdict, check.evidence) == ("who replaces members", Verdict.OK, evidence)
 
@@ -185,7 +188,7 @@ async def test_unfinished_replacement_blocks_another_etcd_in_the_namespace(
 
 async def test_an_etcd_with_one_member_is_refused_with_the_reason() -> None:
     alone = created(stateful_sets.KAMAJI)
-    check = await refusal(alone | {"spec": alone["spec"] | {"replicas": 1}})
+    check = await refusal(alone.with_spec({"replicas": 1}))
     assert check.evidence.startswith(
         "tenant/kamaji-etcd: it has 1 member: without the failed one, no majority"
     )

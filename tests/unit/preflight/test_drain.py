@@ -5,6 +5,7 @@ from dataclasses import replace
 import pytest
 
 from replace_etcd.cluster import STORAGE_CLASS, Eviction
+from replace_etcd.kubernetes.objects import DisruptionBudget, Node, PersistentVolume, Pod
 from replace_etcd.models.plan import Verdict, any_refusal
 from replace_etcd.models.request import PdbMode
 from replace_etcd.preflight.facts import Budget, Manifest
@@ -47,7 +48,7 @@ async def test_with_the_pdb_kept_only_a_denial_by_the_pdb_refuses(answers, verdi
     """A crash-looping pod may change while the API server evaluates its eviction; that is not a refusal."""
     monkeypatch.setattr(evictions, "ASK_AGAIN_SECONDS", 0)
     dry_run = await evictions.try_eviction(Evictions(*answers).tools(), "tenant", "kube-etcd-1", "uid-1")
-    budget = Budget("kube-etcd-pdb", {"metadata": {"name": "kube-etcd-pdb"}})
+    budget = Budget("kube-etcd-pdb", DisruptionBudget({"metadata": {"name": "kube-etcd-pdb"}}))
     assert check_eviction(dry_run, budget, PdbMode.KEEP).verdict is verdict
 
 
@@ -65,7 +66,7 @@ async def test_by_default_the_node_is_drained_only_for_kubeception(made, evicted
     situation = planning()
     owners = [{"kind": "ReplicaSet", "name": "web", "controller": True}]
     metadata = {"name": "web-1", "namespace": "tenant", "uid": "uid-web-1", "ownerReferences": owners}
-    on_node = [situation.failed_pod, {"metadata": metadata, "spec": {"containers": []}}]
+    on_node = [situation.failed_pod, Pod({"metadata": metadata, "spec": {"containers": []}})]
     site = replace(situation.site, around=replace(situation.site.around, on_node=on_node))
     manifest = replace(situation.manifest, is_vendors=Manifest.of(made, Settings()).is_vendors)
     etcd = replace(situation.etcd, manifest=manifest)
@@ -79,10 +80,10 @@ async def test_by_default_the_node_is_drained_only_for_kubeception(made, evicted
 async def test_a_node_whose_volume_is_left_behind_is_not_drained():
     situation = planning()
     on_own_node = {"key": "kubernetes.io/hostname", "operator": "In", "values": ["node-1"]}
-    local = {
-        "spec": {"nodeAffinity": {"required": {"nodeSelectorTerms": [{"matchExpressions": [on_own_node]}]}}}
-    }
-    spare = {"metadata": {"name": "node-3"}, "spec": {}, "status": READY}
+    local = PersistentVolume(
+        {"spec": {"nodeAffinity": {"required": {"nodeSelectorTerms": [{"matchExpressions": [on_own_node]}]}}}}
+    )
+    spare = Node({"metadata": {"name": "node-3"}, "spec": {}, "status": READY})
     around = replace(situation.site.around, nodes=[spare], volumes={"pv": local})
     site = replace(situation.site, around=around, node=replace(situation.site.node, is_ready=False))
     cluster = Evictions(ADMITTED)

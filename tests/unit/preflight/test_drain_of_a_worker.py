@@ -3,6 +3,7 @@
 import pytest
 
 from replace_etcd.kubernetes.edits.drain import LABELS, drain_verdicts
+from replace_etcd.kubernetes.objects import Pod
 from replace_etcd.models.plan import Verdict
 from replace_etcd.preflight.pods.drain import check_drain
 from tests.support.etcd.scripted_etcd import ScriptedEtcd
@@ -12,7 +13,7 @@ from tests.support.etcd.scripted_etcd import ScriptedEtcd
 async def test_worker_stops_the_drain_unless_its_pod_would_stay_anyway(owner, verdict):
     metadata = {"name": "worker-1", "namespace": "ops", "uid": "u", "labels": LABELS}
     metadata["ownerReferences"] = [{"kind": owner, "name": "worker", "controller": True}]
-    pod = {"metadata": metadata, "spec": {"containers": []}, "status": {"phase": "Running"}}
+    pod = Pod({"metadata": metadata, "spec": {"containers": []}, "status": {"phase": "Running"}})
     tools = ScriptedEtcd().tools()
     drained, _ = await drain_verdicts(tools, [pod], delete_emptydir_data=False, force=False, skip=set())
     check = check_drain(drained, [], {}, "worker-1")

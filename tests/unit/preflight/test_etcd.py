@@ -16,6 +16,7 @@ from replace_etcd.cluster import CommandResult, Object
 from replace_etcd.errors import ConnectionLost, Forbidden, NotSent, NotYet, Unreachable
 from replace_etcd.etcd import keyspace
 from replace_etcd.etcd.etcdctl import parse_alarms
+from replace_etcd.kubernetes.objects import Pod, StatefulSet
 from replace_etcd.models.healer import Healer
 from replace_etcd.models.phase import Phase
 from replace_etcd.models.plan import NOTHING_TO_REPLACE, Check, Member, Verdict
@@ -68,14 +69,16 @@ async def run_checks(etcd: ScriptedEtcd, found: Record | None = None, **fields: 
     return {check.name: check for check in checks}
 
 
-def deploy(etcd: ScriptedEtcd) -> Object:
+def deploy(etcd: ScriptedEtcd) -> StatefulSet:
     """Add the pods to the fake cluster, and return their StatefulSet."""
     spec = {"containers": [dict(CONTAINER)], "nodeName": "node"}
     for name in NAMES:
-        pod = {"metadata": {"uid": f"uid-{name}"}, "spec": spec, "status": running_for(etcd.runs_for[name])}
+        pod = Pod(
+            {"metadata": {"uid": f"uid-{name}"}, "spec": spec, "status": running_for(etcd.runs_for[name])}
+        )
         etcd.objects["pods", name] = pod
     metadata = {"name": "kube-etcd", "namespace": "user-cluster-1"}
-    return {"metadata": metadata, "spec": {"replicas": 3, "template": {"spec": spec}}}
+    return StatefulSet({"metadata": metadata, "spec": {"replicas": 3, "template": {"spec": spec}}})
 
 
 def running_for(time: timedelta) -> dict[str, Any]:
@@ -231,7 +234,7 @@ async def test_missing_permission_is_reported_even_if_no_member_could_be_queried
     monkeypatch.setattr(plan, "examine_objects", AsyncMock(return_value=ExaminedObjects(planning().manifest)))
     monkeypatch.setattr(plan, "examine_members", AsyncMock(return_value=Unidentified([lost])))
     monkeypatch.setattr(plan, "examine_rights", AsyncMock(return_value=[lacking]))
-    assert (await plan.plan_replacement(Attempt(None, REQUEST))).checks == [lost, lacking]
+    assert (await plan.plan_replacement(Attempt(ScriptedEtcd().tools(), REQUEST))).checks == [lost, lacking]
 
 
 @pytest.mark.parametrize(("procedure", "names"), [(PlannedRunbook, ["Flux"]), (PlannedInPlace, [])])

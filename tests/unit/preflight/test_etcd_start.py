@@ -10,6 +10,7 @@ import pytest
 from replace_etcd.cluster import CONFIG_MAP, AdminCluster, Kind, Object
 from replace_etcd.diagnosis.etcd_start import check_etcd_start
 from replace_etcd.errors import Forbidden
+from replace_etcd.kubernetes.objects import ConfigMap, Pod, StatefulSet
 from replace_etcd.kubernetes.shapes.config_maps import read_config_maps
 from replace_etcd.models.plan import Check, Verdict
 from replace_etcd.models.variants import AddedByWorkflow
@@ -27,11 +28,11 @@ class Objects:
     def __init__(self, config_maps: dict[str, Any] | None) -> None:
         self._config_maps = config_maps
 
-    async def get(self, kind: Kind, name: str, namespace: str | None = None) -> Object | None:
+    async def get(self, kind: Kind, name: str, namespace: str | None = None) -> ConfigMap | None:
         assert kind is CONFIG_MAP
         if self._config_maps is None:
             raise Forbidden(403, "Forbidden", "no right")
-        return {"data": self._config_maps.get(name)}
+        return ConfigMap({"data": self._config_maps.get(name)})
 
 
 async def look(
@@ -39,16 +40,20 @@ async def look(
 ) -> dict[str, Check]:
     """Run the checks, and return their results by name."""
     template = {"containers": [{"name": "kube-etcd", **container}], **spec}
-    stateful_set = {
-        "metadata": {"namespace": "user-cluster-1", "name": "kube-etcd"},
-        "spec": {"template": {"spec": template}},
-    }
+    stateful_set = StatefulSet(
+        {
+            "metadata": {"namespace": "user-cluster-1", "name": "kube-etcd"},
+            "spec": {"template": {"spec": template}},
+        }
+    )
     pods = {}
     if pod is not None:
-        pods = {"kube-etcd-0": {"spec": {"containers": [{"name": "kube-etcd", **pod}]}, "status": RUNNING}}
+        pods = {
+            "kube-etcd-0": Pod({"spec": {"containers": [{"name": "kube-etcd", **pod}]}, "status": RUNNING})
+        }
     cluster = cast(AdminCluster, Objects(config_maps))
     options = await read_config_maps(
-        cluster, "user-cluster-1", [template], "kube-etcd", first_pod="kube-etcd-0"
+        cluster, "user-cluster-1", [stateful_set.template], "kube-etcd", first_pod="kube-etcd-0"
     )
     checks = check_etcd_start(Manifest(stateful_set, "kube-etcd", options, pods).objects, AddedByWorkflow())
     return {check.name: check for check in checks}

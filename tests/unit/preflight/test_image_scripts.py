@@ -31,6 +31,7 @@ from tests.support.doubles.planning import (
     bitnami,
     not_ok,
     only,
+    pod_spec_of,
     resumed,
     resumed_with_silent,
 )
@@ -62,7 +63,7 @@ async def checked(situation, files, *, in_place=False):
     )
     procedure = replace(situation.procedure, product=product)
     if procedure.joining.edits_flag:
-        procedure = replace(procedure, flag=find_flag(situation.manifest.pod_spec, "etcd"))
+        procedure = replace(procedure, flag=find_flag(situation.manifest.stateful_set.template, "etcd"))
     start, checks = await examine_scripts(
         attempt_on(cluster),
         PlannedInPlace() if in_place else procedure,
@@ -99,7 +100,7 @@ async def test_without_scripts_and_without_a_state_nothing_would_add_the_member(
 async def test_scripts_that_were_not_read_are_not_taken_for_absent(why):
     situation = bitnami("new")
     if why == "another image":
-        situation.manifest.pod_spec["containers"][0]["image"] = "mirror/etcd:v3.6.4"
+        pod_spec_of(situation.manifest)["containers"][0]["image"] = "mirror/etcd:v3.6.4"
     _, checks = await checked(situation, lambda _: DENIED)
     assert f'"name":"{STATE}","value":"existing"' in only(checks, Verdict.REFUSE).commands[0]
 
@@ -126,7 +127,7 @@ async def test_disaster_recovery_is_accepted_only_in_place_and_without_its_marke
     in_place, marker, is_refused
 ):
     situation = bitnami("existing")
-    situation.manifest.pod_spec["containers"][0]["env"].append(
+    pod_spec_of(situation.manifest)["containers"][0]["env"].append(
         {"name": "ETCD_DISASTER_RECOVERY", "value": "yes"}
     )
     _, checks = await checked(
@@ -170,7 +171,7 @@ async def test_without_an_edit_of_the_flag_no_pod_is_restarted_and_the_hook_stay
 
 def test_an_inline_hook_beside_start_scripts_is_no_reason_to_refuse():
     situation = bitnami("new", lifecycle=script_hook("sh", "-c", "etcdctl member remove $id"))
-    assert list(membership_scripts(situation.manifest.pod_spec, AddedByWorkflow())) == []
+    assert list(membership_scripts(situation.manifest.stateful_set.template, AddedByWorkflow())) == []
 
 
 def test_an_added_member_that_never_started_is_removed_because_the_scripts_cannot_use_it():

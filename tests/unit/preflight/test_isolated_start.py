@@ -6,6 +6,7 @@ from types import SimpleNamespace
 import pytest
 
 from replace_etcd.diagnosis.next_action import assess
+from replace_etcd.kubernetes.objects import Container
 from replace_etcd.kubernetes.pods.isolated_pod import exports_options, isolated_pod
 from replace_etcd.kubernetes.pods.new_pod import new_pod
 from replace_etcd.kubernetes.shapes.pod_template import NotFound, option
@@ -93,7 +94,7 @@ def test_trial_has_the_secrets_and_nothing_that_reaches_the_cluster():
     }
     trial = trial_of(etcd)
     spec = trial["spec"]
-    (container,) = spec["containers"]
+    (container,) = trial.containers
     assert [volume["name"] for volume in spec["volumes"]] == ["key", "replace-etcd-trial"]
     assert not any(map((spec | container).get, ("hostNetwork", "subdomain", "initContainers", "lifecycle")))
     assert "app" not in trial["metadata"]["labels"]
@@ -133,7 +134,7 @@ def test_changed_input_refuses_if_the_trial_shows_nothing(is_named, verdict):
 
 @pytest.mark.parametrize("first", ["", "export A=1\n", ". /config/env\n", "ETCD_AUTH_TOKEN=jwt\n"])
 def test_variables_of_a_script_are_noticed(first):
-    assert exports_options({"args": ["sh", "-c", first + SCRIPT]}) == bool(first)
+    assert exports_options(Container({"args": ["sh", "-c", first + SCRIPT]})) == bool(first)
 
 
 @pytest.mark.parametrize(("is_named", "verdict"), [(False, "refuse"), (True, "warn")])

@@ -7,6 +7,7 @@ import pytest
 
 from replace_etcd.diagnosis.next_action import assess
 from replace_etcd.errors import NotYet
+from replace_etcd.kubernetes.objects import AffinityTerm, Node, Pod
 from replace_etcd.kubernetes.placement.scheduling import HOSTNAME, obstacles, selects
 from replace_etcd.kubernetes.pods.volume_trial import POD_NAME, volume_trial_pod
 from replace_etcd.models.failed_replicas import FailedReplica, FailedReplicasRequest
@@ -130,22 +131,24 @@ def test_a_member_that_etcd_cannot_spare_is_refused(fates):
 
 
 def node(name, **labels):
-    return {"metadata": {"name": name, "labels": {HOSTNAME: name, **labels}}, "spec": {}}
+    return Node({"metadata": {"name": name, "labels": {HOSTNAME: name, **labels}}, "spec": {}})
 
 
 def test_the_trial_is_scheduled_like_the_member_but_is_not_repelled_by_the_old_pod():
     repel = {"labelSelector": {"matchLabels": {"app": "etcd"}}, "topologyKey": HOSTNAME}
-    own = {
-        "metadata": {"name": TARGET.replica},
-        "spec": {
-            "nodeSelector": {"pool": "etcd"},
-            "affinity": {"podAntiAffinity": {"requiredDuringSchedulingIgnoredDuringExecution": [repel]}},
-            "containers": [
-                {"resources": {"requests": {"cpu": "500m"}}},
-                {"resources": {"limits": {"cpu": "1"}}},
-            ],
-        },
-    }
+    own = Pod(
+        {
+            "metadata": {"name": TARGET.replica},
+            "spec": {
+                "nodeSelector": {"pool": "etcd"},
+                "affinity": {"podAntiAffinity": {"requiredDuringSchedulingIgnoredDuringExecution": [repel]}},
+                "containers": [
+                    {"resources": {"requests": {"cpu": "500m"}}},
+                    {"resources": {"limits": {"cpu": "1"}}},
+                ],
+            },
+        }
+    )
     place = node("a", pool="etcd")
     target = TARGET.model_copy(update={"trial_claim": "next", "volume_to_leave": "old"})
     trial = volume_trial_pod(own, target, Settings(), [place], takes_room=True)
@@ -154,10 +157,12 @@ def test_the_trial_is_scheduled_like_the_member_but_is_not_repelled_by_the_old_p
     def is_repelled_by(name):
         (term,) = spec["affinity"]["podAntiAffinity"]["requiredDuringSchedulingIgnoredDuringExecution"]
         labels = {"app": "etcd", POD_NAME: name}
-        return selects(term, trial, {"metadata": {"namespace": TARGET.user_cluster, "labels": labels}})
+        return selects(
+            AffinityTerm(term), trial, Pod({"metadata": {"namespace": TARGET.user_cluster, "labels": labels}})
+        )
 
     assert (is_repelled_by(TARGET.replica), is_repelled_by("kube-etcd-0")) == (False, True)
-    cordoned = place | {"spec": {"unschedulable": True}}
+    cordoned = place.with_fields({"spec": {"unschedulable": True}})
     nodes = [place, node("a"), node("b", pool="etcd"), cordoned]
     assert [not obstacles(trial, each, None, set()) for each in nodes] == [True, False, False, False]
     assert spec["containers"][0]["resources"]["requests"] == {"cpu": "1.500"}

@@ -6,6 +6,7 @@ from typing import Any, cast
 import pytest
 
 from replace_etcd.cluster import AdminCluster, CommandResult, Kind, Object
+from replace_etcd.kubernetes.objects import Container, Pod, Probe, StatefulSet
 from replace_etcd.models.plan import Check, Member, Verdict
 from replace_etcd.models.request import ReplacementRequest
 from replace_etcd.models.target import Survivor
@@ -68,8 +69,10 @@ async def preflight_result(
     tools = replace(ScriptedEtcd().tools(), cluster=cast(AdminCluster, admin))
     template = {"spec": {"containers": [{"name": "kube-etcd", **container}]}}
     metadata = {"name": "kube-etcd", "namespace": "user-cluster-1", "labels": labels}
-    pods = {NAMES[1]: {"metadata": {}, "status": {"podIP": "10.0.0.1"} if pod is None else pod}}
-    manifest = Manifest.of({"metadata": metadata, "spec": {"template": template}}, tools.settings)
+    pods = {NAMES[1]: Pod({"metadata": {}, "status": {"podIP": "10.0.0.1"} if pod is None else pod})}
+    manifest = Manifest.of(
+        StatefulSet({"metadata": metadata, "spec": {"template": template}}), tools.settings
+    )
     manifest = replace(manifest, container="kube-etcd", pods=pods)
     urls = [f"https://{NAMES[1]}.kube-etcd:2380"]
     survivors = [Survivor(pod=NAMES[0], pod_uid="", member_id="a", client_urls=[])]
@@ -157,12 +160,12 @@ def test_service_name_is_derived_from_the_peer_url(url: str, service: str | None
     ],
 )
 def test_which_probe_restarts_a_member_that_is_not_in_sync(probes: Object, fatal: str | None) -> None:
-    assert fatal_probe(probes) == fatal
+    assert fatal_probe(Container(probes)) == fatal
 
 
 async def test_time_that_a_probe_must_allow_grows_with_the_database_size() -> None:
     probe = {**HEALTH, "periodSeconds": 5, "failureThreshold": 12, "initialDelaySeconds": 5}
-    assert probe_deadline_seconds(probe) == 65
+    assert probe_deadline_seconds(Probe(probe)) == 65
     assert (await run_checks({"livenessProbe": probe}))["probes of new pods"].verdict is OK
     check = (await run_checks({"livenessProbe": probe}, megabytes=2000))["probes of new pods"]
     assert check.verdict is WARN

@@ -8,6 +8,7 @@ import pytest
 
 from replace_etcd.cluster import CONFIG_MAP
 from replace_etcd.errors import Forbidden
+from replace_etcd.kubernetes.objects import Pod
 from replace_etcd.kubernetes.pods.new_pod import new_pod, required_keys
 from replace_etcd.kubernetes.pods.trial_pod import NO_PROGRAM, failures, image_trial, unproved_images
 from replace_etcd.kubernetes.shapes.hosted_etcd import read_etcd
@@ -32,6 +33,7 @@ from tests.support.doubles.planning import (
     not_ok,
     only,
     planning,
+    pod_spec_of,
     resumed,
 )
 from tests.support.doubles.records import record
@@ -147,7 +149,7 @@ def test_a_pod_that_the_kubelet_cannot_stop_is_refused():
 @pytest.mark.parametrize("field", ["schedulerName", "nodeName"])
 def test_a_template_that_no_known_scheduler_places_is_refused(field):
     situation = planning()
-    situation.manifest.pod_spec[field] = "other"
+    pod_spec_of(situation.manifest)[field] = "other"
     pod = new_pod(situation.manifest.stateful_set, NAMES[1])
     checks = check_scheduler(situation.manifest, situation.procedure, pod, Resumption())
     (command,) = only(checks, Verdict.REFUSE).commands
@@ -178,7 +180,7 @@ def test_optional_and_unmounted_sources_are_not_required():
         {"name": "used", "projected": {"sources": sources}},
         {"name": "not", "secret": {"secretName": "c"}},
     ]
-    pod = {"spec": {"containers": [{"volumeMounts": [{"name": "used"}]}], "volumes": volumes}}
+    pod = Pod({"spec": {"containers": [{"volumeMounts": [{"name": "used"}]}], "volumes": volumes}})
     assert required_keys(pod) == {("Secret", "a"): {"k"}}
 
 
@@ -196,13 +198,13 @@ def test_cases_in_which_the_old_pod_does_not_prove_that_the_image_starts(change,
     situation = planning()
     old = situation.failed_pod
     old["status"] = {"containerStatuses": [{"name": "etcd", **status}]}
-    situation.manifest.pod_spec["containers"][0] |= change
+    pod_spec_of(situation.manifest)["containers"][0] |= change
     assert list(unproved_images(new_pod(situation.manifest.stateful_set, NAMES[1]), old, node)) == ["etcd"]
 
 
 def test_the_trial_has_no_data_no_label_and_no_command_of_the_template():
     situation = planning()
-    situation.manifest.pod_spec["initContainers"] = [
+    pod_spec_of(situation.manifest)["initContainers"] = [
         {"name": "init", "image": "init", "args": ["member", "add"]}
     ]
     pod = new_pod(situation.manifest.stateful_set, NAMES[1])
@@ -255,7 +257,7 @@ def test_duplicate_member_name_refuses_only_if_it_is_the_failed_members(name, ve
 )
 def test_template_with_which_etcd_cannot_join_is_refused(change, words):
     situation = planning()
-    situation.manifest.pod_spec["containers"][0] |= change
+    pod_spec_of(situation.manifest)["containers"][0] |= change
     members = situation.members
     checks = [
         check_joining(

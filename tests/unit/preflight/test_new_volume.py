@@ -8,6 +8,7 @@ import pytest
 
 from replace_etcd.cluster import CLAIM as CLAIMS
 from replace_etcd.cluster import CONFIG_MAP, STORAGE_CLASS, VOLUME, Object
+from replace_etcd.kubernetes.objects import Claim, Node, Pod, StatefulSet
 from replace_etcd.kubernetes.placement.binding import NO_PROVISIONER
 from replace_etcd.models.free_volumes import VolumeDemand, has_room
 from replace_etcd.models.phase import Phase
@@ -33,11 +34,13 @@ from tests.support.etcd.scripted_etcd import ScriptedEtcd
 from tests.support.scripted.script import TARGET
 
 CLAIM = "data-kube-etcd-1"
-PLACE: Object = {
-    "metadata": {"name": "node-3", "labels": {"kubernetes.io/hostname": "node-3"}},
-    "spec": {},
-    "status": {"conditions": [{"type": "Ready", "status": "True"}]},
-}
+PLACE = Node(
+    {
+        "metadata": {"name": "node-3", "labels": {"kubernetes.io/hostname": "node-3"}},
+        "spec": {},
+        "status": {"conditions": [{"type": "Ready", "status": "True"}]},
+    }
+)
 
 
 def disk(host: str, size: str = "10Gi", **spec: object) -> Object:
@@ -57,12 +60,12 @@ class LostVolume:
 
     cluster: ScriptedEtcd
     manifest: Manifest
-    claim: Object
+    claim: Claim
     consent: bool
 
-    async def examine(self, places: list[Object], resumption: Resumption | None = None) -> Judged[Placement]:
+    async def examine(self, places: list[Node], resumption: Resumption | None = None) -> Judged[Placement]:
         request = ReplacementRequest(user_cluster="user-cluster-1", new_volume=self.consent)
-        node = ReplicaNode({"metadata": {"name": "node-2"}}, is_ready=False)
+        node = ReplicaNode(Node({"metadata": {"name": "node-2"}}), is_ready=False)
         site = Site(Surroundings(nodes=places), Volume(claim=self.claim), CertificateMounts(), node)
         attempt = Attempt(self.cluster.tools(), request)
         return await examine_new_volume(
@@ -81,23 +84,30 @@ def lost(
     }
     wanted = {"accessModes": ["ReadWriteOnce"], "resources": {"requests": {"storage": "10Gi"}}}
     templates = [{"metadata": {"name": template}, "spec": {**wanted, "storageClassName": "local"}}]
-    stateful_set = {
-        "metadata": {"namespace": "user-cluster-1"},
-        "status": {"updateRevision": "a"},
-        "spec": {"volumeClaimTemplates": templates},
-    }
+    stateful_set = StatefulSet(
+        {
+            "metadata": {"namespace": "user-cluster-1"},
+            "status": {"updateRevision": "a"},
+            "spec": {"volumeClaimTemplates": templates},
+        }
+    )
     volumes = [{"name": "data", "persistentVolumeClaim": {"claimName": CLAIM}}]
     manifest = Manifest(
         stateful_set,
         pods={
-            "kube-etcd-1": {
-                "metadata": {"name": "kube-etcd-1", "labels": {"controller-revision-hash": "a"}},
-                "spec": {"volumes": volumes},
-            }
+            "kube-etcd-1": Pod(
+                {
+                    "metadata": {"name": "kube-etcd-1", "labels": {"controller-revision-hash": "a"}},
+                    "spec": {"volumes": volumes},
+                }
+            )
         },
     )
     return LostVolume(
-        etcd, manifest, {"metadata": {"name": CLAIM, "uid": "old"}, "spec": {"volumeName": "pv"}}, consent
+        etcd,
+        manifest,
+        Claim({"metadata": {"name": CLAIM, "uid": "old"}, "spec": {"volumeName": "pv"}}),
+        consent,
     )
 
 

@@ -8,6 +8,7 @@ import pytest
 from replace_etcd.errors import NoProgress, PreconditionFailed
 from replace_etcd.etcd.command_results import CommandOutcome
 from replace_etcd.etcd.histories import Relation
+from replace_etcd.kubernetes.objects import Pod
 from replace_etcd.kubernetes.pods.kept_data import HISTORY
 from replace_etcd.kubernetes.pods.wipe import old_data_on_volume
 from replace_etcd.models.data_volume import EmptyDir
@@ -29,7 +30,9 @@ from tests.unit.diagnosis.examples import compared
 def started(name, minutes_ago=0, restarts=0):
     since = (datetime.now(UTC) - timedelta(minutes=minutes_ago)).isoformat()
     running = {"name": "etcd", "restartCount": restarts, "state": {"running": {"startedAt": since}}}
-    return {"metadata": {"name": name, "namespace": "tenant"}, "status": {"containerStatuses": [running]}}
+    return Pod(
+        {"metadata": {"name": name, "namespace": "tenant"}, "status": {"containerStatuses": [running]}}
+    )
 
 
 def test_survivors_that_started_long_ago_are_no_warning():

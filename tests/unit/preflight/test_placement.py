@@ -5,6 +5,7 @@ from datetime import UTC, datetime, timedelta
 import pytest
 
 from replace_etcd.cluster import NODE, STORAGE_CLASS, Object
+from replace_etcd.kubernetes.objects import Claim, Lease, Node, PersistentVolume, Pod, StatefulSet
 from replace_etcd.models.phase import Phase
 from replace_etcd.models.plan import Verdict, any_refusal
 from replace_etcd.observation.surroundings import Surroundings
@@ -28,7 +29,7 @@ from tests.support.etcd.scripted_etcd import ScriptedEtcd
 from tests.support.scripted.script import TARGET
 
 RENEWED = (datetime.now(UTC) - timedelta(minutes=7)).isoformat().replace("+00:00", "Z")
-LEASE = {"spec": {"renewTime": RENEWED}}
+LEASE = Lease({"spec": {"renewTime": RENEWED}})
 VOLUME_SPEC: Object = {"accessModes": ["ReadWriteOnce"], "capacity": {"storage": "1Gi"}}
 CLAIM_TEMPLATE = {
     "metadata": {"name": "data"},
@@ -38,16 +39,18 @@ CLAIM_TEMPLATE = {
         "resources": {"requests": {"storage": "1Gi"}},
     },
 }
-CLAIM = {"metadata": {"name": "data-kube-etcd-1", "uid": "claim"}, "spec": {"volumeName": "pv"}}
-POD = {"metadata": {"name": "kube-etcd-1", "uid": "uid-1"}, "spec": {}}
-STATEFUL_SET = {
-    "metadata": {"namespace": "tenant"},
-    "spec": {"volumeClaimTemplates": [CLAIM_TEMPLATE], "template": {"spec": {}}},
-    "status": {},
-}
+CLAIM = Claim({"metadata": {"name": "data-kube-etcd-1", "uid": "claim"}, "spec": {"volumeName": "pv"}})
+POD = Pod({"metadata": {"name": "kube-etcd-1", "uid": "uid-1"}, "spec": {}})
+STATEFUL_SET = StatefulSet(
+    {
+        "metadata": {"namespace": "tenant"},
+        "spec": {"volumeClaimTemplates": [CLAIM_TEMPLATE], "template": {"spec": {}}},
+        "status": {},
+    }
+)
 
 
-def node(name: str, *, ready: bool = True) -> Object:
+def node(name: str, *, ready: bool = True) -> Node:
     condition = {
         "type": "Ready",
         "status": "True" if ready else "Unknown",
@@ -55,17 +58,19 @@ def node(name: str, *, ready: bool = True) -> Object:
     }
     taints = [] if ready else [{"key": "node.kubernetes.io/unreachable", "effect": "NoExecute"}]
     labels = {"kubernetes.io/hostname": name}
-    return {
-        "metadata": {"name": name, "labels": labels},
-        "spec": {"taints": taints},
-        "status": {"conditions": [condition]},
-    }
+    return Node(
+        {
+            "metadata": {"name": name, "labels": labels},
+            "spec": {"taints": taints},
+            "status": {"conditions": [condition]},
+        }
+    )
 
 
 def volume_on(host=None):
     on = {"key": "kubernetes.io/hostname", "operator": "In", "values": [host]}
     affinity = {"nodeAffinity": {"required": {"nodeSelectorTerms": [{"matchExpressions": [on]}]}}}
-    return {"metadata": {"name": "pv"}, "spec": VOLUME_SPEC | (affinity if host else {})}
+    return PersistentVolume({"metadata": {"name": "pv"}, "spec": VOLUME_SPEC | (affinity if host else {})})
 
 
 def site_of(host=None, *, ready=True, others=None):

@@ -6,6 +6,7 @@ from unittest.mock import AsyncMock
 
 import pytest
 
+from replace_etcd.kubernetes.objects import Node
 from replace_etcd.kubernetes.pods.volume_contents import Files, VolumeContents
 from replace_etcd.kubernetes.shapes.data_directory import locate_data
 from replace_etcd.models.data_volume import EmptyDir, HostPath
@@ -30,7 +31,7 @@ from replace_etcd.preflight.storage.pod_volume import check_failed_node
 from replace_etcd.preflight.storage.volume import check_files
 from replace_etcd.record.by_hand import instructions
 from replace_etcd.settings import Settings
-from tests.support.doubles.planning import Situation, attempt_on, members_of, only, resumed
+from tests.support.doubles.planning import Situation, attempt_on, members_of, only, pod_spec_of, resumed
 from tests.support.doubles.records import record
 from tests.support.doubles.without_claim import HOST_PATH, pod_on, stateful_set_on
 from tests.support.etcd.scripted_etcd import ScriptedEtcd, status_of
@@ -43,7 +44,7 @@ def situation_on(source):
     pod = pod_on(source)
     manifest = Manifest(stateful_set_on(source), "etcd", pods={"etcd-1": pod})
     statuses = {each.pod: status_of(each.member_id, 1, 1) for each in TARGET.survivors}
-    node = ReplicaNode({"metadata": {"name": "node-2", "labels": {"kubernetes.io/hostname": "node-2"}}})
+    node = ReplicaNode(Node({"metadata": {"name": "node-2", "labels": {"kubernetes.io/hostname": "node-2"}}}))
     volume = Volume(".", pod_volume=locate_data(pod, "etcd").volume)
     return Situation(
         manifest,
@@ -73,11 +74,11 @@ def may_not_list(situation):
 
 
 def tolerates_everything(situation):
-    situation.manifest.pod_spec["tolerations"] = [{"operator": "Exists"}]
+    pod_spec_of(situation.manifest)["tolerations"] = [{"operator": "Exists"}]
 
 
 def other_path(situation):
-    situation.manifest.pod_spec["volumes"] = [{"name": "data", "hostPath": {"path": "/var/lib/etcd"}}]
+    pod_spec_of(situation.manifest)["volumes"] = [{"name": "data", "hostPath": {"path": "/var/lib/etcd"}}]
 
 
 def no_hostname(situation):

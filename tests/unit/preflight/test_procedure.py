@@ -16,7 +16,7 @@ from replace_etcd.preflight.procedures.in_place import PlannedInPlace
 from replace_etcd.preflight.procedures.runbook import PlannedRunbook
 from replace_etcd.preflight.stages.certificates import find_certificates
 from replace_etcd.settings import Settings
-from tests.support.doubles.planning import not_ok, planning
+from tests.support.doubles.planning import not_ok, planning, pod_spec_of
 
 
 def chosen(manifest, limits=None, **fields):
@@ -75,7 +75,7 @@ async def test_only_a_pod_with_the_members_mounts_can_use_certificates_of_a_csi_
 def test_data_in_an_empty_dir_needs_the_runbook(procedure, verdict):
     manifest = other_product()
     manifest.stateful_set["spec"]["volumeClaimTemplates"] = []
-    manifest.pod_spec["volumes"] = [{"name": "disk", "emptyDir": {}}]
+    pod_spec_of(manifest)["volumes"] = [{"name": "disk", "emptyDir": {}}]
     is_in_place, check = chosen(manifest, procedure=procedure)
     assert (check.verdict, is_in_place, "emptyDir" in check.evidence) == (verdict, False, True)
 

@@ -5,6 +5,7 @@ from typing import Any
 import pytest
 
 from replace_etcd.cluster import Object
+from replace_etcd.kubernetes.objects import Pod, StatefulSet
 from replace_etcd.kubernetes.shapes.pod_template import template_digest
 from replace_etcd.models.commands import ours
 from replace_etcd.models.etcd_diagnosis import Cause
@@ -54,10 +55,10 @@ def in_rollout(
     for name, letter in letters.items():
         pod = template if letter in "nN" else pod_template(*ARGS, "--force-new-cluster")
         labels = {"controller-revision-hash": letter.lower()}
-        pods[name] = {**pod, "metadata": {**pod["metadata"], "name": name, "labels": labels}}
+        pods[name] = Pod({**pod, "metadata": {**pod["metadata"], "name": name, "labels": labels}})
     (replica,) = [name for name, letter in letters.items() if letter.isupper()]
     survivors = [Survivor(pod=name, pod_uid=name, member_id=name) for name in pods if name != replica]
-    stateful_set = {"metadata": metadata, "spec": spec, "status": {"updateRevision": "n"}}
+    stateful_set = StatefulSet({"metadata": metadata, "spec": spec, "status": {"updateRevision": "n"}})
     return Manifest(stateful_set, "kube-etcd", pods=pods), Failure(replica, survivors=survivors)
 
 

@@ -3,14 +3,17 @@
 import pytest
 
 from replace_etcd.cluster import Object
+from replace_etcd.kubernetes.objects import UserCluster
 from replace_etcd.preflight.user_cluster import unclear_conditions, work_under_way
 
 
-def owner(*conditions: Object, generation: int = 1, observed: int | None = None, **metadata: str) -> Object:
+def owner(
+    *conditions: Object, generation: int = 1, observed: int | None = None, **metadata: str
+) -> UserCluster:
     status: Object = {"conditions": list(conditions)}
     if observed is not None:
         status["observedGeneration"] = observed
-    return {"metadata": {"generation": generation, **metadata}, "status": status}
+    return UserCluster({"metadata": {"generation": generation, **metadata}, "status": status})
 
 
 def condition(kind: str, status: str, reason: str = "") -> Object:
@@ -71,4 +74,4 @@ def test_an_unknown_condition_is_unclear_and_a_running_cluster_is_idle(kind: str
 
 
 def test_a_cluster_without_conditions_is_unclear() -> None:
-    assert unclear_conditions({"metadata": {}}) == ["it reports no conditions"]
+    assert unclear_conditions(UserCluster({"metadata": {}})) == ["it reports no conditions"]

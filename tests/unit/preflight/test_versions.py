@@ -2,13 +2,17 @@
 
 import pytest
 
+from replace_etcd.kubernetes.objects import UserCluster
 from replace_etcd.models.plan import Verdict
 from replace_etcd.preflight.objects import check_version
 from replace_etcd.preflight.user_cluster import check_user_cluster
 
 
 def refused(kubernetes, owner):
-    checks = [*check_version(kubernetes), *check_user_cluster(owner and {"metadata": {}, **owner})]
+    checks = [
+        *check_version(kubernetes),
+        *check_user_cluster(owner and UserCluster({"metadata": {}, **owner})),
+    ]
     return [check.evidence for check in checks if check.verdict is Verdict.REFUSE]
 
 
