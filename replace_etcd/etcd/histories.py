@@ -254,7 +254,7 @@ def _has_served(past: Past) -> bool:
 
 
 async def _by_writes(one: Witness, other: Witness) -> Comparison:
-    """A key that is missing after a compaction proves nothing: the key was deleted since, or was never written there."""
+    """A key that is missing after a compaction proves nothing: the key was deleted since, or was never written."""
     first, second = sorted(
         (one, other), key=lambda each: (each.past.revision, each.past.index, each.past.serves)
     )
