@@ -31,12 +31,12 @@ async def _object(call: Function, kind: Any, *args: Any, **kwargs: Any) -> Any:
 
 
 async def _objects(call: Function, kind: Any, *args: Any, **kwargs: Any) -> Any:
-    return [kind.view(found) for found in await call(kind, *args, **kwargs)]
+    return [_as_annotated(found, kind.view) for found in await call(kind, *args, **kwargs)]
 
 
 async def _pages(call: Function, kind: Any, *args: Any, **kwargs: Any) -> AsyncIterator[Any]:
     async for page in call(kind, *args, **kwargs):
-        yield [kind.view(found) for found in page]
+        yield [_as_annotated(found, kind.view) for found in page]
 
 
 async def _wait_for(
@@ -72,8 +72,8 @@ def _as_annotated(value: Any, annotation: Any) -> Any:
         if all(new is old for new, old in zip(converted, members, strict=True)):
             return value
         return dict(zip(value, converted, strict=True)) if isinstance(value, dict) else converted
-    if type(value) is dict and annotation.__module__.startswith(VIEWS):
-        return annotation(value)
+    if isinstance(value, dict) and annotation.__module__.startswith(VIEWS):
+        return value if isinstance(value, annotation) else annotation(value)
     is_cluster = getattr(annotation, "__name__", "") == "AdminCluster" and value is not None
     return ClusterWithViews(value) if is_cluster and not _returns_views(value) else value
 

@@ -2,11 +2,13 @@
 
 import inspect
 import json
+from collections import OrderedDict
 from pkgutil import resolve_name
+from typing import get_origin
 
 import pytest
 
-from replace_etcd.cluster import POD, AdminCluster, gone
+from replace_etcd.cluster import POD, AdminCluster, Kind, gone
 from replace_etcd.compat.plain_json import METHODS, VIEWS
 from replace_etcd.kubernetes.client.admin_cluster import KubernetesCluster
 from replace_etcd.kubernetes.shapes.config_maps import ConfigMaps
@@ -45,10 +47,16 @@ async def test_own_implementation_of_the_cluster_may_return_json():
 
 
 def test_released_values_take_json():
-    member = MemberEvidence("etcd-0", "etcd", PLAIN, claims=[PLAIN])
+    member = MemberEvidence("etcd-0", "etcd", PLAIN, claims=[OrderedDict(PLAIN)])
     assert (member.pod.name, member.claims[0].uid, member.pod["metadata"]["uid"]) == ("etcd-0", "1", "1")
     assert ConfigMaps({"options": {"data": {"a": "b"}}}).data("options") == {"a": "b"}
     assert not gone("1")(PLAIN)
+
+
+def takes_a_view(method):
+    """A `Kind[Pod]` only names a view."""
+    annotations = [parameter.annotation for parameter in inspect.signature(method).parameters.values()]
+    return any(VIEWS in str(annotation) for annotation in annotations if get_origin(annotation) is not Kind)
 
 
 @pytest.mark.tier("ci")
@@ -61,7 +69,7 @@ def test_every_released_method_that_takes_a_view_has_an_adapter():
                 continue
             for name in ["__init__", *members.split()]:
                 method = getattr(released, name, None)
-                if inspect.isroutine(method) and VIEWS in str(inspect.signature(method).parameters):
+                if inspect.isroutine(method) and takes_a_view(method):
                     expected.add((released.__module__, f"{released.__name__}.{method.__name__}"))
     assert expected
     assert expected - {(module, name) for module, names in METHODS.items() for name in names} == set()
