@@ -5,7 +5,7 @@ from __future__ import annotations
 import copy
 from typing import Any
 
-from replace_etcd.cluster import Object
+from replace_etcd.kubernetes.objects import Object, StatefulSet
 
 FLAGS = (
     "--data-dir=/data/$(POD).etcd",
@@ -15,7 +15,7 @@ FLAGS = (
 POD_NAME = {"name": "POD", "valueFrom": {"fieldRef": {"fieldPath": "metadata.name"}}}
 
 
-def stateful_set(name: str = "kube-etcd", *, owner: str = "", **container: Any) -> Object:
+def stateful_set(name: str = "kube-etcd", *, owner: str = "", **container: Any) -> StatefulSet:
     """An etcd with three members and its data on a claim; `owner` is an API group and a kind."""
     labels = {"app": name}
     etcd = {"name": "etcd", "image": "etcd", "env": [POD_NAME], "command": ["etcd", *FLAGS], **container}
@@ -26,36 +26,38 @@ def stateful_set(name: str = "kube-etcd", *, owner: str = "", **container: Any) 
         metadata["ownerReferences"] = [
             {"apiVersion": f"{group}/v1", "kind": kind, "name": "tenant", "uid": "1", "controller": True}
         ]
-    return {
-        "apiVersion": "apps/v1",
-        "kind": "StatefulSet",
-        "metadata": metadata,
-        "spec": {
-            "replicas": 3,
-            "serviceName": name,
-            "selector": {"matchLabels": labels},
-            "template": {"metadata": {"labels": labels}, "spec": {"containers": [etcd]}},
-            "volumeClaimTemplates": [
-                {
-                    "metadata": {"name": "disk"},
-                    "spec": {
-                        "accessModes": ["ReadWriteOnce"],
-                        "resources": {"requests": {"storage": "1Gi"}},
-                    },
-                }
-            ],
-        },
-    }
+    return StatefulSet(
+        {
+            "apiVersion": "apps/v1",
+            "kind": "StatefulSet",
+            "metadata": metadata,
+            "spec": {
+                "replicas": 3,
+                "serviceName": name,
+                "selector": {"matchLabels": labels},
+                "template": {"metadata": {"labels": labels}, "spec": {"containers": [etcd]}},
+                "volumeClaimTemplates": [
+                    {
+                        "metadata": {"name": "disk"},
+                        "spec": {
+                            "accessModes": ["ReadWriteOnce"],
+                            "resources": {"requests": {"storage": "1Gi"}},
+                        },
+                    }
+                ],
+            },
+        }
+    )
 
 
-def labelled(made: Object, **labels: str) -> Object:
+def labelled(made: StatefulSet, **labels: str) -> StatefulSet:
     """Return the StatefulSet with additional labels."""
     changed = copy.deepcopy(made)
     changed["metadata"]["labels"] |= labels
     return changed
 
 
-def prepared_by(made: Object, init_container: str) -> Object:
+def prepared_by(made: StatefulSet, init_container: str) -> StatefulSet:
     """Return the StatefulSet with an init container."""
     prepared = copy.deepcopy(made)
     prepared["spec"]["template"]["spec"]["initContainers"] = [{"name": init_container, "image": "init"}]

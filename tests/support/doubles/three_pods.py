@@ -2,11 +2,12 @@
 
 from typing import Any
 
-from replace_etcd.cluster import NODE, POD, CommandResult, Kind, Object, Patch
+from replace_etcd.cluster import NODE, POD, CommandResult, Kind, Patch
 from replace_etcd.cluster import STATEFUL_SET as STATEFUL_SETS
 from replace_etcd.errors import (
     ReplacementError,
 )
+from replace_etcd.kubernetes.objects import Object, Pod, StatefulSet
 from tests.support.doubles.recheck import TARGET
 from tests.support.etcd.scripted_etcd import NAMES, ScriptedEtcd
 
@@ -63,27 +64,31 @@ class FakeAttempt:
         """Do nothing."""
 
 
-def pod(name: str, flag: str = "existing", state: str = "running") -> Object:
-    return {
-        "metadata": {
-            "name": name,
-            "namespace": TARGET.user_cluster,
-            "uid": f"uid-of-{name}",
-            "ownerReferences": [{"uid": TARGET.stateful_set_uid}],
-        },
-        "spec": {
-            "nodeName": f"node-of-{name}",
-            "containers": [{"name": "kube-etcd", "args": [f"--initial-cluster-state={flag}"]}],
-        },
-        "status": {
-            "phase": "Running",
-            "containerStatuses": [{"name": "kube-etcd", "state": {state: {}}}],
-            "conditions": [{"type": "Ready", "status": "True"}],
-        },
+def pod(name: str, flag: str = "existing", state: str = "running") -> Pod:
+    return Pod(
+        {
+            "metadata": {
+                "name": name,
+                "namespace": TARGET.user_cluster,
+                "uid": f"uid-of-{name}",
+                "ownerReferences": [{"uid": TARGET.stateful_set_uid}],
+            },
+            "spec": {
+                "nodeName": f"node-of-{name}",
+                "containers": [{"name": "kube-etcd", "args": [f"--initial-cluster-state={flag}"]}],
+            },
+            "status": {
+                "phase": "Running",
+                "containerStatuses": [{"name": "kube-etcd", "state": {state: {}}}],
+                "conditions": [{"type": "Ready", "status": "True"}],
+            },
+        }
+    )
+
+
+STATEFUL_SET = StatefulSet(
+    {
+        "metadata": {"uid": TARGET.stateful_set_uid, "namespace": TARGET.user_cluster},
+        "spec": {"selector": {}, "template": pod(FAILED).json},
     }
-
-
-STATEFUL_SET: Object = {
-    "metadata": {"uid": TARGET.stateful_set_uid, "namespace": TARGET.user_cluster},
-    "spec": {"selector": {}, "template": pod(FAILED)},
-}
+)

@@ -6,7 +6,7 @@ from typing import Any
 
 from temporalio.testing import ActivityEnvironment
 
-from replace_etcd.cluster import Object
+from replace_etcd.kubernetes.objects import Object, Pod, StatefulSet
 from replace_etcd.kubernetes.shapes.pod_template import find_flag
 from replace_etcd.models.request import ReplacementRequest
 from replace_etcd.models.steps import StepResult
@@ -27,7 +27,7 @@ NAMESPACE = "user-cluster-1"
 INITIAL = ",".join(f"{name}=https://{name}:2380" for name in NAMES)
 
 
-def deploy(etcd: ScriptedEtcd, initial_cluster: str = INITIAL, env: tuple[Object, ...] = ()) -> Object:
+def deploy(etcd: ScriptedEtcd, initial_cluster: str = INITIAL, env: tuple[Object, ...] = ()) -> StatefulSet:
     """Add the StatefulSet's pods to the admin cluster, and return the StatefulSet. Only the second pod is not Ready."""
     args = ["--cert-file=/c/etcd.crt", f"--initial-cluster={initial_cluster}", "--initial-cluster-state=new"]
     container = {"name": "kube-etcd", "image": "etcd", "args": args, "env": list(env)}
@@ -47,15 +47,17 @@ def deploy(etcd: ScriptedEtcd, initial_cluster: str = INITIAL, env: tuple[Object
             "spec": spec,
             "status": {"phase": "Running", "containerStatuses": [running], "conditions": [ready]},
         }
-    return {
-        "metadata": {"name": "kube-etcd", "namespace": NAMESPACE, "uid": "uid-set"},
-        "spec": {
-            "replicas": 3,
-            "serviceName": "kube-etcd",
-            "selector": {"matchLabels": {}},
-            "template": {"metadata": {}, "spec": spec},
-        },
-    }
+    return StatefulSet(
+        {
+            "metadata": {"name": "kube-etcd", "namespace": NAMESPACE, "uid": "uid-set"},
+            "spec": {
+                "replicas": 3,
+                "serviceName": "kube-etcd",
+                "selector": {"matchLabels": {}},
+                "template": {"metadata": {}, "spec": spec},
+            },
+        }
+    )
 
 
 @dataclass(frozen=True)
@@ -74,7 +76,7 @@ class Checked:
 
 
 async def check(
-    etcd: ScriptedEtcd, stateful_set: Object, *, dry_run: bool = False, **settings: Any
+    etcd: ScriptedEtcd, stateful_set: StatefulSet, *, dry_run: bool = False, **settings: Any
 ) -> Checked:
     """Run the etcd checks on the pods that the fake cluster has."""
     request = ReplacementRequest(user_cluster=NAMESPACE, dry_run=dry_run)
@@ -83,9 +85,9 @@ async def check(
 
 def objects_of(etcd, stateful_set, record=None):
     """Return the result of the first stage, for the runbook."""
-    pods = {name: etcd.objects["pods", name] for name in NAMES if ("pods", name) in etcd.objects}
+    pods = {name: Pod(etcd.objects["pods", name]) for name in NAMES if ("pods", name) in etcd.objects}
     manifest = Manifest(stateful_set, "kube-etcd", pods=pods, is_vendors=True)
-    procedure = PlannedRunbook(flag=find_flag(manifest.pod_spec, manifest.container))
+    procedure = PlannedRunbook(flag=find_flag(stateful_set.template, manifest.container))
     return ExaminedObjects(manifest, procedure, unfinished=Unfinished(record))
 
 

@@ -26,7 +26,7 @@ class FirstChange(Exception):
 
 def planned(cluster, **fields):
     target = target_with(**fields)
-    digest = _digest(cluster.stateful_set["spec"]["template"], target)
+    digest = _digest(cluster.stateful_set.template, target)
     config_maps = {"options": _digest_of(cluster.of(CONFIG_MAP, "options")["data"])}
     return target.model_copy(update={"template": PlannedTemplate(digest=digest, config_maps=config_maps)})
 

@@ -12,8 +12,8 @@ from temporalio.testing import ActivityEnvironment
 
 from activities import discovery
 from activities.discovery import DiscoveryActivities
-from replace_etcd.cluster import Object
 from replace_etcd.errors import Forbidden
+from replace_etcd.kubernetes.objects import Object, StatefulSet
 from replace_etcd.models.discovery import DiscoveryRequest, DiscoveryResult
 from replace_etcd.settings import Settings
 from tests.support.doubles import stateful_sets
@@ -21,8 +21,10 @@ from tests.support.doubles import stateful_sets
 ALL = [stateful_sets.KUBECEPTION, stateful_sets.KAMAJI]
 
 
-def with_uid(stateful_set: Object) -> Object:
-    return stateful_set | {"metadata": stateful_set["metadata"] | {"uid": stateful_set["metadata"]["name"]}}
+def with_uid(stateful_set: Object) -> StatefulSet:
+    return StatefulSet(
+        stateful_set | {"metadata": stateful_set["metadata"] | {"uid": stateful_set["metadata"]["name"]}}
+    )
 
 
 async def discovered(

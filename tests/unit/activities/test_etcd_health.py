@@ -13,9 +13,10 @@ from temporalio.testing import ActivityEnvironment
 
 from activities import etcd_health as survey
 from activities.etcd_health import SurveyActivities
-from replace_etcd.cluster import CLAIM, NODE, POD, VOLUME, CommandResult, Kind, Object
+from replace_etcd.cluster import CLAIM, NODE, POD, VOLUME, CommandResult, Kind
 from replace_etcd.errors import Forbidden, OutcomeUnknown, Unreachable
 from replace_etcd.kubernetes.client.admin_cluster import Configuration, KubernetesCluster
+from replace_etcd.kubernetes.objects import Object, Pod
 from replace_etcd.models.survey import Health, Replacement, SurveyRequest, SurveyResult
 from replace_etcd.settings import Settings
 from replace_etcd.survey import many_etcds
@@ -31,12 +32,12 @@ CRASHED = {"state": {"waiting": {"reason": "CrashLoopBackOff"}}, "lastState": {"
 SILENT = CommandResult("", "context deadline exceeded", 1)
 
 
-def pod(number: int, ready: str) -> Object:
+def pod(number: int, ready: str) -> Pod:
     """A pod whose container runs."""
     container = {"name": "etcd", "state": {"running": {}}}
     status = {"conditions": [{"type": "Ready", "status": ready}], "containerStatuses": [container]}
     metadata = {"name": f"kube-etcd-{number}", "namespace": "tenant", "uid": f"uid-{number}"}
-    return {"metadata": metadata, "spec": {"nodeName": "n"}, "status": status}
+    return Pod({"metadata": metadata, "spec": {"nodeName": "n"}, "status": status})
 
 
 class FakeAdminCluster:
@@ -264,12 +265,13 @@ async def test_a_large_collection_is_read_in_pages() -> None:
     async def request(_: str, __: str, query: dict[str, str]) -> Any:
         asked.append(dict(query))
         following = {"continue": "next"} if len(asked) == 1 else {}
-        return {"metadata": following, "items": [len(asked)]}
+        return {"metadata": following, "items": [{"page": len(asked)}]}
 
     cluster = KubernetesCluster(Configuration())
     server: Any = SimpleNamespace(request=request)
     cluster._server = server
-    assert [page async for page in cluster.pages(POD, labels="app=kube-etcd")] == [[1], [2]]
+    pages = cluster.pages(POD, labels="app=kube-etcd")
+    assert [[item["page"] for item in page] async for page in pages] == [[1], [2]]
     first = {"limit": "500", "labelSelector": "app=kube-etcd"}
     assert asked == [first, {**first, "continue": "next"}]
 

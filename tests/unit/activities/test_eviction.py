@@ -13,11 +13,12 @@ from temporalio.testing import ActivityEnvironment
 
 from activities import node
 from activities.node import NodeActivities
-from replace_etcd.cluster import PDB, POD, Eviction, Object
+from replace_etcd.cluster import PDB, POD, Eviction
 from replace_etcd.errors import ClusterError, Conflict, PreconditionFailed, Recovered
 from replace_etcd.etcd import survivors
 from replace_etcd.etcd.failure_watch import recorded_seconds, seen_just_now, still_to_watch
 from replace_etcd.etcd.survivors import pause_before_next_probe
+from replace_etcd.kubernetes.objects import Pod
 from replace_etcd.models.phase import Phase
 from replace_etcd.models.steps import EvictionInput, Fence, WatchInput
 from tests.support.doubles.recheck import TARGET, still
@@ -240,13 +241,13 @@ def failed_pod(
     since: datetime = NOW - timedelta(seconds=25),
     state: dict[str, Any] | None = None,
     **_: object,
-) -> Object:
+) -> Pod:
     """The pod of the failed member, in a crash loop."""
     state = {"waiting": {"reason": "CrashLoopBackOff"}} if state is None else state
     condition = {"type": "Ready", "status": ready, "lastTransitionTime": f"{since:%Y-%m-%dT%H:%M:%SZ}"}
     containers = [{"name": TARGET.container, "state": state}]
     status = {"conditions": [condition], "containerStatuses": containers}
-    return {"metadata": {"name": TARGET.replica, "uid": uid}, "spec": {}, "status": status}
+    return Pod({"metadata": {"name": TARGET.replica, "uid": uid}, "spec": {}, "status": status})
 
 
 @pytest.mark.parametrize(("ago", "expected"), [(0.0, 1.3), (0.12, 1.2), (0.3, 1.0), (20.0, 1.0), (-5.0, 1.3)])

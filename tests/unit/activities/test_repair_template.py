@@ -9,6 +9,7 @@ import pytest
 from activities import repair_template
 from activities.repair_template import _due, _has_helped
 from replace_etcd.errors import PreconditionFailed
+from replace_etcd.kubernetes.objects import Pod, StatefulSet
 from replace_etcd.kubernetes.shapes.template_edits import applied, differences, setting
 from replace_etcd.models.recovery import RecoveryTarget
 from replace_etcd.models.repair import Repair
@@ -16,12 +17,12 @@ from replace_etcd.recovery import planned_template
 from tests.support.doubles.three_pods import FakeAdminCluster
 from tests.unit.diagnosis.installed import Installed, serves
 
-STATEFUL_SET = {"spec": {"replicas": 3, "template": {}}, "status": {"updateRevision": "new"}}
+STATEFUL_SET = StatefulSet({"spec": {"replicas": 3, "template": {}}, "status": {"updateRevision": "new"}})
 
 
 def look(**states):
     """The named pods have the change, and each `serves`, only `runs`, or `crashes`."""
-    pod = {"metadata": {"labels": {"controller-revision-hash": "new"}}}
+    pod = Pod({"metadata": {"labels": {"controller-revision-hash": "new"}}})
     return SimpleNamespace(
         stateful_set=STATEFUL_SET,
         pods=dict.fromkeys(states, pod),

@@ -15,6 +15,7 @@ from temporalio.testing import ActivityEnvironment
 
 from activities import utility_pod as steps
 from replace_etcd.errors import NotYet
+from replace_etcd.kubernetes.objects import Container, Node, Pod, PodSecurityContext
 from replace_etcd.kubernetes.pods.lifecycle import obstacle_of
 from replace_etcd.kubernetes.pods.utility_image import security_contexts
 from replace_etcd.kubernetes.pods.utility_pod import SLEEP_UNTIL_TERM, utility_pod, where_to_copy
@@ -33,7 +34,7 @@ DEDICATED = {"key": "dedicated", "operator": "Equal", "value": "etcd", "effect":
 
 
 def why_not_ready(pod):
-    return str(obstacle_of(pod))
+    return str(obstacle_of(None if pod is None else Pod(pod)))
 
 
 def test_pod_exits_at_once_on_sigterm() -> None:
@@ -79,8 +80,9 @@ def test_pod_mounts_no_certificates_if_etcd_has_no_tls() -> None:
 
 def test_pod_uses_a_public_image_and_etcds_security_context_for_other_products() -> None:
     of_pod, own = {"fsGroup": 65534, "runAsUser": 65534}, {"readOnlyRootFilesystem": True}
-    assert security_contexts(of_pod, {"securityContext": own}) == {"pod": of_pod, "container": own}
-    assert security_contexts({}, {}) == {"pod": {}, "container": {"runAsUser": 0}}
+    contexts = security_contexts(PodSecurityContext(of_pod), Container({"securityContext": own}))
+    assert contexts == {"pod": of_pod, "container": own}
+    assert security_contexts(PodSecurityContext(), Container()) == {"pod": {}, "container": {"runAsUser": 0}}
     spec = spec_of(
         utility_image=PUBLIC_UTILITY_IMAGE, security_contexts={"pod": {}, "container": {"runAsUser": 0}}
     )
@@ -109,7 +111,7 @@ def test_configured_image_takes_precedence_over_the_public_image(
 
 
 def test_failed_image_pull_names_the_image_to_mirror() -> None:
-    node = ReplicaNode({"metadata": {"name": "node-2"}, "status": {"images": []}})
+    node = ReplicaNode(Node({"metadata": {"name": "node-2"}, "status": {"images": []}}))
     (warning,) = check_image_on_node(PUBLIC_UTILITY_IMAGE, node, is_dry_run=True)
     node.found["status"]["images"] = [{"names": [PUBLIC_UTILITY_IMAGE]}]
     (there,) = check_image_on_node(PUBLIC_UTILITY_IMAGE, node, is_dry_run=True)

@@ -7,6 +7,7 @@ import pytest
 
 from activities.data_directory import DataDirectoryActivities
 from replace_etcd.errors import PreconditionFailed, UtilityPodGone, VolumeTaken
+from replace_etcd.kubernetes.objects import Pod
 from replace_etcd.models.phase import Phase
 from replace_etcd.models.steps import Fence, UtilityPodInput
 from replace_etcd.settings import Settings
@@ -16,20 +17,22 @@ FENCE = Fence(workflow_id="w", first_run_id="r", run_id="r", generation=1, phase
 INPUT = UtilityPodInput(target=TARGET, fence=FENCE, utility_uid="uid-utility", member_inode="7")
 
 
-def pod(name: str, *, node: str | None = "node-2", **metadata: str) -> dict[str, Any]:
+def pod(name: str, *, node: str | None = "node-2", **metadata: str) -> Pod:
     volume = {"name": "data", "persistentVolumeClaim": {"claimName": TARGET.claim}}
-    return {
-        "metadata": {"name": name, "uid": f"uid-{name}", **metadata},
-        "spec": {"volumes": [volume], "nodeName": node},
-    }
+    return Pod(
+        {
+            "metadata": {"name": name, "uid": f"uid-{name}", **metadata},
+            "spec": {"volumes": [volume], "nodeName": node},
+        }
+    )
 
 
 UTILITY = pod("utility")
 SUCCESSOR = pod("kube-etcd-1")
 
 
-async def check_volume_is_free(*pods: dict[str, Any]) -> None:
-    async def find(*_: str) -> list[dict[str, Any]]:
+async def check_volume_is_free(*pods: Pod) -> None:
+    async def find(*_: str) -> list[Pod]:
         return list(pods)
 
     tools: Any = SimpleNamespace(cluster=SimpleNamespace(find=find), settings=Settings())

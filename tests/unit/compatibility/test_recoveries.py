@@ -12,6 +12,7 @@ from typer.testing import CliRunner
 from replace_etcd.cli import app
 from replace_etcd.cluster import CommandResult
 from replace_etcd.kubernetes.edits.halted_rollout import is_halted, suspended_in
+from replace_etcd.kubernetes.objects import ConfigMap, StatefulSet
 from replace_etcd.kubernetes.pods.utility_pod import DATA
 from replace_etcd.kubernetes.shapes.template_edits import applied
 from replace_etcd.models.plan import Plan
@@ -53,7 +54,7 @@ def test_each_record_keeps_its_values(stored):
 
 @pytest.mark.parametrize("release", releases_with("recoveries/suspension"))
 def test_suspended_probe_and_halted_rollout_can_be_put_back(release):
-    etcd = json.loads(stored_by(release, "recoveries/suspension")["stored.json"])["suspended"]
+    etcd = StatefulSet(json.loads(stored_by(release, "recoveries/suspension")["stored.json"])["suspended"])
     template = etcd["spec"]["template"]
     restored = applied(template, [edit.inverse for edit in suspended_in(etcd)])
     assert "livenessProbe" not in template["spec"]["containers"][0]
@@ -63,10 +64,10 @@ def test_suspended_probe_and_halted_rollout_can_be_put_back(release):
 
 async def recovery_of(etcd, record):
     async def get(*_):
-        return record and {"data": record}
+        return record and ConfigMap({"data": record})
 
     return await unfinished_recovery(
-        SimpleNamespace(settings=Settings(), cluster=SimpleNamespace(get=get)), etcd
+        SimpleNamespace(settings=Settings(), cluster=SimpleNamespace(get=get)), StatefulSet(etcd)
     )
 
 

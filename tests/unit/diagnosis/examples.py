@@ -9,16 +9,19 @@ from replace_etcd.errors import CommandFailed, NotStarted
 from replace_etcd.etcd.command_results import CommandOutcome
 from replace_etcd.etcd.etcdctl import MemberStatus
 from replace_etcd.etcd.histories import Comparison, Relation
+from replace_etcd.kubernetes.objects import Event, Pod, StatefulSet
 from replace_etcd.models.hashes import HashKv
 from replace_etcd.models.plan import Member
 from replace_etcd.observation.value import Compared, Logs, MajorityView, MemberEvidence, Observation
 
 NOW = datetime(2026, 1, 1, 3, tzinfo=UTC)
 NAMES = [f"etcd-{ordinal}" for ordinal in range(3)]
-STATEFUL_SET = {
-    "metadata": {"name": "etcd", "namespace": "tenant"},
-    "spec": {"replicas": 3, "template": {"spec": {"containers": [{"name": "etcd"}]}}},
-}
+STATEFUL_SET = StatefulSet(
+    {
+        "metadata": {"name": "etcd", "namespace": "tenant"},
+        "spec": {"replicas": 3, "template": {"spec": {"containers": [{"name": "etcd"}]}}},
+    }
+)
 LISTED = [
     Member(id=f"a{n}", name=name, peer_urls=[f"https://{name}.etcd:2380"]) for n, name in enumerate(NAMES)
 ]
@@ -45,7 +48,7 @@ def pod(state, ended=None, *, metadata=None, node="node", restarts=1, **status):
     own = {"name": "etcd", "image": "etcd:3", "state": state, "restartCount": restarts}
     own |= {"lastState": {"terminated": ended}} if ended else {}
     spec = {"nodeName": node, "containers": [{"name": "etcd", "resources": {"limits": {"memory": "1Gi"}}}]}
-    return {"metadata": metadata or {}, "spec": spec, "status": {"containerStatuses": [own], **status}}
+    return Pod({"metadata": metadata or {}, "spec": spec, "status": {"containerStatuses": [own], **status}})
 
 
 def compared(pod, relation, *, is_ahead=False):
@@ -73,7 +76,7 @@ def crashed(log, code=1, ordinal=1, **fields):
 
 
 def event(reason, message):
-    return {"reason": reason, "message": message}
+    return Event({"reason": reason, "message": message})
 
 
 def diagnosed(*changed, **view):

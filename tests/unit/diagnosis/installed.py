@@ -6,6 +6,7 @@ from dataclasses import replace
 from datetime import timedelta
 
 from replace_etcd.diagnosis.next_action import assess
+from replace_etcd.kubernetes.objects import ControllerRevision, Service, StatefulSet
 from replace_etcd.kubernetes.shapes.config_maps import ConfigMaps
 from replace_etcd.models.recovery import RecoveryRequest
 from replace_etcd.observation.value import Logs, MajorityView, MemberEvidence, of_objects
@@ -23,7 +24,7 @@ CONTAINER = {
     "env": [{"name": "POD", "valueFrom": {"fieldRef": {"fieldPath": "metadata.name"}}}],
     "volumeMounts": [{"name": "data", "mountPath": "/data"}],
 }
-PUBLISHING = {"spec": {"selector": {"app": "etcd"}, "publishNotReadyAddresses": True}}
+PUBLISHING = Service({"spec": {"selector": {"app": "etcd"}, "publishNotReadyAddresses": True}})
 KILLED = [ex.event("Killing", "Container etcd failed liveness probe, will be restarted")]
 
 
@@ -79,18 +80,20 @@ class Installed:
         self.container = deepcopy(CONTAINER) | container
         self.spec = {"containers": [self.container]}
         self.service, self.revisions, self.config_maps = deepcopy(PUBLISHING), [], ConfigMaps()
-        self.stateful_set = {
-            "metadata": {"name": "etcd", "namespace": "tenant"},
-            "spec": {
-                "serviceName": "etcd",
-                "podManagementPolicy": policy,
-                "updateStrategy": {"type": "RollingUpdate"},
-                "selector": {"matchLabels": {"app": "etcd"}},
-                "template": {"metadata": {"labels": {"app": "etcd"}}, "spec": self.spec},
-                "volumeClaimTemplates": [{"metadata": {"name": "data"}}],
-            },
-            "status": {"currentRevision": "r1", "updateRevision": "r1"},
-        }
+        self.stateful_set = StatefulSet(
+            {
+                "metadata": {"name": "etcd", "namespace": "tenant"},
+                "spec": {
+                    "serviceName": "etcd",
+                    "podManagementPolicy": policy,
+                    "updateStrategy": {"type": "RollingUpdate"},
+                    "selector": {"matchLabels": {"app": "etcd"}},
+                    "template": {"metadata": {"labels": {"app": "etcd"}}, "spec": self.spec},
+                    "volumeClaimTemplates": [{"metadata": {"name": "data"}}],
+                },
+                "status": {"currentRevision": "r1", "updateRevision": "r1"},
+            }
+        )
         self._remember()
 
     def change(self, *, is_rolled_out=False, **container):
@@ -125,7 +128,9 @@ class Installed:
     def _remember(self):
         number = len(self.revisions) + 1
         data = {"spec": {"template": deepcopy(self.stateful_set["spec"]["template"]) | {"$patch": "replace"}}}
-        self.revisions.insert(0, {"metadata": {"name": f"r{number}"}, "revision": number, "data": data})
+        self.revisions.insert(
+            0, ControllerRevision({"metadata": {"name": f"r{number}"}, "revision": number, "data": data})
+        )
         return f"r{number}"
 
     def _member(self, number, state):

@@ -79,7 +79,7 @@ def observation(fates, beyond=None, alarm=None):
         "template": {"metadata": {}, "spec": spec},
         "volumeClaimTemplates": claims,
     }
-    objects = of_objects(deepcopy(ex.STATEFUL_SET) | {"spec": spec}, "etcd", ConfigMaps(), {})
+    objects = of_objects(deepcopy(ex.STATEFUL_SET).with_fields({"spec": spec}), "etcd", ConfigMaps(), {})
     former = [MemberEvidence(name, "etcd", None, claims=claims) for name in names[len(fates) :]]
     former *= beyond == "with claim"
     observed = replace(objects, members=[*map(member, range(len(fates)), fates)], now=ex.NOW, etcdctl=ACCESS)

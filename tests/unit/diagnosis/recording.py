@@ -95,7 +95,7 @@ def _decoded(stored):  # noqa: PLR0911
         vars(error).update(value[1])
         return error
     if dataclasses.is_dataclass(kind):
-        return kind(**value)
+        return kind(**value)  # `compat.plain_json` turns the stored JSON into views
     return datetime.fromisoformat(value) if kind is datetime else kind(value)
 
 

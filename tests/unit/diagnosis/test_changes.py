@@ -15,6 +15,7 @@ from replace_etcd.diagnosis.repairs import way_for_healthy_etcd
 from replace_etcd.etcd.client_pod import TrialClient
 from replace_etcd.etcd.etcdctl import Alarm
 from replace_etcd.kubernetes.edits.halted_rollout import FORMER, SUSPENDED, resuming
+from replace_etcd.kubernetes.objects import ConfigMap, Container
 from replace_etcd.kubernetes.shapes.template_edits import applied, diff_of
 from replace_etcd.models.hashes import DataComparison, HashKv
 from replace_etcd.models.recovery import RecoveryRequest
@@ -195,7 +196,7 @@ def with_config_file(text):
     etcd = Installed(args=["--config-file=/options/etcd.yml"])
     etcd.container["volumeMounts"].append({"name": "options", "mountPath": "/options"})
     etcd.spec["volumes"] = [{"name": "options", "configMap": {"name": "options"}}]
-    etcd.config_maps.found["options"] = {"data": {"etcd.yml": f"data-dir: /data/etcd\n{text}"}}
+    etcd.config_maps.found["options"] = ConfigMap({"data": {"etcd.yml": f"data-dir: /data/etcd\n{text}"}})
     return etcd.change(is_rolled_out=True)
 
 
@@ -275,7 +276,7 @@ def test_probe_that_fails_during_the_alarm_is_suspended_only_for_restarts():
 def test_only_a_stop_by_the_kubelet_counts_as_a_kill_by_the_probe(code, reason, is_killed):
     observed = full(Installed(livenessProbe=NEEDS_QUORUM), compact_revision=1)
     ended = {"exitCode": code, "reason": reason, "finishedAt": ex.NOW.isoformat()}
-    observed.members[0].container_status["lastState"] = {"terminated": ended}
+    observed.members[0].pod["status"]["containerStatuses"][0]["lastState"] = {"terminated": ended}
     assert killed_for_alarm(observed) == ["etcd-0"] * is_killed
 
 
@@ -390,7 +391,7 @@ MOVED = Edit(
 def test_result_says_what_helm_needs_and_keeps(edits, words, absent):
     etcd = Installed(**SCRIPTS)
     etcd.stateful_set["metadata"] |= HELM
-    text = " ".join(what_to_commit(etcd.stateful_set, etcd.container, edits))
+    text = " ".join(what_to_commit(etcd.stateful_set, Container(etcd.container), edits))
     assert (words in text, absent in text) == (True, False), text
 
 

@@ -9,6 +9,7 @@ from replace_etcd.diagnosis.changes import MEBIBYTE
 from replace_etcd.diagnosis.defragmentation import danger_to, frees_little, is_only_cure
 from replace_etcd.diagnosis.next_action import assess
 from replace_etcd.etcd.etcdctl import Alarm
+from replace_etcd.kubernetes.objects import Container
 from replace_etcd.models.recovery import RecoveryRequest
 from replace_etcd.models.repair import Space
 from replace_etcd.observation.value import MajorityView
@@ -65,7 +66,7 @@ def test_when_no_quota_can_replace_a_defragmentation(size, space, is_only):
     ],
 )
 def test_what_could_kill_the_member(container, mebibytes, write_rate, words):
-    danger = danger_to(container, mebibytes * MEBIBYTE, write_rate)
+    danger = danger_to(Container(container), mebibytes * MEBIBYTE, write_rate)
     assert words in danger if words else not danger
 
 
@@ -114,7 +115,7 @@ def test_run_is_advised_if_it_has_a_safe_cure(observed):
 def test_killed_member_without_a_claim_is_cured_in_its_pod():
     observed = full(HEALTH, 8, has_claims=False)
     ended = {"exitCode": 0, "reason": "Completed", "finishedAt": ex.NOW.isoformat()}
-    observed.members[0].container_status["lastState"] = {"terminated": ended}
+    observed.members[0].pod["status"]["containerStatuses"][0]["lastState"] = {"terminated": ended}
     assert not repair_for(observed).begins_with_restarts
 
 

@@ -10,6 +10,7 @@ from replace_etcd.cluster import CommandResult
 from replace_etcd.diagnosis.causes.table import incident_of
 from replace_etcd.diagnosis.etcd_log import has_failed_for_alarm, unfinished_defragmentation
 from replace_etcd.diagnosis.next_action import assess
+from replace_etcd.kubernetes.objects import PersistentVolume
 from replace_etcd.kubernetes.placement.storage import KEPT_FOR
 from replace_etcd.models.etcd_diagnosis import ActionKind, Problem
 from replace_etcd.models.plan import Member
@@ -140,7 +141,7 @@ def test_fs_group_is_advised_only_where_it_can_help(kind, path, of_pod, helps):
     observed = etcd.observation(
         serves(), serves(), crashes(ex.line("fatal", f"open {path}: permission denied"))
     )
-    observed.members[2].volumes["data-etcd-2"] = {"spec": {kind: {"path": "/srv"}}}
+    observed.members[2].volumes["data-etcd-2"] = PersistentVolume({"spec": {kind: {"path": "/srv"}}})
     assert ("fsGroup" in str(assess(observed).next.way_out)) == helps
 
 

@@ -12,7 +12,6 @@ from replace_etcd.diagnosis.causes import table
 from replace_etcd.diagnosis.causes.etcd_entry import EtcdEntry
 from replace_etcd.diagnosis.cautions import cautions_about
 from replace_etcd.diagnosis.next_action import assess
-from replace_etcd.diagnosis.pod import last_termination
 from replace_etcd.models.etcd_diagnosis import Cure
 from replace_etcd.observation.value import Logs
 from tests.unit.diagnosis import recording
@@ -49,7 +48,7 @@ def in_phase(member, now, *, is_running):
     status = member.container_status
     if status.get("restartCount", 0) < LOOPING_RESTARTS or not member.is_in_back_off:
         return member
-    ended, log = last_termination(status), member.logs.current or member.logs.previous
+    ended, log = status.last_termination, member.logs.current or member.logs.previous
     is_running &= ended.get("reason") not in NOT_STARTED  # such a container never runs
     state = {"running": {"startedAt": now.isoformat()}} if is_running else {"terminated": ended}
     statuses = [status | {"state": state, "lastState": {"terminated": ended}}]

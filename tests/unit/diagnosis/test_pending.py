@@ -13,6 +13,7 @@ from replace_etcd.diagnosis.pending import UNREAD, pending_changes
 from replace_etcd.diagnosis.repair import repair_of, why_not_repaired
 from replace_etcd.etcd.etcdctl import Alarm
 from replace_etcd.kubernetes.edits.halted_rollout import FORMER
+from replace_etcd.kubernetes.objects import ConfigMap, Container, Node, PodTemplate
 from replace_etcd.kubernetes.shapes.pod_template import memory_limit
 from replace_etcd.kubernetes.shapes.template_edits import applied
 from replace_etcd.membership import planned_repair
@@ -104,7 +105,9 @@ def test_own_edits_and_a_rollback_are_not_pending():
 
 def test_changes_outside_the_template_are_shown():
     etcd = Installed(image="etcd:latest", imagePullPolicy="Always", **deepcopy(LIMITED))
-    etcd.config_maps.found["options"] = {"metadata": {"managedFields": [{"time": ex.NOW.isoformat()}]}}
+    etcd.config_maps.found["options"] = ConfigMap(
+        {"metadata": {"managedFields": [{"time": ex.NOW.isoformat()}]}}
+    )
     observed = etcd.observation(serves())
     observed.members[0].own_container["resources"]["limits"]["memory"] = "1Gi"
     resized, tag, config_map = shown(observed)
@@ -193,7 +196,7 @@ def test_members_restart_together_only_if_the_probe_leaves_no_time(probe, failur
     observed = full(Installed(**{probe: NEEDS_QUORUM | {"periodSeconds": 30, "failureThreshold": failures}}))
     if was_killed:
         ended = {"exitCode": 0, "reason": "Completed", "finishedAt": ex.NOW.isoformat()}
-        observed.members[0].container_status["lastState"] = {"terminated": ended}
+        observed.members[0].pod["status"]["containerStatuses"][0]["lastState"] = {"terminated": ended}
     repair = repair_for(observed)
     assert (repair.together, [edit.path[-1] for edit in repair.suspended]) == (together, [probe])
 
@@ -214,12 +217,12 @@ async def test_memory_limit_is_the_highest_that_fits(admitted, of_node, limit, v
 
     def mebibytes(edits):
         template = applied(observed.stateful_set["spec"]["template"], edits)
-        return memory_limit(template["spec"]["containers"][0]) / 2**20
+        return memory_limit(PodTemplate(template).containers[0]) / 2**20
 
     async def why_refused(edits):
         return "exceeded quota" if mebibytes(edits) > admitted else ""
 
-    repair, checks = await with_limit_that_fits(observed, repair_for(observed), [node], why_refused)
+    repair, checks = await with_limit_that_fits(observed, repair_for(observed), [Node(node)], why_refused)
     assert (mebibytes(repair.edits), [check.verdict for check in checks]) == (limit, verdicts)
 
 
@@ -241,7 +244,11 @@ async def test_limit_beside_a_healer_gets_no_request_and_has_to_be_schedulable(
         return applied(observed.stateful_set["spec"]["template"], edits)["spec"]["containers"][0]
 
     async def why_not_placed(*_, edits, **__):
-        return Failure(cause="Insufficient memory") if memory_limit(container(edits)) > 600 * 2**20 else None
+        return (
+            Failure(cause="Insufficient memory")
+            if memory_limit(Container(container(edits))) > 600 * 2**20
+            else None
+        )
 
     monkeypatch.setattr(planned_repair, "why_successors_cannot_start", why_not_placed)
     for name in ("visible_nodes", "why_successors_are_refused"):
@@ -253,7 +260,9 @@ async def test_limit_beside_a_healer_gets_no_request_and_has_to_be_schedulable(
 
 
 def with_written_config_map(etcd):
-    etcd.config_maps.found["options"] = {"metadata": {"managedFields": [{"time": ex.NOW.isoformat()}]}}
+    etcd.config_maps.found["options"] = ConfigMap(
+        {"metadata": {"managedFields": [{"time": ex.NOW.isoformat()}]}}
+    )
     return etcd
 
 

@@ -9,6 +9,7 @@ from replace_etcd.diagnosis.cautions import cautions_about
 from replace_etcd.diagnosis.next_action import assess
 from replace_etcd.diagnosis.repair import suspension_of_option
 from replace_etcd.etcd.etcdctl import Alarm
+from replace_etcd.kubernetes.objects import ConfigMap, Pod, PodTemplate
 from replace_etcd.kubernetes.shapes.disaster_recovery import VARIABLE, may_be_on, turned_off
 from replace_etcd.kubernetes.shapes.template_edits import applied
 from replace_etcd.models.etcd_diagnosis import ActionKind
@@ -50,7 +51,7 @@ def patched(installed):
 
 def starts_without_option(installed, *edits):
     template = applied(installed.stateful_set["spec"]["template"], [edit for each in edits for edit in each])
-    return not may_be_on(template["spec"]["containers"][0])
+    return not may_be_on(PodTemplate(template).containers[0])
 
 
 @pytest.mark.parametrize(
@@ -134,10 +135,10 @@ def test_no_scale_up_is_advised(replicas):
 )
 def test_each_source_and_spelling_counts(container, is_on):
     installed = Installed(resources={"limits": {"memory": "1Gi"}}, **container)
-    installed.config_maps.found |= {each: {"data": {VARIABLE: each}} for each in ("yes", "no")}
+    installed.config_maps.found |= {each: ConfigMap({"data": {VARIABLE: each}}) for each in ("yes", "no")}
     assert (VARIABLE in str(cautions_about(installed.observation(*[serves()] * 3)))) is is_on
     assert bool(installed.repair(*[OUT_OF_MEMORY] * 3).suspended) is is_on
-    assert not may_be_on(turned_off({"spec": installed.spec})["spec"]["containers"][0])
+    assert not may_be_on(turned_off(Pod({"spec": installed.spec})).containers[0])
 
 
 def test_failed_pods_are_created_again_before_the_repair():

@@ -6,6 +6,7 @@ from replace_etcd.diagnosis.judge import diagnose
 from replace_etcd.errors import CommandFailed
 from replace_etcd.etcd.command_results import CommandOutcome
 from replace_etcd.etcd.etcdctl import Alarm
+from replace_etcd.kubernetes.objects import Container, PodTemplate
 from replace_etcd.kubernetes.shapes.certificate_volumes import secret_key_of
 from replace_etcd.models.etcd_diagnosis import Cure, Problem
 from replace_etcd.models.target import EtcdctlAccess
@@ -98,4 +99,5 @@ def test_a_status_shows_a_full_database_if_the_alarms_may_not_be_listed():
 )
 def test_the_secret_of_a_file(volume, mount, found):
     container = {"volumeMounts": [{"name": "v", "mountPath": "/tls", **mount}]}
-    assert secret_key_of({"volumes": [{"name": "v", **volume}]}, container, "/tls/a.crt") == found
+    template = PodTemplate({"spec": {"volumes": [{"name": "v", **volume}]}})
+    assert secret_key_of(template, Container(container), "/tls/a.crt") == found

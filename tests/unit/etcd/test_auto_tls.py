@@ -10,6 +10,7 @@ import pytest
 
 from lab.binaries import distributed_etcd_folder, etcd_assets
 from replace_etcd.etcd.etcdctl import ENDPOINT_STATUS, etcdctl
+from replace_etcd.kubernetes.objects import Container
 from replace_etcd.kubernetes.shapes.etcdctl_access import accesses, without_env
 from replace_etcd.models.target import EtcdctlAccess
 from replace_etcd.observation import peers
@@ -70,7 +71,7 @@ def member(request, tmp_path_factory):
 
 
 def as_peer(container):
-    observed = SimpleNamespace(container=container, namespace="space")
+    observed = SimpleNamespace(container=Container(container), namespace="space")
     observed.option_of = partial(Observation.option_of, observed)
     return peers._as_peer(EtcdctlAccess(endpoint=""), observed, "etcd-0")
 

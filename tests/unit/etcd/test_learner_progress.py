@@ -5,13 +5,16 @@ import pytest
 from replace_etcd.cluster import CommandResult
 from replace_etcd.errors import OutcomeUnknown
 from replace_etcd.etcd.learner import Learner
+from replace_etcd.kubernetes.objects import Pod
 from tests.support.etcd.scripted_etcd import ScriptedEtcd
 from tests.support.scripted.script import TARGET
 
-OWN = {
-    "metadata": {"name": TARGET.replica},
-    "spec": {"containers": [{"name": TARGET.container, "command": ["etcd", "--data-dir=/disk/data"]}]},
-}
+OWN = Pod(
+    {
+        "metadata": {"name": TARGET.replica},
+        "spec": {"containers": [{"name": TARGET.container, "command": ["etcd", "--data-dir=/disk/data"]}]},
+    }
+)
 
 
 @pytest.mark.parametrize(

@@ -23,7 +23,7 @@ class Cluster:
     async def get(self, kind, name):
         if isinstance(self.answer, Exception):
             raise self.answer
-        return {"metadata": {"uid": self.answer}}
+        return kind.view({"metadata": {"uid": self.answer}})
 
 
 @pytest.fixture(autouse=True)

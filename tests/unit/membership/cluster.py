@@ -67,7 +67,7 @@ class Cluster(ScriptedEtcd):
 
     def add(self, kind, name, /, **fields):
         metadata = {"name": name, "namespace": "shop", "uid": f"uid-of-{name}", **fields.get("metadata", {})}
-        self.objects[kind.plural, name] = copy.deepcopy(fields | {"metadata": metadata})
+        self.objects[kind.plural, name] = kind.view(copy.deepcopy(fields | {"metadata": metadata}))
         return self.of(kind, name)
 
     def add_node(self, name):

@@ -5,6 +5,7 @@ from datetime import UTC, datetime, timedelta
 
 import pytest
 
+from replace_etcd.kubernetes.objects import Pod, StatefulSet
 from replace_etcd.kubernetes.shapes.disaster_recovery import DELETES, VARIABLE
 from replace_etcd.kubernetes.shapes.known_shapes import FINAL_START, RECOVERY_MARKER
 from replace_etcd.membership import stop_rules
@@ -31,14 +32,16 @@ def pod_with(traits):
     age = timedelta(seconds=next((int(trait) for trait in traits if trait.isdecimal()), 3600))
     state = {"waiting": {}} if "stopped" in traits else {"running": {"startedAt": str(NOW - age)}}
     metadata = {"labels": {"controller-revision-hash": "new" if "updated" in traits else "old"}}
-    return {
-        "metadata": metadata | ({"deletionTimestamp": str(NOW)} if "terminating" in traits else {}),
-        "spec": spec_with("yes" if "option" in traits else "no"),
-        "status": {
-            "containerStatuses": [{"name": "etcd", "state": state}],
-            "conditions": [{"type": "Ready", "status": str("unready" not in traits)}],
-        },
-    }
+    return Pod(
+        {
+            "metadata": metadata | ({"deletionTimestamp": str(NOW)} if "terminating" in traits else {}),
+            "spec": spec_with("yes" if "option" in traits else "no"),
+            "status": {
+                "containerStatuses": [{"name": "etcd", "state": state}],
+                "conditions": [{"type": "Ready", "status": str("unready" not in traits)}],
+            },
+        }
+    )
 
 
 def facts_of(etcd, stop=Stop.NEW_POD, *, option="no", **of_target):
@@ -61,11 +64,13 @@ def facts_of(etcd, stop=Stop.NEW_POD, *, option="no", **of_target):
         repair=Repair(sentence="", down=[name for name in members if members[name] & {"down", "back"}]),
         **of_target,
     )
-    stateful_set = {
-        "metadata": {"name": "etcd", "namespace": "shop"},
-        "spec": {"template": {"spec": spec_with(option)}, "updateStrategy": {"type": "OnDelete"}},
-        "status": {"updateRevision": "new"},
-    }
+    stateful_set = StatefulSet(
+        {
+            "metadata": {"name": "etcd", "namespace": "shop"},
+            "spec": {"template": {"spec": spec_with(option)}, "updateStrategy": {"type": "OnDelete"}},
+            "status": {"updateRevision": "new"},
+        }
+    )
     pods = {name: pod_with(traits) for name, traits in members.items() if "podless" not in traits}
     return StopFacts(target, "etcd-0", stop, serving_of(members), stateful_set, pods, {}, NOW)
 

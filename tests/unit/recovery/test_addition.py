@@ -3,6 +3,7 @@
 import pytest
 
 from replace_etcd.etcd.histories import Comparison, Relation
+from replace_etcd.kubernetes.objects import Pod
 from replace_etcd.models.recovery import Addition
 from replace_etcd.recovery.procedures.addition import check_data, check_taints, with_comparison
 from tests.support.etcd.scripted_etcd import ScriptedEtcd
@@ -47,6 +48,6 @@ async def test_a_node_that_would_not_accept_the_next_pod_is_refused(node, comman
     etcd = ScriptedEtcd()
     etcd.objects["nodes", "node"]["spec"] = node
     tolerations = [{"key": "dedicated", "operator": "Exists"}]
-    pod = {"metadata": {"name": "etcd-1"}, "spec": {"tolerations": tolerations}}
+    pod = Pod({"metadata": {"name": "etcd-1"}, "spec": {"tolerations": tolerations}})
     checks = await check_taints(etcd.tools(), pod, "node")
     assert [check.commands for check in checks if check.verdict == "refuse"] == commands

@@ -7,6 +7,7 @@ import pytest
 
 from replace_etcd.errors import Forbidden, PreconditionFailed
 from replace_etcd.kubernetes.edits.scale import scaled_back, scaled_to_zero
+from replace_etcd.kubernetes.objects import CronJob, StatefulSet, Workload
 from replace_etcd.recovery.choice.source import file_of
 from replace_etcd.recovery.clients import find_clients
 from replace_etcd.settings import Settings
@@ -16,11 +17,14 @@ def workload(name, text="", *, kind="Deployment", namespace="tenant", replicas=2
     spec = {"containers": [{"name": "main", "image": "etcd:2379", "args": [text], **container}]}
     template = {"metadata": {"labels": {"app": name}}, "spec": spec}
     body = {"jobTemplate": {"spec": {"template": template}}} if kind == "CronJob" else {"template": template}
-    return {
-        "kind": kind,
-        "metadata": {"name": name, "namespace": namespace},
-        "spec": {"replicas": replicas, **body},
-    }
+    view = {"StatefulSet": StatefulSet, "CronJob": CronJob}.get(kind, Workload)
+    return view(
+        {
+            "kind": kind,
+            "metadata": {"name": name, "namespace": namespace},
+            "spec": {"replicas": replicas, **body},
+        }
+    )
 
 
 async def clients_among(*workloads, everywhere=True, may_patch=True):
@@ -38,22 +42,22 @@ async def clients_among(*workloads, everywhere=True, may_patch=True):
     async def find(kind, namespace=None):
         if namespace is None and not everywhere:
             raise Forbidden(403, "Forbidden", "")
-        found = [each for each in (*workloads, *services) if each["kind"] == kind.kind]
+        found = [kind.view(each) for each in (*workloads, *services) if each["kind"] == kind.kind]
         return [each for each in found if namespace in (None, each["metadata"]["namespace"])]
 
     async def pages(kind):
         yield await find(kind)
 
-    async def get(*_):
-        return {
-            "data": {"user.yaml": "etcd:\n  endpoints:\n    - etcd-0.peers.tenant.svc.cluster.local:2379"}
-        }
+    async def get(kind, *_):
+        return kind.view(
+            {"data": {"user.yaml": "etcd:\n  endpoints:\n    - etcd-0.peers.tenant.svc.cluster.local:2379"}}
+        )
 
     async def permitted(*_, **__):
         return may_patch
 
     cluster = SimpleNamespace(find=find, pages=pages, get=get, permitted=permitted)
-    return await find_clients(cluster, etcd, etcd["spec"]["template"]["spec"]["containers"][0], 2379)
+    return await find_clients(cluster, etcd, etcd.template.containers[0], 2379)
 
 
 @pytest.mark.parametrize(

@@ -6,6 +6,7 @@ import pytest
 
 from replace_etcd.diagnosis.never_formed import may_be_empty
 from replace_etcd.diagnosis.next_action import assess
+from replace_etcd.kubernetes.objects import Claim
 from replace_etcd.models.recovery import RecoveryRequest
 from replace_etcd.models.repair import Repair
 from replace_etcd.observation.replica import RELEASED_VOLUMES
@@ -34,7 +35,7 @@ def moved_etcd():
 
 def judged(observed, *volumes, claims=()):
     by_pod = {f"etcd-{number}": found for number, found in enumerate(volumes)}
-    _, (check,) = check_earlier_data(observed, repair_for(observed), by_pod, claims)
+    _, (check,) = check_earlier_data(observed, repair_for(observed), by_pod, [*map(Claim, claims)])
     return check
 
 

@@ -12,6 +12,7 @@ from activities import repair_restarts, repair_template
 from replace_etcd.diagnosis.owners import must_be_paused, way_to_pause_healers, ways_to_resume
 from replace_etcd.errors import ClusterError, NotPaused, NotYet
 from replace_etcd.kubernetes.argo_cd import FORMER_POLICY, tracked_by
+from replace_etcd.kubernetes.objects import ArgoApplication, Resource, StatefulSet
 from replace_etcd.models.healer import Healer
 from replace_etcd.models.repair import Edit, Repair
 from replace_etcd.models.repair_steps import Resumed
@@ -24,14 +25,16 @@ from tests.unit.recovery.targets import target
 
 TRACKING = "argocd.argoproj.io/tracking-id"
 HEALS = {"selfHeal": True}
-ETCD = {
-    "metadata": {
-        "name": "etcd",
-        "namespace": "shop",
-        "annotations": {TRACKING: "own:apps/StatefulSet:shop/etcd"},
-    },
-    "spec": {"template": {}},
-}
+ETCD = StatefulSet(
+    {
+        "metadata": {
+            "name": "etcd",
+            "namespace": "shop",
+            "annotations": {TRACKING: "own:apps/StatefulSet:shop/etcd"},
+        },
+        "spec": {"template": {}},
+    }
+)
 RESOURCES = [
     {"kind": "StatefulSet", "namespace": "shop", "name": "etcd"},
     *({"kind": "Application", "namespace": "argocd", "name": name} for name in ("own", "root")),
@@ -49,7 +52,11 @@ def app(name="own", automated=None, parent="", **metadata):
 
 async def healers_among(*applications):
     async def find(_kind, _namespace, fields):
-        return [each for each in applications if fields == f"metadata.name={each['metadata']['name']}"]
+        return [
+            ArgoApplication(each)
+            for each in applications
+            if fields == f"metadata.name={each['metadata']['name']}"
+        ]
 
     return await read_healers(SimpleNamespace(cluster=SimpleNamespace(find=find)), ETCD)
 
@@ -106,7 +113,8 @@ async def test_only_a_lasting_error_makes_an_application_unreadable(status):
     ],
 )
 def test_name_of_the_application(marks, manager, name):
-    assert tracked_by({"metadata": {"labels": marks, "managedFields": [{"manager": manager}]}}) == name
+    marked = Resource({"metadata": {"labels": marks, "managedFields": [{"manager": manager}]}})
+    assert tracked_by(marked) == name
 
 
 @pytest.mark.parametrize(
@@ -169,7 +177,7 @@ async def test_stated_pause_is_tried_without_an_edit_of_the_template(monkeypatch
 async def test_rollback_edits_no_template_beside_a_healer(monkeypatch, applications, strategy, is_undone):
     healers = await healers_among(*applications)
     steps = steps_of(repair_template, repair_template.RepairTemplateActivities, monkeypatch, healers)
-    found = ETCD | {"spec": {"template": {"added": 1}, "updateStrategy": {"type": strategy}}}
+    found = StatefulSet(ETCD | {"spec": {"template": {"added": 1}, "updateStrategy": {"type": strategy}}})
     monkeypatch.setattr(repair_template, "look_at", AsyncMock(return_value=Mock(stateful_set=found)))
     monkeypatch.setattr(repair_template, "guarded_patch", AsyncMock())
     results = {"_edits_that_stay": ([], []), "_edit": found, "_renew_stuck_pods": None, "_resume": Resumed()}
@@ -189,7 +197,7 @@ async def test_rollback_edits_no_template_beside_a_healer(monkeypatch, applicati
 async def test_no_member_is_stopped_after_a_healer_was_resumed(monkeypatch, uid, error):
     healers = await healers_among(app(automated=HEALS))
     steps = steps_of(repair_restarts, repair_restarts.RepairRestartActivities, monkeypatch, healers)
-    monkeypatch.setattr(steps._tools.cluster, "get", AsyncMock(return_value={"metadata": {"uid": uid}}))
+    monkeypatch.setattr(FakeAdminCluster, "get", AsyncMock(return_value={"metadata": {"uid": uid}}))
     planned = target().model_copy(update={"healers": healers})
     with pytest.raises(error):
         await inspect.unwrap(type(steps).restart_member)(

@@ -3,6 +3,7 @@
 import pytest
 
 from replace_etcd.diagnosis.next_action import assess
+from replace_etcd.kubernetes.objects import Pod
 from replace_etcd.models.recovery import Candidate, Reading, RecoveryRequest, VolumeFacts
 from replace_etcd.recovery.choice.findings import action_instead, check_need
 from replace_etcd.recovery.procedures.held_back import pods_to_start
@@ -20,7 +21,7 @@ def started(candidates, first=RUNNING, **spec):
     members = [planned.members[0].model_copy(update={"pod": each.name}) for each in candidates]
     found = stateful_set("etcd")
     found["spec"] |= {"replicas": len(candidates), **spec}
-    return pods_to_start(planned.with_members(members), found, {"etcd-0": first}, [])
+    return pods_to_start(planned.with_members(members), found, {"etcd-0": Pod(first)}, [])
 
 
 def unused(ordinal, term=2):

@@ -6,6 +6,7 @@ import pytest
 
 from replace_etcd.etcd.etcdctl import NOBODY
 from replace_etcd.etcd.outcome import missing_after_recovery, missing_after_rollback
+from replace_etcd.kubernetes.objects import Pod, StatefulSet
 from replace_etcd.membership import restarts
 from replace_etcd.models.etcd_diagnosis import Cause, Cure, EtcdDiagnosis, MemberDiagnosis, Problem
 from replace_etcd.models.phase import Phase
@@ -62,7 +63,7 @@ async def test_verification_waits_for_a_restarted_member_without_a_leader(monkey
         health = Mock(statuses={FIRST: Mock(leader_id=leader)}, silent={}, denied={})
         serving = Mock(health=health, statuses={}, pods=[] if leader == NOBODY else [FIRST])
         ready = {"metadata": {}, "status": {"conditions": [{"type": "Ready", "status": "True"}]}}
-        return restarts.Look({}, {FIRST: ready}, serving, "etcd")
+        return restarts.Look(StatefulSet(), {FIRST: Pod(ready)}, serving, "etcd")
 
     monkeypatch.setattr(restarts, "look_at", look_at := AsyncMock(side_effect=[look(NOBODY), look("a")]))
     monkeypatch.setattr(restarts, "report_progress", Mock())

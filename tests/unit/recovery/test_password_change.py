@@ -10,6 +10,7 @@ import pytest
 from replace_etcd.diagnosis.password import wrong_password
 from replace_etcd.errors import CommandFailed
 from replace_etcd.etcd.command_results import PASSWORD_REJECTED, CommandOutcome
+from replace_etcd.kubernetes.objects import Container, PodTemplate, StatefulSet
 from replace_etcd.kubernetes.shapes.root_password import login_variables, password_source
 from replace_etcd.models.recovery import PasswordChange
 from replace_etcd.models.target import EtcdctlAccess
@@ -27,10 +28,12 @@ from tests.unit.recovery.targets import target
 PODS = ["etcd-0", "etcd-1", "etcd-2"]
 VARIABLE = {"name": "ETCD_ROOT_PASSWORD", "valueFrom": {"secretKeyRef": {"name": "auth", "key": "root"}}}
 CONTAINER = {"name": "etcd", "env": [VARIABLE]}
-STATEFUL_SET = {
-    "metadata": {"name": "etcd", "namespace": "tenant"},
-    "spec": {"serviceName": "peers", "template": {"spec": {"containers": [CONTAINER]}}},
-}
+STATEFUL_SET = StatefulSet(
+    {
+        "metadata": {"name": "etcd", "namespace": "tenant"},
+        "spec": {"serviceName": "peers", "template": {"spec": {"containers": [CONTAINER]}}},
+    }
+)
 REJECTED = dict.fromkeys(PODS, Login.REJECTED)
 BY_PASSWORD = RootLogin("etcd-0", EtcdctlAccess(endpoint=""))
 NOW = datetime(2030, 1, 1, tzinfo=UTC)
@@ -38,7 +41,9 @@ NOW = datetime(2030, 1, 1, tzinfo=UTC)
 
 def way(logins, container=(), *, can_stop_in_place=True, has_hook=False):
     planned = target(password_change=PasswordChange(source="Secret auth"), has_pre_stop_hook=has_hook)
-    return choose_way(planned, CONTAINER | dict(container), logins, can_stop_in_place=can_stop_in_place)
+    return choose_way(
+        planned, Container(CONTAINER | dict(container)), logins, can_stop_in_place=can_stop_in_place
+    )
 
 
 def test_one_member_stops_only_if_the_others_keep_a_quorum():
@@ -114,10 +119,10 @@ def test_a_pod_of_ours_gets_inherited_variables_and_those_that_a_login_refers_to
         VARIABLE | {"name": "P"},
         {"name": "ETCDCTL_USER", "value": "root:$(P)"},
     ]
-    container = {"env": own, "envFrom": [{"prefix": "ETCD_ROOT_", "secretRef": {"name": "all"}}]}
+    container = Container({"env": own, "envFrom": [{"prefix": "ETCD_ROOT_", "secretRef": {"name": "all"}}]})
     *inherited, referred, user = login_variables(container)
     assert [each["valueFrom"]["secretKeyRef"]["key"] for each in inherited] == ["PASSWORD", "PASSWORD_FILE"]
-    assert ([referred, user], password_source({}, container)) == (own[1:], "Secret auth")
+    assert ([referred, user], password_source(PodTemplate(), container)) == (own[1:], "Secret auth")
 
 
 def evidence_of(**member):

@@ -5,6 +5,7 @@ from dataclasses import replace
 import pytest
 
 from replace_etcd.etcd.health import ClusterHealth
+from replace_etcd.kubernetes.objects import StatefulSet
 from replace_etcd.models.plan import Member
 from replace_etcd.recovery.peer_urls import (
     Names,
@@ -103,7 +104,7 @@ def test_a_learner_is_updated_only_where_that_does_not_promote_it(monkeypatch, v
 
 
 def test_a_template_that_still_has_the_old_names_is_refused():
-    stateful_set = {"metadata": {"namespace": "copy"}, "spec": {"serviceName": "etcd"}}
+    stateful_set = StatefulSet({"metadata": {"namespace": "copy"}, "spec": {"serviceName": "etcd"}})
     planned = target()
     assert check_advertised(planned, stateful_set) == []
     planned = planned.with_members([planned.members[0].model_copy(update={"peer_url": OWN})])

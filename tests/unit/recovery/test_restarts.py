@@ -6,6 +6,7 @@ import pytest
 
 from replace_etcd.etcd.health import ClusterHealth
 from replace_etcd.etcd.serving import Serving
+from replace_etcd.kubernetes.objects import StatefulSet
 from replace_etcd.membership import restarts
 from replace_etcd.membership.restarts import Look, Restarts
 from replace_etcd.models.plan import Member
@@ -35,7 +36,10 @@ def look_with(voters, renewed=()):
         Member(id=pod, name=pod, peer_urls=[], client_urls=["http://a"], learner=False) for pod in voters
     ]
     return Look(
-        {"spec": {"updateStrategy": {}}}, pods, Serving(ClusterHealth(statuses), statuses, listed), "etcd"
+        StatefulSet({"spec": {"updateStrategy": {}}}),
+        pods,
+        Serving(ClusterHealth(statuses), statuses, listed),
+        "etcd",
     )
 
 

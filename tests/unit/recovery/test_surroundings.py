@@ -8,6 +8,7 @@ import pytest
 from replace_etcd.cluster import CommandResult
 from replace_etcd.errors import PreconditionFailed
 from replace_etcd.kubernetes.edits.field_owners import healers_of
+from replace_etcd.kubernetes.objects import ConfigMap, Node, Pod, PodTemplate, StatefulSet
 from replace_etcd.kubernetes.pods.utility_pod import SCRATCH
 from replace_etcd.observation.value import Observation
 from replace_etcd.recovery.members import _relabels
@@ -19,12 +20,13 @@ from replace_etcd.settings import Settings
 from tests.unit.recovery.targets import target
 
 TEMPLATE = {"containers": [{"name": "etcd", "image": "etcd"}]}
-RECORD = {"apiVersion": "v1", "kind": "ConfigMap", "metadata": {"name": "record", "uid": "uid"}}
+RECORD = ConfigMap({"apiVersion": "v1", "kind": "ConfigMap", "metadata": {"name": "record", "uid": "uid"}})
 MEMBER = target().members[0]
 
 
 def running_pod():
-    pod = recovery_pod(target(), MEMBER, TEMPLATE, Settings(), RECORD) | {"status": {"phase": "Running"}}
+    pod = recovery_pod(target(), MEMBER, PodTemplate({"spec": TEMPLATE}), Settings(), RECORD)
+    pod["status"] = {"phase": "Running"}
     pod["spec"]["nodeName"] = "node-1"
     return pod
 
@@ -39,7 +41,9 @@ def test_pod_with_the_snapshot_stays_although_a_webhook_has_put_its_volume_first
 def test_etcd_in_a_recovery_pod_gets_the_variable_for_its_architecture_and_no_option():
     architecture = {"name": "ETCD_UNSUPPORTED_ARCH", "value": "arm64"}
     option = {"name": "ETCD_NAME", "value": "etcd-0"}
-    template = {"containers": [TEMPLATE["containers"][0] | {"env": [architecture, option]}]}
+    template = PodTemplate(
+        {"spec": {"containers": [TEMPLATE["containers"][0] | {"env": [architecture, option]}]}}
+    )
     _, etcd = recovery_pod(target(), MEMBER, template, Settings(), RECORD)["spec"]["containers"]
     assert (architecture in etcd["env"], option in etcd["env"]) == (True, False)
 
@@ -88,16 +92,18 @@ async def test_limit_of_ephemeral_storage_counts_although_the_disk_has_room():
 )
 def test_second_pod_would_relabel_the_volume_of_a_running_member(system, level, is_running, expected):
     pod = {"spec": TEMPLATE | {"securityContext": {"seLinuxOptions": {"level": level}}}}
-    replica = SimpleNamespace(pod=pod, is_running=is_running, container="etcd")
-    assert _relabels({"status": {"nodeInfo": {"osImage": system}}}, replica) is expected
+    replica = SimpleNamespace(pod=Pod(pod), is_running=is_running, container="etcd")
+    assert _relabels(Node({"status": {"nodeInfo": {"osImage": system}}}), replica) is expected
 
 
 def test_tool_that_applies_on_the_client_is_named_with_its_pause():
     marks = {"argocd.argoproj.io/tracking-id": "shop:apps/StatefulSet:shop/etcd"}
-    stateful_set = {
-        "metadata": {"name": "etcd", "namespace": "shop", "annotations": marks},
-        "spec": {"template": {"spec": TEMPLATE}, "updateStrategy": {}},
-    }
+    stateful_set = StatefulSet(
+        {
+            "metadata": {"name": "etcd", "namespace": "shop", "annotations": marks},
+            "spec": {"template": {"spec": TEMPLATE}, "updateStrategy": {}},
+        }
+    )
     observed = Observation(stateful_set, [], datetime.now(UTC), container={"name": "etcd", "env": []})
     planned = target().model_copy(update={"healers": healers_of(stateful_set)})
     (warning,) = _check_healers(observed, planned, is_repair=False)

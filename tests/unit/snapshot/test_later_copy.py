@@ -2,6 +2,7 @@
 
 import pytest
 
+from replace_etcd.kubernetes.objects import Pod
 from replace_etcd.kubernetes.pods.gate import GATE, SCRATCH_VOLUME
 from replace_etcd.snapshot.later_copy import why_pod_is_not_enough
 from tests.support.scripted.script import TARGET
@@ -12,7 +13,7 @@ WITH_SNAPSHOT = {"name": SCRATCH_VOLUME, "mountPath": "/snapshot"}
 
 def pod(name, node, *mounts):
     containers = [{"name": "etcd", "volumeMounts": [GATE, *mounts]}]
-    return {"metadata": {"name": name}, "spec": {"nodeName": node, "containers": containers}}
+    return Pod({"metadata": {"name": name}, "spec": {"nodeName": node, "containers": containers}})
 
 
 @pytest.mark.parametrize(

@@ -7,6 +7,7 @@ from typing import Any
 import pytest
 
 from replace_etcd.diagnosis.next_action import assess
+from replace_etcd.kubernetes.objects import Pod, StatefulSet
 from replace_etcd.kubernetes.pods.member_pods import _read_pod
 from replace_etcd.models.discovery import HostedEtcd
 from replace_etcd.models.survey import Health, Replacement, SurveyedEtcd, SurveyedMember, SurveyRequest
@@ -27,11 +28,11 @@ RUNNING = {"running": {}}
 CRASHED = {"waiting": {"reason": "CrashLoopBackOff"}}
 
 
-def pod(ready: str = "False", *, node: str = "a", state: Any = None, **metadata: Any) -> Any:
+def pod(ready: str = "False", *, node: str = "a", state: Any = None, **metadata: Any) -> Pod:
     """Return a pod in the format that the API server sends."""
     condition = {"type": "Ready", "status": ready, "lastTransitionTime": "2026-01-02T03:04:05Z"}
     status = {"conditions": [condition], "containerStatuses": [{"name": "etcd", "state": state or RUNNING}]}
-    return {"metadata": metadata, "spec": {"nodeName": node}, "status": status}
+    return Pod({"metadata": metadata, "spec": {"nodeName": node}, "status": status})
 
 
 def etcd(namespace: str, *health: Health, **more: Any) -> SurveyedEtcd:
@@ -106,7 +107,9 @@ def test_replacement_forecast_follows_the_next_action(fates, why_not, rollout, a
 
 
 def test_rollout_is_detected_from_ready_pods_with_another_revision() -> None:
-    made: Any = {"status": {"updateRevision": "new"}, "spec": {"updateStrategy": {"type": "RollingUpdate"}}}
+    made = StatefulSet(
+        {"status": {"updateRevision": "new"}, "spec": {"updateStrategy": {"type": "RollingUpdate"}}}
+    )
     old = _read_pod(pod("True", labels={"controller-revision-hash": "old"}), "etcd")
     new = _read_pod(pod("True", labels={"controller-revision-hash": "new"}), "etcd")
     pods = {"kube-etcd-0": old, "kube-etcd-1": new}

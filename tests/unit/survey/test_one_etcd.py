@@ -7,13 +7,14 @@ from collections import Counter
 import pytest
 
 from activities.doctor import examine_health
-from replace_etcd.cluster import POD, Object
+from replace_etcd.cluster import POD
 from replace_etcd.etcd import keyspace
+from replace_etcd.kubernetes.objects import StatefulSet
 from replace_etcd.models.plan import Check, Verdict
 from tests.support.doubles.stateful_sets import KUBECEPTION
 from tests.support.etcd.scripted_etcd import NAMES, ScriptedEtcd
 
-STATEFUL_SET: Object = {**KUBECEPTION, "metadata": {**KUBECEPTION["metadata"], "uid": "set"}}
+STATEFUL_SET = StatefulSet({**KUBECEPTION, "metadata": {**KUBECEPTION["metadata"], "uid": "set"}})
 
 
 async def checked(etcd: ScriptedEtcd) -> Check:
