@@ -179,6 +179,7 @@ def test_only_a_recovery_waits_for_a_ready_pod_and_names_it():
     assert why_to_wait(facts).remedies == [way_to_diagnose("shop")]
     assert why_to_wait(in_replacement(facts)) is None
     assert why_to_wait(replace(facts, stateful_set=None)) is None
+    assert why_to_wait(facts_of("podless ok updated+unready")) is None
 
 
 @pytest.mark.parametrize("stop", Stop)
