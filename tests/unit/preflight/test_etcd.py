@@ -231,7 +231,7 @@ async def test_missing_permission_is_reported_even_if_no_member_could_be_queried
     monkeypatch.setattr(plan, "examine_objects", AsyncMock(return_value=ExaminedObjects(planning().manifest)))
     monkeypatch.setattr(plan, "examine_members", AsyncMock(return_value=Unidentified([lost])))
     monkeypatch.setattr(plan, "examine_rights", AsyncMock(return_value=[lacking]))
-    assert (await plan.plan_replacement(Attempt(None, REQUEST))).checks == [lost, lacking]
+    assert (await plan.plan_replacement(Attempt(ScriptedEtcd().tools(), REQUEST))).checks == [lost, lacking]
 
 
 @pytest.mark.parametrize(("procedure", "names"), [(PlannedRunbook, ["Flux"]), (PlannedInPlace, [])])
