@@ -20,10 +20,10 @@ from replace_etcd.kubernetes.edits.kept_volume import keep_volume
 from replace_etcd.kubernetes.edits.out_of_service import (
     KEY,
     is_out_of_service,
+    remedy_to_detach,
     taint,
     taint_holders,
     untaint,
-    way_to_detach,
 )
 from replace_etcd.kubernetes.edits.patches import guarded_delete, guarded_patch
 from replace_etcd.kubernetes.objects import Node, Pod
@@ -31,9 +31,9 @@ from replace_etcd.kubernetes.placement import nodes
 from replace_etcd.kubernetes.pods.next_volume import NextVolume
 from replace_etcd.kubernetes.waits import until_gone, wait_for
 from replace_etcd.models.failure import Failure
+from replace_etcd.models.remedy import Remedy
 from replace_etcd.models.steps import LeftInPlace, NodeDownInput, StepInput, StepResult
 from replace_etcd.models.target import ReplacementTarget
-from replace_etcd.models.way_out import WayOut
 from replace_etcd.record.fence import Attempt, fenced
 from replace_etcd.record.template_guard import guarded_edit
 from replace_etcd.step import report_progress, step
@@ -87,7 +87,7 @@ class DeadNodeActivities(Activities):
             if not target.volume_can_move and not target.volume_to_leave:
                 raise PreconditionFailed(
                     f"the volume of {target.replica} is bound to {target.node}",
-                    remedies=[WayOut.of("bring the node back")],
+                    remedies=[Remedy.of("bring the node back")],
                 )
             await self._must_still_be_down(target)
             await self._delete(attempt, target)
@@ -143,15 +143,15 @@ class DeadNodeActivities(Activities):
         except NotYet:
             return None
 
-    async def _advise(self, attempt: Attempt, target: ReplacementTarget) -> list[WayOut]:
+    async def _advise(self, attempt: Attempt, target: ReplacementTarget) -> list[Remedy]:
         """Return what speeds up the wait. If the node has answered, remove our taint, and advise nothing."""
         node = await self._tools.cluster.get(NODE, target.node)
         if node is None:
-            return [WayOut.of(f"a network volume leaves the deleted node {target.node} after six minutes")]
+            return [Remedy.of(f"a network volume leaves the deleted node {target.node} after six minutes")]
         if not nodes.is_planned_node(node, target) or await self._has_answered(node, target):
             await self._untaint(attempt, target)
             return []
-        return [] if is_out_of_service(node) else [way_to_detach(target.node)]
+        return [] if is_out_of_service(node) else [remedy_to_detach(target.node)]
 
     async def _untaint(self, attempt: Attempt, target: ReplacementTarget) -> bool:
         """Give up this user cluster's share of the taint; return whether it had a share."""

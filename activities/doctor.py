@@ -18,7 +18,7 @@ from replace_etcd.models.commands import ours
 from replace_etcd.models.discovery import HostedEtcd
 from replace_etcd.models.doctor import DoctorRequest, DoctorResult
 from replace_etcd.models.plan import Check, Verdict
-from replace_etcd.models.way_out import WayOut
+from replace_etcd.models.remedy import Remedy
 from replace_etcd.observation.lookup import find_stateful_set
 from replace_etcd.observation.namespace import find_budget
 from replace_etcd.observation.observe import HURRIED, observe, read_objects
@@ -47,7 +47,7 @@ from replace_etcd.step import FIRST, step
 from replace_etcd.toolbox import Toolbox
 from replace_etcd.version import __version__
 
-SEE_PLAN = WayOut.of([ours("plan"), " has the remedy"])
+SEE_PLAN = Remedy.of([ours("plan"), " has the remedy"])
 MEMBERS_SECONDS = 20.0
 """The time limit for the members. The other checks need the rest of the activity's timeout."""
 
@@ -148,9 +148,9 @@ class DoctorActivities(Activities):
     async def _stop(self) -> AsyncIterator[Check]:
         reason = await stop_reason(self._tools)
         name = self._tools.settings.stop_config_map
-        way_out = f"ask who created it; deleting ConfigMap {name} lifts the stop"
+        remedy = f"ask who created it; deleting ConfigMap {name} lifts the stop"
         yield Check.require(
-            "stop for the fleet", reason is None, reason or "replacements are allowed", way_out
+            "stop for the fleet", reason is None, reason or "replacements are allowed", remedy
         )
 
     async def _node_lock(self) -> AsyncIterator[Check]:
@@ -162,8 +162,8 @@ class DoctorActivities(Activities):
         if settings.utility_image != type(settings).model_fields["utility_image"].default:
             yield Check.ok("utility image", settings.utility_image)
         elif await self._may_be_vendors(user_cluster):
-            way_out = "set REPLACE_ETCD_UTILITY_IMAGE to the tag of your version"
-            yield Check.warn("utility image", settings.utility_image, way_out)
+            remedy = "set REPLACE_ETCD_UTILITY_IMAGE to the tag of your version"
+            yield Check.warn("utility image", settings.utility_image, remedy)
         else:
             yield Check.ok("utility image", PUBLIC_UTILITY_IMAGE)
         directory = settings.snapshot_dir
@@ -171,8 +171,8 @@ class DoctorActivities(Activities):
             yield Check.warn("snapshots", "no snapshots are kept", "set REPLACE_ETCD_SNAPSHOT_DIR")
         else:
             usable = os.access(directory, os.W_OK | os.X_OK) and directory.is_dir()
-            way_out = "set REPLACE_ETCD_SNAPSHOT_DIR to a directory that the worker can write to"
-            yield Check.require("snapshots", usable, f"{directory} on {host()}", way_out)
+            remedy = "set REPLACE_ETCD_SNAPSHOT_DIR to a directory that the worker can write to"
+            yield Check.require("snapshots", usable, f"{directory} on {host()}", remedy)
 
     async def _approvals(self) -> AsyncIterator[Check]:
         settings = self._tools.settings
@@ -194,7 +194,7 @@ class DoctorActivities(Activities):
         found = await find_stateful_set(self._tools, user_cluster)
         stateful_sets = [found.stateful_set] if found.stateful_set else found.several
         if not stateful_sets:
-            yield Check.refuse("etcd", found.why_not, found.way_out)
+            yield Check.refuse("etcd", found.why_not, found.remedy)
         for stateful_set, checks in zip(
             stateful_sets, await gather(*map(self._etcd, stateful_sets)), strict=True
         ):
@@ -231,8 +231,8 @@ async def _until_error(name: str, checks: AsyncIterator[Check]) -> AsyncIterator
         async for check in checks:
             yield check
     except ReplacementError as error:
-        way_out = "see the worker's log, and check its KUBECONFIG"
-        yield Check.refuse(name, f"could not be checked: {error}", way_out)
+        remedy = "see the worker's log, and check its KUBECONFIG"
+        yield Check.refuse(name, f"could not be checked: {error}", remedy)
 
 
 async def examine_health(tools: Toolbox, stateful_set: StatefulSet) -> list[Check]:
@@ -248,7 +248,7 @@ async def examine_health(tools: Toolbox, stateful_set: StatefulSet) -> list[Chec
     diagnosis = assess(observed)
     if diagnosis.is_healthy or diagnosis.next is None:
         return [*of_version, Check.ok("members", diagnosis.summary)]
-    warning = Check.warn("members", diagnosis.summary, diagnosis.next.way_out)
+    warning = Check.warn("members", diagnosis.summary, diagnosis.next.remedy)
     return [*of_version, warning, *warn_of_unread_logs(observed.members)]
 
 
@@ -258,7 +258,7 @@ def _summary(objects: ExaminedObjects, etcd: HostedEtcd | None) -> Check:
     why_not = etcd.why_not if etcd else ""
     if refusals:
         first = refusals[0]
-        return Check.refuse("etcd", why_not or first.statements, first.typed_remedy or first.way_out)
+        return Check.refuse("etcd", why_not or first.statements, first.typed_remedy or first.remedy)
     if why_not:
         return Check.of("etcd", Verdict.REFUSE, why_not, SEE_PLAN)
     joins = "which adds a new member by itself"

@@ -5,7 +5,7 @@ import time
 from activities import Activities
 from replace_etcd.cluster import POD, STATEFUL_SET
 from replace_etcd.diagnosis.lost_quorum import while_quorum_may_return
-from replace_etcd.diagnosis.safe_start import way_to_turn_off
+from replace_etcd.diagnosis.safe_start import remedy_to_turn_off
 from replace_etcd.errors import (
     NotYet,
     PreconditionFailed,
@@ -31,7 +31,7 @@ from replace_etcd.preflight.recheck import Moment, recheck_before_change
 from replace_etcd.record.events import send_hold_event
 from replace_etcd.record.fence import Attempt, fenced
 from replace_etcd.record.unfinished_replacement import bring_back_survivors
-from replace_etcd.runs.situations import way_to_let_go
+from replace_etcd.runs.situations import remedy_to_let_go
 from replace_etcd.runtime.gather import gather
 from replace_etcd.step import FIRST, MONTH, step
 
@@ -166,7 +166,7 @@ class InPlaceActivities(Activities):
             await self._survivors.must_be_healthy(target)
         except ReplacementError as error:
             failure = error.failure.prefixed(f"{target.replica} is not started, because {DELETES}")
-            raise NotYet(failure.with_remedies(way_to_turn_off(found, target.container))) from error
+            raise NotYet(failure.with_remedies(remedy_to_turn_off(found, target.container))) from error
 
     def _learner(self, attempt: Attempt, target: ReplacementTarget) -> Learner:
         return Learner(self._tools, attempt, target, target.replica, target.member_name)
@@ -194,5 +194,5 @@ def _why_held(target: ReplacementTarget) -> str:
         f"replace-etcd replaces this etcd member, and holds the pod until the new member is a voter."
         f" Do not remove the finalizer. See where the replacement stands: {ours('status', namespace)}."
         f" Continue it: {ours('start', user_cluster=namespace, stateful_set=target.stateful_set)}."
-        f" If etcd is being deleted: {way_to_let_go(namespace).commands[0]}"
+        f" If etcd is being deleted: {remedy_to_let_go(namespace).commands[0]}"
     )

@@ -32,10 +32,10 @@ from replace_etcd.models.janitor import (
 )
 from replace_etcd.models.phase import IRREVERSIBLE, Phase
 from replace_etcd.models.record import Record
+from replace_etcd.models.remedy import Remedy
 from replace_etcd.models.result import Outcome
 from replace_etcd.models.steps import StepResult
 from replace_etcd.models.target import UNSEEN, ReplacementTarget
-from replace_etcd.models.way_out import WayOut
 from replace_etcd.observation.reading import if_permitted
 from replace_etcd.preflight.credentials.rights import GRANT_LIST
 from replace_etcd.record.config_map import record_data
@@ -58,7 +58,7 @@ VERDICTS = {
 # limit above LONGEST_WAIT (replace_etcd/models/request.py).
 WAITING = (Phase.WAITING_FOR_APPROVAL, Phase.WAITING_FOR_NODE, Phase.HELD)
 LONGEST_WAIT = timedelta(days=30)
-BY_HAND = WayOut.of("follow the instructions in the ConfigMap, then delete it")
+BY_HAND = Remedy.of("follow the instructions in the ConfigMap, then delete it")
 WITHOUT_PLAN = Failure(
     cause="the record was written by an older release, and lacks the plan", remedies=[BY_HAND]
 )
@@ -209,7 +209,7 @@ class JanitorActivities(Activities):
         try:
             return await self._tools.cluster.find(CONFIG_MAP, fields=f"metadata.name={settings.record}")
         except Forbidden as error:
-            grant = WayOut.of(GRANT_LIST)
+            grant = Remedy.of(GRANT_LIST)
             raise Forbidden(error.status, error.reason, error.message, remedies=[grant]) from error
 
     async def _one_record(self, user_cluster: str) -> ConfigMap | None:

@@ -22,9 +22,9 @@ from replace_etcd.kubernetes.pods.learner_pod import learner_pod_name
 from replace_etcd.kubernetes.pods.new_pod import as_admitted
 from replace_etcd.kubernetes.pods.utility_pod import utility_pod_name
 from replace_etcd.models.failure import Failure
+from replace_etcd.models.remedy import Remedy
 from replace_etcd.models.steps import LeftInPlace, SnapshotInput, StepInput, UtilityPodReady
 from replace_etcd.models.target import ReplacementTarget
-from replace_etcd.models.way_out import WayOut
 from replace_etcd.preflight.storage.volume import ANOTHER_IMAGE
 from replace_etcd.preflight.trials.learner_pod import differences_from_own_pod, must_reach_survivors
 from replace_etcd.preflight.trials.utility_pod import missing_tools
@@ -32,12 +32,12 @@ from replace_etcd.record.fence import Attempt, fenced
 from replace_etcd.runtime.gather import gather
 from replace_etcd.snapshot.in_pod import SnapshotInPod
 from replace_etcd.step import FIRST, MONTH, step
-from replace_etcd.utility.examination import Examination, final_error
+from replace_etcd.utility.examination import ContainerTrials, final_error
 from replace_etcd.utility.pod_of_run import delete_pod_of_run, is_left_over, is_ours, note_history
 
 SCHEDULED_SECONDS = 20.0
 STARTED_SECONDS = 90.0
-OTHER_PROCEDURE = WayOut.of("use --procedure runbook, which starts the new member in its own pod")
+OTHER_PROCEDURE = Remedy.of("use --procedure runbook, which starts the new member in its own pod")
 
 
 class LearnerPodActivities(Activities):
@@ -77,7 +77,7 @@ class LearnerPodActivities(Activities):
 
             differences, ready, _ = await gather(
                 differences_from_own_pod(self._tools, target, pod, own=own, admitted=admitted, held=held),
-                Examination(self._tools).of(target, pod, input.fence.first_run_id),
+                ContainerTrials(self._tools).of(target, pod, input.fence.first_run_id),
                 self._reach_survivors(attempt, input, pod),
             )
             if differences:
@@ -123,7 +123,7 @@ class LearnerPodActivities(Activities):
         """Create the first arrangement of the Pod that is admitted."""
         target = input.target
         fence = input.fence
-        credentials = await Examination(self._tools).credentials(target)
+        credentials = await ContainerTrials(self._tools).credentials(target)
         wanted = gated_pod.GatedPod(
             own, held, target, self._tools.settings, fence.first_run_id, fence.generation, credentials
         )
@@ -166,4 +166,4 @@ class LearnerPodActivities(Activities):
 
 def _unusable_image(target: ReplacementTarget, why: Failure) -> ReplacementError:
     unusable = why.prefixed("the image of the utility container is not usable")
-    return final_error(target, unusable.with_remedies(WayOut.of(ANOTHER_IMAGE)))
+    return final_error(target, unusable.with_remedies(Remedy.of(ANOTHER_IMAGE)))

@@ -23,9 +23,9 @@ from replace_etcd.kubernetes.pods.volume_trial import (
 )
 from replace_etcd.models.failure import Failure
 from replace_etcd.models.plan import Verdict
+from replace_etcd.models.remedy import Remedy
 from replace_etcd.models.steps import StepInput, StepResult
 from replace_etcd.models.target import ReplacementTarget
-from replace_etcd.models.way_out import WayOut
 from replace_etcd.preflight.storage.new_volume import IN_PLACE_INSTEAD
 from replace_etcd.preflight.trials.pods import try_images
 from replace_etcd.preflight.trials.volume import try_volume
@@ -166,7 +166,7 @@ class NewVolumeActivities(Activities):
         if refusals := [check for check in found.checks if check.verdict is Verdict.REFUSE]:
             raise final_error(target, failure_of_checks(refusals).prefixed(f"{name} is not usable"))
         if found.member_inode:
-            remedy = WayOut.of("empty that volume if nobody needs its data, or provide another one")
+            remedy = Remedy.of("empty that volume if nobody needs its data, or provide another one")
             failure = Failure(
                 cause=f"{name} has the data of an etcd member", remedies=[remedy.then_start_again()]
             )
@@ -181,5 +181,5 @@ def _runbook_must_keep_pod_off(
     if target.procedure.cordons_node and len(users) > 1 and not target.is_removed:
         raise PreconditionFailed(
             f"the new volume can be used on {', '.join(users)}, so the runbook's cordon would not keep the pod off it",
-            remedies=[WayOut.of(IN_PLACE_INSTEAD)],
+            remedies=[Remedy.of(IN_PLACE_INSTEAD)],
         )

@@ -14,7 +14,7 @@ from replace_etcd.models.plan import summary_of
 from replace_etcd.models.request import ReplacementRequest
 from replace_etcd.models.steps import PreflightResult
 from replace_etcd.observation.reading import read_once
-from replace_etcd.preflight.attempt import TRIES, Attempt
+from replace_etcd.preflight.attempt import TRIES, PreflightAttempt
 from replace_etcd.preflight.plan import plan_replacement
 from replace_etcd.step import MONTH, step
 
@@ -29,7 +29,7 @@ class PreflightActivities(Activities):
         Idempotent: each attempt first deletes a trial Pod that an earlier attempt has left.
         """
         info = activity.info()
-        attempt = Attempt(
+        attempt = PreflightAttempt(
             replace(self._tools, cluster=read_once(self._tools.cluster, self._tools.nodes)),
             request,
             workflow_id=info.workflow_id or "",

@@ -21,7 +21,7 @@ from replace_etcd.kubernetes.objects import Node, Object
 from replace_etcd.kubernetes.placement.scheduling import volume_fits
 from replace_etcd.kubernetes.pods.new_pod import new_pod
 from replace_etcd.membership.refusals import Refusals
-from replace_etcd.models.data_volume import Claim
+from replace_etcd.models.data_volume import ClaimedVolume
 from replace_etcd.models.etcd_diagnosis import Cure, EtcdDiagnosis
 from replace_etcd.models.failure import Failure
 from replace_etcd.models.in_words import counted
@@ -33,7 +33,7 @@ from replace_etcd.models.recovery import (
     RecoveryTarget,
 )
 from replace_etcd.models.recovery_steps import MembersObserved, RecoveryInput, Verified
-from replace_etcd.models.way_out import WayOut
+from replace_etcd.models.remedy import Remedy
 from replace_etcd.observation.access import try_other_accesses
 from replace_etcd.observation.observe import observe, read_objects
 from replace_etcd.observation.reading import if_permitted
@@ -49,7 +49,7 @@ from replace_etcd.recovery.members import (
     on_lost_node,
 )
 from replace_etcd.recovery.volumes.pod import is_over, recovery_pod_name
-from replace_etcd.runs.situations import way_to_diagnose
+from replace_etcd.runs.situations import remedy_to_diagnose
 from replace_etcd.runtime.gather import gather
 from replace_etcd.step import MONTH, report_progress, step
 
@@ -80,15 +80,15 @@ class RecoveryMemberActivities(RecoveryActivities):
         found = await self._tools.cluster.get(STATEFUL_SET, name, target.user_cluster)
         if found is None:
             raise PreconditionFailed(
-                f"somebody has deleted StatefulSet {name}", remedies=[WayOut.of("create it again")]
+                f"somebody has deleted StatefulSet {name}", remedies=[Remedy.of("create it again")]
             )
         for member in target.members:
             pod = new_pod(found, member.pod)
-            has_claim = not isinstance(member.volume, Claim) or member.volume.name in pod.claim_names
+            has_claim = not isinstance(member.volume, ClaimedVolume) or member.volume.name in pod.claim_names
             if not has_claim or target.container not in pod.container_names:
                 raise PreconditionFailed(
                     f"StatefulSet {name} no longer runs container {target.container} on {member.volume}",
-                    remedies=[WayOut.of("create it again from its former manifest")],
+                    remedies=[Remedy.of("create it again from its former manifest")],
                 )
         return found.uid
 
@@ -104,7 +104,7 @@ class RecoveryMemberActivities(RecoveryActivities):
             (LostNode(name=name) for name in nodes if name and ready is not None and name not in ready), None
         )
         update = dict[str, object]()
-        if isinstance(member.volume, Claim):
+        if isinstance(member.volume, ClaimedVolume):
             lost, update = await self._of_claim(namespace, member, lost, ready)
         elif not member.volume.outlives_pod and (not pod or is_over(pod)):
             update = WITHOUT_VOLUME
@@ -136,7 +136,7 @@ class RecoveryMemberActivities(RecoveryActivities):
         needed, lost = quorum(len(target.members)), ", ".join(found.lost)
         if len(target.members) - len(found.lost) < needed:
             record = self._tools.settings.record
-            remedy = WayOut.of(
+            remedy = Remedy.of(
                 f"if they cannot come back, resolve abandon, delete ConfigMap {record}, and recover again"
             )
             raise PreconditionFailed(
@@ -184,7 +184,7 @@ class RecoveryVerificationActivities(RecoveryActivities):
             if alarms := await self._survivors.alarms_by(target, first):
                 raise NoProgress(
                     f"etcd has raised {', '.join(map(str, alarms))}",
-                    remedies=[way_to_diagnose(target.user_cluster)],
+                    remedies=[remedy_to_diagnose(target.user_cluster)],
                 )
         return Verified(members=members, note=f"{note}, {health.comparison}, no alarm, one write")
 
@@ -242,7 +242,7 @@ class RecoveryVerificationActivities(RecoveryActivities):
                 return denial
             if "database space exceeded" in answer.stderr:
                 raise NoProgress(
-                    "the data exceeds etcd's quota", remedies=[way_to_diagnose(target.user_cluster)]
+                    "the data exceeds etcd's quota", remedies=[remedy_to_diagnose(target.user_cluster)]
                 )
             output_of(f"etcdctl {words[0]}", answer)
         return ""
@@ -250,7 +250,7 @@ class RecoveryVerificationActivities(RecoveryActivities):
 
 def why_no_leader(diagnosis: EtcdDiagnosis) -> Failure:
     """Only the members' remedies apply: the remedy for a cluster without a quorum is the recovery itself."""
-    remedies = [each.way_out for each in diagnosis.failed if each.way_out and each.cause.cure is Cure.REPAIR]
+    remedies = [each.remedy for each in diagnosis.failed if each.remedy and each.cause.cure is Cure.REPAIR]
     return Failure.of(
         "the members do not all follow one leader", Failure(cause=diagnosis.summary, remedies=remedies)
     )

@@ -10,7 +10,7 @@ from typing import Any
 
 from activities import RecoveryActivities
 from replace_etcd.cluster import CLAIM, POD
-from replace_etcd.diagnosis.membership import way_to_scale
+from replace_etcd.diagnosis.membership import remedy_to_scale
 from replace_etcd.diagnosis.next_action import assess
 from replace_etcd.errors import (
     CommandFailed,
@@ -42,9 +42,9 @@ from replace_etcd.models.recovery_steps import (
     SwitchInput,
     TargetUpdated,
 )
+from replace_etcd.models.remedy import Remedy
 from replace_etcd.models.result import Snapshot
 from replace_etcd.models.steps import LeftInPlace, StepResult
-from replace_etcd.models.way_out import WayOut
 from replace_etcd.observation.observe import observe, read_objects
 from replace_etcd.observation.value import MemberEvidence
 from replace_etcd.record.fence import Attempt, fenced
@@ -75,7 +75,7 @@ from replace_etcd.recovery.choice.source_snapshot import (
     with_peer_urls,
 )
 from replace_etcd.recovery.etcd_files import identity
-from replace_etcd.recovery.peer_urls import Names, check_hooks
+from replace_etcd.recovery.peer_urls import DnsNames, check_hooks
 from replace_etcd.recovery.procedures.held_back import pods_to_start
 from replace_etcd.recovery.procedures.kept_data import plan_deletion, plan_undo
 from replace_etcd.recovery.procedures.repair import repair_in
@@ -262,7 +262,7 @@ class RecoverySourceActivities(RecoveryActivities):
     ) -> tuple[RecoveryTarget, Examination]:
         """Read the data, and return the target with the peer URLs that have changed."""
         request, reader = input.request, Reader(target, self._tools.settings, stack)
-        names = Names.of(await read_stateful_set(self._tools, target))
+        names = DnsNames.of(await read_stateful_set(self._tools, target))
         renaming = target.renaming or await renaming_of_followers(
             self._survivors, target, names, statuses, volumes
         )
@@ -296,7 +296,7 @@ class RecoverySourceActivities(RecoveryActivities):
         if is_scaled_down and held_back is None:
             raise PreconditionFailed(
                 "the pods of the scale-down lack the sound data for a quorum",
-                remedies=[way_to_scale(target.user_cluster, target.stateful_set, size)],
+                remedies=[remedy_to_scale(target.user_cluster, target.stateful_set, size)],
             )
         if is_scaled_down and held_back:
             held_back = held_back.model_copy(update={"replicas": size})
@@ -610,7 +610,7 @@ class RecoveryDataActivities(RecoveryActivities):
         if stateful_set.replicas or await pods_of(self._tools, stateful_set):
             raise NoProgress(
                 f"somebody has scaled {target.stateful_set} up again",
-                remedies=[WayOut.of("pause its controller")],
+                remedies=[Remedy.of("pause its controller")],
             )
 
     async def _fetch(self, target: RecoveryTarget, volume: MemberVolume, path: str = SOURCE) -> Snapshot:
@@ -630,7 +630,7 @@ async def _must_be_as_checked(volume: MemberVolume, fingerprints: dict[str, str]
     if await volume.fingerprint() not in (fingerprints[pod], ""):
         raise NoProgress(
             f"etcd has run in {pod} since its data was checked",
-            remedies=[WayOut.of("pause whatever has started it")],
+            remedies=[Remedy.of("pause whatever has started it")],
         )
 
 

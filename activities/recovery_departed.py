@@ -12,7 +12,7 @@ from temporalio import activity
 from activities import RecoveryActivities
 from replace_etcd.cluster import POD
 from replace_etcd.diagnosis.remedies import ASK_FOR_SECRET
-from replace_etcd.diagnosis.unfinished import way_to_hand_over
+from replace_etcd.diagnosis.unfinished import remedy_to_hand_over
 from replace_etcd.errors import (
     CommandFailed,
     NoProgress,
@@ -202,8 +202,8 @@ class RecoveryDepartedActivities(RecoveryActivities):
                     votes = any(belongs_to(each, pod) for each in voters)
                     await _hand_over(Learner(tools, attempt, target, pod), creates_pod=votes)
                 except NoProgress as error:
-                    way_out = way_to_hand_over(target.user_cluster, target.stateful_set)
-                    staying.append(error.failure.with_remedies(way_out))
+                    remedy = remedy_to_hand_over(target.user_cluster, target.stateful_set)
+                    staying.append(error.failure.with_remedies(remedy))
             if not staying:
                 await restore_headless_service(tools, attempt, target)
         return LeftInPlace.of(*left, *staying, note=[*left, *staying], is_incomplete=bool(staying))

@@ -70,7 +70,7 @@ class RecoveryHeldBackActivities(RecoveryActivities):
             observed = await self._until_settled(attempt, target)
         diagnosis = assess(observed)
         if not _has_quorum(observed):
-            remedies = [action.way_out] if (action := action_instead(diagnosis)) else []
+            remedies = [action.remedy] if (action := action_instead(diagnosis)) else []
             cause = f"{', '.join(planned.pods)} were created, but etcd has no quorum"
             raise NoProgress(Failure(cause=cause, findings=[diagnosis.summary], remedies=remedies))
         return QuorumReached(

@@ -10,7 +10,7 @@ from replace_etcd.cluster import POD
 from replace_etcd.diagnosis.hooks import harm_of_hook
 from replace_etcd.diagnosis.next_action import assess
 from replace_etcd.diagnosis.repair import why_members_would_not_return
-from replace_etcd.diagnosis.rollout import way_to_undo, why_not_restarted
+from replace_etcd.diagnosis.rollout import remedy_to_undo, why_not_restarted
 from replace_etcd.diagnosis.safe_start import pods_with_option
 from replace_etcd.errors import CommandFailed, NoProgress, NotYet, PreconditionFailed, RecordGone
 from replace_etcd.etcd.client import EtcdClient, output_of
@@ -50,11 +50,11 @@ from replace_etcd.recovery.procedures.password_change import (
     Logins,
     change_of,
     check_change,
-    choose_way,
+    choose_change,
     foreign_peers,
     pods_with,
-    refuse_doubt,
     refuse_maintenance,
+    refuse_password,
 )
 from replace_etcd.recovery.procedures.repair import UNEXAMINED, only_root_can_tell, with_repair
 from replace_etcd.recovery.procedures.selection import without_password_change
@@ -67,12 +67,12 @@ from replace_etcd.recovery.volumes.root_password import (
     LOGIN_SECONDS,
     PASSWD,
     Login,
-    doubt_about_password,
+    objection_to_password,
     read_password,
     with_login,
 )
 from replace_etcd.recovery.volumes.volume import MemberVolume
-from replace_etcd.runs.situations import way_to_diagnose
+from replace_etcd.runs.situations import remedy_to_diagnose
 from replace_etcd.runtime.gather import gather
 from replace_etcd.step import FIRST, HOUR, MONTH, report_progress, step
 
@@ -117,9 +117,9 @@ class RecoveryPasswordPlanActivities(_PasswordActivities):
             logins = Logins({}, {})
             if volumes:
                 logins = await RunningMembers(self._tools, target).try_all(volumes[0], running)
-            doubt = await doubt_about_password(volumes[0]) if volumes else None
+            objection = await objection_to_password(volumes[0]) if volumes else None
             can_log_in = Login.ACCEPTED in (*logins.of_secret.values(), *logins.of_pods.values())
-            if not (doubt or can_log_in) and len(logins.rejecting) < quorum(target.voters):
+            if not (objection or can_log_in) and len(logins.rejecting) < quorum(target.voters):
                 others = [pod for pod in input.pods if pod not in logins.rejecting]
                 volumes = await self._mount(attempt, target, others) or volumes
                 report_progress("trying the password on a copy of each member's data")
@@ -129,8 +129,8 @@ class RecoveryPasswordPlanActivities(_PasswordActivities):
                     logins, of_copies=dict(zip((each.name for each in readable), answers, strict=True))
                 )
             target = target.with_members([each.member for each in volumes])
-            if doubt and (change_of(target).is_denied or logins.rejecting):
-                checks = [refuse_doubt(change_of(target), doubt)]
+            if objection and (change_of(target).is_denied or logins.rejecting):
+                checks = [refuse_password(change_of(target), objection)]
             else:
                 target, checks = await self._judged(target, input.request, objects, logins, volumes)
         rejecting = ", ".join(logins.rejecting)
@@ -168,7 +168,7 @@ class RecoveryPasswordPlanActivities(_PasswordActivities):
             running = [member for member in objects.members if member.is_running]
             if why := why_not_restarted(objects, running):
                 return Judged(
-                    restarting, [Check.refuse(CHECK, [sentence, why], way_to_undo(objects, running))]
+                    restarting, [Check.refuse(CHECK, [sentence, why], remedy_to_undo(objects, running))]
                 )
             if why := why_members_would_not_return(objects, restart):
                 return Judged(restarting, [Check.refuse(CHECK, [sentence, why], "remove that hook first")])
@@ -186,15 +186,15 @@ class RecoveryPasswordPlanActivities(_PasswordActivities):
                 f"it is not set through these members, whose data lists other peers: {', '.join(foreign)}"
             )
             return await self._without_change(target, request, objects, [Check.warn(CHECK, evidence)])
-        return await self._with_way(target, objects, logins)
+        return await self._with_change(target, objects, logins)
 
-    async def _with_way(
+    async def _with_change(
         self, target: RecoveryTarget, objects: Observation, logins: Logins
     ) -> Judged[RecoveryTarget]:
         staying = target.model_copy(update={"keeps_pods": True})
         staying, of_stop = await with_admitted_stop(self._tools, objects, staying)
         can_stop_in_place = not (any_refusal(of_stop) or pods_with_option(objects))
-        change = choose_way(target, objects.container, logins, can_stop_in_place=can_stop_in_place)
+        change = choose_change(target, objects.container, logins, can_stop_in_place=can_stop_in_place)
         try:
             for pod in change.maintained:
                 peer_volumes(objects, target.member(pod))
@@ -279,13 +279,13 @@ class RecoveryPasswordActivities(_PasswordActivities):
             logins = await self._until_answered(target, change_of(target).rejected_by)
         silent = pods_with(logins, Login.UNANSWERED)
         failure = Failure(
-            cause=f"{', '.join(silent)} did not serve", remedies=[way_to_diagnose(target.user_cluster)]
+            cause=f"{', '.join(silent)} did not serve", remedies=[remedy_to_diagnose(target.user_cluster)]
         )
         if len(logins) - len(silent) < quorum(target.voters):
             raise NoProgress(failure)
         left = [failure] if silent else []
         if stale := pods_with(logins, Login.REJECTED):
-            remedy = way_to_diagnose(target.user_cluster)
+            remedy = remedy_to_diagnose(target.user_cluster)
             left.append(Failure(cause=f"the old password in {', '.join(stale)}", remedies=[remedy]))
         return LeftInPlace.of(*left, note=", ".join(pod for pod in logins if logins[pod] in SERVING))
 

@@ -13,8 +13,8 @@ from replace_etcd.etcd.command_results import denial_in
 from replace_etcd.models.failure import Failure
 from replace_etcd.models.recovery import PeerUrlChange, RecoveryTarget
 from replace_etcd.models.recovery_steps import PodsInput, RecoveryInput, Verified
+from replace_etcd.models.remedy import Remedy
 from replace_etcd.models.steps import LeftInPlace, StepResult
-from replace_etcd.models.way_out import WayOut
 from replace_etcd.record.fence import Attempt, fenced
 from replace_etcd.recovery.answers import ask_running_members, with_quorum
 from replace_etcd.recovery.volumes.pods import mount
@@ -116,7 +116,7 @@ class RecoveryPeerUrlActivities(RecoveryActivities):
         answer = await administer(self._survivors, attempt, target, pod, words)
         if denial := denial_in(answer.stderr):
             raise PreconditionFailed(
-                "etcd denies `member update`", said=denial, remedies=[WayOut.of(ASK_FOR_SECRET)]
+                "etcd denies `member update`", said=denial, remedies=[Remedy.of(ASK_FOR_SECRET)]
             )
         output_of("etcdctl member update", answer)
 

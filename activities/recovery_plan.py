@@ -52,9 +52,9 @@ from replace_etcd.models.recovery_steps import (
     PlanConfirmed,
     TargetUpdated,
 )
+from replace_etcd.models.remedy import Remedy
 from replace_etcd.models.repair import Repair
 from replace_etcd.models.steps import PreflightResult
-from replace_etcd.models.way_out import WayOut
 from replace_etcd.observation.lookup import find_stateful_set
 from replace_etcd.observation.observe import BRIEFLY, observe, read_objects
 from replace_etcd.observation.replica import with_unused_volumes
@@ -84,7 +84,7 @@ from replace_etcd.recovery.procedures.repair import (
     with_login_of_root,
 )
 from replace_etcd.recovery.procedures.selection import (
-    Choice,
+    Selection,
     choose,
     may_add_members,
     options_of,
@@ -92,7 +92,7 @@ from replace_etcd.recovery.procedures.selection import (
     with_choice,
 )
 from replace_etcd.recovery.target import plan_target
-from replace_etcd.runs.situations import way_to_diagnose, way_to_fetch_snapshot
+from replace_etcd.runs.situations import remedy_to_diagnose, remedy_to_fetch_snapshot
 from replace_etcd.step import MONTH, report_progress, step
 from replace_etcd.temporal.runs import Chain
 from replace_etcd.toolbox import Toolbox
@@ -134,7 +134,7 @@ class RecoveryPlanActivities:
             tools, namespace, named=request.stateful_set, replica=request.source_pod
         )
         if found.stateful_set is None:
-            return Judged(None, [Check.refuse("StatefulSet", found.why_not, found.way_out)])
+            return Judged(None, [Check.refuse("StatefulSet", found.why_not, found.remedy)])
         size = await self._size_of(found.stateful_set)
         if not size:
             evidence = "it is scaled to 0, and has no claims"
@@ -161,7 +161,7 @@ class RecoveryPlanActivities:
         self,
         observed: Observation,
         diagnosis: EtcdDiagnosis,
-        choice: Choice,
+        choice: Selection,
         request: RecoveryRequest,
         checks: list[Check],
     ) -> Judged[Plan | None]:
@@ -234,10 +234,10 @@ class RecoveryPlanActivities:
         evidence = f"{record.workflow_id}{holder} is in phase {record.phase.value}"
         runs = [*record.previous_run_ids, record.first_run_id]
         if chain is Chain.UNKNOWN and not request.take_over:
-            way_out = "if that run is gone, add --take-over WHY"
-            return Judged(None, [Check.refuse(name, f"{evidence}; its Temporal cannot be asked", way_out)])
+            remedy = "if that run is gone, add --take-over WHY"
+            return Judged(None, [Check.refuse(name, f"{evidence}; its Temporal cannot be asked", remedy)])
         if chain not in (Chain.CLOSED, Chain.UNKNOWN):
-            follow = WayOut.of("follow it", ours("watch", record.workflow_id))
+            follow = Remedy.of("follow it", ours("watch", record.workflow_id))
             return Judged(None, [Check.refuse(name, evidence, follow)])
         if undo := undo_of_unfinished(record.recovery, record.furthest, request):
             ended = f"{evidence}, and has ended after its switch; this run returns to the old data"
@@ -269,8 +269,8 @@ class RecoveryPlanActivities:
             of_snapshot = await self._warn_of_snapshot(namespace, record.replica)
             return Judged(True, [Check.warn(name, evidence, advice), *of_snapshot])
         stop = OtherProgram(words=["temporal", "workflow", "terminate", "--workflow-id", record.workflow_id])
-        way_out = WayOut.of("wait until it holds, or end it", stop)
-        return Judged(True, [Check.refuse(name, evidence, way_out)])
+        remedy = Remedy.of("wait until it holds, or end it", stop)
+        return Judged(True, [Check.refuse(name, evidence, remedy)])
 
     async def _warn_of_snapshot(self, namespace: str, replica: str) -> list[Check]:
         """A restore deletes the learner Pod, whose snapshot may be all that is left of the survivors' data."""
@@ -279,8 +279,8 @@ class RecoveryPlanActivities:
         if pod is None or not (containers := containers_with_snapshot(pod)):
             return []
         evidence = f"a restore deletes pod {name}, which may have the only snapshot from before the removal"
-        way_out = way_to_fetch_snapshot(namespace, name, containers, f"{SCRATCH}/*.db")
-        return Impact.STOPS_ALL.concerns(Check.warn("snapshot of the replacement", evidence, way_out))
+        remedy = remedy_to_fetch_snapshot(namespace, name, containers, f"{SCRATCH}/*.db")
+        return Impact.STOPS_ALL.concerns(Check.warn("snapshot of the replacement", evidence, remedy))
 
     async def _check_settings(self) -> list[Check]:
         checks = []
@@ -300,8 +300,8 @@ def _plan(**fields: object) -> Plan:
 
 def _check_mountable(target: RecoveryTarget) -> list[Check]:
     if pods := [each.pod for each in target.members if each.needs_volume or each.is_exclusive]:
-        way_out = "bring a lost node back; a ReadWriteOncePod claim can be mounted once its pod is gone"
-        return [Check.refuse("volumes", f"the volume of {', '.join(pods)} cannot be mounted", way_out)]
+        remedy = "bring a lost node back; a ReadWriteOncePod claim can be mounted once its pod is gone"
+        return [Check.refuse("volumes", f"the volume of {', '.join(pods)} cannot be mounted", remedy)]
     return []
 
 
@@ -335,7 +335,7 @@ class RepairPlanActivities(RecoveryActivities):
             target, checks = await with_planned_repair(tools, observed, target, repair)
             checks += [*await check_repair(tools, observed, repair), *await check_successors(tools, target)]
             return TargetUpdated(target=target, checks=checks, diagnosis=diagnosis)
-        advice = diagnosis.next.way_out if diagnosis.next else ""
+        advice = diagnosis.next.remedy if diagnosis.next else ""
         refusals = check_next_action(input.request, observed, diagnosis)
         checks = refusals or [Check.refuse(NEEDED, diagnosis.summary, advice)]
         return TargetUpdated(target=target, checks=checks, diagnosis=diagnosis)
@@ -424,5 +424,5 @@ def _has_quorum_again(input: ConfirmationInput, plan: Plan) -> bool:
 
 
 def _refuse(input: ConfirmationInput, statements: list[str]) -> list[Check]:
-    remedy = way_to_diagnose(input.target.user_cluster)
+    remedy = remedy_to_diagnose(input.target.user_cluster)
     return [Check.refuse("approved plan", statements, remedy)] if statements else []

@@ -25,13 +25,13 @@ from replace_etcd.kubernetes.pods.lifecycle import GONE_SECONDS
 from replace_etcd.kubernetes.waits import until_gone, until_observed
 from replace_etcd.membership.restart import stop_in_pod
 from replace_etcd.membership.stop_guard import until_safe_to_stop_all
-from replace_etcd.models.data_volume import Claim
+from replace_etcd.models.data_volume import ClaimedVolume
 from replace_etcd.models.failure import Failure
 from replace_etcd.models.phase import Phase
 from replace_etcd.models.recovery import Client, LostNode, RecoveryMember, RecoveryTarget
 from replace_etcd.models.recovery_steps import RecoveryInput, RecoveryPodsInput
+from replace_etcd.models.remedy import Remedy
 from replace_etcd.models.steps import LeftInPlace, StepResult
-from replace_etcd.models.way_out import WayOut
 from replace_etcd.record.fence import Attempt, fenced
 from replace_etcd.recovery.answers import read_stateful_set
 from replace_etcd.recovery.clients import SCALABLE
@@ -127,7 +127,7 @@ class RecoveryWorkloadActivities(RecoveryActivities):
             if found.replicas:
                 raise PreconditionFailed(
                     f"somebody has scaled {target.stateful_set} up again",
-                    remedies=[WayOut.of("pause its controller")],
+                    remedies=[Remedy.of("pause its controller")],
                 )
             if await pods_of(tools, found):
                 raise NotYet(f"{target.stateful_set} has created another pod meanwhile")
@@ -178,7 +178,9 @@ class RecoveryWorkloadActivities(RecoveryActivities):
         Idempotent: the old claim is deleted by UID, so a retry keeps the new claim.
         """
         target = input.target
-        members = [each for each in target.members if each.needs_volume and isinstance(each.volume, Claim)]
+        members = [
+            each for each in target.members if each.needs_volume and isinstance(each.volume, ClaimedVolume)
+        ]
         async with fenced(self._tools, input) as attempt:
             await gather(*map(self._must_still_be_lost, target.lost_nodes))
             stateful_set = await read_stateful_set(self._tools, target)

@@ -28,7 +28,7 @@ from replace_etcd.recovery.procedures.addition import plan_addition
 from replace_etcd.recovery.procedures.repair import (
     repair_in,
 )
-from replace_etcd.recovery.procedures.repair_verdict import trouble_left, why_writes_fail
+from replace_etcd.recovery.procedures.repair_verdict import uncured_cause, why_writes_fail
 from replace_etcd.recovery.target import new_token
 from replace_etcd.step import MONTH, step
 
@@ -136,7 +136,7 @@ class RepairRestartActivities(RecoveryActivities):
         write_error = await why_writes_fail(self._survivors, target, observed) if repair.space else ""
         return QuorumReached(
             diagnosis=diagnosis,
-            uncured=trouble_left(repair, diagnosis, write_error=write_error),
+            uncured=uncured_cause(repair, diagnosis, write_error=write_error),
             members=observed.majority.members or [],
             note=diagnosis.summary,
         )

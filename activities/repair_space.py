@@ -37,10 +37,10 @@ from replace_etcd.models.commands import EtcdctlInPod
 from replace_etcd.models.failure import Failure
 from replace_etcd.models.recovery import RecoveryTarget
 from replace_etcd.models.recovery_steps import RecoveryInput, TargetUpdated
+from replace_etcd.models.remedy import Remedy
 from replace_etcd.models.repair import Space
-from replace_etcd.models.repair_steps import Compacted, Defragmented, MemberInput
+from replace_etcd.models.repair_steps import CompactionDone, Defragmented, MemberInput
 from replace_etcd.models.steps import StepResult
-from replace_etcd.models.way_out import WayOut
 from replace_etcd.record.fence import Attempt, fenced
 from replace_etcd.recovery.procedures.repair import repair_in
 from replace_etcd.recovery.volumes.fetching import fetch_snapshot
@@ -105,7 +105,7 @@ class RepairSpaceActivities(RecoveryActivities):
         return TargetUpdated(target=target, snapshot=snapshot, note=note)
 
     @step("discard the history", attempt=MONTH, total=HOUR, reads_data=True)
-    async def compact_history(self, input: RecoveryInput) -> Compacted:
+    async def compact_history(self, input: RecoveryInput) -> CompactionDone:
         """Compact at the newest revision that every member has. Idempotent: a compacted revision counts as done."""
         target = input.target
         async with fenced(self._tools, input) as attempt:
@@ -119,7 +119,7 @@ class RepairSpaceActivities(RecoveryActivities):
                     attempt.settled()
                 else:
                     output_of("etcdctl compact", answer)
-        return Compacted(pods=[*members], note=f"before revision {revision}")
+        return CompactionDone(pods=[*members], note=f"before revision {revision}")
 
     @step("defragment {pod}", attempt=MONTH, total=2 * HOUR, undo=("delete_recovery_pods",), reads_data=True)
     async def defragment_member(self, input: MemberInput) -> Defragmented:
@@ -183,7 +183,7 @@ class RepairSpaceActivities(RecoveryActivities):
         """The plan has assumed the disk's speed, and may have seen no status at all."""
         disk = await self._disk_of(attempt, target, pod)
         if why_not := await disk.why_no_room(0):
-            remedy = WayOut.of("make room on the volume, or expand it")
+            remedy = Remedy.of("make room on the volume, or expand it")
         elif why_not := await _danger_on(disk, bytes_to_copy(*members)):
             remedy = remedy_for_danger(_space_of(target), _command_in(pod, target, compaction(*members)))
         else:
@@ -211,7 +211,7 @@ class RepairSpaceActivities(RecoveryActivities):
             answer = await administer(self._survivors, attempt, target, pod, [*words], seconds=seconds)
         if denial := denial_in(answer.stderr):
             raise PreconditionFailed(
-                f"etcd denies `{words[0]}`", said=denial, remedies=[WayOut.of(ASK_FOR_SECRET)]
+                f"etcd denies `{words[0]}`", said=denial, remedies=[Remedy.of(ASK_FOR_SECRET)]
             )
         return answer
 

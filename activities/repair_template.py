@@ -10,7 +10,7 @@ from functools import partial
 
 from activities import RecoveryActivities
 from replace_etcd.cluster import CONFIG_MAP, SERVICE, STATEFUL_SET, Kind, Patch
-from replace_etcd.diagnosis.owners import must_be_paused, way_to_pause_healers
+from replace_etcd.diagnosis.owners import must_be_paused, remedy_to_pause_healers
 from replace_etcd.diagnosis.service import new_service
 from replace_etcd.errors import Conflict, NotPaused, NotYet, PreconditionFailed
 from replace_etcd.etcd.quorum import quorum
@@ -20,9 +20,9 @@ from replace_etcd.kubernetes.edits.halted_rollout import (
     former_strategy,
     halting,
     is_halted,
+    remedy_to_resume,
     resuming,
     suspended_in,
-    way_to_resume,
 )
 from replace_etcd.kubernetes.edits.headless_service import publish_all_pods
 from replace_etcd.kubernetes.edits.patches import added, guarded_patch, replaced, touch, untouch
@@ -151,7 +151,7 @@ class RepairTemplateActivities(RecoveryActivities):
         if refusal and not await why_not_admitted(self._tools, target, undoing):
             return [], [f"the change has helped, but is taken back: {refusal}"]
         cause = f"the change has helped, and stays: {', '.join(diff_of(repair.edits))}"
-        return repair.edits, [Failure(cause=cause, remedies=repair.ways_to_commit)]
+        return repair.edits, [Failure(cause=cause, remedies=repair.remedies_to_commit)]
 
     async def _edit(
         self,
@@ -231,7 +231,7 @@ class RepairTemplateActivities(RecoveryActivities):
                 after=edited,
             )
             cause = f"somebody has reverted a trial edit of StatefulSet {target.stateful_set}"
-            raise NotPaused(cause, remedies=[way_to_pause_healers(healers)])
+            raise NotPaused(cause, remedies=[remedy_to_pause_healers(healers)])
 
     async def _renew_stuck_pods(self, attempt: Attempt, target: RecoveryTarget) -> None:
         """Give the former template to the pods that this run has created, and whose members do not serve."""
@@ -269,7 +269,7 @@ class RepairTemplateActivities(RecoveryActivities):
             await guarded_patch(tools, attempt, *_place(target), change=change)
         causes = [f"{each.field} stays changed until every member serves" for each in suspended_in(found)]
         causes += [on_delete_stays(pods)] if pods else []
-        remedy = way_to_resume(target.user_cluster, target.stateful_set)
+        remedy = remedy_to_resume(target.user_cluster, target.stateful_set)
         left: list[Failure | str] = [*kept, *([Failure.of(*causes).with_remedies(remedy)] if causes else [])]
         return Resumed.of(*left, note=left, is_halted=bool(pods))
 

@@ -34,9 +34,9 @@ from replace_etcd.membership.stop_guard import prepare_stop
 from replace_etcd.membership.stop_rules import Stop
 from replace_etcd.models.failure import Failure
 from replace_etcd.models.in_words import in_words
+from replace_etcd.models.remedy import Remedy
 from replace_etcd.models.steps import LeftInPlace, NewMemberInput, StepInput, StepResult
 from replace_etcd.models.target import ReplacementTarget
-from replace_etcd.models.way_out import WayOut
 from replace_etcd.record.fence import Attempt, fenced
 from replace_etcd.record.template_guard import guarded_edit
 from replace_etcd.runtime.backoff import pause_after
@@ -170,7 +170,7 @@ class RestartActivities(Activities):
                 cause=f"{target.replica} runs with {target.flag.existing} and is not restarted",
                 findings=error.failure.statements,
                 remedies=[
-                    WayOut.of(
+                    Remedy.of(
                         f"delete the pod once all voters are healthy, and check that updateStrategy is {strategy}"
                     )
                 ],

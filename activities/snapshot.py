@@ -35,10 +35,10 @@ from replace_etcd.kubernetes.pods.gated_pod import containers_with_snapshot, pod
 from replace_etcd.kubernetes.pods.utility_pod import SCRATCH
 from replace_etcd.models.failure import Failure
 from replace_etcd.models.in_words import counted
+from replace_etcd.models.remedy import Remedy
 from replace_etcd.models.result import Snapshot
 from replace_etcd.models.steps import SnapshotInput, SnapshotTaken, SnapshotToCopy
 from replace_etcd.models.target import Survivor
-from replace_etcd.models.way_out import WayOut
 from replace_etcd.record.fence import Attempt, fenced
 from replace_etcd.recovery.etcd_files.database import File, in_blocks, states_of
 from replace_etcd.runtime.gather import first_of, gather
@@ -88,7 +88,7 @@ class SnapshotActivities(Activities):
         if directory is None and input.required:
             raise SnapshotRefused(
                 f"{NO_DIRECTORY}, and require_snapshot asks for one",
-                remedies=[WayOut.of("set it").then_start_again()],
+                remedies=[Remedy.of("set it").then_start_again()],
             )
         if directory is None:
             return SnapshotTaken(note=f"skipped: {NO_DIRECTORY}")

@@ -23,10 +23,10 @@ from replace_etcd.kubernetes.edits.stateful_set import (
     on_delete_stays,
     pods_of,
     read_stateful_set,
+    remedy_to_roll_out,
     restore_hooks,
     strategy_during_replacement,
     suspend_hooks,
-    way_to_roll_out,
     would_restart,
 )
 from replace_etcd.kubernetes.objects import StatefulSet, UpdateStrategy
@@ -145,7 +145,7 @@ class StatefulSetActivities(Activities):
                 await self._template.edit(
                     attempt, target, partial(noting_strategy, target=target), waits=False
                 )
-                left = [Failure(cause=on_delete_stays(others), remedies=[way_to_roll_out(target)])]
+                left = [Failure(cause=on_delete_stays(others), remedies=[remedy_to_roll_out(target)])]
             else:
                 # No pod differs from the template, so there is no need to wait for the controller.
                 await self._template.edit(attempt, target, decide, found=stateful_set, waits=False)
@@ -185,7 +185,7 @@ class StatefulSetActivities(Activities):
                 Failure(cause=f"somebody else has changed the flag, and it stays {flag_of(found, target)}")
             )
         if set(serving) - {target.replica}:  # the next compensation reports the replica itself
-            left.append(Failure(cause=on_delete_stays(serving), remedies=[way_to_roll_out(target)]))
+            left.append(Failure(cause=on_delete_stays(serving), remedies=[remedy_to_roll_out(target)]))
         return left
 
     async def _widen_service(self, attempt: Attempt, target: ReplacementTarget) -> None:
@@ -207,7 +207,7 @@ class StatefulSetActivities(Activities):
             if not isinstance(error, Forbidden | Invalid) and activity.info().attempt < SERVICE_TRIES:
                 raise
             stays = f"Service {target.service_to_widen} still names pods that are not Ready"
-            return [error.failure.prefixed(stays).with_remedies(headless_service.way_to_restore(target))]
+            return [error.failure.prefixed(stays).with_remedies(headless_service.remedy_to_restore(target))]
         return []
 
     async def _restarted_by(self, strategy: UpdateStrategy, stateful_set: StatefulSet) -> list[str]:

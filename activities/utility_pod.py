@@ -18,12 +18,12 @@ from replace_etcd.kubernetes.pods.utility_pod import (
     utility_pod,
     utility_pod_name,
 )
+from replace_etcd.models.remedy import Remedy
 from replace_etcd.models.steps import LeftInPlace, StepInput, UtilityPodReady
 from replace_etcd.models.target import ReplacementTarget
-from replace_etcd.models.way_out import WayOut
 from replace_etcd.record.fence import fenced
 from replace_etcd.step import FIRST, MONTH, step
-from replace_etcd.utility.examination import Examination
+from replace_etcd.utility.examination import ContainerTrials
 from replace_etcd.utility.pod_of_run import delete_pod_of_run, is_left_over, is_ours, note_history
 
 READY_SECONDS = 90.0
@@ -62,11 +62,11 @@ class UtilityPodActivities(Activities):
                 self._must_be_ours(pod, input)
             else:
                 run, generation = input.fence.first_run_id, input.fence.generation
-                credentials = await Examination(self._tools).credentials(target)
+                credentials = await ContainerTrials(self._tools).credentials(target)
                 manifest = utility_pod(target, self._tools.settings, run, generation, credentials)
                 pod = await lifecycle.create(self._tools, attempt, manifest)
             await lifecycle.until_started(self._tools, pod, READY_SECONDS)
-            ready = await Examination(self._tools).of(target, pod, input.fence.first_run_id)
+            ready = await ContainerTrials(self._tools).of(target, pod, input.fence.first_run_id)
             await note_history(attempt, input, ready)
         return ready
 
@@ -90,7 +90,7 @@ class UtilityPodActivities(Activities):
         if not is_ours(pod, input):
             raise PreconditionFailed(
                 f"there is a pod {name} that this replacement did not create",
-                remedies=[WayOut.of("delete it").then_start_again()],
+                remedies=[Remedy.of("delete it").then_start_again()],
             )
         target = input.target
         if mounts_data(target) and not any(

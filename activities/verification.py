@@ -9,10 +9,10 @@ from replace_etcd.etcd.health import ClusterHealth, read_health
 from replace_etcd.etcd.survivors import Survivors, pods_of_survivors
 from replace_etcd.models.failure import Failure
 from replace_etcd.models.plan import Member
+from replace_etcd.models.remedy import Remedy
 from replace_etcd.models.result import EtcdNow
 from replace_etcd.models.steps import MembersSeen, NewMemberInput
 from replace_etcd.models.target import ReplacementTarget
-from replace_etcd.models.way_out import WayOut
 from replace_etcd.record.fence import fenced
 from replace_etcd.record.traces import traces_of
 from replace_etcd.runtime.gather import gather
@@ -73,13 +73,13 @@ def must_have_data_of_survivors(etcd: Survivors, target: ReplacementTarget, heal
     raise NewMemberDiffers(
         f"{target.replica} serves other data than the survivors, which agree",
         findings=[health.difference, known],
-        remedies=[way_to_remove(etcd, target, new.member_id)],
+        remedies=[remedy_to_remove(etcd, target, new.member_id)],
     )
 
 
-def way_to_remove(etcd: Survivors, target: ReplacementTarget, member_id: str) -> WayOut:
+def remedy_to_remove(etcd: Survivors, target: ReplacementTarget, member_id: str) -> Remedy:
     """Return the remedy for a new member with wrong data."""
-    return WayOut.of(
+    return Remedy.of(
         "while the survivors are healthy, remove it, so that it can be replaced once more"
         " (etcd refuses for 5 s after the start of a member)",
         etcd.command_by_hand(target, target.survivors[0].pod, ["member", "remove", member_id]),

@@ -1,5 +1,5 @@
 #!/usr/bin/env bash
-# The least that replaces kube-etcd-1 in place, with kubectl and etcdctl: no check, no verification, no way back.
+# The least that replaces kube-etcd-1 in place, with kubectl and etcdctl: no check, no verification, no rollback.
 #
 #   in_place.sh NAMESPACE [snapshot]
 set -eu

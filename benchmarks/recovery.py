@@ -16,7 +16,7 @@ from benchmarks.say import say
 from lab.fixture.names import NAMESPACE, REPLICAS, STATEFUL_SET
 from tests.support.backends.real_nodes import RealNodesBackend, eventually, real_nodes_backend
 from tests.support.recoveries.recovery import read
-from tests.support.remedies.way_out import paste
+from tests.support.remedies.commands import paste
 
 SCRIPT = Path(__file__).with_name("vendor_restore.sh")
 RECOVER = ("recover", "-n", NAMESPACE, "--confirm", STATEFUL_SET)

@@ -9,7 +9,7 @@ from collections.abc import Sequence
 from typing import ClassVar
 
 from replace_etcd.models.failure import Failure
-from replace_etcd.models.way_out import WayOut
+from replace_etcd.models.remedy import Remedy
 
 
 class ReplacementError(Exception):
@@ -28,7 +28,7 @@ class ReplacementError(Exception):
         *more: object,
         said: str = "",
         findings: Sequence[str] = (),
-        remedies: Sequence[WayOut] = (),
+        remedies: Sequence[Remedy] = (),
     ) -> None:
         """`cause` is one sentence, or the failure of another error, whose parts are then kept."""
         first = cause if isinstance(cause, Failure) else Failure(cause=str(cause), said=said)
@@ -46,7 +46,7 @@ class ClusterError(ReplacementError):
         message: str,
         causes: list[dict[str, str]] | None = None,
         *,
-        remedies: Sequence[WayOut] = (),
+        remedies: Sequence[Remedy] = (),
     ) -> None:
         super().__init__(f"{status} {reason}", said=message, remedies=remedies)
         self.status = status

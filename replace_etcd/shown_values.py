@@ -16,11 +16,11 @@ from replace_etcd.models.failure import Failure
 from replace_etcd.models.internal import Excerpt
 from replace_etcd.models.janitor import Restored
 from replace_etcd.models.plan import Check, Plan
+from replace_etcd.models.remedy import Remedy
 from replace_etcd.models.result import Outcome, Progress, ReplacementResult, Step
 from replace_etcd.models.situation import Situation
 from replace_etcd.models.step_words import doing
 from replace_etcd.models.survey import SurveyedEtcd
-from replace_etcd.models.way_out import WayOut
 
 Line = str | Command
 """A line of prose, or a command, which has a line of its own."""
@@ -37,7 +37,7 @@ class Account:
     """The words of the tool that reported the failure."""
     findings: Sequence[Line] = ()
     stays: Sequence[Line] = ()
-    remedies: Sequence[WayOut] = ()
+    remedies: Sequence[Remedy] = ()
 
     @property
     def what_happened(self) -> str:
@@ -80,14 +80,14 @@ def account_of_failure(failure: Failure) -> Account:
     return account_of(Situation(typed_failure=failure, remedy=failure.remedies))
 
 
-def commands_of(way_out: WayOut) -> list[Command]:
+def commands_of(remedy: Remedy) -> list[Command]:
     """Return the commands of a remedy."""
-    return way_out.typed_commands or [*map(stored_texts.command, way_out.commands)]
+    return remedy.typed_commands or [*map(stored_texts.command, remedy.commands)]
 
 
-def remedy_of(check: Check) -> WayOut:
+def remedy_of(check: Check) -> Remedy:
     """Return the remedy of a check; its sentence is empty if the check has none."""
-    return check.typed_remedy or (stored_texts.remedy(check) if check.way_out else WayOut.of(""))
+    return check.typed_remedy or (stored_texts.remedy(check) if check.remedy else Remedy.of(""))
 
 
 def left_by(run: ReplacementResult | Restored | None) -> list[Failure]:

@@ -53,12 +53,10 @@ class RecoverEtcd(RunWorkflow):
             await self._wait_for_approval()
             if run.plan.resume:
                 await self._take_over()
-            done = await self._procedure.carry_out(run)
+            success = await self._procedure.carry_out(run)
         except (Ended, Stopped, StepFailed) as error:
             return await roll_back_and_end(run, error)
-        if run.uncured:
-            run.report.fail(Outcome.LEFT_INCOMPLETE, run.uncured, done)
-        return run.report.finish(Outcome.RECOVERED, done)
+        return run.report.conclude(success, run.uncured)
 
     @property
     def _procedure(self) -> Definition:

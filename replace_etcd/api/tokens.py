@@ -150,16 +150,14 @@ class TokenFile:
 
 def _read(path: Path) -> tuple[list[Token], str | None]:
     """The valid tokens of the file, and its first problem."""
-    way_out = (
-        "set REPLACE_ETCD_API_TOKENS_FILE, and add a token with: replace-etcd api token NAME --role read"
-    )
+    remedy = "set REPLACE_ETCD_API_TOKENS_FILE, and add a token with: replace-etcd api token NAME --role read"
     try:
         text, encoding_problem = _text_of(path)
     except OSError as error:
-        return [], f"cannot read the tokens in {path}: {error.strerror}; {way_out}"
+        return [], f"cannot read the tokens in {path}: {error.strerror}; {remedy}"
     tokens, problems = _parse_lines(text, path)
     if not tokens:
-        problems.append(f"{path} has no token; {way_out}")
+        problems.append(f"{path} has no token; {remedy}")
     return tokens, encoding_problem or next(iter(problems), None)
 
 

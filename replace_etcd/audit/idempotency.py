@@ -13,7 +13,7 @@ from sqlalchemy import Connection, delete, insert, select, update
 from sqlalchemy.exc import ProgrammingError
 
 from replace_etcd.audit.log import Receipt
-from replace_etcd.audit.schema import Database, keys, lock_appends
+from replace_etcd.audit.schema import AuditDatabase, keys, lock_appends
 
 CLAIM_TIMEOUT = timedelta(seconds=60)
 GIVEN_UP = datetime.fromtimestamp(0, UTC)
@@ -41,7 +41,7 @@ class KeyConflict(Exception):
     """The key was used for a different request, or by another token."""
 
 
-class Keys(Database):
+class IdempotencyKeys(AuditDatabase):
     """The API's idempotency keys."""
 
     def recall(self, key: str) -> KeyEntry | None:

@@ -8,7 +8,7 @@ from datetime import datetime
 from sqlalchemy import ColumnElement, Connection, ScalarSelect, Select, exists, func, or_, select, tuple_
 
 from replace_etcd.audit.events import ADMIN_CLUSTER, events_of, events_of_runs, plans_of_runs, text_of
-from replace_etcd.audit.schema import FIRST, OF_PEOPLE, Database, events
+from replace_etcd.audit.schema import FIRST, OF_PEOPLE, AuditDatabase, events
 from replace_etcd.audit.views import Filters, Page, ReplacementView, procedure_of_recovery, view_of
 from replace_etcd.models.audit import EventKind
 from replace_etcd.models.result import Outcome
@@ -23,7 +23,7 @@ class BadCursor(ValueError):
     """The cursor is not one that a page of the list has returned."""
 
 
-class Queries(Database):
+class Queries(AuditDatabase):
     """The searches for runs."""
 
     def list(self, filters: Filters | None = None, *, limit: int = 50, cursor: str | None = None) -> Page:

@@ -101,7 +101,7 @@ class AuditUnavailable(Exception):
     """The audit database cannot be used; the message says why and what to do."""
 
 
-class Database:
+class AuditDatabase:
     """The transactions of the audit's database. They raise `AuditUnavailable` if the database cannot be used."""
 
     def __init__(self, engine: sa.Engine) -> None:
@@ -262,10 +262,8 @@ def database_errors(engine: sa.Engine) -> Iterator[None]:
     try:
         yield
     except ProgrammingError as error:
-        way_out = "run `replace-etcd audit migrate` with the URL of the owner of the tables"
-        raise AuditUnavailable(
-            f"the audit database {url} refused: {_first_line(error)}; {way_out}"
-        ) from error
+        remedy = "run `replace-etcd audit migrate` with the URL of the owner of the tables"
+        raise AuditUnavailable(f"the audit database {url} refused: {_first_line(error)}; {remedy}") from error
     except SQLAlchemyError as error:
         if _is_locked(error):
             raise AuditUnavailable(

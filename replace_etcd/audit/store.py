@@ -19,7 +19,7 @@ from replace_etcd.temporal.admin_clusters import belongs_to_another_admin_cluste
 __all__ = ["AuditStore", "AuditUnavailable", "BadCursor", "KeyConflict", "KeyEntry"]
 
 
-class AuditStore(queries.Queries, idempotency.Keys):
+class AuditStore(queries.Queries, idempotency.IdempotencyKeys):
     """The events of all replacements, and the API's idempotency keys."""
 
     @classmethod

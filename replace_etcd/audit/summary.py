@@ -8,7 +8,7 @@ from replace_etcd.audit.views import NOT_RECORDED, RecordedPlan, ReplacementDeta
 from replace_etcd.models import Message, kinds
 from replace_etcd.models.audit import IN_PARENT, AuditEvent, EventKind
 from replace_etcd.models.channel import provenance_of
-from replace_etcd.models.etcd_diagnosis import EtcdDiagnosis, Problem
+from replace_etcd.models.etcd_diagnosis import ClusterCause, EtcdDiagnosis
 from replace_etcd.models.notice import WaitReason
 from replace_etcd.models.plan import Plan
 from replace_etcd.models.recovery import Candidate
@@ -131,7 +131,7 @@ def _evidence(details: ReplacementDetails) -> list[str]:
     if (
         recovery
         and diagnosis
-        and (diagnosis.problem is Problem.DATABASE_FULL or diagnosis.root_cause or not found)
+        and (diagnosis.cluster_cause is ClusterCause.DATABASE_FULL or diagnosis.root_cause or not found)
     ):
         found = [*_of_whole_etcd(diagnosis), *found]
     if recovery and recovery.repair and recovery.repair.sentence:

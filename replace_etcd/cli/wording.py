@@ -6,21 +6,21 @@ from replace_etcd import shown_values
 from replace_etcd.cli import invocation
 from replace_etcd.models.commands import Command, Spelling
 from replace_etcd.models.failure import Failure
-from replace_etcd.models.way_out import WayOut
+from replace_etcd.models.remedy import Remedy
 
 Part = str | Command | Failure
 Words = Part | Sequence[Part]
 """A message of the command line. Its parts follow one another without a separator."""
 
 
-def spelled(way_out: WayOut) -> WayOut:
+def spelled(remedy: Remedy) -> Remedy:
     """Return the remedy with all its commands, quoted ones too, in the spelling of this invocation."""
-    return _in_spelling(way_out, invocation.spelling())
+    return _in_spelling(remedy, invocation.spelling())
 
 
-def with_spelled_commands(way_out: WayOut) -> WayOut:
+def with_spelled_commands(remedy: Remedy) -> Remedy:
     """Return the remedy for a program: `commands` in the spelling of this invocation, and the released sentences."""
-    return way_out.model_copy(update={"commands": spelled(way_out).commands})
+    return remedy.model_copy(update={"commands": spelled(remedy).commands})
 
 
 def line_of(command: Command) -> str:
@@ -41,6 +41,6 @@ def text_of(words: Words, spelling: Spelling | None = None) -> str:
     return words.line(spelling)
 
 
-def _in_spelling(way_out: WayOut, spelling: Spelling) -> WayOut:
-    lines = [command.line(spelling) for command in shown_values.commands_of(way_out)]
-    return way_out.with_quotations_in(spelling).model_copy(update={"commands": lines})
+def _in_spelling(remedy: Remedy, spelling: Spelling) -> Remedy:
+    lines = [command.line(spelling) for command in shown_values.commands_of(remedy)]
+    return remedy.with_quotations_in(spelling).model_copy(update={"commands": lines})

@@ -4,7 +4,7 @@ No other module but `worker.py` knows such a name, and the product itself never 
 names are public. These tables are imported with the package, so they import other modules only when an old method runs.
 """
 
-from replace_etcd.compat import activities, clients, plain_json, preflight, workflows
+from replace_etcd.compat import activities, clients, plain_json, preflight, vocabulary, workflows
 from replace_etcd.runtime.aliases import OldNames, ReleasedModules
 
 KEYWORDS = {
@@ -27,6 +27,7 @@ NAMES = (
     | clients.NAMES
     | plain_json.NAMES
     | preflight.NAMES
+    | vocabulary.NAMES
     | workflows.NAMES
 )
 

@@ -60,7 +60,7 @@ def _refusal(self: Any, transfer: Any, db_size: int) -> str:
 
 def _is_needless(plan: Any) -> bool:
     """Whether the only reason to refuse is that no member has failed."""
-    remedies = [check.way_out for check in plan.refusals]
+    remedies = [check.remedy for check in plan.refusals]
     return remedies == ["nothing is to be replaced: every member answers"]
 
 
@@ -271,9 +271,12 @@ NAMES = OldNames(
             "known_answer": "prefetched_result",
         },
         "replace_etcd.etcd.progress.Progress": {"must_go_on": "must_be_progressing"},
-        "replace_etcd.kubernetes.shapes.known_shapes.KnownShape": {"way_back": "join_method"},
+        "replace_etcd.kubernetes.shapes.known_shapes.KnownShape": {
+            "way_back": "join_method",
+            "own_way": "own_remedy",
+        },
         "replace_etcd.models.Successor": {"heir_of": "previous_run_ids"},
-        "replace_etcd.models.discovery.HostedEtcd": {"way_back": "join_method"},
+        "replace_etcd.models.discovery.HostedEtcd": {"way_back": "join_method", "own_way": "own_remedy"},
         "replace_etcd.models.janitor.TakenOver": {"pins": "target"},
         "replace_etcd.models.plan.Plan": {"pins": "target", "is_needless": property(_is_needless)},
         "replace_etcd.models.record.Record": {"pins": "target"},

@@ -16,10 +16,10 @@ from replace_etcd.models.flag import FlagPlace
 from replace_etcd.models.phase import Phase
 from replace_etcd.models.plan import Check, DrainedPod, Evidence, Member, Resume, any_refusal, summary_of
 from replace_etcd.models.record import Record
+from replace_etcd.models.remedy import Remedy
 from replace_etcd.models.request import DrainMode, ReplacementRequest
 from replace_etcd.models.target import EtcdctlAccess, ReplacementTarget, Survivor
 from replace_etcd.models.variants import EditPolicy, Joining, edit_policy_for, joining_for
-from replace_etcd.models.way_out import WayOut
 from replace_etcd.observation.value import Observation
 from replace_etcd.toolbox import Toolbox
 
@@ -35,11 +35,11 @@ class Findings:
         """Record a check that passed."""
         self.checks.append(Check.ok(name, evidence))
 
-    def warn(self, name: str, evidence: Evidence, way_out: WayOut | str = "") -> None:
+    def warn(self, name: str, evidence: Evidence, way_out: Remedy | str = "") -> None:
         """Record a warning, which does not prevent the replacement."""
         self.checks.append(Check.warn(name, evidence, way_out))
 
-    def refuse(self, name: str, evidence: Evidence, way_out: WayOut | str, *, fatal: bool = False) -> None:
+    def refuse(self, name: str, evidence: Evidence, way_out: Remedy | str, *, fatal: bool = False) -> None:
         """Record a reason to refuse the replacement. `fatal` skips the later checks, which depend on this check."""
         self.checks.append(Check.refuse(name, evidence, way_out))
         self.may_go_on = self.may_go_on and not fatal
@@ -54,7 +54,7 @@ class Findings:
         """The number of checks with each verdict, such as "20 ok, 1 warn"."""
         return summary_of(self.checks)
 
-    def judge(self, name: str, holds: bool, evidence: Evidence, way_out: WayOut | str) -> None:
+    def judge(self, name: str, holds: bool, evidence: Evidence, way_out: Remedy | str) -> None:
         """Record a check that passed if `holds` is true, and a refusal otherwise."""
         self.checks.append(Check.require(name, holds, evidence, way_out))
 

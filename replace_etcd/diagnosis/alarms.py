@@ -15,12 +15,12 @@ from replace_etcd.diagnosis.quota import (
     quota_of,
 )
 from replace_etcd.diagnosis.restarts import in_pod, why_not_deleted
-from replace_etcd.diagnosis.rollout import way_to_undo, why_not_restarted, working_members
+from replace_etcd.diagnosis.rollout import remedy_to_undo, why_not_restarted, working_members
 from replace_etcd.etcd.etcdctl import NOSPACE, MemberStatus, alarms_in
 from replace_etcd.kubernetes.shapes import probes
 from replace_etcd.kubernetes.shapes.pod_template import option
+from replace_etcd.models.remedy import Remedy
 from replace_etcd.models.repair import Repair, Space
-from replace_etcd.models.way_out import WayOut
 from replace_etcd.observation.replica import RECENTLY
 from replace_etcd.observation.value import MemberEvidence, Observation
 
@@ -148,37 +148,37 @@ def _share(size: int, quota: int | None) -> str:
     return f"{in_mebibytes(size)} of a quota of {in_mebibytes(quota)}" if quota else in_mebibytes(size)
 
 
-def way_without_run(observed: Observation, members: Statuses) -> WayOut | None:
+def remedy_without_run(observed: Observation, members: Statuses) -> Remedy | None:
     """Return the remedy for NOSPACE if it needs no run, or if no run can help. `members` follow the leader."""
     quota = quota_of(observed, members)
     size = max(status.db_size for status in members.values())
     if any(status.learner for status in members.values()):
         # Before 3.5.23 and 3.6.5, a defragmentation can corrupt a member that applies a snapshot.
-        return WayOut.of("the database is full, but a member is joining: wait until that member is a voter")
+        return Remedy.of("the database is full, but a member is joining: wait until that member is a voter")
     if quota and size < ROOMY * quota and works_in_pod(observed):
         sentence = f"the database has room again ({_share(size, quota)}): disarm the alarm"
-        return WayOut.of(sentence, in_pod(observed, next(iter(members)), DISARM))
+        return Remedy.of(sentence, in_pod(observed, next(iter(members)), DISARM))
     live = _live_data(observed, members, quota)
     if live and (why := _pending_obstacle(observed)):
-        undo = way_to_undo(observed, working_members(observed))
+        undo = remedy_to_undo(observed, working_members(observed))
         return undo.introduced(f"{_full_of(live, quota)}. A higher quota needs restarts, but {why}. First ")
     if live and (why_not := _space(observed, quota).why_not_raised):
-        return WayOut.of(f"{_full_of(live, quota)}. {way_for_live_data(why_not).sentence}")
+        return Remedy.of(f"{_full_of(live, quota)}. {remedy_for_live_data(why_not).sentence}")
     return None
 
 
-def way_for_live_data(why_not_raised: str) -> WayOut:
+def remedy_for_live_data(why_not_raised: str) -> Remedy:
     """Return what is left if the quota cannot be raised by a run."""
-    return WayOut.of(f"Delete keys through the application that owns them, or {why_not_raised}")
+    return Remedy.of(f"Delete keys through the application that owns them, or {why_not_raised}")
 
 
-def way_to_end_corrupt_alarm(observed: Observation, members: Statuses) -> WayOut:
+def remedy_to_end_corrupt_alarm(observed: Observation, members: Statuses) -> Remedy:
     """Return the remedy for a CORRUPT alarm that no member's data explains."""
     sentence = "the data hashes identify no corrupt member: find out why the alarm was raised, then disarm it"
     all_agree = len(observed.majority.hashes or {}) == len(members) == len(observed.members)
     if not (all_agree and works_in_pod(observed)):
-        return WayOut.of(sentence)
-    return WayOut.of(sentence, in_pod(observed, next(iter(members)), DISARM))
+        return Remedy.of(sentence)
+    return Remedy.of(sentence, in_pod(observed, next(iter(members)), DISARM))
 
 
 def works_in_pod(observed: Observation) -> bool:

@@ -12,7 +12,7 @@ from enum import Flag, auto
 from functools import cached_property
 
 from replace_etcd.diagnosis.etcd_log import LogFinding, is_etcd_log, last_error, last_lines, read_log
-from replace_etcd.diagnosis.etcd_messages import CURED_BY_REPLACEMENT, OF_PEERS, Trouble
+from replace_etcd.diagnosis.etcd_messages import CURED_BY_REPLACEMENT, OF_PEERS, LoggedCause
 from replace_etcd.diagnosis.pod import (
     SIGNALS,
     STARTUP_SECONDS,
@@ -32,7 +32,7 @@ OPENS_DATA = re.compile(r'already initialized|"member-initialized": ?true|db fil
 STARTS_SERVER = re.compile(rf"starting (etcd )?server|{SERVING}")
 
 
-class Stage(Flag):
+class PodStage(Flag):
     """Where the life of a pod has stopped. Each member is in exactly one stage."""
 
     LOST_NODE = auto()
@@ -67,24 +67,24 @@ class Case:
     """For an entry that revises a finding: the findings about all failed members, by pod."""
 
     @cached_property
-    def stage(self) -> Stage:
+    def stage(self) -> PodStage:
         """The first stage that applies."""
         member, pod, container = self.member, self.member.pod or Pod(), self.container
         has_started = container.is_running or container.has_terminated or self.waiting.reason == BACK_OFF
         stages = {
-            Stage.FOLLOWING: self.etcd and member.name in self.etcd.following,
-            Stage.OUTSIDE: member.status,
-            Stage.LOST_NODE: member.node and not member.node.is_ready,
-            Stage.NO_POD: not pod,
-            Stage.DELETED: pod.is_terminating,
-            Stage.UNSCHEDULED: not pod.node_name,
-            Stage.REJECTED: pod.phase == "Failed" and pod.reason,
-            Stage.NOT_STARTED: not has_started,
-            Stage.INITIALIZING: member.unfinished_init_container,
-            Stage.LOCKED: member.is_database_locked,
-            Stage.EXITED: not member.is_running or self.is_between_crashes or last_error(self.log),
+            PodStage.FOLLOWING: self.etcd and member.name in self.etcd.following,
+            PodStage.OUTSIDE: member.status,
+            PodStage.LOST_NODE: member.node and not member.node.is_ready,
+            PodStage.NO_POD: not pod,
+            PodStage.DELETED: pod.is_terminating,
+            PodStage.UNSCHEDULED: not pod.node_name,
+            PodStage.REJECTED: pod.phase == "Failed" and pod.reason,
+            PodStage.NOT_STARTED: not has_started,
+            PodStage.INITIALIZING: member.unfinished_init_container,
+            PodStage.LOCKED: member.is_database_locked,
+            PodStage.EXITED: not member.is_running or self.is_between_crashes or last_error(self.log),
         }
-        return next((stage for stage, applies in stages.items() if applies), Stage.SILENT)
+        return next((stage for stage, applies in stages.items() if applies), PodStage.SILENT)
 
     @property
     def container(self) -> ContainerStatus:
@@ -124,7 +124,7 @@ class Case:
         logs = self.member.logs
         before = read_log(logs.previous)
         if not (
-            self.member.is_running and before and before.fatal and before.trouble in CURED_BY_REPLACEMENT
+            self.member.is_running and before and before.fatal and before.logged_cause in CURED_BY_REPLACEMENT
         ):
             return False
         is_past_opening = STARTS_SERVER.search(logs.current) or logs.beginning or last_error(logs.current)
@@ -163,23 +163,23 @@ class Case:
     def logged(self) -> LogFinding | None:
         """The known message that explains the failure. A warning about a peer counts only while it is repeated."""
         whole = _failure_in(self.log)
-        if self.stage is Stage.EXITED:
+        if self.stage is PodStage.EXITED:
             has_other_end = self.error or self.ended.reason in ("OOMKilled", *NOT_STARTED)
             # A probe that needs the quorum fails if the member cannot reach its peers. The log then has the cause.
             is_by_probe = failed_probe(self.member) and not has_other_end
             return whole if whole and (whole.fatal or is_by_probe) else None
-        is_stuck_at_start = whole and whole.trouble not in OF_PEERS and SERVING not in self.log
+        is_stuck_at_start = whole and whole.logged_cause not in OF_PEERS and SERVING not in self.log
         found = _failure_in(self.member.logs.recent) or (whole if is_stuck_at_start else None)
         # A member that answers also logs another process's cluster ID.
-        is_of_others = found and self.stage is Stage.OUTSIDE and found.trouble in CURED_BY_REPLACEMENT
+        is_of_others = found and self.stage is PodStage.OUTSIDE and found.logged_cause in CURED_BY_REPLACEMENT
         return None if is_of_others else found
 
     @property
     def symptom(self) -> str:
         """How a member that has started fails, as a clause that follows its name."""
-        if self.stage is Stage.EXITED:
+        if self.stage is PodStage.EXITED:
             return "is restarted by a probe" if failed_probe(self.member) and not self.error else "crashes"
-        if self.stage is not Stage.OUTSIDE:
+        if self.stage is not PodStage.OUTSIDE:
             return "runs, but does not answer"
         has_majority = self.etcd is None or self.etcd.has_majority
         return "runs, but is cut off from the other members" if has_majority else "follows no leader"
@@ -188,4 +188,4 @@ class Case:
 def _failure_in(log: str) -> LogFinding | None:
     """Raft does not use the time of day, and members that serve warn of a clock for as long as it differs."""
     found = read_log(log)
-    return None if found and found.trouble is Trouble.CLOCK else found
+    return None if found and found.logged_cause is LoggedCause.CLOCK else found

@@ -51,7 +51,7 @@ def _ruled_out(observed: Observation) -> Iterator[str]:
         yield "names and connections between the pods"
     logs = [log for each in failed for log in (each.logs.current, each.logs.previous)]
     if all(is_etcd_log(Case(each, observed.now).log) for each in failed):
-        if not any(found.trouble in CURED_BY_REPLACEMENT for found in filter(None, map(read_log, logs))):
+        if not any(found.logged_cause in CURED_BY_REPLACEMENT for found in filter(None, map(read_log, logs))):
             yield "a known message about damaged data"
         if not any(map(slow_syncs, logs)):
             yield "a warning of a slow disk"

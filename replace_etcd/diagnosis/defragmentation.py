@@ -13,8 +13,8 @@ from replace_etcd.kubernetes.shapes import probes
 from replace_etcd.kubernetes.shapes.pod_template import memory_limit
 from replace_etcd.models.commands import Command
 from replace_etcd.models.large_database import USUAL_RATE
+from replace_etcd.models.remedy import Remedy
 from replace_etcd.models.repair import Space
-from replace_etcd.models.way_out import WayOut
 
 LITTLE = 0.1
 """A smaller share of free pages is not worth blocking a member."""
@@ -70,7 +70,7 @@ def compaction(*members: MemberStatus) -> list[str]:
     return ["compact", str(min(status.revision for status in members)), "--physical"]
 
 
-def remedy_for_danger(space: Space, compact: Command | None) -> WayOut:
+def remedy_for_danger(space: Space, compact: Command | None) -> Remedy:
     """Return what a person can do if the only cure is dangerous.
 
     Another limit or probe is not advised: during the alarm, the rollout could cost members or their data.
@@ -78,4 +78,4 @@ def remedy_for_danger(space: Space, compact: Command | None) -> WayOut:
     sentence = "save a snapshot, and compact etcd yourself, which discards the history and shows how much data is live"
     otherwise = f", or {space.why_not_raised}" if space.why_not_raised else ""
     afterwards = f"then diagnose again; if too much is live, delete unneeded keys{otherwise}"
-    return WayOut.of(sentence, *([compact] if compact else []), afterwards=afterwards)
+    return Remedy.of(sentence, *([compact] if compact else []), afterwards=afterwards)

@@ -12,7 +12,7 @@ from replace_etcd.kubernetes.shapes.config_maps import spec_as_started
 from replace_etcd.kubernetes.shapes.data_directory import locate_data
 from replace_etcd.kubernetes.shapes.template_edits import differences
 from replace_etcd.models.data_volume import DataVolume
-from replace_etcd.models.way_out import WayOut
+from replace_etcd.models.remedy import Remedy
 from replace_etcd.observation.replica import RELEASED_VOLUMES
 from replace_etcd.observation.value import Observation
 
@@ -21,7 +21,7 @@ BY_HAND = "do the following by hand, and then delete the pods"
 
 
 @dataclass(frozen=True)
-class Place:
+class DataPaths:
     """A member's data directory and the directory of its log, as paths below the root of the volume."""
 
     volume: DataVolume
@@ -50,18 +50,18 @@ class Moved:
     is_on_same_volume: bool
 
 
-def place_under(observed: Observation, template: PodTemplate, pod: str) -> Place | None:
+def place_under(observed: Observation, template: PodTemplate, pod: str) -> DataPaths | None:
     """Return where a pod has its data under this template; None if the template does not show that."""
     return _place_of(observed, new_pod(observed.stateful_set.with_template(template), pod))
 
 
-def _place_of(observed: Observation, pod: Pod) -> Place | None:
+def _place_of(observed: Observation, pod: Pod) -> DataPaths | None:
     container = observed.container.name
     try:
         location = locate_data(spec_as_started(pod, container, observed.config_maps, pod.name), container)
     except NotFound:
         return None
-    return Place(location.volume, location.data_path, location.log_path or location.inner_log_path)
+    return DataPaths(location.volume, location.data_path, location.log_path or location.inner_log_path)
 
 
 def _moves(observed: Observation) -> Iterator[Moved]:
@@ -129,9 +129,9 @@ TO_EARLIER_VOLUMES = (
 )
 
 
-def question_about(to_data: str, to_empty_cluster: str) -> WayOut:
+def question_about(to_data: str, to_empty_cluster: str) -> Remedy:
     """Return both answers. No run forms an empty cluster beside a trace of data."""
-    return WayOut.of(
+    return Remedy.of(
         f"decide whether you need earlier data. If so, {to_data}. Only for an empty cluster, {BY_HAND}:"
         f" {to_empty_cluster}"
     )

@@ -4,9 +4,9 @@ from collections.abc import Callable, Collection, Iterable, Iterator, Mapping, S
 from dataclasses import dataclass, field
 from datetime import datetime
 
-from replace_etcd.diagnosis.case import Case, Stage
+from replace_etcd.diagnosis.case import Case, PodStage
 from replace_etcd.diagnosis.changes import Change, Templates
-from replace_etcd.diagnosis.etcd_messages import Trouble
+from replace_etcd.diagnosis.etcd_messages import LoggedCause
 from replace_etcd.diagnosis.pod import Finding, Mark, failed_probe
 from replace_etcd.diagnosis.quoting import quoted
 from replace_etcd.kubernetes.objects import Pod, StatefulSet
@@ -14,7 +14,7 @@ from replace_etcd.kubernetes.shapes.data_directory import data_ends_with_pod
 from replace_etcd.models.commands import Command
 from replace_etcd.models.etcd_diagnosis import Cause
 from replace_etcd.models.failure import Failure, as_line
-from replace_etcd.models.way_out import WayOut
+from replace_etcd.models.remedy import Remedy
 from replace_etcd.observation.value import MemberEvidence, Observation
 
 
@@ -29,7 +29,7 @@ class Evidence:
     """The values for the entry's clause and remedy."""
     log: Sequence[str] = ()
     """The end of a log in which no known message explains the failure."""
-    trouble: Trouble | None = None
+    logged_cause: LoggedCause | None = None
     until: datetime | None = None
     """The deadline of a wait. Afterwards the evidence no longer counts."""
 
@@ -42,7 +42,7 @@ class Entry:
     """One cause of a member's failure. Its evidence has to hold by itself, whichever entries come before."""
 
     name: str
-    stage: Stage
+    stage: PodStage
     """The failures that the cause can explain."""
     sign: Sign
     kind: Cause
@@ -65,7 +65,7 @@ class Entry:
     marks: Mark = Mark.NONE
     conclusion: str = ""
     """Says what a replacement would do, in place of the usual sentence for the kind's cure."""
-    decision: Callable[[Observation, Sequence[str], Collection[str]], WayOut] | None = None
+    decision: Callable[[Observation, Sequence[str], Collection[str]], Remedy] | None = None
     """The one question about all pods with this cause, which comes before any repair. It also gets all failed pods."""
 
     def finding(self, case: Case) -> Finding | None:
@@ -81,7 +81,7 @@ class Entry:
             as_line(f"{clause} ({said})" if said else clause, *evidence.facts),
             tuple(evidence.log),
             Failure(cause=clause, said=said.strip("`"), findings=[*evidence.facts]),
-            evidence.trouble,
+            evidence.logged_cause,
             self.is_waiting,
             self,
             names,

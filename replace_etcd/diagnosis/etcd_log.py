@@ -13,10 +13,10 @@ from functools import cache, lru_cache
 from itertools import takewhile
 
 from replace_etcd.diagnosis import etcd_messages as messages
-from replace_etcd.diagnosis.etcd_messages import Message, Trouble
+from replace_etcd.diagnosis.etcd_messages import LoggedCause, LogMessage
 
 _WIDTH = 200
-_DAMAGE = (Trouble.DAMAGED_LOG, Trouble.DAMAGED_DATABASE)
+_DAMAGE = (LoggedCause.DAMAGED_LOG, LoggedCause.DAMAGED_DATABASE)
 _CURRENT_ENTRIES = 300
 _LAST_MINUTES = timedelta(minutes=5)
 _SHUTDOWN_ENTRIES = 200
@@ -60,7 +60,7 @@ _once_for_each_log = lru_cache(maxsize=32)
 class LogFinding:
     """A known problem that was found in etcd's log."""
 
-    trouble: Trouble
+    logged_cause: LoggedCause
     quote: str
     """The text from the log that identifies the problem: one line of at most 200 characters."""
     fatal: bool
@@ -113,12 +113,12 @@ def read_log(text: str) -> LogFinding | None:
     """Return the problem that the log of one container run shows; None if the log contains no known message."""
     before, ending = _split_at_exit(_parse(text))
     if not ending:
-        return _running_trouble(before)
+        return _finding_while_running(before)
     finding = _match(messages.FATAL, ending, fatal=True)
-    if finding and finding.trouble is Trouble.PEERS_UNREACHABLE:
+    if finding and finding.logged_cause is LoggedCause.PEERS_UNREACHABLE:
         peers = _entries_starting_with(before, messages.PEER_WARNINGS)
         return _match(messages.PEER_CAUSES, peers, fatal=True) or finding
-    if finding and finding.trouble not in _DAMAGE:
+    if finding and finding.logged_cause not in _DAMAGE:
         return finding
     causes = messages.STORAGE_CAUSES + (messages.SNAPSHOT_DAMAGE if finding else ())
     if cause := _match(causes, _entries_starting_with(before, messages.STORAGE_WARNINGS), fatal=True):
@@ -278,11 +278,11 @@ def _log_without_identity(entries: list[_Entry]) -> LogFinding | None:
     etcd 3.7 then restarts as member 0, and crashes on a nil pointer.
     """
     if any(entry.member_id == "0" for entry in _entries_starting_with(entries, [messages.RESTART])):
-        return LogFinding(Trouble.DAMAGED_LOG, f"{messages.RESTART}: local-member-id 0", fatal=True)
+        return LogFinding(LoggedCause.DAMAGED_LOG, f"{messages.RESTART}: local-member-id 0", fatal=True)
     return None
 
 
-def _running_trouble(entries: list[_Entry]) -> LogFinding | None:
+def _finding_while_running(entries: list[_Entry]) -> LogFinding | None:
     """Return the most specific problem among the warnings that a running member has logged since it last recovered."""
     until_signal = takewhile(lambda entry: not _starts_with(entry, messages.SIGNALS), entries)
     logged = [entry for entry in until_signal if entry.level]
@@ -297,17 +297,19 @@ def _running_trouble(entries: list[_Entry]) -> LogFinding | None:
         return _match(messages.PEER_CAUSES, reasons, fatal=False) or finding
     for message in messages.RUNNING:
         # etcd also logs this line if the database is only slow to open, but then its start goes on.
-        is_lock = message.trouble is Trouble.DATA_LOCKED
+        is_lock = message.logged_cause is LoggedCause.DATA_LOCKED
         candidates = _steps_of_start(current, message.phrase)[-2:] if is_lock else current
         if found := _entries_starting_with(candidates, [message.phrase]):
-            return LogFinding(message.trouble, _shorten(found[-1].message), fatal=False)
-    certificates = [cause for cause in messages.PEER_CAUSES if cause.trouble is Trouble.CERTIFICATE]
+            return LogFinding(message.logged_cause, _shorten(found[-1].message), fatal=False)
+    certificates = [cause for cause in messages.PEER_CAUSES if cause.logged_cause is LoggedCause.CERTIFICATE]
     if finding := _match(certificates, rejections, fatal=False):
         return finding
     if peers:
-        return LogFinding(Trouble.PEERS_UNREACHABLE, _shorten(peers[-1].error or peers[-1].text), fatal=False)
+        return LogFinding(
+            LoggedCause.PEERS_UNREACHABLE, _shorten(peers[-1].error or peers[-1].text), fatal=False
+        )
     if drifts := _entries_starting_with(current, messages.CLOCK_WARNINGS):
-        return LogFinding(Trouble.CLOCK, _shorten(drifts[-1].text), fatal=False)
+        return LogFinding(LoggedCause.CLOCK, _shorten(drifts[-1].text), fatal=False)
     return None
 
 
@@ -315,16 +317,16 @@ def _steps_of_start(entries: list[_Entry], phrase: str) -> list[_Entry]:
     return [entry for entry in entries if entry.level == "info" or _starts_with(entry, [phrase])]
 
 
-def _match(table: Iterable[Message], entries: Sequence[_Entry], *, fatal: bool) -> LogFinding | None:
+def _match(table: Iterable[LogMessage], entries: Sequence[_Entry], *, fatal: bool) -> LogFinding | None:
     texts = [(entry, entry.text, "\n".join([entry.text, *entry.stack])) for entry in entries]
     for message in table:
         for entry, text, context in texts:
             match = _pattern(message.phrase).search(text)
             if match and (not message.within or any(words in context for words in message.within)):
                 # To repair the environment, the reader needs the path, address or flag in the rest of the line.
-                about_data = message.trouble in messages.CURED_BY_REPLACEMENT
+                about_data = message.logged_cause in messages.CURED_BY_REPLACEMENT
                 quote = match[0] if about_data else entry.error or text
-                return LogFinding(message.trouble, _shorten(quote), fatal)
+                return LogFinding(message.logged_cause, _shorten(quote), fatal)
     return None
 
 

@@ -9,8 +9,8 @@ from dataclasses import dataclass
 from enum import StrEnum, auto
 
 
-class Trouble(StrEnum):
-    """A problem, found in the log, that keeps a member from running or from taking part in its cluster."""
+class LoggedCause(StrEnum):
+    """A cause, found in etcd's log, that keeps a member from running or from taking part in its cluster."""
 
     # A new member with an empty data directory cures these.
     DAMAGED_LOG = auto()
@@ -40,27 +40,27 @@ class Trouble(StrEnum):
 
 CURED_BY_REPLACEMENT = frozenset(
     {
-        Trouble.DAMAGED_LOG,
-        Trouble.DAMAGED_DATABASE,
-        Trouble.DAMAGED_SNAPSHOT,
-        Trouble.DATA_LOST,
-        Trouble.OTHER_CLUSTER,
-        Trouble.REMOVED,
-        Trouble.DATA_DIFFERS,
+        LoggedCause.DAMAGED_LOG,
+        LoggedCause.DAMAGED_DATABASE,
+        LoggedCause.DAMAGED_SNAPSHOT,
+        LoggedCause.DATA_LOST,
+        LoggedCause.OTHER_CLUSTER,
+        LoggedCause.REMOVED,
+        LoggedCause.DATA_DIFFERS,
     }
 )
 
-OF_PEERS = frozenset({Trouble.NAME_RESOLUTION, Trouble.PEERS_UNREACHABLE})
+OF_PEERS = frozenset({LoggedCause.NAME_RESOLUTION, LoggedCause.PEERS_UNREACHABLE})
 """A sound member logs these whenever a peer is down."""
 NOBODY_TO_JOIN = "cannot fetch cluster info from peer urls"
 """Only a member without a write-ahead log exits with this error, which every log level shows."""
 
 
 @dataclass(frozen=True)
-class Message:
-    """A phrase in etcd's log, and the problem that the phrase indicates."""
+class LogMessage:
+    """A phrase in etcd's log, and the cause that the phrase indicates."""
 
-    trouble: Trouble
+    logged_cause: LoggedCause
     phrase: str
     within: tuple[str, ...] = ()
     """If set, the phrase counts only if the line or the crash's stack trace also contains one of these texts."""
@@ -68,12 +68,12 @@ class Message:
     """False for messages of the operating system and of Go, which vary with the build."""
 
 
-def _etcd(trouble: Trouble, *phrases: str, within: tuple[str, ...] = ()) -> tuple[Message, ...]:
-    return tuple(Message(trouble, phrase, within) for phrase in phrases)
+def _etcd(logged_cause: LoggedCause, *phrases: str, within: tuple[str, ...] = ()) -> tuple[LogMessage, ...]:
+    return tuple(LogMessage(logged_cause, phrase, within) for phrase in phrases)
 
 
-def _system(trouble: Trouble, *phrases: str, within: tuple[str, ...] = ()) -> tuple[Message, ...]:
-    return tuple(Message(trouble, phrase, within, from_etcd=False) for phrase in phrases)
+def _system(logged_cause: LoggedCause, *phrases: str, within: tuple[str, ...] = ()) -> tuple[LogMessage, ...]:
+    return tuple(LogMessage(logged_cause, phrase, within, from_etcd=False) for phrase in phrases)
 
 
 _CERTIFICATE_FILES = (".crt:", ".key:", ".pem:", ".cer:", ".cert:")
@@ -84,10 +84,10 @@ _BBOLT = ("bbolt.", "bbolt/")
 _BBOLT_AT_START = ("bbolt.Open", "bbolt.(*DB).freepages")
 
 STORAGE_CAUSES = (
-    *_system(Trouble.VOLUME_FULL, "no space left on device", "disk quota exceeded"),
-    *_system(Trouble.READ_ONLY_VOLUME, "read-only file system"),
+    *_system(LoggedCause.VOLUME_FULL, "no space left on device", "disk quota exceeded"),
+    *_system(LoggedCause.READ_ONLY_VOLUME, "read-only file system"),
     *_system(
-        Trouble.DISK_ERROR,
+        LoggedCause.DISK_ERROR,
         "input/output error",
         "structure needs cleaning",
         "stale file handle",
@@ -96,12 +96,12 @@ STORAGE_CAUSES = (
         "no such device",
         ": bad message",
     ),
-    *_system(Trouble.PERMISSION, "permission denied", "operation not permitted"),
+    *_system(LoggedCause.PERMISSION, "permission denied", "operation not permitted"),
     *_system(
-        Trouble.OUT_OF_MEMORY, "out of memory", "cannot allocate memory", "failed to reserve page summary"
+        LoggedCause.OUT_OF_MEMORY, "out of memory", "cannot allocate memory", "failed to reserve page summary"
     ),
     *_system(
-        Trouble.RESOURCE_LIMIT,
+        LoggedCause.RESOURCE_LIMIT,
         "too many open files",
         "file too large",
         "no locks available",
@@ -114,20 +114,20 @@ STORAGE_CAUSES = (
 
 PEER_CAUSES = (
     *_system(
-        Trouble.CERTIFICATE,
+        LoggedCause.CERTIFICATE,
         "x509: ",
         "remote error: tls: ",
         "tls: failed to verify",
         "tls: client didn't provide a certificate",
     ),
     *_etcd(
-        Trouble.CERTIFICATE,
+        LoggedCause.CERTIFICATE,
         "does not match any of DNSNames",
         "transport: certificate serial %x revoked",
         "client certificate authentication failed",
     ),
     *_system(
-        Trouble.NAME_RESOLUTION,
+        LoggedCause.NAME_RESOLUTION,
         "no such host",
         "server misbehaving",
         "no suitable address found",
@@ -135,7 +135,7 @@ PEER_CAUSES = (
         "lookup %s: i/o timeout",
     ),
     *_system(
-        Trouble.CONFIGURATION,
+        LoggedCause.CONFIGURATION,
         "tls: first record does not look like a TLS handshake",
         "server gave HTTP response to HTTPS client",
     ),
@@ -143,42 +143,44 @@ PEER_CAUSES = (
 """Reasons for which a connection between members fails."""
 
 SNAPSHOT_DAMAGE = _etcd(
-    Trouble.DAMAGED_SNAPSHOT, "snap: crc mismatch", "snap: empty snapshot", "corrupted snapshot file"
+    LoggedCause.DAMAGED_SNAPSHOT, "snap: crc mismatch", "snap: empty snapshot", "corrupted snapshot file"
 )
 """etcd skips a damaged snapshot file with a warning, and exits only if its write-ahead log cannot fill the gap."""
 
 _ENVIRONMENT = (
     *_system(
-        Trouble.CERTIFICATE,
+        LoggedCause.CERTIFICATE,
         "no such file or directory",
         "permission denied",
         "is a directory",
         within=_CERTIFICATE_FILES,
     ),
     *STORAGE_CAUSES,
-    *_etcd(Trouble.PERMISSION, "error listing data dir"),  # 3.4 leaves out the cause
-    *_etcd(Trouble.RESOURCE_LIMIT, "of etcd process is too low"),
-    *_etcd(Trouble.DATA_LOCKED, "fileutil: file already locked"),
+    *_etcd(LoggedCause.PERMISSION, "error listing data dir"),  # 3.4 leaves out the cause
+    *_etcd(LoggedCause.RESOURCE_LIMIT, "of etcd process is too low"),
+    *_etcd(LoggedCause.DATA_LOCKED, "fileutil: file already locked"),
     *_system(
-        Trouble.ADDRESS,
+        LoggedCause.ADDRESS,
         "address already in use",
         "cannot assign requested address",
         "address family not supported",
     ),
     *PEER_CAUSES,
-    *_system(Trouble.CERTIFICATE, "tls: failed to ", "tls: private key ", "tls: found a certificate rather"),
+    *_system(
+        LoggedCause.CERTIFICATE, "tls: failed to ", "tls: private key ", "tls: found a certificate rather"
+    ),
     *_etcd(
-        Trouble.CERTIFICATE,
+        LoggedCause.CERTIFICATE,
         "KeyFile and CertFile",
         "ClientKeyFile and ClientCertFile",
         "(--cert-file, --key-file) must be provided",
         "self-signed certs",
         "could not get certs",
     ),
-    *_etcd(Trouble.NAME_RESOLUTION, "failed to resolve %q (", "couldn't resolve during SRV discovery"),
-    *_etcd(Trouble.PEERS_UNREACHABLE, NOBODY_TO_JOIN),
+    *_etcd(LoggedCause.NAME_RESOLUTION, "failed to resolve %q (", "couldn't resolve during SRV discovery"),
+    *_etcd(LoggedCause.PEERS_UNREACHABLE, NOBODY_TO_JOIN),
     *_etcd(
-        Trouble.VERSION,
+        LoggedCause.VERSION,
         "incompatible with current running cluster",
         "invalid downgrade; ",
         "cluster cannot be downgraded",
@@ -191,11 +193,14 @@ _ENVIRONMENT = (
         "v2 http proxy has already been deprecated",
     ),
     *_system(
-        Trouble.CONFIGURATION, "flag provided but not defined", "flag needs an argument", "bad flag syntax"
+        LoggedCause.CONFIGURATION,
+        "flag provided but not defined",
+        "flag needs an argument",
+        "bad flag syntax",
     ),
-    *_system(Trouble.CONFIGURATION, " for flag -", "invalid boolean ", "not a directory"),
+    *_system(LoggedCause.CONFIGURATION, " for flag -", "invalid boolean ", "not a directory"),
     *_etcd(
-        Trouble.CONFIGURATION,
+        LoggedCause.CONFIGURATION,
         # Every error of the flags, the variables and the configuration file is inside one of the first two.
         "failed to verify flags",
         "error verifying flags",
@@ -229,16 +234,16 @@ _ENVIRONMENT = (
 )
 
 _DATA = (
-    *_etcd(Trouble.REMOVED, "the member has been permanently removed from the cluster"),
-    *_etcd(Trouble.DATA_DIFFERS, "found data inconsistency with peers"),
+    *_etcd(LoggedCause.REMOVED, "the member has been permanently removed from the cluster"),
+    *_etcd(LoggedCause.DATA_DIFFERS, "found data inconsistency with peers"),
     *_etcd(
-        Trouble.DATA_LOST,
+        LoggedCause.DATA_LOST,
         "member %s has already been bootstrapped",
         "member count is unequal",
         "tocommit(%d) is out of range [lastIndex(%d)]",
     ),
     *_etcd(
-        Trouble.DAMAGED_LOG,
+        LoggedCause.DAMAGED_LOG,
         "walpb: crc mismatch",
         "wal: crc mismatch",
         "wal: conflicting metadata found",
@@ -255,7 +260,7 @@ _DATA = (
         "entry %d conflict with committed entry",
     ),
     *_etcd(
-        Trouble.DAMAGED_LOG,
+        LoggedCause.DAMAGED_LOG,
         "proto: Record: ",
         "proto: wrong wireType",
         "cannot parse invalid wire-format data",  # since 3.7, with another library for protobuf
@@ -265,7 +270,7 @@ _DATA = (
         ),  # the first reading, for the snapshots, has no other words
     ),
     *_etcd(
-        Trouble.DAMAGED_DATABASE,
+        LoggedCause.DAMAGED_DATABASE,
         "snap: snapshot file doesn't exist",
         "database file (%v) of the backend is missing",
         "does not match with snapshot (index %d)",
@@ -294,16 +299,16 @@ _DATA = (
         "couldn't read members from backend",
     ),
     *_etcd(
-        Trouble.DAMAGED_DATABASE,
+        LoggedCause.DAMAGED_DATABASE,
         "invalid database",
         "checksum error",
         "file size too small",
         within=_OPENING_THE_DATABASE,
     ),
     # A read of the mapped database beyond the end of the file.
-    *_system(Trouble.DAMAGED_DATABASE, "SIGBUS: bus error", within=_BBOLT),
+    *_system(LoggedCause.DAMAGED_DATABASE, "SIGBUS: bus error", within=_BBOLT),
     *_system(
-        Trouble.DAMAGED_DATABASE,
+        LoggedCause.DAMAGED_DATABASE,
         "SIGSEGV: segmentation violation",
         "index out of range",
         "slice bounds out of range",
@@ -364,23 +369,23 @@ CLIENT_REJECTIONS = ("rejected connection",)
 """Early releases do not say whether the connection was that of a client."""
 
 RUNNING = (
-    *_etcd(Trouble.DATA_LOCKED, "db file is flocked by another process", "another etcd process is using"),
+    *_etcd(LoggedCause.DATA_LOCKED, "db file is flocked by another process", "another etcd process is using"),
     *_etcd(
-        Trouble.VERSION,
+        LoggedCause.VERSION,
         "request sent was ignored by remote peer due to server version incompatibility",
         "request sent was ignored by peer %s (server version incompatible)",
         "failed version compatibility check",
         "request version incompatibility",
     ),
     *_etcd(
-        Trouble.OTHER_CLUSTER,
+        LoggedCause.OTHER_CLUSTER,
         "request cluster ID mismatch",
         "request sent was ignored by remote peer due to cluster ID mismatch",
         "request sent was ignored due to cluster ID mismatch",
         "request sent was ignored (cluster ID mismatch",
     ),
     *_etcd(
-        Trouble.DATA_DIFFERS,
+        LoggedCause.DATA_DIFFERS,
         "found different hash values from remote peer",
         "found hash mismatch",
         "same compact revision then hashes must match",

@@ -17,8 +17,8 @@ from replace_etcd.kubernetes.shapes.config_maps import Origin, Variable, in_temp
 from replace_etcd.kubernetes.shapes.known_shapes import has_start_scripts
 from replace_etcd.kubernetes.shapes.pod_template import without_comments
 from replace_etcd.models.plan import Check
+from replace_etcd.models.remedy import Remedy
 from replace_etcd.models.variants import Joining
-from replace_etcd.models.way_out import WayOut
 from replace_etcd.observation.value import Observation
 
 _OPTION = re.compile(r"(?<!\S)[\"']?--?([a-z][a-z0-9-]+)")
@@ -82,14 +82,14 @@ def _check_options(observed: Observation) -> Check:
             f"container {observed.container.name} has {'; '.join(places)}; etcd does not start with both"
         )
         return Check.refuse(
-            name, evidence, way_to_set_once(observed, {each: variables.found[each] for each in twice})
+            name, evidence, remedy_to_set_once(observed, {each: variables.found[each] for each in twice})
         )
     if variables.unread:
         sources = ", ".join(variables.unread)
         evidence = (
             f"the variables of {sources} were not read; etcd does not start if one of them is also a flag"
         )
-        return Check.warn(name, evidence, way_to_list_variables(observed, variables.unread))
+        return Check.warn(name, evidence, remedy_to_list_variables(observed, variables.unread))
     return Check.ok(name, "each option is set only once, as a flag or as a variable")
 
 
@@ -107,13 +107,13 @@ def _where(variable: Variable) -> str:
     return f"in ConfigMap {variable.config_map}" if variable.config_map else "in its env"
 
 
-def way_to_list_variables(observed: Observation, sources: list[str]) -> WayOut:
+def remedy_to_list_variables(observed: Observation, sources: list[str]) -> Remedy:
     """Return the remedy that shows the variables of the sources that were not read."""
     commands = [kubectl.kubectl(observed.namespace, "describe", *each.lower().split()) for each in sources]
-    return WayOut.of("check that no ETCD_INITIAL_CLUSTER_STATE is among them", *commands)
+    return Remedy.of("check that no ETCD_INITIAL_CLUSTER_STATE is among them", *commands)
 
 
-def way_to_set_once(observed: Observation, variables: dict[str, Variable]) -> WayOut:
+def remedy_to_set_once(observed: Observation, variables: dict[str, Variable]) -> Remedy:
     """Return the remedy that removes the duplicate variables, or the flags if a running member needs the variables.
 
     Entries of `env` are removed from last to first, because each removal shifts the later indexes.
@@ -122,7 +122,7 @@ def way_to_set_once(observed: Observation, variables: dict[str, Variable]) -> Wa
     _, base = _container(observed)
     needed = [name for name, each in variables.items() if each.config_map and _is_relied_on(observed, name)]
     if needed:
-        return way_to_remove_flags(observed, needed)
+        return remedy_to_remove_flags(observed, needed)
     own = [(each.position, name) for name, each in variables.items() if each.position is not None]
     last_first = sorted(own, reverse=True)
     operations = [kubectl.removal(f"{base}/env/{position}", "/name", name) for position, name in last_first]
@@ -130,7 +130,7 @@ def way_to_set_once(observed: Observation, variables: dict[str, Variable]) -> Wa
     for each in variables.values():
         if each.config_map:
             commands += kubectl.edit_config_map(found, each.config_map, {"data": {each.key: None}})
-    return WayOut.of(
+    return Remedy.of(
         "remove the variable; the pod that fails may start again once it is deleted",
         *{str(each): each for each in commands}.values(),
         afterwards=kubectl.afterwards(found),
@@ -145,9 +145,9 @@ def _is_relied_on(observed: Observation, variable: str) -> bool:
     )
 
 
-def way_to_remove_flags(observed: Observation, variables: list[str]) -> WayOut:
+def remedy_to_remove_flags(observed: Observation, variables: list[str]) -> Remedy:
     """Return the remedy that removes the flags of these variables from the command line."""
-    return WayOut.of(
+    return Remedy.of(
         f"remove {', '.join(map(_flag, variables))} from the command line: running members need the ConfigMap",
         *kubectl.edit_by_hand(observed.stateful_set),
         afterwards=kubectl.afterwards(observed.stateful_set),
@@ -160,31 +160,33 @@ def check_force_new_cluster(observed: Observation) -> Check:
     container, base = _container(observed)
     danger = "a member that restarts with it becomes a cluster of its own"
     if origin := _forced_by_config_map(observed.container):
-        return Check.refuse(name, f"{origin} has it; {danger}", way_to_unforce_config_map(observed, origin))
+        return Check.refuse(
+            name, f"{origin} has it; {danger}", remedy_to_unforce_config_map(observed, origin)
+        )
     found = list(_forced(container))
     pods = [pod for pod, each in observed.pods.items() if any(_forced(_etcd_of(observed, each)))]
     if found:
         evidence = f"container {container.name} has it in {', '.join(place for place, _ in found)}; {danger}"
         operations = list(chain(*(_without(f"{base}/{place}", text) for place, text in reversed(found))))
-        way_out: WayOut | str = WayOut.of(
+        remedy: Remedy | str = Remedy.of(
             "remove it",
             kubectl.edit_template(observed.stateful_set, operations),
             afterwards=kubectl.afterwards(observed.stateful_set),
         )
-        return Check.refuse(name, evidence, way_out)
+        return Check.refuse(name, evidence, remedy)
     if pods:
-        way_out = "once every member is healthy, delete these pods one at a time; each comes back without it"
+        remedy = "once every member is healthy, delete these pods one at a time; each comes back without it"
         if kubectl.is_without_claims(observed.stateful_set):
-            way_out = f"only a new pod is without it, but {kubectl.LOSES_DATA}"
-        return Check.warn(name, f"{', '.join(pods)} started with it; {danger}", way_out)
+            remedy = f"only a new pod is without it, but {kubectl.LOSES_DATA}"
+        return Check.warn(name, f"{', '.join(pods)} started with it; {danger}", remedy)
     return Check.ok(name, "not set")
 
 
-def way_to_unforce_config_map(observed: Observation, origin: Origin) -> WayOut:
+def remedy_to_unforce_config_map(observed: Observation, origin: Origin) -> Remedy:
     """Return the remedy that sets the option to false. Deleting the key would break a `configMapKeyRef` to it."""
     change = None if origin.is_file else {"data": {origin.key: "false"}}
     edit = kubectl.edit_config_map(observed.stateful_set, origin.config_map, change)
-    return WayOut.of("set it to false", *edit, afterwards=kubectl.afterwards(observed.stateful_set))
+    return Remedy.of("set it to false", *edit, afterwards=kubectl.afterwards(observed.stateful_set))
 
 
 def _forced_by_config_map(container: Container) -> Origin | None:
@@ -228,7 +230,7 @@ def check_membership_scripts(observed: Observation, joining: Joining, *, allows_
         statements.append("nobody else may change the members during the replacement")
         removable = [{"op": "remove", "path": each.pointer} for each in reversed(found) if each.pointer]
         stateful_set = observed.stateful_set
-        way_out = WayOut.of(
+        remedy = Remedy.of(
             "remove the script until the end of the replacement",
             *(
                 [kubectl.edit_template(stateful_set, removable)]
@@ -237,7 +239,7 @@ def check_membership_scripts(observed: Observation, joining: Joining, *, allows_
             ),
             afterwards=kubectl.afterwards(stateful_set),
         )
-        return Check.refuse(name, statements, way_out)
+        return Check.refuse(name, statements, remedy)
     others = ", ".join(container.name for container in template.init_containers)
     return Check.ok(name, [joining.membership_evidence, others and f"init containers: {others}"])
 

@@ -9,7 +9,7 @@ from collections import defaultdict
 from collections.abc import Mapping
 from functools import partial
 
-from replace_etcd.diagnosis.incident import Incident
+from replace_etcd.diagnosis.incident import ObservedIncident
 from replace_etcd.diagnosis.pod import Finding, seconds_running
 from replace_etcd.etcd.etcdctl import NOBODY
 from replace_etcd.kubernetes.kubectl_commands import kubectl
@@ -18,8 +18,8 @@ from replace_etcd.kubernetes.shapes.pod_template import expand, option
 from replace_etcd.models.commands import ShellLine
 from replace_etcd.models.etcd_diagnosis import Cause
 from replace_etcd.models.in_words import enumerated
+from replace_etcd.models.remedy import Remedy
 from replace_etcd.models.repair import Repair
-from replace_etcd.models.way_out import WayOut
 from replace_etcd.observation.value import CertificateFile, MemberEvidence, Observation
 from replace_etcd.runtime.certificates import time_left
 
@@ -40,12 +40,12 @@ def says_expired(text: str) -> bool:
     return is_expired and " is before " not in text
 
 
-def expired_certificates(incident: Incident) -> tuple[str, WayOut] | None:
+def expired_certificates(incident: ObservedIncident) -> tuple[str, Remedy] | None:
     """Return which certificates have expired, and the remedy; None if no expired certificate is known."""
     observed = incident.observed
     if files := [each for each in observed.certificates if each.certificate.not_after <= observed.now]:
         named = {f"{each.path} {time_left(each.certificate, observed.now)}": None for each in files}
-        return f"Certificates have expired: {', '.join(named)}.", way_to_renew(observed, files)
+        return f"Certificates have expired: {', '.join(named)}.", remedy_to_renew(observed, files)
     findings = sorted((incident.without_leader | incident.findings).items())
     said = next(filter(None, (_complaint(observed.member(pod), each) for pod, each in findings)), None)
     if said is None:
@@ -53,7 +53,7 @@ def expired_certificates(incident: Incident) -> tuple[str, WayOut] | None:
     sentence = (
         f"find the expired certificate in the Secrets that the pods mount, and renew it there; {REREAD}"
     )
-    return f"A certificate has expired: {said}.", WayOut.of(sentence)
+    return f"A certificate has expired: {said}.", Remedy.of(sentence)
 
 
 def repair_of_authority(observed: Observation, findings: Mapping[str, Finding]) -> Repair | None:
@@ -87,7 +87,7 @@ def _complaint(member: MemberEvidence, finding: Finding) -> str:
     return f"{member.name} {finding.text}" if is_expired else ""
 
 
-def way_to_renew(observed: Observation, expired: list[CertificateFile]) -> WayOut:
+def remedy_to_renew(observed: Observation, expired: list[CertificateFile]) -> Remedy:
     """The commands change no Secret unless all its files exist, and put no private key on a command line."""
     template = observed.stateful_set.template
     paths = dict.fromkeys(path for file in expired for path in _with_key(observed, file))
@@ -96,7 +96,7 @@ def way_to_renew(observed: Observation, expired: list[CertificateFile]) -> WayOu
     needs_restart = any(file.is_authority for file in expired) or has_sub_path
     afterwards = NOT_REREAD if needs_restart else REREAD
     if not all(sources):
-        return WayOut.of(f"renew {', '.join(paths)}, which are not all in a Secret")
+        return Remedy.of(f"renew {', '.join(paths)}, which are not all in a Secret")
     keys: dict[str, list[str]] = defaultdict(list)
     for source in filter(None, sources):
         keys[source.secret].append(source.key)
@@ -114,7 +114,7 @@ def way_to_renew(observed: Observation, expired: list[CertificateFile]) -> WayOu
         "if a controller issues these certificates, have it renew them. Otherwise issue them again for the same names"
         f" and by the same authority, save them as {', '.join(wanted)}, and store them"
     )
-    return WayOut.of(sentence, *commands, afterwards=afterwards)
+    return Remedy.of(sentence, *commands, afterwards=afterwards)
 
 
 def _with_key(observed: Observation, file: CertificateFile) -> list[str]:

@@ -8,12 +8,12 @@ from replace_etcd.diagnosis.case import Case
 from replace_etcd.diagnosis.entry import Entry, findings_in
 from replace_etcd.diagnosis.pod import Finding, Mark
 from replace_etcd.models.etcd_diagnosis import Cure, Trait
-from replace_etcd.models.way_out import WayOut
+from replace_etcd.models.remedy import Remedy
 from replace_etcd.observation.value import MemberEvidence, Observation
 
 
 @dataclass(frozen=True)
-class Incident:
+class ObservedIncident:
     """The cures of the table need the findings, so they get the table's entries through this value."""
 
     observed: Observation
@@ -58,9 +58,9 @@ class Incident:
         return {each.name: self._about(Case(each, observed.now, observed)) for each in members}
 
     @property
-    def decisions(self) -> dict[str, WayOut]:
+    def decisions(self) -> dict[str, Remedy]:
         """By pod, the question that a person has to answer about its member."""
-        questions: dict[str, WayOut] = {}
+        questions: dict[str, Remedy] = {}
         for entry in self.entries:
             if entry.decision and (pods := self._pods_with(entry)):
                 questions |= dict.fromkeys(pods, entry.decision(self.observed, pods, self.findings))

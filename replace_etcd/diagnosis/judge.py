@@ -14,7 +14,7 @@ from replace_etcd.diagnosis.causes.etcd_entry import EtcdEntry, Explains
 from replace_etcd.diagnosis.causes.table import incident_of
 from replace_etcd.diagnosis.clues import NOT_KNOWN, clues_about, what_has_changed
 from replace_etcd.diagnosis.doubts import doubts_about, suspicions_about, unexplained_slowness
-from replace_etcd.diagnosis.incident import Incident
+from replace_etcd.diagnosis.incident import ObservedIncident
 from replace_etcd.diagnosis.members import may_need_recovery, may_regain_quorum
 from replace_etcd.diagnosis.pod import Finding, Mark, seconds_running
 from replace_etcd.diagnosis.quoting import quoted, without_passwords
@@ -24,13 +24,13 @@ from replace_etcd.diagnosis.repairs import (
     advises_repair,
     first_step,
     recover_instead,
-    way_out_of,
-    way_to_repair,
+    remedy_for_finding,
+    remedy_to_repair,
 )
 from replace_etcd.diagnosis.slowness import slow_members
 from replace_etcd.kubernetes.objects import Object, StatefulSet
 from replace_etcd.models.etcd_diagnosis import Cure, Doubt, EtcdDiagnosis, MemberDiagnosis
-from replace_etcd.models.way_out import WayOut
+from replace_etcd.models.remedy import Remedy
 from replace_etcd.observation.value import MemberEvidence, Observation
 
 FORMING_SECONDS = 60.0
@@ -53,7 +53,7 @@ def diagnose(observed: Observation) -> EtcdDiagnosis:
     return diagnosis_of(incident_of(observed))
 
 
-def diagnosis_of(incident: Incident) -> EtcdDiagnosis:
+def diagnosis_of(incident: ObservedIncident) -> EtcdDiagnosis:
     """Return the same for an etcd whose findings the caller needs, too."""
     of_etcd = [each for each in table.TABLE if isinstance(each, EtcdEntry)]
     found = _by_members(incident)
@@ -63,11 +63,13 @@ def diagnosis_of(incident: Incident) -> EtcdDiagnosis:
         found = found.model_copy(update={"changes": what_has_changed(incident.observed)})
     if not (first := first_step(incident, found)):
         return found
-    failed = [each.model_copy(update={"way_out": each.way_out and first}) for each in found.failed]
-    return found.model_copy(update={"way_out": first, "failed": failed})
+    failed = [each.model_copy(update={"remedy": each.remedy and first}) for each in found.failed]
+    return found.model_copy(update={"remedy": first, "failed": failed})
 
 
-def _explained(entries: Iterable[EtcdEntry], incident: Incident, found: EtcdDiagnosis) -> EtcdDiagnosis:
+def _explained(
+    entries: Iterable[EtcdEntry], incident: ObservedIncident, found: EtcdDiagnosis
+) -> EtcdDiagnosis:
     return next(filter(None, (each.diagnosis(incident, found) for each in entries)), found)
 
 
@@ -88,7 +90,7 @@ def _accounted(
     return account | {"clues": clues_about(observed) if is_unknown else None}
 
 
-def _by_members(incident: Incident) -> EtcdDiagnosis:
+def _by_members(incident: ObservedIncident) -> EtcdDiagnosis:
     """Return what the members' findings say, without a cause of the whole etcd."""
     observed, findings = incident.observed, incident.findings
     if not observed.has_majority:
@@ -96,45 +98,45 @@ def _by_members(incident: Incident) -> EtcdDiagnosis:
     diagnosis = _with_majority(observed, findings, _diagnoses(incident))
     if incident.decisions or observed.unfinished_replacement or observed.held:
         return diagnosis
-    way_out = way_to_repair(incident, incident.to_repair) or diagnosis.way_out
-    return diagnosis.model_copy(update={"way_out": way_out})
+    remedy = remedy_to_repair(incident, incident.to_repair) or diagnosis.remedy
+    return diagnosis.model_copy(update={"remedy": remedy})
 
 
 def diagnose_member(finding: Finding, member: MemberEvidence, stateful_set: StatefulSet) -> MemberDiagnosis:
     """Return the diagnosis of one member of a cluster that has a quorum: the finding, with the remedy for its cause."""
-    return _of_member(member.name, finding, way_out_of(finding, member, stateful_set))
+    return _of_member(member.name, finding, remedy_for_finding(finding, member, stateful_set))
 
 
-def _of_member(pod: str, finding: Finding, way_out: WayOut | None) -> MemberDiagnosis:
+def _of_member(pod: str, finding: Finding, remedy: Remedy | None) -> MemberDiagnosis:
     log = [without_passwords(line) for line in finding.log]
     return MemberDiagnosis(
         pod=pod,
         cause=finding.cause,
         finding=finding.text,
-        way_out=way_out,
+        remedy=remedy,
         log=log,
         is_symptom=finding.is_symptom,
     )
 
 
-def _diagnoses(incident: Incident) -> list[MemberDiagnosis]:
+def _diagnoses(incident: ObservedIncident) -> list[MemberDiagnosis]:
     return [
         _of_member(pod, each, _remedy_in(incident, each, incident.observed.member(pod)))
         for pod, each in incident.findings.items()
     ]
 
 
-def _remedy_in(incident: Incident, finding: Finding, member: MemberEvidence) -> WayOut | None:
+def _remedy_in(incident: ObservedIncident, finding: Finding, member: MemberEvidence) -> Remedy | None:
     """The usual remedy does not apply to a pod that a replacement has stopped, holds back, or has just started."""
     observed, record = incident.observed, incident.observed.unfinished_replacement
     if decision := incident.decisions.get(member.name):
         return decision
-    way_out = way_to_repair(incident, {member.name: finding})
-    if way_out and unfinished.has_stopped(observed, member):
+    remedy = remedy_to_repair(incident, {member.name: finding})
+    if remedy and unfinished.has_stopped(observed, member):
         return unfinished.continuation(observed)
     if member.is_held or (record and record.replica == member.name and record.new_member_id):
-        return unfinished.way_past_stale_dns(finding.cause) or way_out
-    return way_out
+        return unfinished.remedy_for_stale_dns(finding.cause) or remedy
+    return remedy
 
 
 def _with_majority(
@@ -163,10 +165,10 @@ def _with_majority(
     one, several = ("answers", "answer") if doubts or slow else ("is healthy", "are healthy")
     others = f"The other {_number(healthy)} {one if healthy == 1 else several}.{sampled}"
     account = _accounted(observed, findings, others, conclusion)
-    return EtcdDiagnosis(cure=cure, failed=failed, way_out=worst.way_out, doubts=doubts, slow=slow, **account)
+    return EtcdDiagnosis(cure=cure, failed=failed, remedy=worst.remedy, doubts=doubts, slow=slow, **account)
 
 
-def _without_majority(incident: Incident) -> EtcdDiagnosis:
+def _without_majority(incident: ObservedIncident) -> EtcdDiagnosis:
     """Diagnose a cluster in which no majority was seen to follow one leader.
 
     The quorum counts as lost only if the members that could not be queried are too few to complete a majority.
@@ -178,20 +180,20 @@ def _without_majority(incident: Incident) -> EtcdDiagnosis:
         account = _accounted(observed, explaining, "It is not known whether a majority follows one leader.")
         known = {pod: each for pod, each in explaining.items() if each.is_own_cause}
         return EtcdDiagnosis(
-            cure=Cure.UNKNOWN, failed=failed, way_out=way_to_repair(incident, known), **account
+            cure=Cure.UNKNOWN, failed=failed, remedy=remedy_to_repair(incident, known), **account
         )
     lost = f"No majority of the {_number(observed.voters)} members follows one leader: the quorum is lost."
     if observed.voters == 1:
         lost = "The only member does not serve: the quorum is lost."
     only_wait = all(each.is_waiting for each in explaining.values()) and not _seconds_to_form(observed)
     account = _accounted(observed, explaining, lost, is_unknown=only_wait)
-    way_out = recover_instead(observed.stateful_set)
+    remedy = recover_instead(observed.stateful_set)
     if may_regain_quorum(observed, findings):
-        way_out = way_to_regain_quorum(incident, explaining)
-    return EtcdDiagnosis(cure=Cure.RESTORE, failed=failed, way_out=way_out, **account)
+        remedy = remedy_to_regain_quorum(incident, explaining)
+    return EtcdDiagnosis(cure=Cure.RESTORE, failed=failed, remedy=remedy, **account)
 
 
-def _explaining(incident: Incident) -> dict[str, Finding]:
+def _explaining(incident: ObservedIncident) -> dict[str, Finding]:
     """Return the findings, the causes first. A member that answers counts if it has a cause, or no other has."""
     observed, findings = incident.observed, incident.findings
     only_wait = all(each.is_waiting for each in findings.values()) and not _seconds_to_form(observed)
@@ -216,16 +218,16 @@ def _may_serve(member: MemberEvidence, finding: Finding | None) -> bool:
     return member.is_only_ready or (member.could_not_be_asked and not is_crashing)
 
 
-def way_to_regain_quorum(incident: Incident, findings: Mapping[str, Finding]) -> WayOut:
+def remedy_to_regain_quorum(incident: ObservedIncident, findings: Mapping[str, Finding]) -> Remedy:
     """Return the remedies of the failed members. The recovery is only quoted, because a repair loses less."""
     observed = incident.observed
     only_wait = all(each.is_waiting for each in findings.values())
     if only_wait and (seconds := _seconds_to_form(observed)):
         deadline = observed.now + timedelta(seconds=seconds)
-        return WayOut.of(
+        return Remedy.of(
             f"wait until the members have found each other, at most until {deadline:%H:%M:%S} UTC"
         )
-    repair = (not only_wait and way_to_repair(incident, findings)) or WayOut.of(
+    repair = (not only_wait and remedy_to_repair(incident, findings)) or Remedy.of(
         "read the members' logs, and compare them with what has changed"
     )
     is_waiting = not only_wait and all(

@@ -11,7 +11,7 @@ from replace_etcd.etcd.progress import TRANSIENT_ERRORS, Progress, Reached
 from replace_etcd.etcd.quorum import quorum
 from replace_etcd.models.failure import Failure
 from replace_etcd.models.target import ReplacementTarget
-from replace_etcd.runs.situations import way_to_diagnose
+from replace_etcd.runs.situations import remedy_to_diagnose
 from replace_etcd.runtime.gather import gather
 from replace_etcd.toolbox import Toolbox
 
@@ -24,7 +24,7 @@ async def must_keep_survivors(tools: Toolbox, target: ReplacementTarget) -> None
     lost = [*filter(None, found)]
     if len(found) - len(lost) < quorum(len(found)):
         failure = Failure.of(*lost).prefixed("etcd has lost its quorum, and waiting does not help")
-        raise CannotStart(failure.with_remedies(way_to_diagnose(target.user_cluster)))
+        raise CannotStart(failure.with_remedies(remedy_to_diagnose(target.user_cluster)))
 
 
 async def _why_lost(tools: Toolbox, target: ReplacementTarget, name: str) -> Failure | None:

@@ -23,8 +23,8 @@ from replace_etcd.kubernetes.shapes.known_shapes import accepts_learners
 from replace_etcd.kubernetes.shapes.pod_template import option
 from replace_etcd.models.commands import ours
 from replace_etcd.models.plan import Member
+from replace_etcd.models.remedy import RESOLVE_RETRY, START_AGAIN, Remedy, Sentence
 from replace_etcd.models.repair import Repair
-from replace_etcd.models.way_out import RESOLVE_RETRY, START_AGAIN, Sentence, WayOut
 from replace_etcd.observation.value import Observation
 
 DEFAULT_PEER_URL = "http://localhost:2380"
@@ -32,7 +32,7 @@ WHICH_DATA = (
     "restore nothing. If the remaining members were started anew or with --force-new-cluster, first make sure that"
     " they have the right data"
 )
-ADD_AGAIN = WayOut.of(
+ADD_AGAIN = Remedy.of(
     [f"{WHICH_DATA}. Then add the members again as learners, one at a time; ", ours("plan"), " says how"]
 )
 
@@ -65,34 +65,34 @@ def recovery_adds_members(stateful_set: StatefulSet, container: Container) -> bo
     return has_claims and accepts_learners(stateful_set, container)
 
 
-def add_by_recovery(stateful_set: StatefulSet) -> WayOut:
+def add_by_recovery(stateful_set: StatefulSet) -> Remedy:
     """Return the remedy for members that have left. The recovery compares the data on their volumes first."""
     namespace, name = stateful_set.namespace, stateful_set.name
-    return WayOut.of(
+    return Remedy.of(
         "restore nothing. A recovery checks that no volume has newer data, and adds the members as learners",
         ours("recover", user_cluster=namespace, stateful_set=name),
     )
 
 
-def way_to_add_again(observed: Observation) -> WayOut:
+def remedy_to_add_again(observed: Observation) -> Remedy:
     """Return the remedy for members that have left."""
     container = observed.container or Container({"name": observed.members[0].container})
     by_recovery = recovery_adds_members(observed.stateful_set, container)
     return add_by_recovery(observed.stateful_set) if by_recovery else ADD_AGAIN
 
 
-def way_to_scale_back(observed: Observation) -> tuple[str, WayOut]:
+def remedy_to_scale_back(observed: Observation) -> tuple[str, Remedy]:
     """Return the evidence of a scale-down below the membership, and its remedy."""
     namespace, replicas, claims = observed.namespace, len(observed.members), observed.claims_without_replica
     evidence = f"{namespace}/{observed.name} was scaled down to {replicas}: no pod uses the data in"
-    way_out = before_a_start(observed) or way_to_scale(namespace, observed.name, former_size(observed))
-    return f"{evidence} {', '.join(claims.values())}", way_out
+    remedy = before_a_start(observed) or remedy_to_scale(namespace, observed.name, former_size(observed))
+    return f"{evidence} {', '.join(claims.values())}", remedy
 
 
-def way_to_scale(namespace: str, stateful_set: str, size: int) -> WayOut:
+def remedy_to_scale(namespace: str, stateful_set: str, size: int) -> Remedy:
     """Return the command that undoes a scale-down."""
     scale = kubectl(namespace, "scale", "statefulset", stateful_set, f"--replicas={size}")
-    return WayOut.of("scale it back, which restarts no pod", scale)
+    return Remedy.of("scale it back, which restarts no pod", scale)
 
 
 def former_size(observed: Observation) -> int:
@@ -108,7 +108,7 @@ def is_scaled_back_by_recovery(observed: Observation) -> bool:
     return bool(is_scaled_down and waits and not before_a_start(observed))
 
 
-def after_pods_left(observed: Observation) -> tuple[str, WayOut]:
+def after_pods_left(observed: Observation) -> tuple[str, Remedy]:
     """Return the evidence and the remedy for members without a pod: their pods come back if their claims are left."""
     members = observed.members_without_pod
     named = "; ".join(
@@ -122,16 +122,16 @@ def after_pods_left(observed: Observation) -> tuple[str, WayOut]:
     if all(re.fullmatch(rf"{observed.name}-\d+", each.name) for each in members):
         evidence = f"the StatefulSet was scaled down, but etcd still lists {evidence}"
     if any(belongs_to(member, pod) for member in members for pod in observed.claims_without_replica):
-        return evidence, way_to_scale_back(observed)[1]
-    return evidence, way_to_remove(observed, members)
+        return evidence, remedy_to_scale_back(observed)[1]
+    return evidence, remedy_to_remove(observed, members)
 
 
-def way_to_remove(
+def remedy_to_remove(
     observed: Observation,
     members: list[Member],
     sentence: str = "",
     afterwards: Sentence = "",
-) -> WayOut:
+) -> Remedy:
     """Return the remedy that removes members, with `etcdctl` in the pod of a voter that stays.
 
     Without a `sentence`, the remedy is that of a run which refuses because of these members.
@@ -141,18 +141,18 @@ def way_to_remove(
     pod = next(pod for pod, each in answers if not (each.learner or each.member_id in leaving))
     removals = [["member", "remove", each.id] for each in members] if observed.etcdctl else []
     commands = [in_pod(observed, pod, each, seconds=8) for each in removals]
-    way_out = WayOut.of(sentence or f"remove it, then {START_AGAIN}", *commands, afterwards=afterwards)
-    return way_out if sentence else way_out.with_hold(sentence=f"remove it, then {RESOLVE_RETRY}")
+    remedy = Remedy.of(sentence or f"remove it, then {START_AGAIN}", *commands, afterwards=afterwards)
+    return remedy if sentence else remedy.with_hold(sentence=f"remove it, then {RESOLVE_RETRY}")
 
 
-def way_to_be_reachable(observed: Observation, listed: list[Member]) -> WayOut | None:
+def remedy_to_be_reachable(observed: Observation, listed: list[Member]) -> Remedy | None:
     """Return what the only member needs before another can join, if it has kept etcd's default peer URL, localhost."""
     if not (pod := _pod_on_loopback(observed, listed)) or not observed.etcdctl:
         return None
     urls = ",".join(peer_urls_of(observed, pod, listed[0].name, []))
     update = in_pod(observed, pod, ["member", "update", listed[0].id, f"--peer-urls={urls}"], seconds=8)
     sentence = f"first give {pod} a peer URL that other pods reach, instead of {listed[0].peer_urls[0]}"
-    return WayOut.of(sentence, update, afterwards="then diagnose again")
+    return Remedy.of(sentence, update, afterwards="then diagnose again")
 
 
 def _pod_on_loopback(observed: Observation, listed: list[Member]) -> str:

@@ -7,11 +7,11 @@ and ConfigMaps with which they have started.
 import math
 from datetime import datetime, timedelta
 
-from replace_etcd.diagnosis.incident import Incident
+from replace_etcd.diagnosis.incident import ObservedIncident
 from replace_etcd.diagnosis.never_formed import has_no_history
 from replace_etcd.diagnosis.pod import seconds_running
 from replace_etcd.diagnosis.quoting import quoted
-from replace_etcd.diagnosis.remedies import way_to_ask
+from replace_etcd.diagnosis.remedies import remedy_to_ask
 from replace_etcd.kubernetes.kubectl_commands import kubectl
 from replace_etcd.models.commands import Command, ours
 from replace_etcd.models.etcd_diagnosis import Cause, Cure
@@ -25,7 +25,7 @@ Look = tuple[str, Command]
 """What to look at, and the command that shows it."""
 
 
-def what_to_look_at(incident: Incident) -> Look | None:
+def what_to_look_at(incident: ObservedIncident) -> Look | None:
     """Return the first open question; None if there is none, or if known causes have cost the quorum anyway."""
     observed = incident.observed
     if not observed.has_majority and (look := _unasked(observed) or _unknown_past(observed)):
@@ -55,9 +55,7 @@ def _unasked(observed: Observation) -> Look | None:
     ]
     if observed.statuses or not said:
         return None
-    sentence = (
-        f"a Ready member could not be asked, and may serve: {way_to_ask(said).sentence}; then diagnose again"
-    )
+    sentence = f"a Ready member could not be asked, and may serve: {remedy_to_ask(said).sentence}; then diagnose again"
     return sentence, ours("diagnose", user_cluster=observed.namespace)
 
 

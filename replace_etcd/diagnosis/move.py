@@ -7,7 +7,7 @@ from replace_etcd.diagnosis.doubts import has_slow_disk
 from replace_etcd.diagnosis.pod import Mark, blocking_taints
 from replace_etcd.models.commands import ours
 from replace_etcd.models.etcd_diagnosis import Cause, Cure, EtcdDiagnosis, Trait
-from replace_etcd.models.way_out import WayOut
+from replace_etcd.models.remedy import Remedy
 from replace_etcd.observation.value import MemberEvidence, Observation
 
 
@@ -18,24 +18,24 @@ def is_cured_by_move(member: MemberEvidence, cause: Cause | None) -> bool:
 
 
 def with_offer(
-    way_out: WayOut, observed: Observation, diagnosis: EtcdDiagnosis, which: Mapping[str, str]
-) -> WayOut:
+    remedy: Remedy, observed: Observation, diagnosis: EtcdDiagnosis, which: Mapping[str, str]
+) -> Remedy:
     """Add the command that moves the only member that has a problem. `which` names this etcd to a command."""
-    troubled = [*(each.pod for each in diagnosis.failed), *(each.pod for each in diagnosis.doubts)]
+    affected = [*(each.pod for each in diagnosis.failed), *(each.pod for each in diagnosis.doubts)]
     if (
-        len(troubled) != 1
-        or diagnosis.problem
+        len(affected) != 1
+        or diagnosis.cluster_cause
         or diagnosis.root_cause
         or diagnosis.cure in (Cure.RESTORE, Cure.UNKNOWN)
     ):
-        return way_out
-    member = observed.member(troubled[0])
+        return remedy
+    member = observed.member(affected[0])
     is_busy = observed.unfinished_replacement or observed.unfinished_recovery
     if is_busy or observed.voters < 3 or not observed.stateful_set.claim_names(member.name):
-        return way_out
+        return remedy
     failed = diagnosis.of(member.name)
     if failed and failed.cause.has(Trait.OF_PLACE) and _fails_on_any_volume(observed, member):
-        return way_out
+        return remedy
     if is_cured_by_move(member, failed.cause) if failed else has_slow_disk(member):
         alternative = "or"
     elif failed and failed.cause is Cause.NODE_DOWN and member.is_volume_lost:
@@ -47,11 +47,11 @@ def with_offer(
             f"but no new pod can start on its node, which has the taint {taints}: remove the taint first, or"
         )
     else:
-        return way_out
+        return remedy
     command = ours("start", **which, replica=member.name, new_volume=True)
-    before = [*way_out.afterwards_parts, "; "] if way_out.afterwards else []
+    before = [*remedy.afterwards_parts, "; "] if remedy.afterwards else []
     offer = [*before, f"{alternative} move {member.name} to a new volume, and keep the old one: ", command]
-    return WayOut.of(way_out.sentence_parts, *way_out.typed_commands, afterwards=offer)
+    return Remedy.of(remedy.sentence_parts, *remedy.typed_commands, afterwards=offer)
 
 
 def _fails_on_any_volume(observed: Observation, member: MemberEvidence) -> bool:

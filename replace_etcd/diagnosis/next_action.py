@@ -8,26 +8,26 @@ from collections.abc import Mapping
 from replace_etcd.diagnosis.account import with_unread
 from replace_etcd.diagnosis.causes.table import incident_of
 from replace_etcd.diagnosis.doubts import failing_probe, has_slow_disk, unexplained_slowness
-from replace_etcd.diagnosis.incident import Incident
+from replace_etcd.diagnosis.incident import ObservedIncident
 from replace_etcd.diagnosis.judge import diagnosis_of
 from replace_etcd.diagnosis.members import may_regain_quorum
 from replace_etcd.diagnosis.membership import (
     add_by_recovery,
     initial_cluster_of,
     recovery_adds_members,
-    way_to_remove,
-    way_to_scale_back,
+    remedy_to_remove,
+    remedy_to_scale_back,
 )
 from replace_etcd.diagnosis.missing_evidence import what_to_look_at
 from replace_etcd.diagnosis.move import with_offer
 from replace_etcd.diagnosis.password import untried_password
-from replace_etcd.diagnosis.remedies import ASKS_AS_ROOT, NEEDS_ROOT, way_to_ask, way_to_create
+from replace_etcd.diagnosis.remedies import ASKS_AS_ROOT, NEEDS_ROOT, remedy_to_ask, remedy_to_create
 from replace_etcd.diagnosis.repairs import (
     first_step,
-    way_to_free_space,
-    way_to_prove_template,
-    way_to_repair,
-    way_to_run_repair,
+    remedy_to_free_space,
+    remedy_to_prove_template,
+    remedy_to_repair,
+    remedy_to_run_repair,
 )
 from replace_etcd.diagnosis.restarts import is_outdated
 from replace_etcd.diagnosis.template_proof import proof_of_template
@@ -42,21 +42,21 @@ from replace_etcd.models.commands import Command, OurCommand, ours
 from replace_etcd.models.etcd_diagnosis import (
     ActionKind,
     Cause,
+    ClusterCause,
     Cure,
     EtcdDiagnosis,
     NextAction,
-    Problem,
     RootCause,
     Trait,
 )
 from replace_etcd.models.in_words import enumerated
 from replace_etcd.models.plan import NOTHING_TO_REPLACE, Member
 from replace_etcd.models.procedures import InPlace, ReplacementProcedure, Runbook
-from replace_etcd.models.way_out import Parts, Sentence, WayOut
+from replace_etcd.models.remedy import Parts, Remedy, Sentence
 from replace_etcd.observation.value import NO_TEMPLATES, STATUS, Observation
-from replace_etcd.runs.situations import way_to_let_go
+from replace_etcd.runs.situations import remedy_to_let_go
 
-Advice = tuple[ActionKind, WayOut]
+Advice = tuple[ActionKind, Remedy]
 NO_MEMBER_LIST = (
     "only root may read the member list; a run reads that list from a client Pod, and names the cure"
 )
@@ -78,35 +78,35 @@ def assess(
     diagnosis = diagnosis_of(incident)
     which = {"user_cluster": observed.namespace, "stateful_set": "" if is_alone else observed.name}
     procedure = procedure or _suggested_procedure(observed)
-    kind, way_out = next_action(incident, diagnosis, which, obstacle, procedure)
+    kind, remedy = next_action(incident, diagnosis, which, obstacle, procedure)
     has_other_advice = observed.unfinished_recovery or observed.deletion or kind is ActionKind.NOTHING
     if not has_other_advice and (first := first_step(incident, diagnosis)):
-        kind, way_out = ActionKind.REPAIR, first
+        kind, remedy = ActionKind.REPAIR, first
     elif not obstacle:
-        way_out = with_offer(way_out, observed, diagnosis, which)
+        remedy = with_offer(remedy, observed, diagnosis, which)
     changes_members = kind in (ActionKind.REPLACE, ActionKind.ADD_MEMBERS, ActionKind.RESTORE)
     etcd = read_etcd(observed.stateful_set) if changes_members else None
-    if etcd and etcd.own_way and not observed.unfinished_recovery:
+    if etcd and etcd.own_remedy and not observed.unfinished_recovery:
         kind = ActionKind.DECIDE
-        way_out = advise(f"{etcd.recognised_as} manages it; its own way: {etcd.own_way}")
+        remedy = advise(f"{etcd.recognised_as} manages it; its own remedy: {etcd.own_remedy}")
     if NO_TEMPLATES in observed.unread and not diagnosis.is_healthy:
         diagnosis = with_unread(diagnosis, NO_TEMPLATES)
-    action = NextAction(kind=kind, way_out=way_out)
+    action = NextAction(kind=kind, remedy=remedy)
     if not has_other_advice and (look := _look_before(action, incident)):
         return diagnosis.model_copy(update={"next": look, "postponed": action})
     return diagnosis.model_copy(update={"next": action})
 
 
-def _look_before(action: NextAction, incident: Incident) -> NextAction | None:
+def _look_before(action: NextAction, incident: ObservedIncident) -> NextAction | None:
     """Less evidence must not lead to a more drastic step."""
     look = what_to_look_at(incident) if action.kind in (ActionKind.REPLACE, ActionKind.RESTORE) else None
     if look is None:
         return None
     afterwards: Sentence = [
         "only if you find no cause outside the data, continue with ",
-        *action.way_out.typed_commands,
+        *action.remedy.typed_commands,
     ]
-    return NextAction(kind=ActionKind.REPAIR, way_out=advise(*look).with_afterwards(afterwards))
+    return NextAction(kind=ActionKind.REPAIR, remedy=advise(*look).with_afterwards(afterwards))
 
 
 def _suggested_procedure(observed: Observation) -> ReplacementProcedure:
@@ -119,47 +119,47 @@ def _suggested_procedure(observed: Observation) -> ReplacementProcedure:
 
 
 def next_action(  # noqa: PLR0911
-    incident: Incident,
+    incident: ObservedIncident,
     diagnosis: EtcdDiagnosis,
     which: Mapping[str, str],
     obstacle: str,
     procedure: ReplacementProcedure,
 ) -> Advice:
     """Return the first action that applies. `which` has the options that name this etcd to a command."""
-    observed, way_out = incident.observed, diagnosis.way_out
+    observed, remedy = incident.observed, diagnosis.remedy
     if observed.unfinished_recovery:  # any other advice could disturb the recovery
         return ActionKind.RESTORE, observed.unfinished_recovery
     if observed.deletion:
-        release = way_to_let_go(observed.namespace)
+        release = remedy_to_let_go(observed.namespace)
         return ActionKind.REPAIR, advise(f"{observed.deletion}; {release.sentence}", *release.typed_commands)
     if not observed.members:
         stopped = ActionKind.NOTHING, advise("the StatefulSet is scaled to 0")
         return (
-            (ActionKind.REPAIR, way_to_scale_back(observed)[1])
+            (ActionKind.REPAIR, remedy_to_scale_back(observed)[1])
             if observed.claims_without_replica
             else stopped
         )
-    if diagnosis.root_cause not in (None, RootCause.SCALED_UP) and way_out:
-        is_decision = diagnosis.root_cause is RootCause.OTHER_LEADER and not way_out.commands
-        return ActionKind.DECIDE if is_decision else ActionKind.REPAIR, way_out
+    if diagnosis.root_cause not in (None, RootCause.SCALED_UP) and remedy:
+        is_decision = diagnosis.root_cause is RootCause.OTHER_LEADER and not remedy.commands
+        return ActionKind.DECIDE if is_decision else ActionKind.REPAIR, remedy
     go_on = continuation(observed)
     # The held-back pods may be all that the quorum lacks.
     if go_on and (held_back_by_replacement(observed) or voters_to_hand_over(observed)):
         return ActionKind.REPAIR, go_on
-    if diagnosis.cure is Cure.RESTORE and way_out:  # no replacement can continue
-        return _after_lost_quorum(incident, diagnosis, way_out)
+    if diagnosis.cure is Cure.RESTORE and remedy:  # no replacement can continue
+        return _after_lost_quorum(incident, diagnosis, remedy)
     if go_on:
         return ActionKind.WAIT, go_on
-    if diagnosis.cure is Cure.REPLACE and (rollback := way_to_prove_template(incident)):
+    if diagnosis.cure is Cure.REPLACE and (rollback := remedy_to_prove_template(incident)):
         return ActionKind.REPAIR, rollback
     if diagnosis.cure is Cure.REPLACE:
         by_learner = procedure.runs_learner_pod and runs_learners(observed)
         return _replacement(incident, diagnosis, which, obstacle, by_learner)
-    if diagnosis.problem is Problem.MEMBERS_LEFT and way_out:
-        by_plan = advise(way_out.sentence_parts, ours("plan", **which))
-        return ActionKind.ADD_MEMBERS, way_out if way_out.commands else by_plan
-    if way_out:
-        return _remedy(observed, diagnosis, way_out)
+    if diagnosis.cluster_cause is ClusterCause.MEMBERS_LEFT and remedy:
+        by_plan = advise(remedy.sentence_parts, ours("plan", **which))
+        return ActionKind.ADD_MEMBERS, remedy if remedy.commands else by_plan
+    if remedy:
+        return _remedy(observed, diagnosis, remedy)
     if diagnosis.cure is Cure.NONE_NEEDED and (doubts := diagnosis.doubts or diagnosis.slow):
         return ActionKind.REPAIR, _after_doubts(incident, [doubt.pod for doubt in doubts])
     return _without_failure(observed, diagnosis, which)
@@ -174,36 +174,36 @@ def _without_failure(observed: Observation, diagnosis: EtcdDiagnosis, which: Map
     said += [each.answer.words for each in observed.members if each.answer and each.could_not_be_asked]
     if untried := untried_password(observed, said):
         return ActionKind.REPAIR, untried
-    way_out = way_to_ask(said)
-    if way_out is NEEDS_ROOT:
+    remedy = remedy_to_ask(said)
+    if remedy is NEEDS_ROOT:
         return ActionKind.REPAIR, _as_root(observed, ASKS_AS_ROOT, which)
-    return ActionKind.REPAIR, _then_diagnose_again(way_out, observed)
+    return ActionKind.REPAIR, _then_diagnose_again(remedy, observed)
 
 
-def _as_root(observed: Observation, sentence: str, which: Mapping[str, str]) -> WayOut:
+def _as_root(observed: Observation, sentence: str, which: Mapping[str, str]) -> Remedy:
     """A run can ask as root only with a Secret. `start` refuses fewer than three members before it asks."""
     command = ours("start" if len(observed.members) > 2 else "recover", **which)
     return NEEDS_ROOT if observed.lacks_root_secret else advise(sentence, command)
 
 
-def _after_lost_quorum(incident: Incident, diagnosis: EtcdDiagnosis, way_out: WayOut) -> Advice:
+def _after_lost_quorum(incident: ObservedIncident, diagnosis: EtcdDiagnosis, remedy: Remedy) -> Advice:
     observed, findings = incident.observed, incident.findings
     if may_regain_quorum(observed, findings):
         is_starting = findings and all(
             each.cause.cure is Cure.WAIT or each.is_waiting for each in findings.values()
         )
-        return ActionKind.WAIT if is_starting and not diagnosis.clues else ActionKind.REPAIR, way_out
+        return ActionKind.WAIT if is_starting and not diagnosis.clues else ActionKind.REPAIR, remedy
     lasting = {pod: each for pod, each in findings.items() if each.cause.has(Trait.OUTLASTS_RESTORE)}
     if len(observed.members) - len(lasting) < observed.quorum and (
-        repair := way_to_repair(incident, lasting)
+        repair := remedy_to_repair(incident, lasting)
     ):
         return _remedy(observed, diagnosis, repair)
-    return ActionKind.RESTORE, way_out
+    return ActionKind.RESTORE, remedy
 
 
-def _after_doubts(incident: Incident, pods: list[str]) -> WayOut:
+def _after_doubts(incident: ObservedIncident, pods: list[str]) -> Remedy:
     """Every member answers. A member that is killed again and again for lack of memory needs a higher limit, too."""
-    if repair := way_to_run_repair(incident):
+    if repair := remedy_to_run_repair(incident):
         return repair
     sentence = f"replace nothing; check the disk, the node and the limits of {enumerated(pods)}"
     first = incident.observed.member(pods[0])
@@ -217,27 +217,33 @@ def _after_doubts(incident: Incident, pods: list[str]) -> WayOut:
     return _with_description([sentence], incident.observed, pods[0])
 
 
-def _with_description(sentence: Parts, observed: Observation, pod: str) -> WayOut:
+def _with_description(sentence: Parts, observed: Observation, pod: str) -> Remedy:
     command = kubectl(observed.namespace, "describe", "pod", pod)
     return advise([*sentence, ". To see the pod's settings and Events"], command)
 
 
-def _remedy(observed: Observation, diagnosis: EtcdDiagnosis, way_out: WayOut) -> Advice:
+def _remedy(observed: Observation, diagnosis: EtcdDiagnosis, remedy: Remedy) -> Advice:
     """Return the diagnosis's own remedy; one without commands gets a command that shows more."""
-    members = [each for each in diagnosis.failed if each.way_out and not diagnosis.problem]
+    members = [each for each in diagnosis.failed if each.remedy and not diagnosis.cluster_cause]
     pods = [each.pod for each in members if observed.member(each.pod).pod]
-    kind = ActionKind.WAIT if diagnosis.cure is Cure.WAIT and not way_out.commands else ActionKind.REPAIR
-    if diagnosis.problem is Problem.DATA_DIFFERS or any(each.cause is Cause.NEWER_DATA for each in members):
+    kind = ActionKind.WAIT if diagnosis.cure is Cure.WAIT and not remedy.commands else ActionKind.REPAIR
+    if diagnosis.cluster_cause is ClusterCause.DATA_DIFFERS or any(
+        each.cause is Cause.NEWER_DATA for each in members
+    ):
         kind = ActionKind.DECIDE
-    if way_out.commands:
-        return kind, way_out
+    if remedy.commands:
+        return kind, remedy
     if pods and kind is not ActionKind.WAIT:
-        return kind, _with_description(way_out.sentence_parts, observed, pods[0])
-    return kind, _then_diagnose_again(way_out, observed)
+        return kind, _with_description(remedy.sentence_parts, observed, pods[0])
+    return kind, _then_diagnose_again(remedy, observed)
 
 
 def _replacement(
-    incident: Incident, diagnosis: EtcdDiagnosis, which: Mapping[str, str], obstacle: str, by_learner: bool
+    incident: ObservedIncident,
+    diagnosis: EtcdDiagnosis,
+    which: Mapping[str, str],
+    obstacle: str,
+    by_learner: bool,
 ) -> Advice:
     """A new member cures every failed member. Return the replacement, or else what has to come first."""
     observed, failed = incident.observed, [each.pod for each in diagnosis.failed]
@@ -247,7 +253,7 @@ def _replacement(
     leaving = sorted((each for each in listed or [] if each.id not in staying), key=lambda each: each.learner)
     # A pod that was deleted with its lost node is about to be created again.
     if missing := [pod for pod in failed if not (observed.member(pod).pod or observed.member(pod).node)]:
-        return ActionKind.REPAIR, way_to_create(observed.namespace, missing[0])
+        return ActionKind.REPAIR, remedy_to_create(observed.namespace, missing[0])
     if listed and (first_of_all := _unsettled(incident, ClusterHealth(survivors), failed)):
         return first_of_all
     if listed and by_learner and not obstacle and are_replaced_together(observed, diagnosis, leaving):
@@ -268,7 +274,7 @@ def _replacement(
     return ActionKind.REPLACE, advise(f"replace {pod}", ours("start", **which))
 
 
-def _has_unproved_template(incident: Incident, pod: str) -> bool:
+def _has_unproved_template(incident: ObservedIncident, pod: str) -> bool:
     """A replacement is refused for this even if too little is known for a rollback."""
     observed = incident.observed
     if not all(member.own_container for member in observed.members):
@@ -328,10 +334,10 @@ def _several(
     names = ", ".join(each.name or each.id for each in first)
     why = "etcd adds no member while another is disconnected or a learner"
     sentence = f"{why}, so remove {names} first; no write is lost"
-    return (ActionKind.REPAIR, way_to_remove(observed, first, sentence, afterwards)) if first else None
+    return (ActionKind.REPAIR, remedy_to_remove(observed, first, sentence, afterwards)) if first else None
 
 
-def _unsettled(incident: Incident, survivors: ClusterHealth, failed: list[str]) -> Advice | None:
+def _unsettled(incident: ObservedIncident, survivors: ClusterHealth, failed: list[str]) -> Advice | None:
     """Return what the survivors need before they can let a member go: a leader, the same log, and no older alarm."""
     observed = incident.observed
     listed = {member.id for member in observed.majority.members or []}
@@ -355,7 +361,7 @@ def _unsettled(incident: Incident, survivors: ClusterHealth, failed: list[str]) 
     # If a member was removed, the alarm may be that of the removed member.
     is_complete = len(listed) == len(observed.members)
     if is_complete and any(alarm.is_left_behind(listed) for alarm in observed.majority.alarms or []):
-        return ActionKind.REPAIR, way_to_free_space(incident, survivors.statuses)
+        return ActionKind.REPAIR, remedy_to_free_space(incident, survivors.statuses)
     return None
 
 
@@ -367,13 +373,13 @@ def _silent_leader(observed: Observation, survivors: ClusterHealth, failed: list
     return next((pod for pod in running for leader in leaders if belongs_to(leader, pod)), None)
 
 
-def advise(sentence: Sentence, *commands: Command) -> WayOut:
+def advise(sentence: Sentence, *commands: Command) -> Remedy:
     """Return advice whose commands only read, or are commands of replace-etcd, which make their own checks."""
-    return WayOut.of(sentence, *commands)
+    return Remedy.of(sentence, *commands)
 
 
-def _then_diagnose_again(way_out: WayOut, observed: Observation) -> WayOut:
-    return advise([*way_out.sentence_parts, "; then diagnose again"], _diagnose_again(observed))
+def _then_diagnose_again(remedy: Remedy, observed: Observation) -> Remedy:
+    return advise([*remedy.sentence_parts, "; then diagnose again"], _diagnose_again(observed))
 
 
 def _diagnose_again(observed: Observation) -> OurCommand:

@@ -19,8 +19,8 @@ from replace_etcd.models.commands import Command, in_sequence
 from replace_etcd.models.healer import Application, Healer
 from replace_etcd.models.in_words import enumerated
 from replace_etcd.models.plan import Check
+from replace_etcd.models.remedy import Remedy
 from replace_etcd.models.repair import Edit
-from replace_etcd.models.way_out import WayOut
 
 DANGER = (
     "a sync would revert the run's edit of the StatefulSet, and could restart a member while another is down"
@@ -35,7 +35,7 @@ TO_RESUME_ARGO = (
 def must_be_paused(healers: Sequence[Healer], *, is_stated: bool) -> None:
     """Raise `NotPaused` unless each pause is seen. A person's word counts only for a healer that cannot be read."""
     if any(healer.is_active or not (healer.application or is_stated) for healer in healers):
-        raise NotPaused(DANGER, findings=state_in_words(healers), remedies=[way_to_pause_healers(healers)])
+        raise NotPaused(DANGER, findings=state_in_words(healers), remedies=[remedy_to_pause_healers(healers)])
 
 
 def state_in_words(healers: Sequence[Healer]) -> list[str]:
@@ -55,7 +55,9 @@ def check_pause(healers: Sequence[Healer], consequence: str) -> list[Check]:
     """Return the plan's warning, unless every pause is seen."""
     statements = state_in_words(healers)
     return (
-        [Check.warn(PAUSE, [*statements, consequence], way_to_pause_healers(healers))] if statements else []
+        [Check.warn(PAUSE, [*statements, consequence], remedy_to_pause_healers(healers))]
+        if statements
+        else []
     )
 
 
@@ -63,7 +65,7 @@ def refuse_active(healers: Sequence[Healer], consequence: str) -> list[Check]:
     """Refuse a procedure that has no hold for healers, if the run sees that a sync may come."""
     if not any(healer.is_active for healer in healers):
         return []
-    remedy = way_to_pause_healers(healers).introduced("before you start again, ")
+    remedy = remedy_to_pause_healers(healers).introduced("before you start again, ")
     return [Check.refuse(PAUSE, [*state_in_words(healers), consequence], remedy)]
 
 
@@ -82,7 +84,7 @@ def check_upgrades(stateful_set: StatefulSet) -> list[Check]:
     ]
 
 
-def way_to_pause_healers(healers: Sequence[Healer]) -> WayOut:
+def remedy_to_pause_healers(healers: Sequence[Healer]) -> Remedy:
     """The commands include a paused child, because its parent may end that pause at any moment."""
     names = [f"{healer.name} ({healer.pause})" if healer.pause else healer.name for healer in healers]
     afterwards = list[Command | str]()
@@ -92,20 +94,20 @@ def way_to_pause_healers(healers: Sequence[Healer]) -> WayOut:
     afterwards.append("resume after the run, or if no run follows")
     if _with_policy(healers):
         afterwards.append(f"; the annotation {argo_cd.FORMER_POLICY} keeps the former policy")
-    return WayOut.of(
+    return Remedy.of(
         f"pause {', then '.join(names) or 'whatever applies the StatefulSet'}",
         *map(argo_cd.pause, _with_policy(healers)),
         afterwards=afterwards,
     )
 
 
-def way_to_pause(stateful_set: StatefulSet) -> WayOut:
+def remedy_to_pause(stateful_set: StatefulSet) -> Remedy:
     """Return the remedy for an edit that was reverted. After `retry`, the run reads the healers again."""
     names = " and ".join(healer.name for healer in healers_of(stateful_set))
-    return WayOut.of(f"pause {names or 'whatever applies the StatefulSet'}, and start no sync or upgrade")
+    return Remedy.of(f"pause {names or 'whatever applies the StatefulSet'}, and start no sync or upgrade")
 
 
-def ways_to_resume(healers: Sequence[Healer]) -> list[WayOut]:
+def remedies_to_resume(healers: Sequence[Healer]) -> list[Remedy]:
     """Return the last steps after a run. A parent resumes its child, so nothing resumes until the child is in sync."""
     when = "once every member serves and the source has each change that stays"
     applications = [healer.application for healer in healers if healer.application]
@@ -116,7 +118,7 @@ def ways_to_resume(healers: Sequence[Healer]) -> list[WayOut]:
             "resume Argo CD, if you have paused it for this run" if known else "let Argo CD compare again"
         )
         remedies.append(
-            WayOut.of(
+            Remedy.of(
                 f"{when}, {action}",
                 *map(argo_cd.refresh, applications),
                 in_sequence(argo_cd.wait_until_synced(own), *map(argo_cd.resume, reversed(known))),
@@ -126,7 +128,7 @@ def ways_to_resume(healers: Sequence[Healer]) -> list[WayOut]:
         )
     if others := [healer.name for healer in healers if healer.application not in known]:
         remedies.append(
-            WayOut.of(
+            Remedy.of(
                 f"{'then' if remedies else f'{when},'} resume {enumerated(others)} with the former policy, if you have"
                 " paused that; first check that the tool has fetched your commit, and shows no difference"
                 + (TO_RESUME_ARGO if argo_cd.ARGO_CD in others else "")

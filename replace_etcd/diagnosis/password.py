@@ -9,14 +9,14 @@ from replace_etcd.kubernetes.objects import Event
 from replace_etcd.kubernetes.shapes.etcdctl_access import ROOT_PASSWORD, credentials_of
 from replace_etcd.kubernetes.shapes.root_password import may_have_password, password_source
 from replace_etcd.models.commands import ours
-from replace_etcd.models.way_out import WayOut
+from replace_etcd.models.remedy import Remedy
 from replace_etcd.observation.value import MemberEvidence, Observation
 
 RECENTLY = timedelta(minutes=10)
 """Twice the kubelet's longest back-off, during which no probe runs."""
 
 
-def wrong_password(observed: Observation) -> tuple[str, WayOut] | None:
+def wrong_password(observed: Observation) -> tuple[str, Remedy] | None:
     """Return the evidence that etcd rejects the password of its pods, and the remedy; None without such evidence."""
     pods = [each.name for each in observed.members if _is_rejected(each, observed)]
     if not pods:
@@ -26,25 +26,25 @@ def wrong_password(observed: Observation) -> tuple[str, WayOut] | None:
         f"etcd rejects the password that {', '.join(pods)} {'has' if len(pods) == 1 else 'have'} for root"
         f" ({said}). The data keeps root's password, and a new Secret does not change that password."
     )
-    return evidence, way_to_set_password(observed)
+    return evidence, remedy_to_set_password(observed)
 
 
-def way_to_set_password(observed: Observation) -> WayOut:
+def remedy_to_set_password(observed: Observation) -> Remedy:
     """Only `recover` can act as root without the old password."""
     command = ours("recover", user_cluster=observed.namespace, stateful_set=observed.name)
     if not may_have_password(observed.container):
-        return WayOut.of(
+        return Remedy.of(
             "no known variable of the pods has the password: set REPLACE_ETCD_CLIENT_SECRET to its Secret, as"
             " NAME/KEY, and set root's password from that Secret",
             command,
         )
     source = password_source(observed.stateful_set.template, observed.container)
-    return WayOut.of(
+    return Remedy.of(
         f"set root's password from {source}; the old password is not needed, and nothing is restored", command
     )
 
 
-def untried_password(observed: Observation, said: Sequence[str]) -> WayOut | None:
+def untried_password(observed: Observation, said: Sequence[str]) -> Remedy | None:
     """Return how to try a password that the pods have, if the members want a login that needs a missing shell."""
     has_password = any(variable.name in ROOT_PASSWORD for variable in credentials_of(observed.container))
     if (
@@ -53,7 +53,7 @@ def untried_password(observed: Observation, said: Sequence[str]) -> WayOut | Non
     ):
         return None
     source = password_source(observed.stateful_set.template, observed.container)
-    return WayOut.of(
+    return Remedy.of(
         "the members run, but etcdctl cannot read root's password in their pods. If etcd does not work, a recovery"
         f" tries the password of {source}, and sets it only if etcd rejects it. It then asks the members as root from"
         " a client Pod, and names any other cause",

@@ -11,17 +11,17 @@ from urllib.parse import urlsplit
 from replace_etcd.diagnosis.changes import Change
 from replace_etcd.diagnosis.etcd_log import logged_peer_urls, peer_errors, unresolved_hosts
 from replace_etcd.diagnosis.membership import initial_cluster_of
-from replace_etcd.diagnosis.repairs import by_recovery, way_to_change_by_hand
+from replace_etcd.diagnosis.repairs import by_recovery, remedy_to_change_by_hand
 from replace_etcd.etcd.etcdctl import NOBODY, belongs_to, is_address
 from replace_etcd.models.in_words import enumerated
-from replace_etcd.models.way_out import WayOut
+from replace_etcd.models.remedy import Remedy
 from replace_etcd.observation.value import MemberEvidence, Observation
 
 _POD = re.compile(r"(.+)-\d+")
 NEW_URLS = "A recovery gives the members new peer URLs, and keeps every write that their volumes have"
 
 
-def other_leader(observed: Observation) -> tuple[str, WayOut] | None:
+def other_leader(observed: Observation) -> tuple[str, Remedy] | None:
     """Return the evidence that the members belong to a cluster outside this StatefulSet, and the remedy."""
     led = [pod for pod, status in observed.statuses.items() if status.leader_id != NOBODY]
     leaders = {observed.statuses[pod].leader_id for pod in led}
@@ -49,13 +49,13 @@ def other_leader(observed: Observation) -> tuple[str, WayOut] | None:
     ):
         return None  # a member need not have the name of its pod, so a silent pod may lead
     text = f"{follow}: {leader.name or leader.id} at {', '.join(leader.peer_urls)}."
-    return text, WayOut.of(
+    return text, Remedy.of(
         "these pods are part of a larger cluster, which replace-etcd does not change. If they were added to migrate the"
         " data, move the leadership here with `etcdctl move-leader`, and remove the other members"
     )
 
 
-def renamed(observed: Observation) -> tuple[str, WayOut] | None:
+def renamed(observed: Observation) -> tuple[str, Remedy] | None:
     """Return the evidence that the members look for each other under former names, and the remedy."""
     if (found := _former_addresses(observed)) or observed.has_majority:
         return found
@@ -74,7 +74,7 @@ def renamed(observed: Observation) -> tuple[str, WayOut] | None:
     return None
 
 
-def template_of_other_etcd(observed: Observation) -> tuple[str, WayOut] | None:
+def template_of_other_etcd(observed: Observation) -> tuple[str, Remedy] | None:
     """Return the evidence that the pods advertise the names of another namespace, as copied objects do."""
     if any(each.member_id == each.leader_id for each in observed.statuses.values()):
         return None  # a member with data ignores that option, and the name may be an alias
@@ -90,11 +90,13 @@ def template_of_other_etcd(observed: Observation) -> tuple[str, WayOut] | None:
                     f"delete no pod; replace .{labels[2]}.svc by .{observed.namespace}.svc in --initial-cluster and the"
                     " advertised URLs of the pod template"
                 )
-                return text, way_to_change_by_hand(observed.stateful_set, Change(sentence, is_unknown=True))
+                return text, remedy_to_change_by_hand(
+                    observed.stateful_set, Change(sentence, is_unknown=True)
+                )
     return None
 
 
-def _former_addresses(observed: Observation) -> tuple[str, WayOut] | None:
+def _former_addresses(observed: Observation) -> tuple[str, Remedy] | None:
     """A pod gets a new address whenever it is created, and the member list keeps the former address."""
     present = {urlsplit(observed.advertised_peer_url(each.name)).hostname for each in observed.members}
     present |= {each.address for each in observed.members}
@@ -114,7 +116,9 @@ def _former_addresses(observed: Observation) -> tuple[str, WayOut] | None:
                     "the data is not the cause. Let --initial-advertise-peer-urls have a name that a pod keeps, such as"
                     f" {name}, in place of the pod's address"
                 )
-                return text, way_to_change_by_hand(observed.stateful_set, Change(sentence, is_unknown=True))
+                return text, remedy_to_change_by_hand(
+                    observed.stateful_set, Change(sentence, is_unknown=True)
+                )
     return None
 
 

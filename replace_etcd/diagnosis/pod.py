@@ -7,7 +7,7 @@ from datetime import datetime
 from enum import Flag, auto
 from typing import Any, Protocol
 
-from replace_etcd.diagnosis.etcd_messages import OF_PEERS, Trouble
+from replace_etcd.diagnosis.etcd_messages import OF_PEERS, LoggedCause
 from replace_etcd.kubernetes.objects import Node, Termination
 from replace_etcd.kubernetes.placement.scheduling import untolerated_taints
 from replace_etcd.kubernetes.shapes.probes import seconds_until_ready
@@ -40,7 +40,7 @@ class Mark(Flag):
     """The pod would have the cause on a new volume, too, so neither a move nor a restore is offered."""
 
 
-class Explanation(Protocol):
+class TableEntry(Protocol):
     """What the remedies need of an entry of the table of causes (`entry.py`), which imports them."""
 
     @property
@@ -73,11 +73,11 @@ class Finding:
     log: tuple[str, ...] = ()
     parts: Failure | None = field(default=None, compare=False)
     """What `text` was rendered from, if it has evidence."""
-    trouble: Trouble | None = None
+    logged_cause: LoggedCause | None = None
     """The message of etcd's log that has shown the cause."""
     is_waiting: bool = False
     """Whether nothing is known against the member itself, which only waits for other members."""
-    entry: Explanation | None = field(default=None, compare=False)
+    entry: TableEntry | None = field(default=None, compare=False)
     """The entry of the table of causes, which has the cure."""
     names: Mapping[str, str] = field(default_factory=dict, compare=False)
     """What the entry's remedy refers to."""
@@ -88,7 +88,7 @@ class Finding:
     @property
     def is_own_cause(self) -> bool:
         """Whether the member has failed for a reason of its own, which would outlast the return of its peers."""
-        is_of_peers = self.is_waiting or self.trouble in OF_PEERS
+        is_of_peers = self.is_waiting or self.logged_cause in OF_PEERS
         return self.cause.cure in (Cure.REPAIR, Cure.REPLACE) and not is_of_peers
 
     @property

@@ -11,7 +11,7 @@ from replace_etcd.kubernetes import kubectl_commands as kubectl
 from replace_etcd.kubernetes.objects import StatefulSet
 from replace_etcd.kubernetes.quantity import quantity
 from replace_etcd.models.commands import Command, ShellLine, ours
-from replace_etcd.models.way_out import WayOut
+from replace_etcd.models.remedy import Remedy
 from replace_etcd.observation.access import NO_ENV, OF_VARIABLES
 from replace_etcd.observation.value import MemberEvidence
 
@@ -24,7 +24,7 @@ ASK_FOR_SECRET = (
 )
 FILES = "REPLACE_ETCD_CA_FILE, REPLACE_ETCD_CERTIFICATE_FILE and REPLACE_ETCD_KEY_FILE"
 LOGIN_FAILED = "authentication failed"
-SET_PASSWORD = WayOut.of(
+SET_PASSWORD = Remedy.of(
     ["etcd rejects the password for root; ", ours("recover"), " sets root's password from the Secret"]
 )
 DENIED = (
@@ -32,7 +32,7 @@ DENIED = (
     " credentials that etcd accepts"
 )
 ASKS_AS_ROOT = f"{DENIED}. A run asks as root from a client Pod, which must be able to reach the members"
-NEEDS_ROOT = WayOut.of(f"{DENIED}. Give any probe that logs in such credentials, and {ASK_FOR_SECRET}")
+NEEDS_ROOT = Remedy.of(f"{DENIED}. Give any probe that logs in such credentials, and {ASK_FOR_SECRET}")
 FIXED_VARIABLES = (
     "this image has neither env nor sh to unset the ETCDCTL_* variables, so etcdctl has to use them. That is not"
     " possible with ETCDCTL_WRITE_OUT, ETCDCTL_HEX, ETCDCTL_CLUSTER or ETCDCTL_DISCOVERY_SRV, with a timeout above"
@@ -43,7 +43,7 @@ FIXED_VARIABLES = (
 GRANT_EXEC = "grant get and create on pods/exec, as the role admin of the namespace does"
 ALLOW_EXEC = "ask the owner of that admission policy to allow exec into the etcd pods for this identity"
 # Pairs of an error text and its remedy. The first match wins.
-WAYS_OUT = (
+REMEDIES = (
     *((sign, FIXED_VARIABLES) for sign in (NO_ENV, *OF_VARIABLES)),
     *((f"cannot {verb} resource", GRANT_EXEC) for verb in ("get", "create")),
     *((sign, ALLOW_EXEC) for sign in ("admission webhook", "ValidatingAdmissionPolicy")),
@@ -69,29 +69,29 @@ FIX_ACCESS = (
 )
 
 
-def way_to_ask(said: Collection[str]) -> WayOut:
+def remedy_to_ask(said: Collection[str]) -> Remedy:
     """Return the remedy for the first known error among these messages of etcdctl or the API server."""
     text = "\n".join(said)
     if denial_in(text):
         return SET_PASSWORD if LOGIN_FAILED in text else NEEDS_ROOT
-    return WayOut.of(next((each for sign, each in WAYS_OUT if sign in text), FIX_ACCESS))
+    return Remedy.of(next((each for sign, each in REMEDIES if sign in text), FIX_ACCESS))
 
 
-def way_outside_template(
+def remedy_outside_template(
     finding: Finding, member: MemberEvidence, stateful_set: StatefulSet, *, has_quorum: bool
-) -> WayOut | None:
+) -> Remedy | None:
     """Return the remedy for a cause that is not in the pod template; None if a replacement cures the cause."""
     entry = finding.entry
     if entry is None or not entry.remedy:
         return None
     commands = entry.commands(member, stateful_set, has_quorum) if entry.commands else []
     sentence = entry.remedy.format_map(finding.names) + (entry.about_commands if commands else "")
-    return WayOut.of(sentence, *commands)
+    return Remedy.of(sentence, *commands)
 
 
 def retry(member: MemberEvidence, stateful_set: StatefulSet, _: bool) -> list[Command]:
     """Return the command after which the StatefulSet creates the pod at once."""
-    return way_to_create(stateful_set.namespace, member.name).typed_commands
+    return remedy_to_create(stateful_set.namespace, member.name).typed_commands
 
 
 def uncordon(member: MemberEvidence, *_: object) -> list[Command]:
@@ -128,7 +128,7 @@ def expansion(member: MemberEvidence, stateful_set: StatefulSet, _: bool) -> lis
     return commands
 
 
-def way_to_create(namespace: str, pod: str) -> WayOut:
+def remedy_to_create(namespace: str, pod: str) -> Remedy:
     """Return the remedy for a pod that the StatefulSet cannot create.
 
     The controller backs off after each failure, for up to 17 minutes, but retries at once if the StatefulSet changes.
@@ -136,6 +136,6 @@ def way_to_create(namespace: str, pod: str) -> WayOut:
     """
     name = pod.rpartition("-")[0]
     annotate = kubectl.kubectl(namespace, "annotate", "--overwrite", "statefulset", name)
-    return WayOut.of(
+    return Remedy.of(
         f"fix the cause{THEN_RETRY}", ShellLine(parts=[annotate, ' replace-etcd/try-again="$(date)"'])
     )

@@ -9,7 +9,7 @@ from itertools import chain
 
 from replace_etcd.diagnosis import service
 from replace_etcd.diagnosis.alarms import killed_for_alarm, repair_of_space, works_in_pod
-from replace_etcd.diagnosis.case import Case, Stage
+from replace_etcd.diagnosis.case import Case, PodStage
 from replace_etcd.diagnosis.changes import Change, Templates, change_for, more_memory
 from replace_etcd.diagnosis.defragmentation import (
     QUICKLY_FREED,
@@ -22,7 +22,7 @@ from replace_etcd.diagnosis.defragmentation import (
 from replace_etcd.diagnosis.doubts import doubts_about
 from replace_etcd.diagnosis.expiry import repair_of_authority
 from replace_etcd.diagnosis.hooks import harm_of_hook
-from replace_etcd.diagnosis.incident import Incident
+from replace_etcd.diagnosis.incident import ObservedIncident
 from replace_etcd.diagnosis.membership import recovery_adds_members, repair_of_listener
 from replace_etcd.diagnosis.never_formed import has_never_formed, repair_to_form
 from replace_etcd.diagnosis.owners import service_to_commit, what_makes_it_last, what_to_commit
@@ -33,10 +33,10 @@ from replace_etcd.diagnosis.quota import is_lowered_below_size
 from replace_etcd.diagnosis.restarts import in_pod, is_outdated, why_not_deleted
 from replace_etcd.diagnosis.rollout import (
     other_release,
+    remedy_to_undo,
     started_members,
     untried_change,
     untried_input,
-    way_to_undo,
     working_members,
     would_leave_data,
 )
@@ -49,8 +49,8 @@ from replace_etcd.kubernetes.shapes.disaster_recovery import DELETES, VARIABLE
 from replace_etcd.kubernetes.shapes.known_shapes import recognise
 from replace_etcd.kubernetes.shapes.template_edits import applied, differences, setting
 from replace_etcd.models.etcd_diagnosis import Cause
+from replace_etcd.models.remedy import Remedy
 from replace_etcd.models.repair import Edit, Repair
-from replace_etcd.models.way_out import WayOut
 from replace_etcd.observation.value import MemberEvidence, Observation
 
 Findings = Mapping[str, Finding]
@@ -68,18 +68,18 @@ def templates_of(observed: Observation) -> Templates:
     return Templates(observed.stateful_set, observed.revisions, serving)
 
 
-def repair_of(incident: Incident) -> Repair | None:
+def repair_of(incident: ObservedIncident) -> Repair | None:
     """Return what a run can do for this etcd; None if there is nothing, or if that is not safe."""
     repair, obstacle = _judged(incident)
     return None if obstacle else repair
 
 
-def why_not_repaired(incident: Incident) -> WayOut | None:
+def why_not_repaired(incident: ObservedIncident) -> Remedy | None:
     """Return why no run makes the change that the etcd needs; None if nothing stands against that."""
     return _judged(incident)[1]
 
 
-def suspension_of_option(incident: Incident) -> Repair:
+def suspension_of_option(incident: ObservedIncident) -> Repair:
     """Return the repair that keeps the pods of a restore from deleting the restored data when they start.
 
     The cause that has made the pods restart may lie in the template, too, and would stop the restored members.
@@ -99,7 +99,7 @@ def suspension_of_option(incident: Incident) -> Repair:
     return repair.model_copy(update={"down": [], "crashing": [], "restarted": [], "is_part_of_restore": True})
 
 
-def _judged(incident: Incident) -> tuple[Repair | None, WayOut | None]:
+def _judged(incident: ObservedIncident) -> tuple[Repair | None, Remedy | None]:
     observed, findings = incident.observed, incident.findings
     if observed.unfinished_replacement or observed.held or not observed.container:
         return None, None
@@ -113,11 +113,11 @@ def _judged(incident: Incident) -> tuple[Repair | None, WayOut | None]:
     if not repair.sentence:
         return None, None
     if why_kept and _has_to_restart(repair, working):
-        return repair, way_to_undo(observed, working).introduced(f"{why_kept}. First ")
+        return repair, remedy_to_undo(observed, working).introduced(f"{why_kept}. First ")
     obstacles = chain(
         _dangers_of_defragmentation(observed, repair),
-        map(WayOut.of, _obstacles_to(observed, repair)),
-        map(WayOut.of, _harms_of_pending_change(observed, repair, findings)),
+        map(Remedy.of, _obstacles_to(observed, repair)),
+        map(Remedy.of, _harms_of_pending_change(observed, repair, findings)),
     )
     return repair, next(obstacles, None)
 
@@ -183,7 +183,7 @@ def _is_in_script(member: MemberEvidence, observed: Observation) -> bool:
     """Whether the container has failed before, and its start script has not come as far as etcd since."""
     case = Case(member, observed.now)
     has_failed = member.container_status.restarts and not why_not_deleted(member)
-    return bool(has_failed and case.stage is Stage.SILENT and case.has_only_script_log)
+    return bool(has_failed and case.stage is PodStage.SILENT and case.has_only_script_log)
 
 
 def _of_restarting_members(observed: Observation, _: Findings) -> Repair | None:
@@ -367,7 +367,7 @@ def _obstacles_to(observed: Observation, repair: Repair) -> Iterator[str]:
         return
     found = observed.stateful_set
     shape, _ = recognise(found, observed.container)
-    if shape.own_way and (repair.edits or repair.suspended):
+    if shape.own_remedy and (repair.edits or repair.suspended):
         yield f"{shape.name} manages the StatefulSet, and would undo an edit: make the change there"
     if Change("", [*repair.suspended, *(repair.space.suspended if repair.space else [])]).is_by_hand:
         yield "a field that would be suspended contains a password, which a run must not store"
@@ -387,7 +387,7 @@ def _obstacles_to(observed: Observation, repair: Repair) -> Iterator[str]:
         yield f"all members would have to restart at once, and their preStop hook {repair.hook}"
 
 
-def _dangers_of_defragmentation(observed: Observation, repair: Repair) -> Iterator[WayOut]:
+def _dangers_of_defragmentation(observed: Observation, repair: Repair) -> Iterator[Remedy]:
     """A member that restarts first is defragmented with the changed template."""
     if not (space := repair.space):
         return

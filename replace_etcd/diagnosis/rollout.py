@@ -26,8 +26,8 @@ from replace_etcd.kubernetes.shapes.config_maps import spec_as_started
 from replace_etcd.kubernetes.shapes.known_shapes import data_directory
 from replace_etcd.kubernetes.shapes.pod_template import memory_limit, mount_of_file
 from replace_etcd.kubernetes.shapes.template_edits import applied
+from replace_etcd.models.remedy import Remedy
 from replace_etcd.models.repair import Edit
-from replace_etcd.models.way_out import WayOut
 from replace_etcd.observation.value import MemberEvidence, Observation
 
 _TRIED_BY_GUARD = {
@@ -140,16 +140,16 @@ def would_leave_data(observed: Observation, member: MemberEvidence, edits: Seque
     return place_in(running_template(observed, member)) not in map(place_in, templates)
 
 
-def way_to_undo(observed: Observation, members: Sequence[MemberEvidence]) -> WayOut:
+def remedy_to_undo(observed: Observation, members: Sequence[MemberEvidence]) -> Remedy:
     """Return the remedy for an obstacle. It has a command only if that command restarts none of the members."""
     running = {member.pod.revision for member in members if member.pod}
     newest = observed.stateful_set.update_revision
     if running == {newest} and _new_authority(observed, members):
-        return WayOut.of(
+        return Remedy.of(
             "put the former certificates back, or restart all members at once, which pauses etcd"
         )
     if running == {newest} and untried_config_map(observed, members):
-        return WayOut.of(
+        return Remedy.of(
             "make sure that etcd accepts those options, and restart one member when etcd can spare that member"
         )
     sentence = (
@@ -163,8 +163,8 @@ def way_to_undo(observed: Observation, members: Sequence[MemberEvidence]) -> Way
                 f"statefulset/{observed.name}",
                 f"--to-revision={revision.number}",
             )
-            return WayOut.of(sentence, kubectl(observed.namespace, *undo), afterwards="then diagnose again")
-    return WayOut.of(sentence if len(running) == 1 else "finish that rollout yourself")
+            return Remedy.of(sentence, kubectl(observed.namespace, *undo), afterwards="then diagnose again")
+    return Remedy.of(sentence if len(running) == 1 else "finish that rollout yourself")
 
 
 def _risky_edits(observed: Observation, member: MemberEvidence, edits: Sequence[Edit]) -> list[Edit]:

@@ -13,16 +13,16 @@ from replace_etcd.kubernetes.objects import Container, PodTemplate, StatefulSet
 from replace_etcd.kubernetes.shapes.config_maps import spec_as_started
 from replace_etcd.kubernetes.shapes.disaster_recovery import DELETES, VARIABLE, may_be_on
 from replace_etcd.kubernetes.shapes.pod_template import option
+from replace_etcd.models.remedy import Remedy
 from replace_etcd.models.repair import Edit
-from replace_etcd.models.way_out import WayOut
 from replace_etcd.observation.value import MemberEvidence, Observation
 
 
-def before_a_start(observed: Observation) -> WayOut | None:
+def before_a_start(observed: Observation) -> Remedy | None:
     """Return how to turn the option off, if a new pod could get it. During a rollout, it may get an old template."""
     strategy = observed.stateful_set.update_strategy
     if has_option(observed) and (may_be_on(observed.container) or strategy.type != "OnDelete"):
-        return way_to_turn_off(observed.stateful_set, observed.container.name)
+        return remedy_to_turn_off(observed.stateful_set, observed.container.name)
     return None
 
 
@@ -53,7 +53,7 @@ def turning_off(template: PodTemplate, container: Container) -> list[Edit]:
     return with_variable(template, name, VARIABLE, "no") if is_on else []
 
 
-def way_to_turn_off(stateful_set: StatefulSet, container: str) -> WayOut:
+def remedy_to_turn_off(stateful_set: StatefulSet, container: str) -> Remedy:
     """Return one patch, for a run that waits. It restarts no pod, and notes what a later repair puts back."""
     namespace, name = stateful_set.namespace, stateful_set.name
     edits = with_variable(stateful_set.template, container, VARIABLE, "no")
@@ -62,7 +62,7 @@ def way_to_turn_off(stateful_set: StatefulSet, container: str) -> WayOut:
         *as_patch(stateful_set, edits),
     ]
     pause = "; pause the tool that applies the StatefulSet before that" if healers_of(stateful_set) else ""
-    return WayOut.of(
+    return Remedy.of(
         f"start and delete no pod yet: {DELETES}. First set that variable to no, which restarts no pod and keeps the"
         f" snapshots{pause}",
         kubectl.patch(namespace, "statefulset", name, operations),

@@ -11,17 +11,17 @@ from dataclasses import dataclass, field
 from itertools import takewhile
 
 from replace_etcd.diagnosis.account import account_of
-from replace_etcd.diagnosis.case import Case, Stage
+from replace_etcd.diagnosis.case import Case, PodStage
 from replace_etcd.diagnosis.etcd_log import logged_revision
-from replace_etcd.diagnosis.incident import Incident
+from replace_etcd.diagnosis.incident import ObservedIncident
 from replace_etcd.diagnosis.membership import (
     pods_without_vote,
     recovery_adds_members,
+    remedy_to_be_reachable,
     repair_of_listener,
-    way_to_be_reachable,
 )
 from replace_etcd.diagnosis.pod import Finding
-from replace_etcd.diagnosis.repairs import by_recovery, repair_or, way_to_repair
+from replace_etcd.diagnosis.repairs import by_recovery, remedy_to_repair, repair_or
 from replace_etcd.etcd.etcdctl import NOBODY, MemberStatus, belongs_to
 from replace_etcd.etcd.first_ids import DEFAULT_TOKEN, first_cluster_id, first_member_id
 from replace_etcd.etcd.health import largest_group_with_leader
@@ -30,10 +30,10 @@ from replace_etcd.kubernetes.shapes.hosted_etcd import read_etcd
 from replace_etcd.kubernetes.shapes.pod_template import option
 from replace_etcd.models.commands import ours
 from replace_etcd.models.discovery import JoinMethod
-from replace_etcd.models.etcd_diagnosis import Cause, Cure, EtcdDiagnosis, MemberDiagnosis, Problem
+from replace_etcd.models.etcd_diagnosis import Cause, ClusterCause, Cure, EtcdDiagnosis, MemberDiagnosis
 from replace_etcd.models.in_words import enumerated
 from replace_etcd.models.plan import Member
-from replace_etcd.models.way_out import WayOut
+from replace_etcd.models.remedy import Remedy
 from replace_etcd.observation.value import MemberEvidence, Observation
 
 NEVER_ADDED = Finding(Cause.REMOVED, "is a new replica, and was never a member")
@@ -55,7 +55,7 @@ class ScaleUp:
         return _has_data(self.second)
 
 
-def scale_up_of(incident: Incident) -> ScaleUp | None:
+def scale_up_of(incident: ObservedIncident) -> ScaleUp | None:
     """Return the scale-up that the members show; None if nothing proves one."""
     observed = incident.observed
     listed = observed.majority.members or []
@@ -65,27 +65,27 @@ def scale_up_of(incident: Incident) -> ScaleUp | None:
     return _with_second_cluster(observed, listed) or _without_members(incident, listed)
 
 
-def diagnosis_after(scale_up: ScaleUp, incident: Incident, found: EtcdDiagnosis) -> EtcdDiagnosis:
+def diagnosis_after(scale_up: ScaleUp, incident: ObservedIncident, found: EtcdDiagnosis) -> EtcdDiagnosis:
     """Return the state of the members after the scale-up. What else has failed is cured first, as `found` says."""
     if scale_up.second:
         return _of_second_cluster(incident, scale_up, found)
     return _of_missing_members(incident, scale_up, found)
 
 
-def way_to_add(incident: Incident) -> WayOut:
+def remedy_to_add(incident: ObservedIncident) -> Remedy:
     """Return the remedy if the new pods have no data."""
     observed = incident.observed
     addition = by_recovery(observed, "add the new members as learners, one at a time; nothing is restored")
     if restart := repair_of_listener(observed):
         return repair_or(incident, restart.sentence)
-    return way_to_be_reachable(observed, observed.majority.members or []) or addition
+    return remedy_to_be_reachable(observed, observed.majority.members or []) or addition
 
 
-def way_to_keep_original(observed: Observation, scale_up: ScaleUp) -> WayOut:
+def remedy_to_keep_original(observed: Observation, scale_up: ScaleUp) -> Remedy:
     """Return the remedy if clients have written to the second cluster. Only that for the original data is pasted."""
     etcd = {"user_cluster": observed.namespace, "stateful_set": observed.name}
     original, second = min(scale_up.original), min(scale_up.second)
-    return WayOut.of(
+    return Remedy.of(
         f"keep the original data of {original}, and add the new pods to its cluster; nothing is restored. What"
         " clients have written to the second cluster is set aside on its volumes",
         ours("recover", **etcd, source=original),
@@ -97,7 +97,7 @@ def way_to_keep_original(observed: Observation, scale_up: ScaleUp) -> WayOut:
     )
 
 
-def _of_missing_members(incident: Incident, scale_up: ScaleUp, found: EtcdDiagnosis) -> EtcdDiagnosis:
+def _of_missing_members(incident: ObservedIncident, scale_up: ScaleUp, found: EtcdDiagnosis) -> EtcdDiagnosis:
     observed, of_members = incident.observed, incident.findings
     obstacles = {
         pod: each for pod in scale_up.added if (each := _obstacle_of(incident, observed.member(pod)))
@@ -107,25 +107,29 @@ def _of_missing_members(incident: Incident, scale_up: ScaleUp, found: EtcdDiagno
     new = [MemberDiagnosis(pod=pod, cause=each.cause, finding=each.text) for pod, each in findings.items()]
     of_others = {each.pod: of_members.get(each.pod) or Finding(each.cause, each.finding) for each in others}
     state = f"etcd has its quorum and its data in {enumerated(scale_up.original)}."
-    has_own_problem = found.problem not in (None, Problem.MEMBERS_LEFT)
-    account = {} if has_own_problem else account_of(of_others | obstacles, state=[state])
+    has_own_cause = found.cluster_cause not in (None, ClusterCause.MEMBERS_LEFT)
+    account = {} if has_own_cause else account_of(of_others | obstacles, state=[state])
     found = found.model_copy(update={"failed": [*others, *new], **account})
-    if others or has_own_problem:
+    if others or has_own_cause:
         return found
     if obstacles:
         cure = next(iter(obstacles.values())).cause.cure
         return found.model_copy(
-            update={"cure": cure, "problem": None, "way_out": way_to_repair(incident, obstacles)}
+            update={"cure": cure, "cluster_cause": None, "remedy": remedy_to_repair(incident, obstacles)}
         )
     have_all_answered = pods_without_vote(observed, scale_up.original, observed.majority.members or [])
     if not (have_all_answered and recovery_adds_members(observed.stateful_set, observed.container)):
         return found
     return found.model_copy(
-        update={"cure": Cure.REPAIR, "problem": Problem.MEMBERS_LEFT, "way_out": way_to_add(incident)}
+        update={
+            "cure": Cure.REPAIR,
+            "cluster_cause": ClusterCause.MEMBERS_LEFT,
+            "remedy": remedy_to_add(incident),
+        }
     )
 
 
-def _of_second_cluster(incident: Incident, scale_up: ScaleUp, found: EtcdDiagnosis) -> EtcdDiagnosis:
+def _of_second_cluster(incident: ObservedIncident, scale_up: ScaleUp, found: EtcdDiagnosis) -> EtcdDiagnosis:
     """The members' findings stay relative to the majority, as a replacement needs them if a person chooses its data."""
     observed = incident.observed
     compared = observed.member(min(scale_up.original)).compared
@@ -137,16 +141,18 @@ def _of_second_cluster(incident: Incident, scale_up: ScaleUp, found: EtcdDiagnos
     )
     if not recovery_adds_members(observed.stateful_set, observed.container):
         return found.model_copy(update=account)
-    way_out = way_to_keep_original(observed, scale_up) if scale_up.second_has_writes else way_to_add(incident)
-    return found.model_copy(update={**account, "way_out": way_out, "problem": Problem.MEMBERS_LEFT})
+    remedy = (
+        remedy_to_keep_original(observed, scale_up) if scale_up.second_has_writes else remedy_to_add(incident)
+    )
+    return found.model_copy(update={**account, "remedy": remedy, "cluster_cause": ClusterCause.MEMBERS_LEFT})
 
 
-def _obstacle_of(incident: Incident, member: MemberEvidence) -> Finding | None:
+def _obstacle_of(incident: ObservedIncident, member: MemberEvidence) -> Finding | None:
     """Adding the member does not help a pod that Kubernetes cannot start, and an image may be about to add it."""
     if member.pod is None and not member.events:  # OrderedReady holds it back
         return None
     observed, finding = incident.observed, incident.alone(member)
-    has_started = Case(member, observed.now).stage in Stage.STARTED | Stage.LOCKED
+    has_started = Case(member, observed.now).stage in PodStage.STARTED | PodStage.LOCKED
     return (
         finding if not has_started or (_adds_itself(observed) and finding.cause.cure is Cure.WAIT) else None
     )
@@ -179,7 +185,7 @@ def _with_second_cluster(observed: Observation, listed: list[Member]) -> ScaleUp
     return ScaleUp(original, pods[last + 1 :], second)
 
 
-def _without_members(incident: Incident, listed: list[Member]) -> ScaleUp | None:
+def _without_members(incident: ObservedIncident, listed: list[Member]) -> ScaleUp | None:
     observed = incident.observed
 
     def has_no_member(member: MemberEvidence) -> bool:
@@ -194,7 +200,7 @@ def _without_members(incident: Incident, listed: list[Member]) -> ScaleUp | None
     return ScaleUp(observed.following, [each.name for each in new]) if is_proved else None
 
 
-def _has_been_a_member(member: MemberEvidence, incident: Incident) -> bool:
+def _has_been_a_member(member: MemberEvidence, incident: ObservedIncident) -> bool:
     """A new replica starts empty. A pod that has keys, as after a restore, or that logs its removal, is not new."""
     revisions = [logged_revision(member.logs.current), logged_revision(member.logs.previous)]
     has_keys = max(*revisions, member.status.revision if member.status else 0) > EMPTY_REVISION

@@ -3,7 +3,7 @@
 from collections.abc import Mapping
 
 from replace_etcd.diagnosis.etcd_log import peer_errors, unresolved_hosts
-from replace_etcd.diagnosis.etcd_messages import Trouble
+from replace_etcd.diagnosis.etcd_messages import LoggedCause
 from replace_etcd.diagnosis.members import may_regain_quorum, pods_held_back
 from replace_etcd.diagnosis.pod import Finding, failed_probe, has_failed_probes
 from replace_etcd.diagnosis.restarts import why_not_deleted
@@ -53,7 +53,9 @@ def why_unresolved(observed: Observation, findings: Mapping[str, Finding]) -> st
 
 def _lacks_a_name(finding: Finding, member: MemberEvidence, observed: Observation) -> bool:
     is_symptom = finding.cause.has(Trait.OF_NO_QUORUM) or not finding.is_own_cause
-    return finding.trouble is Trouble.NAME_RESOLUTION or (is_symptom and is_turned_away(member, observed))
+    return finding.logged_cause is LoggedCause.NAME_RESOLUTION or (
+        is_symptom and is_turned_away(member, observed)
+    )
 
 
 def _are_unready_for_good(observed: Observation) -> bool:

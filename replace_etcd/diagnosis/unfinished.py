@@ -5,7 +5,7 @@ from replace_etcd.models.commands import ours
 from replace_etcd.models.etcd_diagnosis import Cause, Trait
 from replace_etcd.models.phase import Phase
 from replace_etcd.models.record import Record
-from replace_etcd.models.way_out import WayOut
+from replace_etcd.models.remedy import Remedy
 from replace_etcd.observation.replica import STORAGE
 from replace_etcd.observation.value import MemberEvidence, Observation
 
@@ -14,28 +14,28 @@ REMOVED = (Phase.CLEANING, Phase.ADDING)
 DNS_CACHES = "its peers may have its former address until their DNS cache expires, so do not delete the pod"
 
 
-def way_to_continue(
+def remedy_to_continue(
     namespace: str, replica: str, record: Record | None, *, may_ask_temporal: bool = True
-) -> WayOut:
+) -> Remedy:
     """Return how a replacement is finished. `start` itself names `take-over` if another machine has the run."""
     unfinished = f"the replacement of {replica} has not finished"
     if record and record.outcome is None and not record.held_by and may_ask_temporal:
         # By its ID, since the newest run may be a refused recovery.
-        return WayOut.of(f"{unfinished}; see where it stands", ours("status", record.workflow_id))
+        return Remedy.of(f"{unfinished}; see where it stands", ours("status", record.workflow_id))
     sentence = f"{unfinished}; continue it"
     if record and record.outcome is None:
         driver = f"the command of {record.held_by}" if record.held_by else record.workflow_id
         sentence = f"{unfinished}; unless {driver} still runs, continue it"
-    return WayOut.of(sentence, ours("start", user_cluster=namespace, stateful_set=replica.rpartition("-")[0]))
+    return Remedy.of(sentence, ours("start", user_cluster=namespace, stateful_set=replica.rpartition("-")[0]))
 
 
-def continuation(observed: Observation) -> WayOut | None:
+def continuation(observed: Observation) -> Remedy | None:
     """Return how the replacement of this etcd is finished; None if neither a record nor a held pod shows one."""
     if voters_to_hand_over(observed):
-        return way_to_hand_over(observed.namespace, observed.name)
+        return remedy_to_hand_over(observed.namespace, observed.name)
     record = observed.unfinished_replacement
     replica = record.replica if record else next(iter(observed.held), "")
-    return way_to_continue(observed.namespace, replica, record) if replica else None
+    return remedy_to_continue(observed.namespace, replica, record) if replica else None
 
 
 def voters_to_hand_over(observed: Observation) -> list[str]:
@@ -45,9 +45,9 @@ def voters_to_hand_over(observed: Observation) -> list[str]:
     return [*observed.held] if is_left else []
 
 
-def way_to_hand_over(namespace: str, stateful_set: str) -> WayOut:
+def remedy_to_hand_over(namespace: str, stateful_set: str) -> Remedy:
     """Return the remedy for voters that a run has left in learner Pods."""
-    return WayOut.of(
+    return Remedy.of(
         "keep the learner Pods; a recovery moves their voters into the members' own pods, and restores nothing",
         ours("recover", user_cluster=namespace, stateful_set=stateful_set),
     )
@@ -78,12 +78,12 @@ def has_stopped(observed: Observation, member: MemberEvidence) -> bool:
     return member.is_held or member.name in held_back_by_replacement(observed)
 
 
-def way_past_stale_dns(cause: Cause) -> WayOut | None:
+def remedy_for_stale_dns(cause: Cause) -> Remedy | None:
     """Return the remedy for a new member that its peers do not accept. A new pod would get yet another address."""
     if not cause.has(Trait.OF_STALE_DNS):
         return None
     lasting = "the network between the members" if cause is Cause.NETWORK else "the member's certificate"
-    return WayOut.of(f"{DNS_CACHES}; if this lasts for minutes, check {lasting}")
+    return Remedy.of(f"{DNS_CACHES}; if this lasts for minutes, check {lasting}")
 
 
 def has_claims(observed: Observation, member: MemberEvidence) -> bool:

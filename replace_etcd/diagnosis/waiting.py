@@ -12,7 +12,7 @@ from replace_etcd.diagnosis.case import Case
 from replace_etcd.diagnosis.causes.table import finding_about
 from replace_etcd.diagnosis.judge import diagnose_member
 from replace_etcd.diagnosis.pod import Finding
-from replace_etcd.diagnosis.unfinished import way_past_stale_dns
+from replace_etcd.diagnosis.unfinished import remedy_for_stale_dns
 from replace_etcd.errors import CannotStart, NotYet, PodRefused, PreconditionFailed, RecordGone
 from replace_etcd.etcd.progress import TRANSIENT_ERRORS, Progress, Reached
 from replace_etcd.kubernetes.objects import Node, Pod
@@ -82,8 +82,8 @@ class PodWatch:
             raise PreconditionFailed(f"somebody has deleted StatefulSet {target.stateful_set}")
         found = diagnose_member(finding, member, stateful_set)
         has_started = member.is_running or member.container_status.restarts
-        if has_started and (way_out := way_past_stale_dns(finding.cause)):
-            found = found.model_copy(update={"way_out": way_out})
+        if has_started and (remedy := remedy_for_stale_dns(finding.cause)):
+            found = found.model_copy(update={"remedy": remedy})
         self._found = found
         self._failure = failure_of_member(finding, self._found)
         self.waiting_cannot_help = needs_a_person(finding, member, time.monotonic() - self._since)
@@ -125,7 +125,7 @@ def needs_a_person(finding: Finding, member: MemberEvidence, seconds: float) -> 
 def failure_of_member(finding: Finding, found: MemberDiagnosis) -> Failure:
     """Return the diagnosis that was made from this finding as a failure, with the remedy."""
     parts = finding.parts or Failure(cause=finding.text)
-    remedies = [found.way_out] if found.way_out else []
+    remedies = [found.remedy] if found.remedy else []
     return parts.model_copy(update={"cause": f"{found.pod} {parts.cause}", "remedies": remedies})
 
 

@@ -25,8 +25,8 @@ from replace_etcd.kubernetes.pods.client_pod import (
 )
 from replace_etcd.kubernetes.pods.utility_pod import has_started
 from replace_etcd.models.recovery import Target
+from replace_etcd.models.remedy import Remedy
 from replace_etcd.models.target import EtcdctlAccess
-from replace_etcd.models.way_out import WayOut
 from replace_etcd.toolbox import Toolbox
 
 READY_SECONDS = 60.0
@@ -112,7 +112,7 @@ class ClientPod:
         if pod is not None and not is_owned_by_record(pod, self._tools.settings):
             raise NotYet(
                 f"there is a pod {self._name} that replace-etcd did not create",
-                remedies=[WayOut.of("delete it")],
+                remedies=[Remedy.of("delete it")],
             )
         return pod
 

@@ -99,9 +99,9 @@ class ClusterHealth:
     @property
     def not_healthy(self) -> dict[str, str]:
         """The reason for each member that is not a healthy voter, by pod: from its status, or the query's error."""
-        troubles = {pod: status.why_not_healthy for pod, status in self.statuses.items()}
-        troubles |= {pod: answer.words for pod, answer in self.silent.items()}
-        return {pod: why for pod, why in troubles.items() if why}
+        reasons = {pod: status.why_not_healthy for pod, status in self.statuses.items()}
+        reasons |= {pod: answer.words for pod, answer in self.silent.items()}
+        return {pod: why for pod, why in reasons.items() if why}
 
 
 def unplanned_members(health: ClusterHealth, target: ReplacementTarget) -> list[str]:

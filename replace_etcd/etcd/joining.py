@@ -33,9 +33,9 @@ from replace_etcd.kubernetes.edits.patches import ChangePermit
 from replace_etcd.kubernetes.objects import Pod
 from replace_etcd.models.plan import Member
 from replace_etcd.models.recovery import Target
+from replace_etcd.models.remedy import Remedy
 from replace_etcd.models.steps import MemberAdded
 from replace_etcd.models.target import ReplacementTarget
-from replace_etcd.models.way_out import WayOut
 from replace_etcd.step import report_progress
 from replace_etcd.toolbox import Toolbox
 
@@ -112,7 +112,7 @@ class NewMember:
             raise OutcomeUnknown(
                 f"etcd has not added {self.name} within {ADD_SECONDS:.0f} s",
                 said=said,
-                remedies=[WayOut.of("check that all other members run and reach each other")],
+                remedies=[Remedy.of("check that all other members run and reach each other")],
             ) from None
 
     async def members_by_any(self) -> list[Member]:
@@ -258,9 +258,9 @@ async def serving_members(
     # This counts as progress even if the status query fails.
     progress.see("started" if member.started else "listed")
     status = await etcd.status(target, target.replica)
-    trouble = f"; {status.why_not_healthy}" if status.why_not_healthy else ""
+    why_not_healthy = f"; {status.why_not_healthy}" if status.why_not_healthy else ""
     progress.report(
-        f"member {status.member_id} at raft index {status.raft_applied_index} of {status.raft_index}{trouble}"
+        f"member {status.member_id} at raft index {status.raft_applied_index} of {status.raft_index}{why_not_healthy}"
     )
     if status.member_id != member_id or not status.is_healthy_voter:
         progress.see_lag(_lag(status, await survivors.status_by_any(target)))

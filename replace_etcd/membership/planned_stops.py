@@ -3,7 +3,7 @@
 from collections.abc import Sequence
 
 from replace_etcd.diagnosis.repair import has_spare_voter
-from replace_etcd.diagnosis.rollout import untried_change, untried_config_map, way_to_undo, working_members
+from replace_etcd.diagnosis.rollout import remedy_to_undo, untried_change, untried_config_map, working_members
 from replace_etcd.etcd.quorum import quorum
 from replace_etcd.kubernetes.edits.stateful_set import has_other_revision, pods_of
 from replace_etcd.kubernetes.objects import Pod
@@ -11,8 +11,8 @@ from replace_etcd.membership.successors import Start, why_successors_are_refused
 from replace_etcd.models.failure import Failure
 from replace_etcd.models.plan import Check, Impact
 from replace_etcd.models.recovery import Procedure, RecoveryTarget
+from replace_etcd.models.remedy import Remedy
 from replace_etcd.models.repair import Repair
-from replace_etcd.models.way_out import WayOut
 from replace_etcd.observation.value import Observation
 from replace_etcd.recovery.answers import read_stateful_set
 from replace_etcd.recovery.volumes import in_place
@@ -51,7 +51,7 @@ def check_untried_changes(observed: Observation, target: RecoveryTarget) -> list
     edits = target.repair.edits if target.repair else []
     of_template = "" if target.keeps_pods else untried_change(observed, working, edits)
     if why := of_template or untried_config_map(observed, working):
-        return Impact.STOPS_ALL.concerns(Check.refuse(CHECK, why, way_to_undo(observed, working)))
+        return Impact.STOPS_ALL.concerns(Check.refuse(CHECK, why, remedy_to_undo(observed, working)))
     return []
 
 
@@ -121,4 +121,4 @@ def _refusals(failure: Failure | None) -> list[Check]:
         return []
     sentence = "; ".join(remedy.sentence for remedy in failure.remedies)
     commands = [command for remedy in failure.remedies for command in remedy.typed_commands]
-    return [Check.refuse(CHECK, failure.statements, WayOut.of(sentence, *commands).then_start_again())]
+    return [Check.refuse(CHECK, failure.statements, Remedy.of(sentence, *commands).then_start_again())]

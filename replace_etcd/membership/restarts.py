@@ -13,7 +13,7 @@ from dataclasses import dataclass, field
 from replace_etcd.cluster import POD, Patch
 from replace_etcd.diagnosis.hooks import has_hook
 from replace_etcd.diagnosis.never_formed import has_history
-from replace_etcd.diagnosis.owners import way_to_pause
+from replace_etcd.diagnosis.owners import remedy_to_pause
 from replace_etcd.diagnosis.pod import IMAGE_REASONS
 from replace_etcd.diagnosis.waiting import PodWatch
 from replace_etcd.errors import CannotStart, ChangeReverted, Conflict, NoProgress, NotYet, PreconditionFailed
@@ -155,7 +155,7 @@ def must_be_as_changed(stateful_set: StatefulSet, revision: str) -> None:
 def reverted(stateful_set: StatefulSet) -> ChangeReverted:
     """Return the error after which the run holds."""
     cause = f"somebody has reverted or changed the edit of StatefulSet {stateful_set.name}"
-    return ChangeReverted(cause, remedies=[way_to_pause(stateful_set)])
+    return ChangeReverted(cause, remedies=[remedy_to_pause(stateful_set)])
 
 
 def _is_as_changed(stateful_set: StatefulSet, revision: str) -> bool:

@@ -23,7 +23,7 @@ from replace_etcd.kubernetes.edits.patches import ChangePermit
 from replace_etcd.membership import stop_rules
 from replace_etcd.membership.planned_stops import why_not_all_can_stop
 from replace_etcd.membership.recovery_marker import has_marker
-from replace_etcd.membership.stop_rules import STARTS_AGAIN, Scripts, Stop, StopFacts, next_leader
+from replace_etcd.membership.stop_rules import STARTS_AGAIN, ScriptEffects, Stop, StopFacts, next_leader
 from replace_etcd.membership.successors import Start, why_own_pod_cannot_start, why_successors_cannot_start
 from replace_etcd.models.failure import Failure
 from replace_etcd.models.recovery import Procedure, RecoveryTarget, Target
@@ -165,7 +165,7 @@ async def _read_facts(
     return StopFacts(target, replica, stop, serving, stateful_set, pods, logs, now_of(cluster))
 
 
-async def _read_scripts(tools: Toolbox, facts: StopFacts) -> Scripts:
+async def _read_scripts(tools: Toolbox, facts: StopFacts) -> ScriptEffects:
     """Each of these reads costs an exec, so only what a rule needs is read."""
     target, replica = facts.target, facts.replica
     peers = stop_rules.healthy_peers(facts) if stop_rules.script_may_delete(facts) else []
@@ -173,7 +173,7 @@ async def _read_scripts(tools: Toolbox, facts: StopFacts) -> Scripts:
     login = None
     if hooks and target.may_have_wrong_password:
         login = (await OwnLogins(tools, target).try_own([replica]))[replica]
-    return Scripts(await has_marker(tools, target, peers), hooks, login)
+    return ScriptEffects(await has_marker(tools, target, peers), hooks, login)
 
 
 async def _removing_hooks(tools: Toolbox, facts: StopFacts) -> list[str]:

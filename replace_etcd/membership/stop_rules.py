@@ -6,7 +6,7 @@ from datetime import datetime, timedelta
 from enum import Enum, auto
 
 from replace_etcd.diagnosis.etcd_log import is_etcd_log
-from replace_etcd.diagnosis.safe_start import way_to_turn_off
+from replace_etcd.diagnosis.safe_start import remedy_to_turn_off
 from replace_etcd.etcd.etcdctl import alarms_in, belongs_to
 from replace_etcd.etcd.health import unplanned_members
 from replace_etcd.etcd.quorum import quorum
@@ -17,16 +17,16 @@ from replace_etcd.kubernetes.shapes.disaster_recovery import DELETES, VARIABLE, 
 from replace_etcd.kubernetes.shapes.known_shapes import FINAL_START, RECOVERY_MARKER
 from replace_etcd.models.failure import Failure
 from replace_etcd.models.recovery import Target
+from replace_etcd.models.remedy import Remedy
 from replace_etcd.models.target import ReplacementTarget
-from replace_etcd.models.way_out import WayOut
 from replace_etcd.recovery.volumes.root_password import Login
-from replace_etcd.runs.situations import way_to_diagnose
+from replace_etcd.runs.situations import remedy_to_diagnose
 
 START_SCRIPT = timedelta(minutes=2)
 """For this long after its start, a script whose log does not tell may still stop its etcd again."""
 CACHED_NAME = timedelta(seconds=35)
 """For this long the DNS may answer with the address of a pod's predecessor. CoreDNS caches for 30 s by default."""
-KEEP_RUNNING = WayOut.of("leave the pod running, and keep updateStrategy OnDelete")
+KEEP_RUNNING = Remedy.of("leave the pod running, and keep updateStrategy OnDelete")
 
 
 class Stop(Enum):
@@ -69,7 +69,7 @@ class StopFacts:
 
 
 @dataclass(frozen=True)
-class Scripts:
+class ScriptEffects:
     """What the pod's start script and preStop hooks would find and do."""
 
     has_marker: bool = False
@@ -92,7 +92,7 @@ def why_to_wait(facts: StopFacts) -> Failure | None:
     return _why_needed(facts) or _why_unproved(facts) or _why_too_early(facts)
 
 
-def why_harmful(facts: StopFacts, scripts: Scripts) -> Failure | None:
+def why_harmful(facts: StopFacts, scripts: ScriptEffects) -> Failure | None:
     """Return why the member's stop or its next start could cost data."""
     return _why_script_deletes(facts, scripts) or _why_hook_removes(facts, scripts)
 
@@ -157,7 +157,7 @@ def _why_needed(facts: StopFacts) -> Failure | None:
     absent = [pod for pod in target.member_pods if pod not in {*others, replica}]
     states = [f"{pod} {'still starts' if pod in serving.pods else serving.why_not(pod)}" for pod in absent]
     cause = f"{replica} is not stopped, because only {len(others)} of {needed} needed voters serve beside it"
-    return Failure(cause=cause, findings=states, remedies=[way_to_diagnose(target.user_cluster)])
+    return Failure(cause=cause, findings=states, remedies=[remedy_to_diagnose(target.user_cluster)])
 
 
 def _why_unproved(facts: StopFacts) -> Failure | None:
@@ -174,7 +174,7 @@ def _why_unproved(facts: StopFacts) -> Failure | None:
         return None
     cause = f"{facts.replica} is not stopped, because no pod has become Ready with the pod template"
     findings = [f"{name} serves with that template, but is not Ready" for name in ahead]
-    return Failure(cause=cause, findings=findings, remedies=[way_to_diagnose(target.user_cluster)])
+    return Failure(cause=cause, findings=findings, remedies=[remedy_to_diagnose(target.user_cluster)])
 
 
 def _why_too_early(facts: StopFacts) -> Failure | None:
@@ -186,7 +186,7 @@ def _why_too_early(facts: StopFacts) -> Failure | None:
     return Failure(cause=cause, findings=[DELETES]) if new else None
 
 
-def _why_script_deletes(facts: StopFacts, scripts: Scripts) -> Failure | None:
+def _why_script_deletes(facts: StopFacts, scripts: ScriptEffects) -> Failure | None:
     """The script counts replicas, not members."""
     if not (facts.stateful_set and script_may_delete(facts)):
         return None
@@ -196,10 +196,10 @@ def _why_script_deletes(facts: StopFacts, scripts: Scripts) -> Failure | None:
         cause = f"{RECOVERY_MARKER} exists, so a pod that starts with {VARIABLE} on deletes its data"
     else:
         return None
-    return Failure(cause=cause, remedies=[way_to_turn_off(facts.stateful_set, facts.target.container)])
+    return Failure(cause=cause, remedies=[remedy_to_turn_off(facts.stateful_set, facts.target.container)])
 
 
-def _why_hook_removes(facts: StopFacts, scripts: Scripts) -> Failure | None:
+def _why_hook_removes(facts: StopFacts, scripts: ScriptEffects) -> Failure | None:
     """A hook that may remove the member is harmless only while etcd denies that to the pod."""
     is_denied = scripts.login in (Login.REJECTED, Login.DENIED)
     if is_denied or not (scripts.removing_hooks and must_stay_member(facts)):

@@ -16,8 +16,8 @@ from replace_etcd.kubernetes.pods.trial_pod import is_trial
 from replace_etcd.kubernetes.shapes.template_edits import edited_template, is_applied
 from replace_etcd.models.failure import Failure
 from replace_etcd.models.recovery import Target
+from replace_etcd.models.remedy import Remedy
 from replace_etcd.models.repair import Edit
-from replace_etcd.models.way_out import WayOut
 from replace_etcd.observation.own_pod import Succession, observe_succession, read_present_pods, read_quotas
 from replace_etcd.preflight.pods import own_pod
 from replace_etcd.preflight.trials.own_pod import try_containers, try_own_pod, try_quota, try_scheduler
@@ -98,7 +98,7 @@ async def _observe(
 ) -> list[Succession]:
     found = await tools.cluster.get(STATEFUL_SET, target.stateful_set, target.user_cluster)
     if found is None or found.is_terminating:
-        remedy = WayOut.of("create the StatefulSet again")
+        remedy = Remedy.of("create the StatefulSet again")
         raise PreconditionFailed(f"StatefulSet {target.stateful_set} is deleted", remedies=[remedy])
     template = found.template
     for edit in edits:

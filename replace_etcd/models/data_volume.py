@@ -1,7 +1,7 @@
 """The kinds of volume on which a member's data can be replaced. No I/O.
 
-`kubernetes/shapes/data_directory.py` chooses the kind once, and all other code uses `target.data_volume`. `Claim`
-documents the attributes.
+`kubernetes/shapes/data_directory.py` chooses the kind once, and all other code uses `target.data_volume`.
+`ClaimedVolume` documents the attributes.
 """
 
 from typing import Any, ClassVar, Literal
@@ -14,7 +14,7 @@ KINDS = ("hostPath", "emptyDir")
 """The values of `kind`, which a claim does not have."""
 
 
-class Claim(Message):
+class ClaimedVolume(Message):
     """A PersistentVolumeClaim: every pod with the replica's name finds the same data."""
 
     name: str
@@ -83,7 +83,7 @@ class EmptyDir(Message):
         return {"emptyDir": {}}
 
 
-class UnknownVolume(Claim):
+class UnknownVolume(ClaimedVolume):
     """A newer release's kind of volume. No JSON is valid for it: only `shown.py` creates it, for display."""
 
     model_config = ConfigDict(extra="allow")
@@ -96,4 +96,4 @@ class UnknownVolume(Claim):
 
 
 PodVolume = HostPath | EmptyDir
-DataVolume = Claim | PodVolume
+DataVolume = ClaimedVolume | PodVolume

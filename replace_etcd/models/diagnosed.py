@@ -3,12 +3,14 @@
 from datetime import datetime
 from enum import StrEnum
 
+from pydantic import Field
+
 from replace_etcd.models import Message
 from replace_etcd.models.etcd_diagnosis import EtcdDiagnosis
 from replace_etcd.models.kept_data import KeptDirectory
+from replace_etcd.models.remedy import Remedy
 from replace_etcd.models.survey import Health, Replacement
 from replace_etcd.models.target import IfSet
-from replace_etcd.models.way_out import WayOut
 
 
 class State(StrEnum):
@@ -37,7 +39,7 @@ class DiagnosedMember(Message):
 class KeptData(KeptDirectory):
     """Kept data, with the command that restores it."""
 
-    way_back: WayOut
+    rollback: Remedy = Field(alias="way_back")
 
 
 class DiagnosedEtcd(Message):
@@ -50,7 +52,7 @@ class DiagnosedEtcd(Message):
     members: list[DiagnosedMember]
     replacement: Replacement
     diagnosis: EtcdDiagnosis | None = None
-    next: WayOut | None = None
+    next: Remedy | None = None
     """None if nothing has to be done. A healthy etcd may still need the last step of a remedy."""
     cautions: IfSet[list[str]] = []
     """Why etcd would not come back after a restart of all its pods."""
@@ -67,7 +69,7 @@ class Diagnosed(Message):
     """Why a cluster may be missing from `etcds`."""
     not_read: list[str] = []
     """Evidence that could not be read."""
-    held: IfSet[WayOut | None] = None
+    held: IfSet[Remedy | None] = None
     """If the namespace has no etcd any more: the pod that a replacement still holds there, and what to do."""
     made_at: datetime
 

@@ -68,7 +68,7 @@ class HostedEtcd(Message):
     evidence: list[str] = []
     """The parts of the manifest by which the product was recognised."""
     join_method: JoinMethod = Field(default=JoinMethod.ADDED, alias="way_back")
-    own_way: str = ""
+    own_remedy: str = Field(default="", alias="own_way")
     """The product's own procedure for replacing a member; empty if replace-etcd can be used."""
     is_reconciled: bool = False
     """Whether a controller reverts every change of the StatefulSet and its PodDisruptionBudget."""

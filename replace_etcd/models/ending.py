@@ -7,7 +7,7 @@ from typing import Any, Self
 from replace_etcd.models.failure import Failure, as_line
 from replace_etcd.models.internal import Excerpt
 from replace_etcd.models.plan import Check
-from replace_etcd.models.way_out import WayOut
+from replace_etcd.models.remedy import Remedy
 
 CHANGED_SINCE_APPROVAL = "the cluster has changed since the plan was approved"
 
@@ -35,13 +35,13 @@ class _Refused:
     @property
     def before_commands(self) -> str:
         check = self.check
-        remedy = check.typed_remedy or WayOut(sentence="" if check.commands else check.way_out)
-        if len(remedy.before_commands) == len(check.way_out):
+        remedy = check.typed_remedy or Remedy(sentence="" if check.commands else check.remedy)
+        if len(remedy.before_commands) == len(check.remedy):
             return str(self)
         return f"{check.name}: {check.evidence} ({remedy.before_commands}"
 
     def __str__(self) -> str:
-        return f"{self.check.name}: {self.check.evidence} ({self.check.way_out})"
+        return f"{self.check.name}: {self.check.evidence} ({self.check.remedy})"
 
 
 @dataclass(frozen=True)
@@ -121,7 +121,7 @@ def excerpt_of(*statements: Statement | Quotation) -> Excerpt | None:
     return (_length_of_heading(stated[0]) if stated else 0), len(as_line(*prose))
 
 
-def before_commands(statement: Statement | WayOut) -> str:
+def before_commands(statement: Statement | Remedy) -> str:
     """Return the released text of a statement up to its first command; the whole text if it has none."""
     match statement:
         case Refusal():
@@ -131,7 +131,7 @@ def before_commands(statement: Statement | WayOut) -> str:
             return as_line(statement.description, _line_before_commands(statement.remedies))
         case Restoration(left=left) if left:
             return f"{statement.heading} {_line_before_commands(left)}"
-        case WayOut():
+        case Remedy():
             return statement.before_commands
     return str(statement)
 
@@ -142,7 +142,7 @@ def in_short(statement: Statement) -> str:
     return f"{prose}…" if len(prose) < len(str(statement)) else prose
 
 
-def _line_before_commands(pieces: Sequence[Failure | WayOut | _Refused]) -> str:
+def _line_before_commands(pieces: Sequence[Failure | Remedy | _Refused]) -> str:
     prose = []
     for each in pieces:
         prose.append(each.before_commands if isinstance(each, _Refused) else before_commands(each))

@@ -7,9 +7,11 @@ import math
 from enum import Flag, StrEnum, auto
 from typing import NamedTuple
 
+from pydantic import Field
+
 from replace_etcd.models import Message
+from replace_etcd.models.remedy import Remedy
 from replace_etcd.models.target import IfSet
-from replace_etcd.models.way_out import WayOut
 
 
 class Cure(StrEnum):
@@ -144,8 +146,8 @@ _KINDS = {
 certificate, and a start script gives up. So those causes get more restarts."""
 
 
-class Problem(StrEnum):
-    """A problem of the whole cluster, which no replacement cures."""
+class ClusterCause(StrEnum):
+    """A cause in the state of the whole cluster, which no replacement cures."""
 
     DATABASE_FULL = "database_full"
     CORRUPT_ALARM = "corrupt_alarm"
@@ -184,7 +186,7 @@ class MemberDiagnosis(Message):
     cause: Cause
     finding: str
     """A clause that follows the pod's name, and quotes Kubernetes or etcd: "crashes: its log is damaged (...)"."""
-    way_out: WayOut | None = None
+    remedy: Remedy | None = Field(default=None, alias="way_out")
     """The remedy, if a replacement does not cure the cause."""
     log: list[str] = []
     """The last lines of the container's log, where no known message explains the failure."""
@@ -236,7 +238,7 @@ class NextAction(Message):
     """The one thing to do next about an etcd cluster, whichever command was asked."""
 
     kind: ActionKind
-    way_out: WayOut
+    remedy: Remedy = Field(alias="way_out")
 
 
 class EtcdDiagnosis(Message):
@@ -244,13 +246,13 @@ class EtcdDiagnosis(Message):
 
     cure: Cure
     summary: str
-    """The problem, the state of the other members, and whether a replacement cures the problem."""
+    """The cause, the state of the other members, and whether a replacement cures that cause."""
     failed: list[MemberDiagnosis] = []
-    way_out: WayOut | None = None
+    remedy: Remedy | None = Field(default=None, alias="way_out")
     """The remedy, if the cure is not a replacement."""
-    problem: IfSet[Problem | None] = None
+    cluster_cause: IfSet[ClusterCause | None] = Field(default=None, alias="problem")
     root_cause: IfSet[RootCause | None] = None
-    """A field of its own, because earlier releases do not know further values of `problem`."""
+    """A field of its own, because earlier releases do not know further values of `cluster_cause`."""
     doubts: IfSet[list[Doubt]] = []
     next: IfSet[NextAction | None] = None
     """None in a diagnosis of release 0.3.0 or older."""

@@ -3,7 +3,7 @@
 from __future__ import annotations
 
 from replace_etcd.models import Message
-from replace_etcd.models.way_out import WayOut
+from replace_etcd.models.remedy import Remedy
 
 
 class Failure(Message):
@@ -17,7 +17,7 @@ class Failure(Message):
     """The words of the tool that reported the failure, such as etcd, the scheduler or the API server."""
     findings: list[str] = []
     """Further statements, such as one for each pod."""
-    remedies: list[WayOut] = []
+    remedies: list[Remedy] = []
     recovered_member: str = ""
     """The name of the member, if the step has failed only because that member answers again."""
     is_timeout: bool = False
@@ -36,7 +36,7 @@ class Failure(Message):
         """Return the failure with these words before its cause, such as what was attempted."""
         return self.model_copy(update={"cause": f"{words}: {self.cause}"})
 
-    def with_remedies(self, *remedies: WayOut) -> Failure:
+    def with_remedies(self, *remedies: Remedy) -> Failure:
         """Return the failure with further remedies."""
         return self.model_copy(update={"remedies": [*self.remedies, *remedies]})
 

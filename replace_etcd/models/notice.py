@@ -119,9 +119,9 @@ def paragraphs(notice: Notice) -> str:
     """Format the notice for a chat, with each statement, the link and each command on a line of its own."""
     told = notice.situation or Situation()
     lines = [*_statements(notice, told.lines_of_state(notice.at)), *map(one_line, told.stays)]
-    for way_out in told.remedy:
-        commands = [each for each in way_out.commands if each not in notice.commands]
-        lines += [f"Next: {way_out.sentence}{':' if commands else ''}", *commands, way_out.afterwards]
+    for remedy in told.remedy:
+        commands = [each for each in remedy.commands if each not in notice.commands]
+        lines += [f"Next: {remedy.sentence}{':' if commands else ''}", *commands, remedy.afterwards]
     if notice.event is WaitReason.WAITING_FOR_APPROVAL:
         request = {"Requested by": notice.requested_by, "Reason:": notice.requested_because}
         lines += [f"{label} {one_line(text)}" for label, text in request.items() if text]

@@ -71,7 +71,7 @@ def _irreversible(words: str) -> Standing:
 
 UNCHANGED = Standing(Changes.NONE, "this run has changed nothing")
 _ON_HOLD = "is on hold until somebody decides: {reason}"
-_NO_WAY_BACK = "from here on it cannot be rolled back"
+_NO_ROLLBACK = "from here on it cannot be rolled back"
 
 _NOT_REMOVED = _reversible(
     "the failed member is not removed yet, and its data is untouched. Its pod may be stopped; with the runbook, the"
@@ -95,7 +95,7 @@ REPLACEMENT = Phases(
         Phase.DRAINING: Meaning("stops {replica} on {node}", _NOT_REMOVED),
         Phase.SNAPSHOTTING: Meaning("takes a snapshot of a survivor", _NOT_REMOVED),
         Phase.REMOVING: Meaning(
-            f"removes member {{member}}; {_NO_WAY_BACK}",
+            f"removes member {{member}}; {_NO_ROLLBACK}",
             _irreversible(f"the failed member may be {_LACKS_VOTER}"),
         ),
         Phase.CLEANING: Meaning("empties the data directory of {replica}", _REMOVED),
@@ -133,7 +133,7 @@ RESTORE = Phases(
             "every volume still has its former data, and the members and their clients may be stopped",
         ),
         Phase.SWITCHING: Meaning(
-            f"switches the data; {_NO_WAY_BACK}",
+            f"switches the data; {_NO_ROLLBACK}",
             _irreversible(
                 "the clients are stopped, and only some volumes may have been switched; do not scale etcd up yourself"
             ),

@@ -14,8 +14,8 @@ from replace_etcd.models.healer import Healer
 from replace_etcd.models.internal import Excerpt, Internal
 from replace_etcd.models.phase import Phase
 from replace_etcd.models.recovery import RecoveryTarget
+from replace_etcd.models.remedy import Remedy
 from replace_etcd.models.target import IfSet, ReplacementTarget
-from replace_etcd.models.way_out import WayOut
 
 NOTHING_TO_REPLACE = "nothing is to be replaced: every member answers"
 """The remedy of the check that refuses because the cluster is healthy."""
@@ -61,14 +61,14 @@ class Check(Message):
     name: str
     verdict: Verdict
     evidence: str
-    way_out: str = ""
+    remedy: str = Field(default="", alias="way_out")
     """The remedy as one text for people, including its commands."""
     commands: IfSet[list[str]] = []
     """The commands of the remedy in the order to run them, each a single shell line."""
     typed_statements: Internal[list[str]] = []
     """What `evidence` was rendered from, if that is more than one statement."""
-    typed_remedy: Internal[WayOut | None] = None
-    """What `way_out` and `commands` were rendered from. None in a check of a release up to 0.4.0."""
+    typed_remedy: Internal[Remedy | None] = None
+    """What `remedy` and `commands` were rendered from. None in a check of a release up to 0.4.0."""
     typed_excerpt: Internal[Excerpt | None] = None
     """Of `evidence`, if that is the reason of replicas among many."""
     typed_good_news: Internal[bool] = False
@@ -84,18 +84,18 @@ class Check(Message):
         return self.typed_statements or [self.evidence]
 
     @classmethod
-    def of(cls, name: str, verdict: Verdict, evidence: Evidence, way_out: WayOut | str = "") -> Self:
+    def of(cls, name: str, verdict: Verdict, evidence: Evidence, remedy: Remedy | str = "") -> Self:
         """Return a check, with its released strings rendered from the statements and the remedy."""
         statements = [evidence] if isinstance(evidence, str) else [each for each in evidence if each]
-        remedy = WayOut.of(way_out) if isinstance(way_out, str) else way_out
+        typed = Remedy.of(remedy) if isinstance(remedy, str) else remedy
         return cls(
             name=name,
             verdict=verdict,
             evidence="; ".join(statements),
-            way_out=str(remedy),
-            commands=remedy.commands,
+            remedy=str(typed),
+            commands=typed.commands,
             typed_statements=statements if len(statements) > 1 else [],
-            typed_remedy=remedy if str(remedy) else None,
+            typed_remedy=typed if str(typed) else None,
         )
 
     @classmethod
@@ -104,24 +104,24 @@ class Check(Message):
         return cls.of(name, Verdict.OK, evidence)
 
     @classmethod
-    def warn(cls, name: str, evidence: Evidence, way_out: WayOut | str = "") -> Self:
+    def warn(cls, name: str, evidence: Evidence, remedy: Remedy | str = "") -> Self:
         """Return a warning, which does not prevent the replacement."""
-        return cls.of(name, Verdict.WARN, evidence, way_out)
+        return cls.of(name, Verdict.WARN, evidence, remedy)
 
     @classmethod
-    def refuse(cls, name: str, evidence: Evidence, way_out: WayOut | str) -> Self:
+    def refuse(cls, name: str, evidence: Evidence, remedy: Remedy | str) -> Self:
         """Return a reason to refuse the replacement."""
-        return cls.of(name, Verdict.REFUSE, evidence, way_out)
+        return cls.of(name, Verdict.REFUSE, evidence, remedy)
 
     @classmethod
-    def needless(cls, name: str, evidence: Evidence, way_out: WayOut | str) -> Self:
+    def needless(cls, name: str, evidence: Evidence, remedy: Remedy | str) -> Self:
         """Return the refusal to replace a member that answers, which is good news."""
-        return cls.refuse(name, evidence, way_out).model_copy(update={"typed_good_news": True})
+        return cls.refuse(name, evidence, remedy).model_copy(update={"typed_good_news": True})
 
     @classmethod
-    def require(cls, name: str, holds: bool, evidence: Evidence, way_out: WayOut | str) -> Self:
+    def require(cls, name: str, holds: bool, evidence: Evidence, remedy: Remedy | str) -> Self:
         """Return a check that passed if `holds` is true, and a refusal otherwise."""
-        return cls.ok(name, evidence) if holds else cls.refuse(name, evidence, way_out)
+        return cls.ok(name, evidence) if holds else cls.refuse(name, evidence, remedy)
 
 
 class Judged(NamedTuple, Generic[T]):

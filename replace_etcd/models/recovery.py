@@ -7,7 +7,7 @@ from pydantic import Field, StringConstraints, model_validator
 from pydantic.json_schema import SkipJsonSchema, WithJsonSchema
 
 from replace_etcd.models import Input, Message
-from replace_etcd.models.data_volume import Claim, EmptyDir, HostPath, UnknownVolume
+from replace_etcd.models.data_volume import ClaimedVolume, EmptyDir, HostPath, UnknownVolume
 from replace_etcd.models.healer import Healer
 from replace_etcd.models.internal import Internal
 from replace_etcd.models.kept_data import KeptDirectory
@@ -283,7 +283,7 @@ class RecoveryMember(Message):
     peer_url: str
     """Empty until the examination, if the pod template does not show the URL."""
     client_url: str = ""
-    volume: HostPath | Claim | EmptyDir | SkipJsonSchema[UnknownVolume]
+    volume: HostPath | ClaimedVolume | EmptyDir | SkipJsonSchema[UnknownVolume]
     data_path: str
     log_path: str = ""
     node: str = ""
@@ -437,7 +437,7 @@ class Candidate(Message):
     """Whether the database is proved to have other data than was written, although etcd starts on it."""
     has_unopened_writes: IfSet[bool] = False
     """Whether the files are known to be newer than all data that could be opened."""
-    way: IfSet[str] = ""
+    replay: IfSet[str] = Field(default="", alias="way")
     """Which database and which logs were used, unless they are the member's own and sound."""
     history: IfSet[int] = 0
     """Candidates with the same number have the same history; 0 without data, or if the files cannot say."""

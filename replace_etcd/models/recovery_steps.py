@@ -137,7 +137,7 @@ class QuorumReached(StepResult):
     diagnosis: EtcdDiagnosis
     members: list[Member]
     uncured: IfSet[Failure | None] = None
-    """What is left of the trouble that the plan was to cure."""
+    """What is left of the cause that the plan was to cure."""
 
 
 class LearnerInput(RecoveryInput):

@@ -3,8 +3,8 @@
 from typing import Any, Self
 
 from replace_etcd.models import Message
+from replace_etcd.models.remedy import Remedy
 from replace_etcd.models.target import IfSet
-from replace_etcd.models.way_out import WayOut
 
 
 class Edit(Message):
@@ -110,9 +110,9 @@ class Repair(Message):
         return [each.inverse for each in reversed([*self.suspended_earlier, *self.suspended])]
 
     @property
-    def ways_to_commit(self) -> list[WayOut]:
+    def remedies_to_commit(self) -> list[Remedy]:
         """What a person has to do if the edits stay."""
-        return [WayOut.of(sentence) for sentence in self.to_commit]
+        return [Remedy.of(sentence) for sentence in self.to_commit]
 
     @property
     def left_alone(self) -> list[str]:

@@ -69,7 +69,7 @@ class MemberInput(RecoveryInput):
     pod: str
 
 
-class Compacted(StepResult):
+class CompactionDone(StepResult):
     """The serving members, with the leader last."""
 
     pods: list[str]

@@ -7,8 +7,8 @@ from typing import Self
 from replace_etcd.models import Message
 from replace_etcd.models.failure import Failure
 from replace_etcd.models.internal import Internal
+from replace_etcd.models.remedy import Remedy
 from replace_etcd.models.step_words import doing
-from replace_etcd.models.way_out import WayOut
 
 STILL_CURRENT = timedelta(minutes=2)
 
@@ -26,14 +26,14 @@ class Situation(Message):
     cause: str = ""
     stays: list[str] = []
     """What the run has undone, and what it leaves in place."""
-    remedy: list[WayOut] = []
+    remedy: list[Remedy] = []
     typed_failure: Internal[Failure | None] = None
     """What `step` and `cause` were rendered from, without its remedies. None in a situation of release 0.4.0."""
     typed_state: Internal[list[str]] = []
     """If `state` is a diagnosis, its lines: each cause, followed by its evidence."""
 
     @classmethod
-    def of(cls, cause: Failure | str, *remedy: WayOut, stays: Sequence[str] = ()) -> Self:
+    def of(cls, cause: Failure | str, *remedy: Remedy, stays: Sequence[str] = ()) -> Self:
         """Return the situation after a failure. These remedies follow the failure's own."""
         failure = Failure.of(cause)
         shown = Failure(step=failure.step, cause=failure.cause, said=failure.said, findings=failure.findings)

@@ -1,14 +1,14 @@
 """Reads a failure that a release up to 0.4.0 has sent or stored, which is only a text.
 
-Such a text is the message of a step's error, an entry of `left`, the `reason` of a run, or the `way_out` of a check.
+Such a text is the message of a step's error, an entry of `left`, the `reason` of a run, or the `remedy` of a check.
 """
 
 from replace_etcd.models import stored_news, stored_texts
 from replace_etcd.models.commands import Command
 from replace_etcd.models.failure import Failure, as_line
 from replace_etcd.models.plan import Check
+from replace_etcd.models.remedy import Remedy
 from replace_etcd.models.step_words import STEP_WORDS
-from replace_etcd.models.way_out import WayOut
 
 NEW_VOLUME = "start again with --new-volume"
 
@@ -30,7 +30,7 @@ def failure_in(message: str) -> Failure:
     if not remedies:
         return Failure(cause=message, recovered_member=stored_news.recovered_member(message))
     return Failure.of(*statements).with_remedies(
-        *(WayOut.of(words, *commands) for words, commands in remedies)
+        *(Remedy.of(words, *commands) for words, commands in remedies)
     )
 
 
@@ -49,11 +49,11 @@ def advice_in(why: str) -> Failure:
     if not commands:
         return Failure(cause=why)
     sentence, *afterwards = [line for line in lines if isinstance(line, str)] or ["run"]
-    remedy = WayOut.of(sentence.removesuffix(":"), *commands, afterwards=as_line(*afterwards))
+    remedy = Remedy.of(sentence.removesuffix(":"), *commands, afterwards=as_line(*afterwards))
     return Failure(cause="", remedies=[remedy])
 
 
-def remedy_in(check: Check) -> WayOut:
+def remedy_in(check: Check) -> Remedy:
     """Rebuild the remedy of a check, with its words for a hold."""
     remedy = stored_texts.remedy(check)
     held = remedy.with_hold(

@@ -13,7 +13,7 @@ _LEFT = "everything is restored, but: "
 
 def is_good_news(check: Check) -> bool:
     """Whether a check refuses because the member answers."""
-    return check.way_out.startswith(_GOOD_NEWS)
+    return check.remedy.startswith(_GOOD_NEWS)
 
 
 def recovered_member(error: str) -> str:

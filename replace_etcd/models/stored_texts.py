@@ -11,8 +11,8 @@ from replace_etcd.models.advice_text import printable
 from replace_etcd.models.commands import Command, Kubectl, OurCommand, ShellLine
 from replace_etcd.models.ending import Refusal
 from replace_etcd.models.plan import Check, Plan
+from replace_etcd.models.remedy import Parts, Remedy
 from replace_etcd.models.result import one_line
-from replace_etcd.models.way_out import Parts, WayOut
 
 _OF_A_CLUSTER = (
     "diagnose|plan|start|recover|take-over|approve|decline|resolve|abort|confirm-node-down"
@@ -87,12 +87,12 @@ def after_refusal(reason: str, plan: Plan | None) -> str:
     return reason.removeprefix(refusal).removeprefix(one_line(refusal)).removeprefix("; ")
 
 
-def remedy(check: Check) -> WayOut:
+def remedy(check: Check) -> Remedy:
     """Take the sentence, and the words that follow the commands, out of a check's remedy."""
     if not check.commands:
-        return WayOut.of(_with_quotations(check.way_out))
-    sentence, _, afterwards = check.way_out.partition(f": {'; '.join(check.commands)}")
-    return WayOut.of(
+        return Remedy.of(_with_quotations(check.remedy))
+    sentence, _, afterwards = check.remedy.partition(f": {'; '.join(check.commands)}")
+    return Remedy.of(
         _with_quotations(sentence),
         *map(command, check.commands),
         afterwards=_with_quotations(afterwards.removeprefix("; ")),

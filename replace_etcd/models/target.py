@@ -16,7 +16,7 @@ from pydantic import Field
 from pydantic.json_schema import SkipJsonSchema
 
 from replace_etcd.models import Message
-from replace_etcd.models.data_volume import Claim, DataVolume, PodVolume, UnknownVolume
+from replace_etcd.models.data_volume import ClaimedVolume, DataVolume, PodVolume, UnknownVolume
 from replace_etcd.models.flag import FlagPlace
 from replace_etcd.models.phase import Phase
 from replace_etcd.models.procedures import ReplacementProcedure, procedure_for
@@ -130,7 +130,7 @@ class StatefulSetPart(Message):
     @property
     def data_volume(self) -> DataVolume:
         """The volume that has the failed member's data, and what follows from its kind."""
-        return self.pod_volume or Claim(name=self.claim)
+        return self.pod_volume or ClaimedVolume(name=self.claim)
 
 
 class CredentialsPart(Message):

@@ -24,7 +24,7 @@ class FoundEtcd:
 
     stateful_set: StatefulSet | None
     why_not: str = ""
-    way_out: str = CHECK_NAMESPACE
+    remedy: str = CHECK_NAMESPACE
     several: list[StatefulSet] = field(default_factory=list)
     """The etcd StatefulSets of the namespace, if there are several and the request names none."""
     begun_exists: bool | None = None

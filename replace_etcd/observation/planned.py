@@ -9,7 +9,7 @@ from replace_etcd.kubernetes.fleet_stop import stop_reason
 from replace_etcd.kubernetes.objects import Claim, DisruptionBudget, Node, NotFound, PersistentVolume, Pod, R
 from replace_etcd.kubernetes.shapes.config_maps import spec_as_started
 from replace_etcd.kubernetes.shapes.data_directory import locate_data
-from replace_etcd.models import data_volume
+from replace_etcd.models.data_volume import ClaimedVolume
 from replace_etcd.models.target import UNSEEN, ReplacementTarget
 from replace_etcd.observation.observe import read_objects
 from replace_etcd.observation.reading import or_unread
@@ -62,7 +62,7 @@ async def with_own_volume(tools: Toolbox, other: ReplacementTarget) -> Replaceme
         "data_path": location.data_path,
         "log_path": location.log_path,
     }
-    if isinstance(volume := location.volume, data_volume.Claim):
+    if isinstance(volume := location.volume, ClaimedVolume):
         claim = await _existing(tools, CLAIM, volume.name, other.user_cluster)
         # The held pod has ended, so it no longer has a ReadWriteOncePod claim to itself.
         fields |= {"claim": volume.name, "claim_uid": claim.uid, "claim_is_exclusive": False}

@@ -35,8 +35,8 @@ from replace_etcd.kubernetes.shapes.pod_template import expand, option
 from replace_etcd.models.hashes import DataComparison, HashKv
 from replace_etcd.models.plan import Check, Member
 from replace_etcd.models.record import Record
+from replace_etcd.models.remedy import Remedy
 from replace_etcd.models.target import EtcdctlAccess
-from replace_etcd.models.way_out import WayOut
 from replace_etcd.runtime.certificates import Certificate
 
 STATUS = "the status of a member"
@@ -349,7 +349,7 @@ class Observation:
     released_volumes: list[PersistentVolume] = field(default_factory=list)
     """The PersistentVolumes whose claim was a member's, and is gone. They are looked for if no majority serves."""
     unread: tuple[Unread, ...] = ()
-    unfinished_recovery: WayOut | None = None
+    unfinished_recovery: Remedy | None = None
     """How to continue the recovery that holds this etcd."""
     unfinished_replacement: Record | None = None
     deletion: str = ""

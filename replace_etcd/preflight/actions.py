@@ -10,13 +10,13 @@ from replace_etcd.models.target import ReplacementTarget
 
 
 @dataclass(frozen=True)
-class Removal:
+class RemovalLine:
     """The line of the member's removal. The snapshot is taken right before that step."""
 
     words: str
 
 
-Line = str | Removal
+Line = str | RemovalLine
 
 
 def actions_of(changes: list[Line], target: ReplacementTarget, *, takes_snapshot: bool) -> list[str]:
@@ -24,7 +24,7 @@ def actions_of(changes: list[Line], target: ReplacementTarget, *, takes_snapshot
     snapshot = TAKE_SNAPSHOT if takes_snapshot and not target.is_removed else ""
     actions = list[str]()
     for change in changes:
-        actions += [snapshot, change.words] if isinstance(change, Removal) else [change]
+        actions += [snapshot, change.words] if isinstance(change, RemovalLine) else [change]
     return [action for action in actions if action]
 
 
@@ -82,9 +82,9 @@ def widening(target: ReplacementTarget) -> str:
     return service and f"let Service {service} name pods that are not Ready, until the end"
 
 
-def removal(target: ReplacementTarget) -> Removal:
+def removal(target: ReplacementTarget) -> RemovalLine:
     """Describe the removal of the member."""
-    return Removal(
+    return RemovalLine(
         f"remove member {target.member_id} ({target.member_name}); from here on nothing can be rolled back"
     )
 

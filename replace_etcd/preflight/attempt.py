@@ -12,8 +12,8 @@ from replace_etcd.errors import (
     Unreachable,
 )
 from replace_etcd.models.plan import Check
+from replace_etcd.models.remedy import Remedy
 from replace_etcd.models.request import ReplacementRequest
-from replace_etcd.models.way_out import WayOut
 from replace_etcd.settings import Settings
 from replace_etcd.toolbox import Toolbox
 
@@ -21,7 +21,7 @@ TRIES = 8  # about 45 s including the pauses, enough for an API server to restar
 
 
 @dataclass(frozen=True)
-class Attempt:
+class PreflightAttempt:
     """The request, and the tools with which the stages observe and the trials act."""
 
     tools: Toolbox
@@ -54,4 +54,4 @@ class Attempt:
     def refusal_for(self, name: str, error: ReplacementError) -> Check:
         """Return the refusal of a check whose observation has failed. A transient error is raised instead."""
         self.raise_if_transient(error)
-        return Check.refuse(name, f"could not be checked: {error}", WayOut.of("fix this").then_start_again())
+        return Check.refuse(name, f"could not be checked: {error}", Remedy.of("fix this").then_start_again())

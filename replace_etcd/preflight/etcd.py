@@ -5,21 +5,21 @@ from dataclasses import replace
 from replace_etcd.diagnosis.case import Case
 from replace_etcd.diagnosis.judge import diagnose
 from replace_etcd.diagnosis.membership import after_pods_left
-from replace_etcd.diagnosis.remedies import way_to_ask, way_to_create
+from replace_etcd.diagnosis.remedies import remedy_to_ask, remedy_to_create
 from replace_etcd.diagnosis.unfinished import held_back_by_replacement
 from replace_etcd.errors import CommandFailed
 from replace_etcd.etcd.command_results import denial_in
 from replace_etcd.etcd.health import ClusterHealth
 from replace_etcd.models.etcd_diagnosis import Cause, Cure, EtcdDiagnosis, MemberDiagnosis
 from replace_etcd.models.plan import Check, introduced
+from replace_etcd.models.remedy import Remedy
 from replace_etcd.models.target import EtcdctlAccess
-from replace_etcd.models.way_out import WayOut
 from replace_etcd.observation.observe import WaitLimits
 from replace_etcd.observation.value import Observation
 from replace_etcd.preflight.facts import Members, Unfinished
 from replace_etcd.preflight.members.cause import NAME as CAUSE
 from replace_etcd.preflight.members.failed_member import describe_members
-from replace_etcd.runs.situations import way_to_diagnose
+from replace_etcd.runs.situations import remedy_to_diagnose
 
 ACCESS = "access to etcd"
 AFTER_DEFRAGMENTATION = (
@@ -91,8 +91,8 @@ def refuse_needed_learner_pod(observed: Observation) -> Check | None:
     failed = diagnose(observed).failed
     pods = ", ".join(observed.learner_pods.values())
     evidence = f"etcd has a quorum only with the new voter in Pod {pods}, which the hand-over would stop"
-    way_out = WayOut.of(f"keep that Pod, and bring {' and '.join(each.pod for each in failed)} back")
-    return Check.refuse("hand-over", [evidence, *map(str, failed)], way_out.then_start_again())
+    remedy = Remedy.of(f"keep that Pod, and bring {' and '.join(each.pod for each in failed)} back")
+    return Check.refuse("hand-over", [evidence, *map(str, failed)], remedy.then_start_again())
 
 
 def refuse_for_whole_etcd(members: Members, diagnosis: EtcdDiagnosis) -> Check:
@@ -123,7 +123,7 @@ def refuse_without_majority(members: Members, diagnosis: EtcdDiagnosis) -> Check
     }:
         said = list(dict.fromkeys(not_asked.values()))
         reasons = introduced(f"{', '.join(not_asked)} could not be asked", said)
-        return Check.refuse(ACCESS, [evidence, *reasons], way_to_ask(said))
+        return Check.refuse(ACCESS, [evidence, *reasons], remedy_to_ask(said))
     evidence += f" and follow {health.followed}, which gives no status: {health.why_silent}"
     return Check.refuse(ACCESS, evidence, TOO_SLOW)
 
@@ -153,10 +153,10 @@ def refuse_unusable_list(members: Members) -> Check | None:
     observed = members.observed
     error = observed.majority.why_no_members
     if isinstance(error, CommandFailed) and denial_in(str(error)):
-        return Check.refuse("authentication", str(error), way_to_ask([str(error)]))
+        return Check.refuse("authentication", str(error), remedy_to_ask([str(error)]))
     if isinstance(error, CommandFailed) and ClusterHealth(members.statuses).leader is None:
         return Check.refuse(
-            "leader", _without_leader(observed), way_to_diagnose(observed.namespace)
+            "leader", _without_leader(observed), remedy_to_diagnose(observed.namespace)
         )  # the list needs a quorum
     if error:
         raise error
@@ -167,9 +167,9 @@ def refuse_unusable_list(members: Members) -> Check | None:
 
 def check_member_list(members: Members) -> Check:
     """Check that all voters have the same member list."""
-    way_out = "wait until all survivors report the same member list"
+    remedy = "wait until all survivors report the same member list"
     return Check.require(
-        "member list", members.observed.majority.is_agreed, describe_members(members.listed), way_out
+        "member list", members.observed.majority.is_agreed, describe_members(members.listed), remedy
     )
 
 
@@ -179,14 +179,14 @@ def refuse_missing_pods(observed: Observation, diagnosis: EtcdDiagnosis) -> Chec
     if not missing:
         return None
     evidence = [str(diagnosis.of(pod)) for pod in missing]
-    way_out = way_to_create(observed.namespace, missing[0]).then_start_again()
-    return Check.refuse("every replica has a pod", evidence, way_out)
+    remedy = remedy_to_create(observed.namespace, missing[0]).then_start_again()
+    return Check.refuse("every replica has a pod", evidence, remedy)
 
 
 def check_problem_of_cluster(
     members: Members, diagnosis: EtcdDiagnosis, unfinished: Unfinished
 ) -> list[Check]:
     """Refuse if the cluster has a problem although no member has failed, such as a NOSPACE alarm."""
-    if diagnosis.way_out and not diagnosis.failed and unfinished.record is None:
+    if diagnosis.remedy and not diagnosis.failed and unfinished.record is None:
         return [Check.refuse(CAUSE, diagnosis.summary, members.advice)]
     return []

@@ -21,16 +21,15 @@ from replace_etcd.kubernetes.objects import (
 from replace_etcd.kubernetes.pods.utility_image import utility_image_fields
 from replace_etcd.kubernetes.shapes.config_maps import ConfigMaps, spec_as_started
 from replace_etcd.kubernetes.shapes.hosted_etcd import is_of_runbook
-from replace_etcd.models import data_volume
 from replace_etcd.models.commands import Command, EtcdctlInPod
-from replace_etcd.models.data_volume import DataVolume, PodVolume
+from replace_etcd.models.data_volume import ClaimedVolume, DataVolume, PodVolume
 from replace_etcd.models.etcd_diagnosis import Cause, EtcdDiagnosis
 from replace_etcd.models.phase import PAST_THE_REMOVAL, Phase
 from replace_etcd.models.plan import Check, DrainedPod, Evidence, Member, Resume, Verdict
 from replace_etcd.models.plan import Judged as Judged  # noqa: PLC0414 - the checks take all their values from here
 from replace_etcd.models.record import Record
+from replace_etcd.models.remedy import Remedy
 from replace_etcd.models.target import OtherMember, ReplacementTarget, Survivor
-from replace_etcd.models.way_out import WayOut
 from replace_etcd.observation.files import NO_PROGRAM
 from replace_etcd.observation.value import Observation, of_objects
 from replace_etcd.settings import Settings
@@ -116,9 +115,9 @@ class Manifest:
         """Return the pod, with the options from ConfigMaps merged into its etcd container. Only for reading."""
         return spec_as_started(self.pods[pod], self.container, self.config_maps, pod)
 
-    def way_to_edit(self, sentence: str, *commands: Command) -> WayOut:
+    def remedy_to_edit(self, sentence: str, *commands: Command) -> Remedy:
         """Return a remedy that edits the pod template under `OnDelete`, with the reminder to restore the strategy."""
-        return WayOut.of(sentence, *commands, afterwards=afterwards(self.stateful_set))
+        return Remedy.of(sentence, *commands, afterwards=afterwards(self.stateful_set))
 
 
 @dataclass(frozen=True)
@@ -181,10 +180,10 @@ class Members:
         return [*self.observed.health.silent, *outsiders]
 
     @property
-    def advice(self) -> WayOut:
+    def advice(self) -> Remedy:
         """The next action, as every command gives it."""
         assert self.diagnosis.next is not None  # noqa: S101 - `assess` sets it
-        return self.diagnosis.next.way_out
+        return self.diagnosis.next.remedy
 
     @property
     def unread_certificates(self) -> list[str]:
@@ -212,7 +211,7 @@ class Members:
 
 
 @dataclass(frozen=True)
-class Failure:
+class ReplacedMember:
     """The replica to be replaced, its member, and the members that remain."""
 
     replica: str
@@ -260,14 +259,14 @@ class Resumption:
         """Whether the new member is a voter already."""
         return self.resume is not None and self.resume.step is Phase.RESTORING
 
-    def refuse_unless_removed(self, name: str, evidence: Evidence, way_out: WayOut | str) -> Check:
+    def refuse_unless_removed(self, name: str, evidence: Evidence, remedy: Remedy | str) -> Check:
         """Refuse to remove a member whose successor would not start. After the removal, a refusal helps nobody."""
-        return Check.of(name, Verdict.WARN if self.is_removed else Verdict.REFUSE, evidence, way_out)
+        return Check.of(name, Verdict.WARN if self.is_removed else Verdict.REFUSE, evidence, remedy)
 
     def could_not_check(self, name: str, error: Exception) -> Check:
         """Return the verdict of a check of the successor that has ended with an error."""
-        way_out = WayOut.of("fix this error").then_start_again()
-        return self.refuse_unless_removed(name, f"could not be checked: {error}", way_out)
+        remedy = Remedy.of("fix this error").then_start_again()
+        return self.refuse_unless_removed(name, f"could not be checked: {error}", remedy)
 
 
 @dataclass(frozen=True)
@@ -290,7 +289,7 @@ class CertificateMounts:
 
 
 @dataclass(frozen=True)
-class Volume:
+class ReplicaVolume:
     """The volume that has the failed member's data, and the paths of the data on that volume."""
 
     data_path: str = ""
@@ -308,7 +307,7 @@ class Volume:
     @property
     def kind(self) -> DataVolume:
         """The volume as a target describes it."""
-        return self.pod_volume or data_volume.Claim(name=self.claim.name)
+        return self.pod_volume or ClaimedVolume(name=self.claim.name)
 
     @property
     def ends_with_pod(self) -> bool:

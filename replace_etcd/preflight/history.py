@@ -2,7 +2,7 @@
 
 from dataclasses import dataclass
 
-from replace_etcd.diagnosis.whose_data import way_to_decide
+from replace_etcd.diagnosis.whose_data import remedy_to_decide
 from replace_etcd.errors import NoProgress, PreconditionFailed
 from replace_etcd.kubernetes.edits.stateful_set import stateful_set_name
 from replace_etcd.kubernetes.pods.kept_data import HISTORY
@@ -94,7 +94,7 @@ def _deleted(evidence: str) -> OldHistory:
 
 def _question(target: ReplacementTarget, evidence: str, compared: Compared) -> Failure:
     """The next start keeps this run's procedure, because the default may drain a node."""
-    way_out = way_to_decide(
+    remedy = remedy_to_decide(
         target.user_cluster,
         stateful_set_name(target),
         [target.replica],
@@ -103,4 +103,4 @@ def _question(target: ReplacementTarget, evidence: str, compared: Compared) -> F
         start_options=procedure_of(target).start_options(target),
     )
     sides = f". {compared.own}, and {compared.majority}" if compared.own else ""
-    return Failure(cause=f"{evidence}{sides}", remedies=[way_out])
+    return Failure(cause=f"{evidence}{sides}", remedies=[remedy])

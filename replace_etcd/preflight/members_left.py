@@ -14,8 +14,8 @@ from replace_etcd.kubernetes.shapes.data_directory import data_ends_with_pod
 from replace_etcd.kubernetes.shapes.known_shapes import REMOVAL_MARKER, usual_start
 from replace_etcd.models.commands import Command
 from replace_etcd.models.plan import Check, Member
-from replace_etcd.models.way_out import WayOut
-from replace_etcd.preflight.facts import Failure, Manifest, Members
+from replace_etcd.models.remedy import Remedy
+from replace_etcd.preflight.facts import Manifest, Members, ReplacedMember
 from replace_etcd.preflight.members.membership import initial_cluster_then, listed_by_template
 
 NAME = "members that have left"
@@ -26,29 +26,29 @@ BY_HAND = (
 PROMOTION_TRIES = 150
 
 
-def first_to_return(manifest: Manifest, listed: list[Member], left: list[str]) -> Failure:
+def first_to_return(manifest: Manifest, listed: list[Member], left: list[str]) -> ReplacedMember:
     """Return the pod that comes back first: a pod whose learner is listed already, or else the first that has left."""
     begun = [pod for pod in left if _is_listed(pod, listed)]
     replica = (begun or left)[0]
-    return Failure(replica, listed_by_template(manifest, listed, replica))
+    return ReplacedMember(replica, listed_by_template(manifest, listed, replica))
 
 
 def refuse_members_left(
-    manifest: Manifest, members: Members, first: Failure, left: list[str], *, has_known_scripts: bool
+    manifest: Manifest, members: Members, first: ReplacedMember, left: list[str], *, has_known_scripts: bool
 ) -> Check:
     """Refuse because, without the pods `left`, the voters are no majority of the pods."""
-    way_out: WayOut | str = BY_HAND
+    remedy: Remedy | str = BY_HAND
     if recovery_adds_members(manifest.stateful_set, manifest.etcd_container):
-        way_out = members.advice
+        remedy = members.advice
     elif has_known_scripts and first.member.peer_urls:
-        way_out = way_to_add_as_learner(manifest, members, first)
+        remedy = remedy_to_add_as_learner(manifest, members, first)
     evidence = (
         f"etcd has a quorum in {', '.join(members.statuses)}, but no voting member in {', '.join(left)}"
     )
-    return Check.refuse(NAME, evidence, way_out)
+    return Check.refuse(NAME, evidence, remedy)
 
 
-def way_to_add_as_learner(manifest: Manifest, members: Members, first: Failure) -> WayOut:
+def remedy_to_add_as_learner(manifest: Manifest, members: Members, first: ReplacedMember) -> Remedy:
     """Return the remedy for one pod. `member add` comes first: it fails if the pod has become a member meanwhile."""
     found = manifest.stateful_set
     add = ["member", "add", first.member.name, "--learner", f"--peer-urls={','.join(first.member.peer_urls)}"]
@@ -66,14 +66,14 @@ def way_to_add_as_learner(manifest: Manifest, members: Members, first: Failure) 
     old_data = "is deleted with its emptyDir" if is_lost else "stays on its volume"
     sentence = f"{WHICH_DATA}. Then let {first.replica} join as a learner; its old data {old_data}"
     afterwards = ", ".join(filter(None, ["start again for the next pod", kubectl_commands.afterwards(found)]))
-    return WayOut.of(sentence, *commands, afterwards=afterwards)
+    return Remedy.of(sentence, *commands, afterwards=afterwards)
 
 
 def _is_listed(pod: str, listed: list[Member]) -> bool:
     return any(belongs_to(member, pod) for member in listed)
 
 
-def _start_script(manifest: Manifest, members: Members, first: Failure) -> str:
+def _start_script(manifest: Manifest, members: Members, first: ReplacedMember) -> str:
     """Return a script that starts the one pod on an empty directory, once, and any other pod as before."""
     index = max(status.raft_index for status in members.statuses.values())
     initial_cluster = initial_cluster_then(members.listed, first)

@@ -11,19 +11,27 @@ from replace_etcd.kubernetes.pods.places import has_foreign_cordon
 from replace_etcd.kubernetes.pods.trial_pod import is_trial
 from replace_etcd.kubernetes.pods.utility_pod import RUN_LABEL
 from replace_etcd.kubernetes.shapes.data_directory import locate_data, must_be_of_one_replica
-from replace_etcd.models import data_volume
+from replace_etcd.models.data_volume import ClaimedVolume
 from replace_etcd.models.plan import Check
+from replace_etcd.models.remedy import Remedy
 from replace_etcd.models.target import UNSEEN
-from replace_etcd.models.way_out import WayOut
 from replace_etcd.observation.surroundings import Surroundings
-from replace_etcd.preflight.facts import Failure, Judged, Manifest, Members, ReplicaNode, Resumption, Volume
+from replace_etcd.preflight.facts import (
+    Judged,
+    Manifest,
+    Members,
+    ReplacedMember,
+    ReplicaNode,
+    ReplicaVolume,
+    Resumption,
+)
 from replace_etcd.preflight.procedure import PlannedProcedure
-from replace_etcd.preflight.storage.claims import way_to_new_claim
+from replace_etcd.preflight.storage.claims import remedy_with_new_claim
 from replace_etcd.preflight.storage.new_volume import OR_MOVE, or_move
 from replace_etcd.settings import Settings
 
 
-def find_volume(manifest: Manifest, replica: str, claims: dict[str, Claim]) -> Judged[Volume | None]:
+def find_volume(manifest: Manifest, replica: str, claims: dict[str, Claim]) -> Judged[ReplicaVolume | None]:
     """Find the volume that holds etcd's data and write-ahead log; None if a member cannot be replaced on it.
 
     If the data's claim is gone, `refuse_missing_claim` has the verdict.
@@ -32,14 +40,14 @@ def find_volume(manifest: Manifest, replica: str, claims: dict[str, Claim]) -> J
         location = locate_data(manifest.as_started(replica), manifest.container)
         must_be_of_one_replica(manifest.stateful_set, location)
     except NotFound as error:
-        way_out = (
+        remedy = (
             "replace this member by hand: the data directory and the write-ahead log must be on one"
             " volume, which is a claim from a volumeClaimTemplate, a hostPath or an emptyDir"
         )
-        return Judged(None, [Check.refuse("volume", str(error), way_out)])
-    volume = Volume(location.data_path, location.log_path)
+        return Judged(None, [Check.refuse("volume", str(error), remedy)])
+    volume = ReplicaVolume(location.data_path, location.log_path)
     evidence = f"{location.volume}, data directory {location.data_path!r}"
-    if not isinstance(location.volume, data_volume.Claim):
+    if not isinstance(location.volume, ClaimedVolume):
         return Judged(replace(volume, pod_volume=location.volume), [Check.ok("volume", evidence)])
     if claim := claims.get(location.volume.name):
         return Judged(replace(volume, claim=claim), [Check.ok("volume", f"claim {evidence}")])
@@ -47,12 +55,17 @@ def find_volume(manifest: Manifest, replica: str, claims: dict[str, Claim]) -> J
 
 
 def refuse_missing_claim(
-    manifest: Manifest, members: Members, failure: Failure, resumption: Resumption, *, is_refused: bool
+    manifest: Manifest,
+    members: Members,
+    replaced: ReplacedMember,
+    resumption: Resumption,
+    *,
+    is_refused: bool,
 ) -> Check:
     """Refuse because the claim that the failed pod mounts for its data does not exist."""
-    missing = locate_data(manifest.as_started(failure.replica), manifest.container).volume
-    way_out = way_to_new_claim(members, failure, resumption, Claim(), is_refused=is_refused)
-    return Check.refuse("volume", f"there is no claim {missing}", way_out)
+    missing = locate_data(manifest.as_started(replaced.replica), manifest.container).volume
+    remedy = remedy_with_new_claim(members, replaced, resumption, Claim(), is_refused=is_refused)
+    return Check.refuse("volume", f"there is no claim {missing}", remedy)
 
 
 def check_alone_on_claim(
@@ -64,8 +77,8 @@ def check_alone_on_claim(
     others = [pod.name for pod in users if pod.name not in own]
     evidence = f"{', '.join(others)} mount {claim}" if others else f"only {replica} mounts {claim}"
     commands = [delete_pod(manifest.namespace, pod) for pod in others if pod not in manifest.pods]
-    way_out = WayOut.of("delete those pods first", *commands)
-    return Check.require("no other pod on the volume", not others, evidence, way_out)
+    remedy = Remedy.of("delete those pods first", *commands)
+    return Check.require("no other pod on the volume", not others, evidence, remedy)
 
 
 def find_node(
@@ -120,8 +133,8 @@ def check_cordon(node: Node, *, may_be_ours: bool) -> Judged[ReplicaNode]:
     is_cordoned = has_foreign_cordon(node)
     if is_cordoned and not may_be_ours:
         sentence = "uncordon the node so that the new member can start there"
-        way_out = WayOut.of(sentence, kubectl("", "uncordon", name)).then_start_again()
-        return Judged(ReplicaNode(node), [Check.refuse("no cordon", f"{name} is cordoned", or_move(way_out))])
+        remedy = Remedy.of(sentence, kubectl("", "uncordon", name)).then_start_again()
+        return Judged(ReplicaNode(node), [Check.refuse("no cordon", f"{name} is cordoned", or_move(remedy))])
     checks = [Check.ok("no cordon", f"{name} is not cordoned")]
     if is_cordoned:
         evidence = (
@@ -137,7 +150,7 @@ def utility_name(settings: Settings, replica: str) -> str:
 
 
 def check_utility_pod(
-    namespace: str, name: str, pods: list[Pod], volume: Volume, resumption: Resumption
+    namespace: str, name: str, pods: list[Pod], volume: ReplicaVolume, resumption: Resumption
 ) -> Judged[str | None]:
     """Refuse if a pod has the utility Pod's name, unless an unfinished replacement has left it; then return its UID."""
     pod = next((pod for pod in pods if pod.name == name), None)
@@ -149,5 +162,5 @@ def check_utility_pod(
     if resumption.is_half_done and (is_of_a_run or mounts_claim):
         evidence = f"pod {name} was left by an earlier attempt; it will be deleted and recreated"
         return Judged(pod.uid, [Check.warn("utility Pod", evidence)])
-    way_out = WayOut.of(f"delete pod {name} first", delete_pod(namespace, name))
-    return Judged(None, [Check.refuse("utility Pod", f"pod {name} already exists", way_out)])
+    remedy = Remedy.of(f"delete pod {name} first", delete_pod(namespace, name))
+    return Judged(None, [Check.refuse("utility Pod", f"pod {name} already exists", remedy)])

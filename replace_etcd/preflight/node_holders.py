@@ -5,7 +5,7 @@ from replace_etcd.kubernetes.edits.out_of_service import KEY, TAINT_PREFIX, tain
 from replace_etcd.kubernetes.kubectl_commands import kubectl
 from replace_etcd.kubernetes.objects import Node
 from replace_etcd.models.plan import Check
-from replace_etcd.models.way_out import WayOut
+from replace_etcd.models.remedy import Remedy
 from replace_etcd.preflight.facts import Resumption
 from replace_etcd.record.node_holders import Holder, HolderState
 
@@ -50,13 +50,13 @@ def _evidence(node: Node, holder: Holder) -> str:
     return f"the replacement of {name} has {how} {node.name}: {holder.why}"
 
 
-def _remedy(node: Node, holder: Holder) -> WayOut | str:
+def _remedy(node: Node, holder: Holder) -> Remedy | str:
     if holder.state is HolderState.UNKNOWN:
-        return way_to_release(node, holder.user_cluster)
+        return remedy_to_release(node, holder.user_cluster)
     return REMEDIES[holder.state].format(user_cluster=holder.user_cluster)
 
 
-def way_to_release(node: Node, user_cluster: str) -> WayOut:
+def remedy_to_release(node: Node, user_cluster: str) -> Remedy:
     """Return the remedy that takes a holder's lock, cordon and taint off the node."""
     name = node.name
     keys = [prefix + user_cluster for prefix in (cordon.HOLDER_PREFIX, TAINT_PREFIX, cordon.RUN_PREFIX)]
@@ -67,4 +67,4 @@ def way_to_release(node: Node, user_cluster: str) -> WayOut:
         commands.append(kubectl("", "uncordon", name))
     removals = [f"{key}-" for key in keys if key in node.annotations]
     sentence = f"only if no replacement of {user_cluster} is running or unfinished, release the node"
-    return WayOut.of(sentence, *commands, kubectl("", "annotate", "node", name, *removals))
+    return Remedy.of(sentence, *commands, kubectl("", "annotate", "node", name, *removals))

@@ -18,8 +18,8 @@ from replace_etcd.models.commands import ours
 from replace_etcd.models.flag import FlagPlace
 from replace_etcd.models.in_words import counted
 from replace_etcd.models.plan import Check
+from replace_etcd.models.remedy import Remedy
 from replace_etcd.models.variants import Joining
-from replace_etcd.models.way_out import WayOut
 from replace_etcd.observation.lookup import FoundEtcd
 from replace_etcd.preflight.facts import Judged, Manifest, Unfinished
 from replace_etcd.preflight.user_cluster import parse_version
@@ -46,26 +46,26 @@ def check_fleet_stop(stopped: str | None, unfinished: Unfinished, place: str) ->
     if unfinished.is_past_the_removal:
         return Check.warn(name, f"{stopped}; this replacement continues: its member is already removed")
     namespace, _, config_map = place.partition("/")
-    way_out = way_to_delete_config_map("ask who created it; this lifts the stop", namespace, config_map)
-    return Check.refuse(name, stopped, way_out)
+    remedy = remedy_to_delete_config_map("ask who created it; this lifts the stop", namespace, config_map)
+    return Check.refuse(name, stopped, remedy)
 
 
 def refuse_stateful_set(found: FoundEtcd, unfinished: Unfinished, namespace: str, record_name: str) -> Check:
     """Say why no StatefulSet was found. Another one may have an unfinished replacement: a namespace has one record."""
     name = "StatefulSet"
     if found.begun_exists is None or unfinished.record is None or unfinished.target is None:
-        return Check.refuse(name, found.why_not, found.way_out)
+        return Check.refuse(name, found.why_not, found.remedy)
     begun = unfinished.target.stateful_set
     evidence = f"the unfinished replacement in {namespace} is of {begun}"
     if found.begun_exists:
         start = ours("start", user_cluster=namespace, stateful_set=begun)
-        return Check.refuse(name, evidence, WayOut.of("finish that replacement first", start))
+        return Check.refuse(name, evidence, Remedy.of("finish that replacement first", start))
     node = unfinished.record.node
     sentence = (
         f"if the StatefulSet is gone for good, check that {node} is not left cordoned, and delete the record"
     )
     return Check.refuse(
-        name, f"{evidence}, which is gone", way_to_delete_config_map(sentence, namespace, record_name)
+        name, f"{evidence}, which is gone", remedy_to_delete_config_map(sentence, namespace, record_name)
     )
 
 
@@ -76,9 +76,9 @@ def report_size(manifest: Manifest) -> Check:
     )
 
 
-def way_to_delete_config_map(sentence: str, namespace: str, name: str) -> WayOut:
+def remedy_to_delete_config_map(sentence: str, namespace: str, name: str) -> Remedy:
     """Return a remedy that deletes a ConfigMap."""
-    return WayOut.of(sentence, kubectl_commands.kubectl(namespace, "delete", "configmap", name))
+    return Remedy.of(sentence, kubectl_commands.kubectl(namespace, "delete", "configmap", name))
 
 
 def check_flag(manifest: Manifest, joining: Joining, copy: str) -> Judged[FlagPlace]:
@@ -92,14 +92,14 @@ def check_flag(manifest: Manifest, joining: Joining, copy: str) -> Judged[FlagPl
 
 def refuse_flag(manifest: Manifest, error: NotFound) -> Check:
     """Refuse because the etcd container or its `--initial-cluster-state` was not found."""
-    return Check.refuse(FLAG, str(error), way_to_set_flag(manifest, error))
+    return Check.refuse(FLAG, str(error), remedy_to_set_flag(manifest, error))
 
 
-def way_to_set_flag(manifest: Manifest, error: NotFound) -> WayOut:
+def remedy_to_set_flag(manifest: Manifest, error: NotFound) -> Remedy:
     """Return the remedy if `--initial-cluster-state` cannot be edited. A variable in `env` overrides a ConfigMap."""
     found = manifest.stateful_set
     if not manifest.container:
-        return WayOut.of("set REPLACE_ETCD_CONTAINER to the etcd container")
+        return Remedy.of("set REPLACE_ETCD_CONTAINER to the etcd container")
     if isinstance(error, WrongConfigMap):
         sentence = "write `new` there, which no running member reads"
         commands = kubectl_commands.edit_config_map(found, error.config_map)
@@ -115,7 +115,7 @@ def way_to_set_flag(manifest: Manifest, error: NotFound) -> WayOut:
     else:
         sentence = "set --initial-cluster-state=new exactly once in the args, and use no --config-file"
         commands = kubectl_commands.edit_by_hand(found)
-    return manifest.way_to_edit(sentence, *commands)
+    return manifest.remedy_to_edit(sentence, *commands)
 
 
 def _place_of_flag(flag: FlagPlace, container: str) -> str:
@@ -132,5 +132,5 @@ def check_copy_of_config_map(found: ConfigMap | None, flag: FlagPlace, namespace
     if found is None or copied_from(found) == flag.original:
         return []
     evidence = f"there is a ConfigMap {flag.existing} that is not a copy of {flag.original}"
-    way_out = way_to_delete_config_map("if nothing uses it, delete it", namespace, flag.existing)
-    return [Check.refuse("copy of the ConfigMap", evidence, way_out)]
+    remedy = remedy_to_delete_config_map("if nothing uses it, delete it", namespace, flag.existing)
+    return [Check.refuse("copy of the ConfigMap", evidence, remedy)]

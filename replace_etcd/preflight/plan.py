@@ -11,7 +11,7 @@ from replace_etcd.models.plan import Check, Plan, any_refusal
 from replace_etcd.models.target import ReplacementTarget
 from replace_etcd.observation.healers import read_healers
 from replace_etcd.preflight.actions import actions_of
-from replace_etcd.preflight.attempt import Attempt
+from replace_etcd.preflight.attempt import PreflightAttempt
 from replace_etcd.preflight.facts import Placement
 from replace_etcd.preflight.members.cause import diagnosis_for_move
 from replace_etcd.preflight.members.isolated_start import diagnosis_after_trial
@@ -28,7 +28,7 @@ from replace_etcd.preflight.stages.template import examine_template
 from replace_etcd.preflight.trials.isolated_start import try_isolated_starts
 
 
-async def plan_replacement(attempt: Attempt) -> Plan:
+async def plan_replacement(attempt: PreflightAttempt) -> Plan:
     """Run every check that has something to examine. The plan has a target only if no check refuses."""
     objects = await examine_objects(attempt)
     if objects.is_fatal:  # a missing permission may be the cause
@@ -40,7 +40,7 @@ async def plan_replacement(attempt: Attempt) -> Plan:
     return (await _plan_for(attempt, objects)).model_copy(update={"healers": healers})
 
 
-async def _plan_for(attempt: Attempt, objects: ExaminedObjects) -> Plan:
+async def _plan_for(attempt: PreflightAttempt, objects: ExaminedObjects) -> Plan:
     async with AsyncExitStack() as until_the_end:
         identified = await examine_members(attempt, objects, until_the_end)
         checks = objects.checks + identified.checks
@@ -80,7 +80,7 @@ async def _plan_for(attempt: Attempt, objects: ExaminedObjects) -> Plan:
 
 
 async def _refused(
-    attempt: Attempt,
+    attempt: PreflightAttempt,
     objects: ExaminedObjects,
     etcd: ConfirmedEtcd | Unidentified,
     checks: list[Check],
@@ -125,7 +125,7 @@ def _plan(etcd: ConfirmedEtcd | Unidentified, checks: list[Check], placement: Pl
     return plan.model_copy(update={"checks": in_order, "silent_seconds": time.monotonic() - silence.since})
 
 
-def _actions(attempt: Attempt, objects: ExaminedObjects, target: ReplacementTarget) -> list[str]:
+def _actions(attempt: PreflightAttempt, objects: ExaminedObjects, target: ReplacementTarget) -> list[str]:
     record = objects.unfinished.record
     has_backup = record is not None and record.backup is not None and record.backup.manifest is not None
     changes = objects.procedure.actions(attempt.request, target, has_backup=has_backup)

@@ -24,15 +24,15 @@ from replace_etcd.preflight.actions import Line
 from replace_etcd.preflight.facts import (
     Budget,
     Entrypoint,
-    Failure,
     Judged,
     Manifest,
     Members,
     Product,
+    ReplacedMember,
     ReplicaNode,
+    ReplicaVolume,
     Resumption,
     Unfinished,
-    Volume,
 )
 from replace_etcd.settings import Settings
 
@@ -166,7 +166,7 @@ class PlannedProcedure(ABC):
 
     @abstractmethod
     def departure(
-        self, volume: Volume, node: ReplicaNode, resumption: Resumption, *, serves: bool
+        self, volume: ReplicaVolume, node: ReplicaNode, resumption: Resumption, *, serves: bool
     ) -> Departure:
         """Return how the replica's pod leaves its node. In a resumed run, the new member `serves` already."""
 
@@ -194,7 +194,7 @@ class PlannedProcedure(ABC):
         self,
         manifest: Manifest,
         members: Members,
-        failure: Failure,
+        replaced: ReplacedMember,
         resumption: Resumption,
         *,
         volume: PodVolume,
@@ -233,7 +233,9 @@ class PlannedProcedure(ABC):
         """Return what `plan` will require if the data is on no claim, for the commands that read no pod."""
 
     @abstractmethod
-    def target_fields(self, manifest: Manifest, failure: Failure, node: ReplicaNode) -> dict[str, Any]:
+    def target_fields(
+        self, manifest: Manifest, replaced: ReplacedMember, node: ReplicaNode
+    ) -> dict[str, Any]:
         """Return the fields of the target that only this procedure has."""
 
     @abstractmethod

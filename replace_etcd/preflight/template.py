@@ -13,14 +13,14 @@ from replace_etcd.kubernetes.pods.new_pod import new_pod
 from replace_etcd.kubernetes.shapes.data_directory import locate_data
 from replace_etcd.kubernetes.shapes.hosted_etcd import read_etcd
 from replace_etcd.kubernetes.shapes.known_shapes import expects_entrypoint, is_on
-from replace_etcd.models.data_volume import Claim, EmptyDir
+from replace_etcd.models.data_volume import ClaimedVolume, EmptyDir
 from replace_etcd.models.discovery import HostedEtcd
 from replace_etcd.models.failure import as_line
 from replace_etcd.models.plan import Check, Verdict, any_refusal
 from replace_etcd.models.request import Procedure, ReplacementRequest
 from replace_etcd.observation.namespace import read_options
-from replace_etcd.preflight.attempt import Attempt
-from replace_etcd.preflight.facts import Failure, Manifest, Resumption, Unfinished, Volume
+from replace_etcd.preflight.attempt import PreflightAttempt
+from replace_etcd.preflight.facts import Manifest, ReplacedMember, ReplicaVolume, Resumption, Unfinished
 from replace_etcd.preflight.members.joining import check_joining
 from replace_etcd.preflight.pods.new_pod import check_creation, check_old_pod, check_scheduler
 from replace_etcd.preflight.procedure import PlannedProcedure
@@ -77,7 +77,9 @@ async def examine_as_written(
 ) -> ExaminedObjects:
     """Check the manifest for a request with the default options. The error of a failed read is raised."""
     request = ReplacementRequest(user_cluster=manifest.namespace, procedure=Procedure.AUTO)
-    objects = await examine_manifest(Attempt(tools, request), manifest, Unfinished(), with_pods=with_pods)
+    objects = await examine_manifest(
+        PreflightAttempt(tools, request), manifest, Unfinished(), with_pods=with_pods
+    )
     if objects.error:
         raise objects.error
     return objects
@@ -90,45 +92,47 @@ def _with_template(objects: ExaminedObjects) -> tuple[ExaminedObjects, list[str]
     replica = objects.manifest.stateful_set.first_pod
     manifest = objects.manifest.with_pods({replica: new_pod(objects.manifest.stateful_set, replica)})
     volume = _volume_of(manifest, replica)
-    checks = _check_template(manifest, objects.procedure, Failure(replica), volume)
+    checks = _check_template(manifest, objects.procedure, ReplacedMember(replica), volume)
     refusals = [check for check in checks if check.verdict is Verdict.REFUSE]
     return replace(objects, checks=objects.checks + refusals), _conditions(
         manifest, objects.procedure, volume
     )
 
 
-def _volume_of(manifest: Manifest, replica: str) -> Volume:
+def _volume_of(manifest: Manifest, replica: str) -> ReplicaVolume:
     with suppress(NotFound):  # `read_etcd` gives that as its reason to refuse
         data = locate_data(manifest.as_started(replica), manifest.container)
-        return Volume(
-            data.data_path, data.log_path, pod_volume=None if isinstance(data.volume, Claim) else data.volume
+        return ReplicaVolume(
+            data.data_path,
+            data.log_path,
+            pod_volume=None if isinstance(data.volume, ClaimedVolume) else data.volume,
         )
-    return Volume()
+    return ReplicaVolume()
 
 
 def _check_template(
-    manifest: Manifest, procedure: PlannedProcedure, failure: Failure, volume: Volume
+    manifest: Manifest, procedure: PlannedProcedure, replaced: ReplacedMember, volume: ReplicaVolume
 ) -> list[Check]:
     start = Resumption()
     checks = []
     if volume.pod_volume:
         checks += procedure.check_template_without_claim(volume.pod_volume)
-        checks += pod_volume.check_template(manifest, procedure, failure.replica, volume)
+        checks += pod_volume.check_template(manifest, procedure, replaced.replica, volume)
     if isinstance(volume.pod_volume, EmptyDir):
         checks += pod_volume.check_flag_of_empty_dir(
             volume.pod_volume, procedure.original_flag(manifest, Unfinished(), [])
         )
     return [
         *checks,
-        check_joining(manifest, procedure, failure, start, listed=[], statuses={}),
+        check_joining(manifest, procedure, replaced, start, listed=[], statuses={}),
         check_probes(manifest, procedure, {}),
-        check_old_pod(manifest, failure, start, None, None),
-        check_creation(manifest, failure.replica, start, []),
-        *check_scheduler(manifest, procedure, manifest.pods[failure.replica], start),
+        check_old_pod(manifest, replaced, start, None, None),
+        check_creation(manifest, replaced.replica, start, []),
+        *check_scheduler(manifest, procedure, manifest.pods[replaced.replica], start),
     ]
 
 
-def _conditions(manifest: Manifest, procedure: PlannedProcedure, volume: Volume) -> list[str]:
+def _conditions(manifest: Manifest, procedure: PlannedProcedure, volume: ReplicaVolume) -> list[str]:
     container = manifest.etcd_container
     conditions = procedure.conditions_of_budget()
     if expects_entrypoint(manifest.stateful_set, container) and is_on(container, "start-from-snapshot"):

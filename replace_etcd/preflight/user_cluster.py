@@ -13,7 +13,7 @@ from replace_etcd.kubernetes.shapes.hosted_etcd import read_etcd
 from replace_etcd.kubernetes.shapes.known_shapes import KUBECEPTION
 from replace_etcd.models.phase import Phase
 from replace_etcd.models.plan import Check, Verdict
-from replace_etcd.models.way_out import WayOut
+from replace_etcd.models.remedy import Remedy
 from replace_etcd.observation.value import Unread
 from replace_etcd.preflight.credentials.rights import GRANT
 from replace_etcd.preflight.facts import Manifest, Unfinished
@@ -38,23 +38,23 @@ def check_user_cluster(owner: UserCluster | Unread | None) -> list[Check]:
     release = owner.version
     if (parse_version(release) or NEWEST_RELEASE) > NEWEST_RELEASE:
         evidence = f"the user cluster has release {release}, and kubeception ended with 1.31"
-        way_out = (
+        remedy = (
             "this procedure is for kubeception clusters only: follow the vendor's page for Controlplane V2"
         )
-        checks.append(Check.refuse("release of GKE on-prem", evidence, way_out))
+        checks.append(Check.refuse("release of GKE on-prem", evidence, remedy))
     is_v2 = owner.has_control_plane_v2
     evidence = "Controlplane V2 is enabled" if is_v2 else "kubeception, Controlplane V2 is not enabled"
-    way_out = "this procedure is for kubeception clusters only"
-    return [*checks, Check.require("user cluster", not is_v2, evidence, way_out), _check_no_upgrade(owner)]
+    remedy = "this procedure is for kubeception clusters only"
+    return [*checks, Check.require("user cluster", not is_v2, evidence, remedy), _check_no_upgrade(owner)]
 
 
 def _check_no_upgrade(owner: UserCluster) -> Check:
     """Refuse during an upgrade, when the user cluster's controllers would overwrite every edit of the StatefulSet."""
     if signs := work_under_way(owner):
-        return Check.refuse("no upgrade", signs, WayOut.of("wait until it has ended").then_start_again())
+        return Check.refuse("no upgrade", signs, Remedy.of("wait until it has ended").then_start_again())
     if doubts := unclear_conditions(owner):
-        way_out = "check that no upgrade or update of the user cluster is under way"
-        return Check.warn("no upgrade", doubts, way_out)
+        remedy = "check that no upgrade or update of the user cluster is under way"
+        return Check.warn("no upgrade", doubts, remedy)
     return Check.ok("no upgrade", "neither an upgrade nor a change of the user cluster is under way")
 
 

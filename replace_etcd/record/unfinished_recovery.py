@@ -13,7 +13,7 @@ from replace_etcd.models.phase import IRREVERSIBLE
 from replace_etcd.models.phase_tables import ADDITION, RESTORE, WITHOUT_RESTORE
 from replace_etcd.models.record import Record
 from replace_etcd.models.recovery import RECORD_SUFFIX, Action
-from replace_etcd.models.way_out import WayOut
+from replace_etcd.models.remedy import Remedy
 from replace_etcd.record.node_holders import read_record
 from replace_etcd.toolbox import Toolbox
 
@@ -30,7 +30,7 @@ class UnfinishedRecovery:
     """A recovery that has stopped members or clients, and has not started all of them again."""
 
     evidence: str
-    way_out: WayOut
+    remedy: Remedy
 
 
 async def unfinished_recovery(tools: Toolbox, stateful_set: StatefulSet) -> UnfinishedRecovery | None:
@@ -43,7 +43,7 @@ async def unfinished_recovery(tools: Toolbox, stateful_set: StatefulSet) -> Unfi
     except UnknownRecord as error:
         return UnfinishedRecovery(
             f"a recovery may hold {namespace}/{name}: {error}",
-            WayOut.of(f"do not scale {name} yourself; continue with the release that has begun the recovery"),
+            Remedy.of(f"do not scale {name} yourself; continue with the release that has begun the recovery"),
         )
     except (Forbidden, KeyError, ValueError):  # the annotation still shows the recovery
         record = None
@@ -65,7 +65,7 @@ async def unfinished_recovery(tools: Toolbox, stateful_set: StatefulSet) -> Unfi
     return UnfinishedRecovery(evidence, how_to_continue(namespace, name, None))
 
 
-def how_to_continue(namespace: str, name: str, record: Record | None) -> WayOut:
+def how_to_continue(namespace: str, name: str, record: Record | None) -> Remedy:
     """Return the command that finishes the switch; before the switch, it rolls back and plans again."""
     is_undo = record is not None and record.action is Action.UNDO
     command = ours("recover", user_cluster=namespace, stateful_set=name, undo=is_undo)
@@ -73,4 +73,4 @@ def how_to_continue(namespace: str, name: str, record: Record | None) -> WayOut:
     start = "start the recovery again" if has_ended else "if that run has ended, start the recovery again"
     does = "finish it" if record is None or record.furthest in IRREVERSIBLE else "roll back and plan again"
     sentence = f"do not scale {name} yourself; {start} to {does}"
-    return WayOut.of(sentence, command)
+    return Remedy.of(sentence, command)

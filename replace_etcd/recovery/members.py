@@ -13,8 +13,7 @@ from replace_etcd.kubernetes.quantity import quantity
 from replace_etcd.kubernetes.shapes.config_maps import spec_as_started
 from replace_etcd.kubernetes.shapes.data_directory import locate_data, must_be_of_one_replica
 from replace_etcd.kubernetes.shapes.pod_template import expand, option
-from replace_etcd.models import data_volume
-from replace_etcd.models.data_volume import EmptyDir
+from replace_etcd.models.data_volume import ClaimedVolume, EmptyDir
 from replace_etcd.models.plan import Member
 from replace_etcd.models.recovery import LostNode, RecoveryMember
 from replace_etcd.observation.replica import STORAGE, VOLUMES, visible_nodes
@@ -103,7 +102,7 @@ async def _place(
         lost = LostNode(name=member.node)
     if isinstance(member.volume, EmptyDir):
         member = _in_its_pod(observed, member, member.volume)
-    if not isinstance(member.volume, data_volume.Claim):
+    if not isinstance(member.volume, ClaimedVolume):
         return await on_lost_node(cluster, member, lost) if lost else member
     replica = observed.member(member.pod)
     if unread := [fact.why for fact in replica.unread if fact.what == STORAGE]:
@@ -185,7 +184,7 @@ async def must_have_new_volumes(
         places = [node for node in ready if not obstacles(pod, node, None, set())]
         if not places:
             raise NotFound(f"{member.pod} needs a new volume, but no Ready node can take its pod")
-        if not isinstance(member.volume, data_volume.Claim):
+        if not isinstance(member.volume, ClaimedVolume):
             continue
         if len(pod.claim_names) > 1:
             raise NotFound(f"{member.pod} needs a new volume, but has other claims, too")

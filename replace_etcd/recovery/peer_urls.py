@@ -16,7 +16,7 @@ from replace_etcd.kubernetes.edits.stateful_set import has_other_revision
 from replace_etcd.kubernetes.objects import StatefulSet
 from replace_etcd.models.plan import Check
 from replace_etcd.models.recovery import PeerUrlChange, RecoveryTarget, Renaming
-from replace_etcd.models.way_out import WayOut
+from replace_etcd.models.remedy import Remedy
 from replace_etcd.observation.value import Observation
 
 Listed = Mapping[str, tuple[str, str]]
@@ -24,7 +24,7 @@ Listed = Mapping[str, tuple[str, str]]
 
 
 @dataclass(frozen=True)
-class Names:
+class DnsNames:
     """The DNS names of a StatefulSet's pods: `POD.SERVICE.NAMESPACE.svc.DOMAIN`, or a beginning of that."""
 
     service: str
@@ -65,7 +65,7 @@ def _listener(url: str) -> tuple[str, str]:
     return parts.scheme, parts.netloc.rpartition(":")[2]
 
 
-def changes_of(advertised: Mapping[str, str], listed: Listed, names: Names) -> list[PeerUrlChange]:
+def changes_of(advertised: Mapping[str, str], listed: Listed, names: DnsNames) -> list[PeerUrlChange]:
     """Return the stale peer URLs. If a launcher hides the flags, only the name of another pod shows that."""
     changes = []
     for pod, (member_id, old) in listed.items():
@@ -77,7 +77,7 @@ def changes_of(advertised: Mapping[str, str], listed: Listed, names: Names) -> l
 
 def update_with_quorum(observed: Observation, advertised: Mapping[str, str]) -> Renaming | None:
     """Return the changes that `member update` can make: the leader and a quorum of the listed hosts are these pods."""
-    names, following = Names.of(observed.stateful_set), observed.following
+    names, following = DnsNames.of(observed.stateful_set), observed.following
     members = {each.id: each for each in observed.majority.members or []}
     if not (following and members and advertised) or observed.is_led_from_outside:
         return None
@@ -110,7 +110,8 @@ def update_promotes(version: str) -> bool:
 def has_stale_followers(observed: Observation, advertised: Mapping[str, str]) -> bool:
     """Whether members are listed at URLs that their pods do not have, as on copied volumes."""
     return bool(
-        advertised and changes_of(advertised, _listed_by_followers(observed), Names.of(observed.stateful_set))
+        advertised
+        and changes_of(advertised, _listed_by_followers(observed), DnsNames.of(observed.stateful_set))
     )
 
 
@@ -130,7 +131,7 @@ def _runs_at_new_url(change: PeerUrlChange, observed: Observation) -> bool:
     return not is_local and not has_other_revision(observed.pods[change.pod], observed.stateful_set)
 
 
-def _has_left_old_url(change: PeerUrlChange, observed: Observation, names: Names) -> bool:
+def _has_left_old_url(change: PeerUrlChange, observed: Observation, names: DnsNames) -> bool:
     """A member with data ignores the advertised URL, so that flag may be wrong while the listed URL works."""
     listeners = [*map(_listener, observed.option_of(change.pod, "listen-peer-urls").split(","))]
     old, new = (_listener(urls.partition(",")[0]) for urls in (change.old, change.new))
@@ -139,16 +140,16 @@ def _has_left_old_url(change: PeerUrlChange, observed: Observation, names: Names
 
 def check_advertised(target: RecoveryTarget, stateful_set: StatefulSet) -> list[Check]:
     """Refuse if the pod template still has the old names: the restored members would dial other pods, too."""
-    names = Names.of(stateful_set)
+    names = DnsNames.of(stateful_set)
     member = next((each for each in target.members if names.is_of_other_pod(each.peer_url, each.pod)), None)
     if member is None:
         return []
     evidence = f"the pod template gives {member.pod} the peer URL {member.peer_url}, which names another pod"
-    way_out = WayOut.of(
+    remedy = Remedy.of(
         "set updateStrategy to OnDelete, and correct --initial-cluster and the advertised URLs in the pod template,"
         f" as in {names.moved_to(member.peer_url, member.pod)}; delete no pod"
     )
-    return [Check.refuse("peer URLs", evidence, way_out.then_start_again())]
+    return [Check.refuse("peer URLs", evidence, remedy.then_start_again())]
 
 
 def check_hooks(target: RecoveryTarget, running: list[str]) -> list[Check]:
@@ -160,7 +161,7 @@ def check_hooks(target: RecoveryTarget, running: list[str]) -> list[Check]:
         f"the preStop hook of {', '.join(exposed)} may remove a member of the cluster at the old peer URLs, and the"
         " volume cannot be mounted to keep etcd from starting first"
     )
-    way_out = WayOut.of(
+    remedy = Remedy.of(
         f"cut these pods off from the old peer URLs with a NetworkPolicy, and scale {target.stateful_set} to 0"
     )
-    return [Check.refuse("preStop hook", evidence, way_out.then_start_again())]
+    return [Check.refuse("preStop hook", evidence, remedy.then_start_again())]

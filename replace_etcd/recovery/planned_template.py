@@ -19,15 +19,15 @@ from replace_etcd.models.in_words import enumerated
 from replace_etcd.models.plan import Check, Impact, Judged, introduced
 from replace_etcd.models.planned_template import PendingChange, PlannedTemplate
 from replace_etcd.models.recovery import RecoveryTarget, Target
+from replace_etcd.models.remedy import Remedy
 from replace_etcd.models.repair import Edit
-from replace_etcd.models.way_out import WayOut
 from replace_etcd.observation.value import Observation
 from replace_etcd.observation.whole_etcd import read_revisions
 from replace_etcd.toolbox import Toolbox
 
 PENDING = "pending change"
 CHANGED = "somebody has changed the pod template since the plan was made"
-NOT_APPROVED = Failure(cause=CHANGED, remedies=[WayOut.of("recover again; the new plan shows that change")])
+NOT_APPROVED = Failure(cause=CHANGED, remedies=[Remedy.of("recover again; the new plan shows that change")])
 
 
 def with_planned_template(target: RecoveryTarget, observed: Observation) -> Judged[RecoveryTarget]:

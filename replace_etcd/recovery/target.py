@@ -32,7 +32,7 @@ from replace_etcd.kubernetes.shapes.pod_template import option
 from replace_etcd.models.commands import ours
 from replace_etcd.models.plan import Check, Impact, Judged, any_refusal
 from replace_etcd.models.recovery import Action, Procedure, RecoveryMember, RecoveryRequest, RecoveryTarget
-from replace_etcd.models.way_out import WayOut
+from replace_etcd.models.remedy import Remedy
 from replace_etcd.observation.access import client_secrets
 from replace_etcd.observation.files import read_pod_needs
 from replace_etcd.observation.healers import read_healers
@@ -68,7 +68,7 @@ async def plan_target(
     try:
         members = await describe_members(tools.cluster, observed)
     except NotFound as error:
-        return Judged(None, [Check.refuse("volumes", str(error), WayOut.of("fix this").then_start_again())])
+        return Judged(None, [Check.refuse("volumes", str(error), Remedy.of("fix this").then_start_again())])
     template = observed.stateful_set.template
     container = observed.container
     policies, has_tools = await read_pod_needs(tools, observed)
@@ -181,7 +181,7 @@ def refuse_rights(namespace: str, stateful_set: str, missing: list[str]) -> Chec
         " namespace"
     )
     return Check.refuse(
-        "permissions", f"this identity may not {', '.join(missing)}", WayOut.of(sentence, local)
+        "permissions", f"this identity may not {', '.join(missing)}", Remedy.of(sentence, local)
     )
 
 
@@ -190,7 +190,7 @@ def _check_controllers(observed: Observation, target: RecoveryTarget) -> list[Ch
     shape, _ = recognise(observed.stateful_set, observed.container)
     owners = observed.managers
     checks = []
-    if shape.own_way:
+    if shape.own_remedy:
         evidence = f"{shape.name} manages this etcd, and would change its members meanwhile"
         checks += Impact.CHANGES_ETCD.concerns(
             Check.refuse("controller", evidence, "use the restore of that product")
@@ -227,15 +227,15 @@ def _check_start(observed: Observation, target: RecoveryTarget) -> list[Check]:
         evidence = (
             f"{DELETES}, and the recovery would restart etcd inside {pods}, where the variable is still on"
         )
-        way_out = (
+        remedy = (
             "copy the newest member/snap/db out of those pods, delete them, and recover with --from-snapshot"
         )
-        checks += Impact.STOPS_ALL.concerns(Check.refuse("start scripts", evidence, way_out))
+        checks += Impact.STOPS_ALL.concerns(Check.refuse("start scripts", evidence, remedy))
     is_rolled_out = found.current_revision == found.update_revision
     if found.update_strategy.partition and not is_rolled_out:
         evidence = "a rollout stands at a partition, but every member would start with the new template"
-        way_out = "set the partition to 0, or put the old template back"
-        checks += starts.concerns(Check.refuse("rollout", evidence, way_out))
+        remedy = "set the partition to 0, or put the old template back"
+        checks += starts.concerns(Check.refuse("rollout", evidence, remedy))
     if not target.members[0].volume.outlives_pod:
         checks += check_empty_dirs(observed, target)
     if target.action is Action.RESTORE:
@@ -257,8 +257,8 @@ async def with_admitted_stop(
         if not (admission := await try_admission(tools.cluster, pod, list(observed.pods.values()))).refused:
             return Judged(tried, [Check.ok(ADMISSION, "admitted in a dry run")])
         refused = refused or admission.refused
-    way_out = WayOut.of("fix this").then_start_again()
-    return Judged(target, [Check.refuse(ADMISSION, f"refused in a dry run: {refused}", way_out)])
+    remedy = Remedy.of("fix this").then_start_again()
+    return Judged(target, [Check.refuse(ADMISSION, f"refused in a dry run: {refused}", remedy)])
 
 
 def _quota_of(container: Container) -> int:
@@ -277,8 +277,8 @@ def check_empty_dirs(observed: Observation, target: RecoveryTarget) -> list[Chec
     outdated = [name for name, pod in observed.pods.items() if pod.revision != found.update_revision]
     if outdated and found.update_strategy.type != "OnDelete":
         evidence = f"a rollout would delete {', '.join(outdated)} with the data, once the members are Ready"
-        way_out = WayOut.of("stop the rollout", stop_rollouts(found))
-        checks += Impact.STARTS_PODS.concerns(Check.refuse("rollout", evidence, way_out))
+        remedy = Remedy.of("stop the rollout", stop_rollouts(found))
+        checks += Impact.STARTS_PODS.concerns(Check.refuse("rollout", evidence, remedy))
     return checks
 
 

@@ -12,7 +12,7 @@ from replace_etcd.models.request import DNS_LABEL
 
 
 @dataclass(frozen=True)
-class Question:
+class QuestionWords:
     """The words for a run that waits for a person."""
 
     waits: str
@@ -24,15 +24,17 @@ class Question:
 
 APPROVAL = "approval"
 _QUESTIONS = {
-    APPROVAL: Question("waits for approval", "no longer waits for approval", "waiting for approval", "mild"),
-    "resolve": Question("held, waits for a decision", "no longer held", "held"),
-    "node": Question("waits for its node", "no longer waits for its node", "waiting for its node"),
+    APPROVAL: QuestionWords(
+        "waits for approval", "no longer waits for approval", "waiting for approval", "mild"
+    ),
+    "resolve": QuestionWords("held, waits for a decision", "no longer held", "held"),
+    "node": QuestionWords("waits for its node", "no longer waits for its node", "waiting for its node"),
 }
 
 
-def question_of(waiting_for: str) -> Question:
+def question_of(waiting_for: str) -> QuestionWords:
     """The question that `Progress.waiting_for` names, which may be a newer worker's."""
-    unknown = Question(
+    unknown = QuestionWords(
         f"waits for {waiting_for}", "no longer waits", f"waiting for {waiting_for.replace('_', ' ')}"
     )
     return _QUESTIONS.get(waiting_for, unknown)

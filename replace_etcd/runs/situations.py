@@ -7,22 +7,22 @@ from replace_etcd.models import kinds
 from replace_etcd.models.advice_text import printable
 from replace_etcd.models.commands import Command, Kubectl, ShellLine, ours
 from replace_etcd.models.ending import Quotation, Refusal, Restoration, Statement
-from replace_etcd.models.etcd_diagnosis import Cure, Problem
+from replace_etcd.models.etcd_diagnosis import ClusterCause, Cure
 from replace_etcd.models.failure import Failure
 from replace_etcd.models.kept_data import KeptDirectory, kept_line
 from replace_etcd.models.plan import Check, Plan
 from replace_etcd.models.recovery import Action, RecoveryTarget
+from replace_etcd.models.remedy import Remedy
 from replace_etcd.models.result import EtcdNow
 from replace_etcd.models.situation import Situation
 from replace_etcd.models.steps import SnapshotToCopy
 from replace_etcd.models.stored_failures import remedy_in
 from replace_etcd.models.stored_kept_data import with_quiet_kept_data
 from replace_etcd.models.target import ReplacementTarget
-from replace_etcd.models.way_out import WayOut
 
-RESTART_CLIENTS = WayOut.of("restart every client that caches data, also outside this cluster")
-SURVEY = WayOut.of("see what each etcd needs now", ours("survey", failed=True))
-RETRY = WayOut.of("when that is repaired, resolve retry")
+RESTART_CLIENTS = Remedy.of("restart every client that caches data, also outside this cluster")
+SURVEY = Remedy.of("see what each etcd needs now", ours("survey", failed=True))
+RETRY = Remedy.of("when that is repaired, resolve retry")
 
 CHECK_ORIGINAL = (
     "if a cluster still runs at the old peer URLs, diagnose it: copies acknowledge entries in place of its members,"
@@ -30,7 +30,7 @@ CHECK_ORIGINAL = (
 )
 
 
-def remedy_of(check: Check) -> WayOut:
+def remedy_of(check: Check) -> Remedy:
     """Return the remedy of a check, which a worker of an earlier release may have made."""
     return check.typed_remedy or remedy_in(check)
 
@@ -38,7 +38,7 @@ def remedy_of(check: Check) -> WayOut:
 def failure_of_checks(checks: Sequence[Check]) -> Failure:
     """Return the evidence and the remedies of checks that refuse."""
     statements = [each for check in checks for each in check.typed_statements or [check.evidence]]
-    remedies = {check.way_out: remedy_of(check) for check in checks if check.way_out}
+    remedies = {check.remedy: remedy_of(check) for check in checks if check.remedy}
     return Failure.of(*statements).with_remedies(*remedies.values())
 
 
@@ -94,14 +94,14 @@ def with_kept(situation: Situation, kept: Sequence[KeptDirectory]) -> Situation:
     return with_quiet_kept_data(_with_statement(situation, kept_line(kept)))
 
 
-def way_to_diagnose(namespace: str) -> WayOut:
+def remedy_to_diagnose(namespace: str) -> Remedy:
     """Lead to `diagnose`, whose advice depends on how etcd is by then."""
-    return WayOut.of("see what etcd needs now", ours("diagnose", user_cluster=namespace))
+    return Remedy.of("see what etcd needs now", ours("diagnose", user_cluster=namespace))
 
 
-def way_to_let_go(namespace: str) -> WayOut:
+def remedy_to_let_go(namespace: str) -> Remedy:
     """Return the remedy for a held pod that keeps the deletion of its etcd from ending."""
-    return WayOut.of(
+    return Remedy.of(
         "release the held pod, so that the deletion can end", ours("take-over", namespace, reason="deleted")
     )
 
@@ -111,19 +111,19 @@ def snapshot_in_pod(source: SnapshotToCopy) -> str:
     return f"the snapshot from before the removal is only in pod {source.pod} so far, at {source.path_in_pod}"
 
 
-def way_to_fetch_snapshot(namespace: str, pod: str, containers: Sequence[str], path: str) -> WayOut:
+def remedy_to_fetch_snapshot(namespace: str, pod: str, containers: Sequence[str], path: str) -> Remedy:
     """Return the remedy for a snapshot that may have no copy. Only one of the containers may be running."""
     parts = list[Command | str]()
     for container in containers:
         words = ["exec", pod, "-c", container, "--", "sh", "-c", f"cat {path}"]
         parts += [" || ", Kubectl(namespace=namespace, words=words), f" >{pod}.db"]
     sentence = "if no volume has newer data, fetch that snapshot, and restore it with --from-snapshot"
-    return WayOut.of(sentence, ShellLine(parts=parts[1:]))
+    return Remedy.of(sentence, ShellLine(parts=parts[1:]))
 
 
 def with_diagnose(situation: Situation, namespace: str) -> Situation:
     """Add the remedy that leads to `diagnose`, unless another remedy has that command."""
-    advice = way_to_diagnose(namespace)
+    advice = remedy_to_diagnose(namespace)
     if any(advice.commands[0] in each.commands for each in situation.remedy):
         return situation
     return situation.model_copy(update={"remedy": [*situation.remedy, advice]})
@@ -153,7 +153,7 @@ def with_plan(situation: Situation, plan: Plan, *, is_current: bool) -> Situatio
     others = "healthy"
     if diagnosis.cure is Cure.RESTORE:
         others = "has no quorum"
-    elif diagnosis.problem in (Problem.DATABASE_FULL, Problem.CORRUPT_ALARM):
+    elif diagnosis.cluster_cause in (ClusterCause.DATABASE_FULL, ClusterCause.CORRUPT_ALARM):
         others = "refuses writes"
     failed = {each.pod: each.cause.value.replace("_", " ") for each in diagnosis.failed}
     members = dict.fromkeys(pods_of(plan), others) | failed if pods_of(plan) else {}
@@ -190,7 +190,7 @@ def _as_lines(texts: Sequence[str]) -> str:
     return "\n".join(printable(line) for text in texts for line in text.split("\n") if line)
 
 
-def held(failure: Failure, stays: Sequence[Statement], otherwise: Sequence[WayOut] = ()) -> Situation:
+def held(failure: Failure, stays: Sequence[Statement], otherwise: Sequence[Remedy] = ()) -> Situation:
     """The question of a run on hold: what has happened, the state that remains meanwhile, and the remedies."""
     first, *others = stays
     situation = after(failure, f"meanwhile {first}", *others)
@@ -227,4 +227,4 @@ def dead_node(target: ReplacementTarget) -> Situation:
             f" {give_up} and start again with --new-volume"
         )
     remedy = (f"bring the node back and resolve with retry, or {give_up}", otherwise)
-    return Situation.of(problem, *map(WayOut.of, remedy))
+    return Situation.of(problem, *map(Remedy.of, remedy))

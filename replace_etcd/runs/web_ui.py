@@ -22,11 +22,11 @@ from replace_etcd.models.janitor import Restored
 from replace_etcd.models.kinds import RunKind
 from replace_etcd.models.notice import event_in_words
 from replace_etcd.models.plan import Check, Plan, Verdict
+from replace_etcd.models.remedy import Remedy
 from replace_etcd.models.request import ReplacementRequest
 from replace_etcd.models.result import Progress, Step
 from replace_etcd.models.situation import Situation
 from replace_etcd.models.step_words import doing
-from replace_etcd.models.way_out import WayOut
 from replace_etcd.runs.answers import APPROVAL, command, question_of, who_and_why, with_token
 from replace_etcd.shown_values import Line
 
@@ -125,7 +125,7 @@ def _situation(told: Situation) -> list[str]:
     lines = _paragraphs([*told.lines_of_state(), account.what_happened + ":" * bool(account.said)])
     lines += [f"> {as_markdown(account.said)}", ""] if account.said else []
     lines += _paragraphs([*account.findings, *account.stays])
-    return [*lines, *(line for way_out in account.remedies for line in _remedy("Next", way_out))]
+    return [*lines, *(line for remedy in account.remedies for line in _remedy("Next", remedy))]
 
 
 def _paragraphs(lines: Sequence[Line]) -> list[str]:
@@ -135,10 +135,10 @@ def _paragraphs(lines: Sequence[Line]) -> list[str]:
     return rendered
 
 
-def _remedy(heading: str, way_out: WayOut) -> list[str]:
-    lines = [f"**{as_markdown(heading)}**: {as_markdown(way_out.sentence)}", ""]
-    lines += [*_block(way_out.commands), ""] if way_out.commands else []
-    return [*lines, as_markdown(way_out.afterwards), ""] if way_out.afterwards else lines
+def _remedy(heading: str, remedy: Remedy) -> list[str]:
+    lines = [f"**{as_markdown(heading)}**: {as_markdown(remedy.sentence)}", ""]
+    lines += [*_block(remedy.commands), ""] if remedy.commands else []
+    return [*lines, as_markdown(remedy.afterwards), ""] if remedy.afterwards else lines
 
 
 def _diagnosis(diagnosis: EtcdDiagnosis) -> list[str]:
@@ -228,7 +228,7 @@ def checks_table(checks: list[Check]) -> str:
     lines = ["| verdict | check | evidence |", "|---|---|---|"]
     below = []
     for check in sorted(checks, key=lambda check: WORST_FIRST.index(check.verdict)):
-        in_table = f" ({check.way_out})" if check.way_out and not check.commands else ""
+        in_table = f" ({check.remedy})" if check.remedy and not check.commands else ""
         lines.append(
             f"| {VERDICTS[check.verdict]} | {_cell(check.name)} | {_cell(check.evidence + in_table)} |"
         )

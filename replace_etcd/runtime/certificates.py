@@ -78,8 +78,8 @@ def expire_too_soon(found: list[Certificate], needed: timedelta, now: datetime) 
     if all(one.not_after - now >= needed for one in found):
         return ""
     listed = ", ".join(f"{one.subject} {time_left(one, now)}" for one in found)
-    way_out = f"{RENEW}, or shorten limits.hold, then start again"
-    return f"{listed}; certificates must be valid for {needed}: {way_out}"
+    remedy = f"{RENEW}, or shorten limits.hold, then start again"
+    return f"{listed}; certificates must be valid for {needed}: {remedy}"
 
 
 def _subject(certificate: x509.Certificate) -> str:

@@ -57,7 +57,7 @@ def waiting_for_a_person() -> AbstractContextManager[None]:
     return reported_by(lambda: None)
 
 
-class Silence:
+class SilenceTimer:
     """Measures the time since the last output, and reports the newest wait when that time is too long."""
 
     def __init__(self, clock: Callable[[], float] = time.monotonic) -> None:
@@ -85,7 +85,7 @@ class Silence:
 
 
 class _WatchedStream:
-    def __init__(self, stream: TextIO, silence: Silence) -> None:
+    def __init__(self, stream: TextIO, silence: SilenceTimer) -> None:
         self._stream, self._silence = stream, silence
 
     def write(self, text: str) -> int:
@@ -98,7 +98,7 @@ class _WatchedStream:
 @contextmanager
 def never_silent() -> Iterator[None]:
     """Report the newest wait whenever the block has written nothing for `SILENT_SECONDS`."""
-    silence, has_ended = Silence(), threading.Event()
+    silence, has_ended = SilenceTimer(), threading.Event()
 
     def watch() -> None:
         with suppress(OSError):  # nobody reads the output any more

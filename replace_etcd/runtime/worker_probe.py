@@ -19,14 +19,14 @@ from replace_etcd.runtime.listening import ANY_IPV6, hosts_of
 OK = "ok"
 ANSWER_SECONDS = 5.0
 CACHE_SECONDS = 10.0
-Question = Callable[[], Awaitable[object]]
+ProbeCall = Callable[[], Awaitable[object]]
 
 
 class WorkerProbe:
     """Serves the probes. It checks each dependency at most every ten seconds, however often `/readyz` is requested."""
 
     def __init__(
-        self, questions: Mapping[str, Question], clock: Callable[[], float] = time.monotonic
+        self, questions: Mapping[str, ProbeCall], clock: Callable[[], float] = time.monotonic
     ) -> None:
         """`questions` maps the name of each dependency to a check, which raises if the dependency is unavailable."""
         self._checks, self._clock = questions, clock
@@ -78,7 +78,7 @@ async def _listen(runner: web.AppRunner, address: str) -> None:
         raise ReplacementError(f"REPLACE_ETCD_PROBE_ADDRESS={address} cannot be used: {error}") from error
 
 
-async def _run_check(check: Question) -> str:
+async def _run_check(check: ProbeCall) -> str:
     try:
         async with asyncio.timeout(ANSWER_SECONDS):
             await check()

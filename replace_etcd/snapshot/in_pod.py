@@ -128,7 +128,7 @@ ROOM_IF_UNUSED = '[ -n "$(find "$1" -mindepth 1 -maxdepth 1 -type f)" ] || df -P
 TAKE_OFFER = '[ -z "$(find "$1" -mmin -5 2>/dev/null)" ] || { cat "$1" && rm "$1"; }'
 
 
-class Offer(Message):
+class SnapshotOffer(Message):
     """A snapshot that an earlier step has begun."""
 
     token: str
@@ -156,13 +156,13 @@ class SnapshotInPod:
             (survivor, db_size), df = await gather(self.choose(), self._shell("df", ROOM_IF_UNUSED, SCRATCH))
             if df and free_bytes(df) >= space_needed(db_size):
                 await self.begin(await self.reachable_url(survivor))
-                offer = Offer(token=self._token, survivor=survivor, db_size=db_size)
+                offer = SnapshotOffer(token=self._token, survivor=survivor, db_size=db_size)
                 await self._shell("echo", 'printf %s "$2" >"$1"', self._offer, offer.model_dump_json())
 
-    async def take_offer(self) -> Offer | None:
+    async def take_offer(self) -> SnapshotOffer | None:
         """Return the snapshot that `begin_early` has begun, if no other attempt has taken that snapshot."""
         printed = await self._shell("cat", TAKE_OFFER, self._offer)
-        return Offer.model_validate_json(printed) if printed else None
+        return SnapshotOffer.model_validate_json(printed) if printed else None
 
     async def choose(self, turn: int = 0) -> tuple[Survivor, int]:
         """Return a survivor and its database size. Followers come before the busier leader; `turn` rotates."""

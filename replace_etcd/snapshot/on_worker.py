@@ -16,7 +16,7 @@ from typing import BinaryIO, Self
 from replace_etcd.cluster import Sink
 from replace_etcd.errors import NotYet
 from replace_etcd.models.failure import Failure
-from replace_etcd.models.way_out import WayOut
+from replace_etcd.models.remedy import Remedy
 from replace_etcd.settings import Settings
 from replace_etcd.snapshot.file import TrailingChecksum, mebibytes, space_needed
 
@@ -151,10 +151,10 @@ def directory_problem(settings: Settings, db_size: int, others: int = 0) -> Fail
     if directory is None:
         return None
     if not directory.is_dir():
-        remedy = WayOut.of("create it, or mount one there")
+        remedy = Remedy.of("create it, or mount one there")
         return Failure(cause=f"{directory} is not a directory on {host()}", remedies=[remedy])
     if not os.access(directory, os.W_OK | os.X_OK):
-        remedy = WayOut.of("make that user its owner")
+        remedy = Remedy.of("make that user its owner")
         return Failure(
             cause=f"{directory} on {host()} is not writable for uid {os.geteuid()}", remedies=[remedy]
         )
@@ -170,7 +170,7 @@ def space_problem(place: str, free: int, db_size: int) -> Failure | None:
         return None
     return Failure(
         cause=f"{place} has {mebibytes(free)} free, but a snapshot of {mebibytes(db_size)} needs {mebibytes(needed)}",
-        remedies=[WayOut.of("free some space there")],
+        remedies=[Remedy.of("free some space there")],
     )
 
 

@@ -71,7 +71,7 @@ def forecast_replacement(
     kind = action.kind if action else None
 
     def with_advice(cause: str = "") -> Failure:
-        return Failure(cause=cause, remedies=[action.way_out] if action else [])
+        return Failure(cause=cause, remedies=[action.remedy] if action else [])
 
     answers: list[tuple[object, Replacement, Failure | str]] = [
         (not members, Replacement.NOT_NEEDED, "its StatefulSet is scaled to 0"),

@@ -11,8 +11,8 @@ from replace_etcd.diagnosis.causes.table import incident_of
 from replace_etcd.diagnosis.cautions import cautions_about
 from replace_etcd.diagnosis.quoting import quoted, without_passwords
 from replace_etcd.diagnosis.remedies import FIX_ACCESS
-from replace_etcd.diagnosis.repairs import way_for_healthy_etcd
-from replace_etcd.diagnosis.whose_data import way_to_bring_back
+from replace_etcd.diagnosis.repairs import remedy_for_healthy_etcd
+from replace_etcd.diagnosis.whose_data import remedy_to_bring_back
 from replace_etcd.errors import Forbidden, ReplacementError
 from replace_etcd.etcd.etcdctl import NOBODY, MemberStatus
 from replace_etcd.kubernetes.client.admin_cluster import ConfigException, connect
@@ -26,13 +26,13 @@ from replace_etcd.models.etcd_diagnosis import ActionKind, Cure
 from replace_etcd.models.failure import as_line
 from replace_etcd.models.invalid import did_you_mean
 from replace_etcd.models.record import Record
+from replace_etcd.models.remedy import Remedy
 from replace_etcd.models.survey import SurveyedMember
-from replace_etcd.models.way_out import WayOut
 from replace_etcd.observation.kept_data import Kept, find_kept_data
 from replace_etcd.observation.reading import if_permitted
 from replace_etcd.observation.value import Observation
 from replace_etcd.observation.whole_etcd import with_service
-from replace_etcd.runs.situations import way_to_diagnose
+from replace_etcd.runs.situations import remedy_to_diagnose
 from replace_etcd.runtime.gather import gather
 from replace_etcd.runtime.token_bucket import TokenBucket
 from replace_etcd.settings import Settings
@@ -42,7 +42,12 @@ from replace_etcd.survey.forgiving import forgiving
 from replace_etcd.survey.hosted_etcds import Describe, some_of
 from replace_etcd.survey.many_etcds import ExaminedEtcd
 from replace_etcd.survey.ticket import evidence_for_ticket
-from replace_etcd.survey.unfinished import Unfinished, find_unfinished, records_in, way_to_finish
+from replace_etcd.survey.unfinished import (
+    UnfinishedReplacement,
+    find_unfinished,
+    records_in,
+    remedy_to_finish,
+)
 from replace_etcd.temporal.runs import ReplacementRuns
 from replace_etcd.toolbox import TemporalIdentity, Toolbox
 
@@ -85,7 +90,7 @@ async def survey_directly(
 
 async def unfinished_directly(
     kubeconfig: str | None, settings: Settings, namespace: str, overrides: Overrides | None = None
-) -> Unfinished | None:
+) -> UnfinishedReplacement | None:
     """Return the unfinished replacement that the cluster shows in a namespace, whichever Temporal has its run."""
     async with _tools_of_person(kubeconfig, settings, overrides) as tools:
         return await find_unfinished(tools, namespace)
@@ -144,13 +149,13 @@ def _without_unchecked_advice(etcd: DiagnosedEtcd) -> DiagnosedEtcd:
     action = etcd.diagnosis.next if etcd.diagnosis else None
     if etcd.next is None or (action and action.kind is ActionKind.REPLACE):
         return etcd
-    remedy = way_to_diagnose(etcd.namespace).introduced(
+    remedy = remedy_to_diagnose(etcd.namespace).introduced(
         "too little was read to advise a repair; try again to "
     )
     return etcd.model_copy(update={"next": remedy})
 
 
-async def _held_without_etcd(tools: Toolbox, namespace: str) -> WayOut | None:
+async def _held_without_etcd(tools: Toolbox, namespace: str) -> Remedy | None:
     """A held pod outlives its StatefulSet."""
     found = await if_permitted(find_unfinished(tools, namespace))
     if found is None:
@@ -207,7 +212,7 @@ def _diagnosed(
         else _last_step(found, state, records),
         cautions=cautions,
         kept=[
-            KeptData(**dict(each), way_back=way_to_bring_back(surveyed.namespace, surveyed.name, each))
+            KeptData(**dict(each), rollback=remedy_to_bring_back(surveyed.namespace, surveyed.name, each))
             for on_volume in kept.values()
             for each in on_volume.directories
         ],
@@ -217,15 +222,15 @@ def _diagnosed(
     )
 
 
-def next_step(found: ExaminedEtcd) -> WayOut:
+def next_step(found: ExaminedEtcd) -> Remedy:
     """Return the next action with a command. Before a restore, its evidence is saved."""
     again = ours("diagnose", user_cluster=found.etcd.namespace)
     diagnosis = found.diagnosis
     if found.recovery:
-        return found.recovery.way_out
+        return found.recovery.remedy
     if diagnosis is None or diagnosis.next is None or diagnosis.next.kind is ActionKind.NOTHING:
-        return WayOut.of(f"{FIX_ACCESS}; then diagnose again", again)
-    step = diagnosis.next.way_out
+        return Remedy.of(f"{FIX_ACCESS}; then diagnose again", again)
+    step = diagnosis.next.remedy
     sentence = [without_passwords(each) if isinstance(each, str) else each for each in step.sentence_parts]
     commands = step.typed_commands or [again]
     if not step.typed_commands:
@@ -233,14 +238,14 @@ def next_step(found: ExaminedEtcd) -> WayOut:
     if diagnosis.cure is Cure.RESTORE and diagnosis.next.kind is ActionKind.RESTORE:
         report = ours("diagnose", user_cluster=found.etcd.namespace, report="etcd-report.json")
         sentence += [" (", report, " saves the evidence first)"]
-    return WayOut.of(sentence, *commands, afterwards=step.afterwards_parts)
+    return Remedy.of(sentence, *commands, afterwards=step.afterwards_parts)
 
 
-def _last_step(found: ExaminedEtcd, state: State, records: Sequence[Record]) -> WayOut | None:
+def _last_step(found: ExaminedEtcd, state: State, records: Sequence[Record]) -> Remedy | None:
     """Return what is left to do for a healthy etcd. An unfinished run comes first: it restores its own changes."""
     if (observed := found.evidence) is None or state is not State.HEALTHY:
         return None
-    return way_to_finish(observed.stateful_set, records) or way_for_healthy_etcd(incident_of(observed))
+    return remedy_to_finish(observed.stateful_set, records) or remedy_for_healthy_etcd(incident_of(observed))
 
 
 def _summary(found: ExaminedEtcd, state: State) -> str:

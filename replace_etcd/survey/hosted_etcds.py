@@ -46,8 +46,8 @@ async def _stateful_sets(tools: Toolbox, namespace: str | None) -> tuple[list[St
             return await _list(tools, None), []
         except Forbidden:
             if not namespaces:
-                way_out = f"{GRANT}, set REPLACE_ETCD_NAMESPACES, or name a namespace with --user-cluster"
-                return [], [f"StatefulSets may not be listed cluster-wide: {way_out}"]
+                remedy = f"{GRANT}, set REPLACE_ETCD_NAMESPACES, or name a namespace with --user-cluster"
+                return [], [f"StatefulSets may not be listed cluster-wide: {remedy}"]
     return await _in_namespaces(tools, namespaces)
 
 

@@ -135,15 +135,15 @@ class EtcdSurvey:
         if recovery:
             has_quorum = members and replacement is not Replacement.RESTORE
             replacement = Replacement.REFUSED if has_quorum else Replacement.RESTORE
-            why = Failure(cause=recovery.evidence, remedies=[recovery.way_out])
+            why = Failure(cause=recovery.evidence, remedies=[recovery.remedy])
             stopped = with_size(stateful_set, size_of(stateful_set)).pod_names
             members = members or [conclusions.member_of(name, None, None) for name in stopped]
         in_detail = thoroughly or not trusts_ready
-        has_trouble = diagnosis and (diagnosis.slow or not diagnosis.is_healthy)
-        if observed and diagnosis and (recovery or (in_detail and has_trouble)):
-            way_out = recovery.way_out if recovery else None
+        has_findings = diagnosis and (diagnosis.slow or not diagnosis.is_healthy)
+        if observed and diagnosis and (recovery or (in_detail and has_findings)):
+            remedy = recovery.remedy if recovery else None
             observed = replace(
-                await with_unfinished_replacement(self._tools, observed), unfinished_recovery=way_out
+                await with_unfinished_replacement(self._tools, observed), unfinished_recovery=remedy
             )
             if not trusts_ready and (
                 diagnosis.clues or any(each.cause is Cause.CERTIFICATE for each in diagnosis.failed)
@@ -157,7 +157,7 @@ class EtcdSurvey:
             replacement=replacement,
             why=str(why),
             typed_failure=why if str(why) else None,
-            diagnosis=diagnosis if has_trouble and not recovery else None,
+            diagnosis=diagnosis if has_findings and not recovery else None,
             examined=bool(observed and observed.statuses),
         )
         refusals = [fact.why for fact in observed.unread if fact.what == STATUS] if observed else []

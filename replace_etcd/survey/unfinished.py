@@ -5,7 +5,7 @@ from contextlib import suppress
 from dataclasses import dataclass
 
 from replace_etcd.cluster import CONFIG_MAP, POD
-from replace_etcd.diagnosis.unfinished import way_to_continue
+from replace_etcd.diagnosis.unfinished import remedy_to_continue
 from replace_etcd.errors import Forbidden
 from replace_etcd.kubernetes.edits.held_pod import FINALIZER, has_finalizer
 from replace_etcd.kubernetes.objects import StatefulSet
@@ -14,25 +14,25 @@ from replace_etcd.models.commands import ours
 from replace_etcd.models.failure import Failure
 from replace_etcd.models.phase import Phase
 from replace_etcd.models.record import Record
-from replace_etcd.models.way_out import WayOut
+from replace_etcd.models.remedy import Remedy
 from replace_etcd.observation.reading import if_permitted
 from replace_etcd.record.letting_go import find_deleted
 from replace_etcd.record.unfinished_recovery import how_to_continue
 from replace_etcd.record.unfinished_replacement import readable_record
-from replace_etcd.runs.situations import way_to_let_go
+from replace_etcd.runs.situations import remedy_to_let_go
 from replace_etcd.runtime.gather import gather
 from replace_etcd.toolbox import Toolbox
 
 
 @dataclass(frozen=True)
-class Unfinished:
+class UnfinishedReplacement:
     """What a replacement has left in a namespace, and the command that continues."""
 
     record: Record | None
     account: Failure
 
 
-async def find_unfinished(tools: Toolbox, namespace: str) -> Unfinished | None:
+async def find_unfinished(tools: Toolbox, namespace: str) -> UnfinishedReplacement | None:
     """Return the replacement that has a record in the namespace, or has left a held pod in a deleted etcd."""
     record = await readable_record(tools, namespace)
     pods = await tools.cluster.find(POD, namespace)
@@ -44,10 +44,12 @@ async def find_unfinished(tools: Toolbox, namespace: str) -> Unfinished | None:
     )
     facts = Failure.of(_state_of(record) if record else "", why_held)
     if deleted := await find_deleted(tools, namespace):
-        return Unfinished(record, Failure.of(deleted[0].why, facts).with_remedies(way_to_let_go(namespace)))
+        return UnfinishedReplacement(
+            record, Failure.of(deleted[0].why, facts).with_remedies(remedy_to_let_go(namespace))
+        )
     replica = record.replica if record else held.partition(",")[0]
-    return Unfinished(
-        record, facts.with_remedies(way_to_continue(namespace, replica, record, may_ask_temporal=False))
+    return UnfinishedReplacement(
+        record, facts.with_remedies(remedy_to_continue(namespace, replica, record, may_ask_temporal=False))
     )
 
 
@@ -71,7 +73,7 @@ async def records_in(
     return found
 
 
-def way_to_finish(stateful_set: StatefulSet, records: Collection[Record]) -> WayOut | None:
+def remedy_to_finish(stateful_set: StatefulSet, records: Collection[Record]) -> Remedy | None:
     """Return how a run is finished that still locks this etcd, although every member is healthy."""
     namespace, name = stateful_set.namespace, stateful_set.name
     for record in records:
@@ -81,10 +83,10 @@ def way_to_finish(stateful_set: StatefulSet, records: Collection[Record]) -> Way
         if record.outcome is None and not record.held_by:
             run = f"the {record.kind.noun} of {subject}"
             state = "is held, and waits for a decision" if record.phase is Phase.HELD else "has not finished"
-            return WayOut.of(f"{run} {state}; see where it stands", ours("status", record.workflow_id))
+            return Remedy.of(f"{run} {state}; see where it stands", ours("status", record.workflow_id))
         if record.recovery:
             return how_to_continue(namespace, name, record)
-        return way_to_continue(namespace, record.replica, record)
+        return remedy_to_continue(namespace, record.replica, record)
     return None
 
 

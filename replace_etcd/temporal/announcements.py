@@ -42,7 +42,7 @@ def next_commands(request: ReplacementRequest, result: ReplacementResult) -> lis
         return [str(start_command(request, result.replica))]
     diagnosis = result.plan.diagnosis if result.plan else None
     action = diagnosis and (diagnosis.postponed or diagnosis.next)
-    return action.way_out.commands if action and action.kind is not ActionKind.REPLACE else []
+    return action.remedy.commands if action and action.kind is not ActionKind.REPLACE else []
 
 
 def start_command(request: ReplacementRequest, replica: str | None, admin_cluster: str = "") -> OurCommand:

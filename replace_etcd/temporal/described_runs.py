@@ -18,7 +18,7 @@ from replace_etcd.models.reset import ResetExamined
 from replace_etcd.models.result import Outcome
 from replace_etcd.temporal import any_id, replacements
 from replace_etcd.temporal.resets import read_reset
-from replace_etcd.temporal.runs import Chain, Origin, UnrecordedEnd
+from replace_etcd.temporal.runs import Chain, RunOrigin, UnrecordedEnd
 from replace_etcd.temporal.search_attributes import USER_CLUSTER
 
 TIMEOUT = timedelta(seconds=10)
@@ -93,12 +93,12 @@ class TemporalRuns:
             return ""
         return await replacements.requested_by(self._client, described)
 
-    async def origin_of(self, workflow_id: str, run_id: str) -> Origin:
+    async def origin_of(self, workflow_id: str, run_id: str) -> RunOrigin:
         """Where a run in our namespace comes from; raises `RPCError` if Temporal does not answer."""
         own = await self._info(workflow_id, run_id)
         parent = own.parent_execution
         of_parent = await self._info(parent.workflow_id, parent.run_id) if parent.run_id else None
-        return Origin(own.first_run_id, of_parent.first_run_id if of_parent else "")
+        return RunOrigin(own.first_run_id, of_parent.first_run_id if of_parent else "")
 
     async def reset_of(self, workflow_id: str, run_id: str) -> ResetExamined:
         """What the runs before a reset have received; raises `RPCError` if Temporal does not answer."""

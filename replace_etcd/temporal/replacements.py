@@ -53,13 +53,13 @@ from replace_etcd.models.failure import Failure
 from replace_etcd.models.kinds import RunKind
 from replace_etcd.models.phase import Phase
 from replace_etcd.models.recovery import RecoveryRequest
+from replace_etcd.models.remedy import Remedy
 from replace_etcd.models.request import DNS_LABEL, ReplacementRequest
 from replace_etcd.models.result import Outcome, Progress, ReplacementResult, one_line
 from replace_etcd.models.shown import is_known
 from replace_etcd.models.situation import Situation
 from replace_etcd.models.step_words import doing
 from replace_etcd.models.transfer import TransferProgress
-from replace_etcd.models.way_out import WayOut
 from replace_etcd.runtime.waiting import waiting_for
 from replace_etcd.temporal import any_id
 from replace_etcd.temporal.admin_clusters import prefix_of, usual_id
@@ -319,7 +319,7 @@ async def _is_polled(client: Client, task_queue: str, kind: TaskQueueType.ValueT
 
 def no_worker(task_queue: str) -> Failure:
     """What is wrong when `has_worker` is false."""
-    start = WayOut.of("start one with", ours("worker"))
+    start = Remedy.of("start one with", ours("worker"))
     return Failure(cause=f"no worker polls the task queue {task_queue}", remedies=[start])
 
 

@@ -31,7 +31,7 @@ class UnrecordedEnd:
 
 
 @dataclass(frozen=True)
-class Origin:
+class RunOrigin:
     """The first run IDs of a run's own chain and of its parent's; empty if Temporal has no such run."""
 
     own: str = ""
@@ -56,7 +56,7 @@ class ReplacementRuns(Protocol):
     async def requested_by(self, workflow_id: str, run_id: str) -> str:
         """Who requested a run: the name in its request, else the client's identity; empty if that is unknown."""
 
-    async def origin_of(self, workflow_id: str, run_id: str) -> Origin:
+    async def origin_of(self, workflow_id: str, run_id: str) -> RunOrigin:
         """Where a run comes from; raises if Temporal does not answer."""
 
     async def reset_of(self, workflow_id: str, run_id: str) -> ResetExamined:

@@ -38,7 +38,7 @@ from replace_etcd.step import report_progress
 from replace_etcd.toolbox import Toolbox
 
 
-class Examination:
+class ContainerTrials:
     """The trials in a utility container."""
 
     def __init__(self, tools: Toolbox) -> None:

@@ -8,7 +8,7 @@ from lab.fixture.user_cluster import IMAGE
 from lab.observe import is_ready
 from tests.nodes.situation import Situation, by_the_diagnosis
 from tests.support.backends.real_nodes import CONTAINER, FAILED, eventually, refusal_of, setting
-from tests.support.remedies.way_out import carries_out
+from tests.support.remedies.commands import carries_out
 
 OTHERS = ("kube-etcd-0", "kube-etcd-2")
 POD = "/spec/template/spec"
@@ -220,7 +220,7 @@ OF_A_RUNNING_MEMBER = [
         cut_off_from_its_peers,
         f"{FAILED} runs, but is cut off",
         repair=by_the_diagnosis,
-        marks=(carries_out("diagnosis.remedies.way_outside_template"),),
+        marks=(carries_out("diagnosis.remedies.remedy_outside_template"),),
         in_ci=True,
     ),
 ]

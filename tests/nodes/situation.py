@@ -20,8 +20,8 @@ from tests.nodes.evidence import save_evidence
 from tests.support.backends.real_nodes import FAILED, POLL, cli, continuing, eventually
 from tests.support.faults.observations import sightings
 from tests.support.product import WITHIN, ProductHarness
+from tests.support.remedies.commands import check_of, paste
 from tests.support.remedies.diagnosing import APPROVED_RECOVERY
-from tests.support.remedies.way_out import check_of, paste
 
 EVIDENCE = "REPLACE_ETCD_TEST_EVIDENCE"
 """A folder in which to save what Kubernetes, etcd and the plan said in each situation."""
@@ -103,7 +103,7 @@ async def until_nothing_is_to_be_replaced(product):
     await product.backend.until_pod(is_ready)
 
     async def is_healthy():
-        return [check.way_out for check in (await plan_of(product)).refusals] == [NOTHING_TO_REPLACE]
+        return [check.remedy for check in (await plan_of(product)).refusals] == [NOTHING_TO_REPLACE]
 
     await eventually(is_healthy, "a plan that finds every member healthy")
 

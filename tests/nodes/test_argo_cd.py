@@ -19,8 +19,8 @@ from tests.support.gitops.team import Team, keeping_quorum
 from tests.support.product import replaced
 from tests.support.recoveries.recovery import approve, next_question, read, start_recovery, write
 from tests.support.recoveries.repairs import FIRST, LAST, LOW_QUOTA, QUOTA, Troubles
+from tests.support.remedies.commands import check_of
 from tests.support.remedies.diagnosing import advises, diagnosed_when, has_problem
-from tests.support.remedies.way_out import check_of
 from tests.support.rights.tenant import tenant_of
 
 pytestmark = [*ON_REAL_NODES, pytest.mark.tier("all"), pytest.mark.needs("argo-cd", "git")]

@@ -10,7 +10,7 @@ from tests.support.backends.real_nodes import ON_REAL_NODES, probe, reset
 from tests.support.kubernetes.admission import admit_again, deny
 from tests.support.recoveries.members_left import all_vote, leave, undisturbed
 from tests.support.recoveries.recovery import recover
-from tests.support.remedies.way_out import carries_out, carry_out
+from tests.support.remedies.commands import carries_out, carry_out
 
 pytestmark = [*ON_REAL_NODES, pytest.mark.tier("all")]
 

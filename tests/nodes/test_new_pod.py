@@ -21,7 +21,7 @@ from tests.support.backends.real_nodes import (
     setting,
 )
 from tests.support.faults.observations import sightings
-from tests.support.remedies.way_out import paste
+from tests.support.remedies.commands import paste
 
 pytestmark = [*ON_REAL_NODES, pytest.mark.tier("all")]
 
@@ -114,7 +114,7 @@ class Obstacle:
     words: str
     produce: Callable
     repair: Callable | None = None
-    """What a person does where the way out has no commands."""
+    """What a person does where the remedy has no commands."""
 
 
 SCHEDULING, ADMISSION = "scheduling of the new pod", "admission of the new pod"

@@ -18,7 +18,7 @@ from tests.support.backends.real_nodes import (
     setting,
 )
 from tests.support.recoveries.recovery import recover, workloads
-from tests.support.remedies.way_out import carries_out, carry_out
+from tests.support.remedies.commands import carries_out, carry_out
 from tests.support.rights.rbac import FILE
 from tests.support.rights.worker_account import Identity
 
@@ -169,7 +169,7 @@ async def test_chart_with_a_hook_that_removes_members_and_claims_that_only_one_p
 
 
 @pytest.mark.tier("ci")
-@carries_out("recovery.choice.findings.way_to_stop_members")
+@carries_out("recovery.choice.findings.remedy_to_stop_members")
 async def test_claims_that_only_one_pod_may_mount_are_released_if_no_member_answers(product, tmp_path):
     def edit(spec):
         exclusive(spec)

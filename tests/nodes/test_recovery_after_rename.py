@@ -10,7 +10,7 @@ from tests.nodes.chart import PODS, Chart, manifests
 from tests.support.backends.real_nodes import ON_REAL_NODES, eventually
 from tests.support.lab.kubectl import KubectlError
 from tests.support.recoveries.recovery import recover
-from tests.support.remedies.way_out import paste
+from tests.support.remedies.commands import paste
 
 pytestmark = [*ON_REAL_NODES, pytest.mark.tier("all"), pytest.mark.needs("etcd-3.5")]
 COPIES = [pod.replace("vault", "copy") for pod in PODS]

@@ -15,7 +15,7 @@ from tests.support.kubernetes.admission import admit_again, deny
 from tests.support.product import FAILED, until
 from tests.support.recoveries.recovery import power_off, read, recover, write
 from tests.support.recoveries.repairs import Troubles
-from tests.support.remedies.way_out import check_of
+from tests.support.remedies.commands import check_of
 from tests.support.replacements.obstacles import start_of
 
 pytestmark = [*ON_REAL_NODES, pytest.mark.tier("all")]

@@ -6,7 +6,7 @@ from lab.fixture.names import DATA_DIRECTORY, NAMESPACE
 from tests.nodes.lost_quorum import cluster, recovered, restart
 from tests.support.backends.real_nodes import ON_REAL_NODES, eventually, probe, setting
 from tests.support.recoveries.recovery import approve, next_question, recover, start_recovery, workloads
-from tests.support.remedies.way_out import carries_out, carry_out
+from tests.support.remedies.commands import carries_out, carry_out
 
 pytestmark = [*ON_REAL_NODES, pytest.mark.tier("ci")]
 IN_ALL = pytest.mark.tier("all")

@@ -11,7 +11,7 @@ from replace_etcd.cli.exits import Exit
 from tests.nodes.situation import Played, Situation, assert_promises_kept, play, produced
 from tests.support.backends.real_nodes import CONTAINER, ON_REAL_NODES, cli, eventually, setting
 from tests.support.recoveries.recovery import recover
-from tests.support.remedies.way_out import carries_out, command_lines, paste
+from tests.support.remedies.commands import carries_out, command_lines, paste
 from tests.support.replacements.meddling import into_the_drain, let_it_drain
 
 pytestmark = [*ON_REAL_NODES, pytest.mark.tier("all")]
@@ -66,7 +66,7 @@ async def strategy_of(product):
     return (await product.kube.get("statefulsets", "kube-etcd", NAMESPACE))["spec"]["updateStrategy"]
 
 
-@carries_out("kubernetes.edits.halted_rollout.way_to_resume")
+@carries_out("kubernetes.edits.halted_rollout.remedy_to_resume")
 @pytest.mark.parametrize("situation", STANDING, ids=lambda each: each.name)
 async def test_the_member_is_replaced_and_the_result_continues_the_rollout(product, situation):
     async with produced(product, situation) as before:

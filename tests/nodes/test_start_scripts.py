@@ -5,7 +5,7 @@ from temporalio.client import WorkflowFailureError
 
 from tests.nodes.chart import Chart
 from tests.support.backends.real_nodes import ON_REAL_NODES
-from tests.support.remedies.way_out import carries_out, check_of, paste
+from tests.support.remedies.commands import carries_out, check_of, paste
 
 pytestmark = [*ON_REAL_NODES, pytest.mark.tier("all")]
 
@@ -74,7 +74,7 @@ async def test_a_rollback_puts_the_hook_back(product):
 
 
 @pytest.mark.tier("ci")
-@carries_out("preflight.members_left.way_to_add_as_learner")
+@carries_out("preflight.members_left.remedy_to_add_as_learner")
 async def test_two_members_in_an_empty_dir_have_left_and_come_back(product):
     """`recover` needs claims. The remedy brings the first member back, and a replacement the second member."""
     chart = await Chart(product).install(volume={"emptyDir": {}})

@@ -8,8 +8,8 @@ import trustme
 from tests.nodes.chart import PODS, STATE, Chart
 from tests.support.backends.real_nodes import ON_REAL_NODES, eventually
 from tests.support.recoveries.recovery import recover
+from tests.support.remedies.commands import check_of
 from tests.support.remedies.diagnosing import advises, diagnosed_when
-from tests.support.remedies.way_out import check_of
 
 pytestmark = [*ON_REAL_NODES, pytest.mark.tier("all")]
 
@@ -75,5 +75,5 @@ async def test_member_stays_if_etcd_fails_without_its_data(product):
 
     result = await product.result(await chart.start())
     assert (result.outcome, await chart.members()) == ("refused", members)
-    assert "Secret token" in check_of(result.plan, "start without the data").way_out
+    assert "Secret token" in check_of(result.plan, "start without the data").remedy
     assert "trial" not in await chart.kubectl("get", "pods")

@@ -25,7 +25,7 @@ from tests.support.backends.real_nodes import (
 )
 from tests.support.faults.observations import sightings
 from tests.support.product import as_before, nothing_lost, replaced
-from tests.support.remedies.way_out import carries_out, check_of, paste
+from tests.support.remedies.commands import carries_out, check_of, paste
 from tests.support.replacements.repetition import with_faults_in
 from worker import working
 

@@ -11,9 +11,9 @@ from temporalio.testing import ActivityEnvironment
 from replace_etcd.errors import ALWAYS_FINAL, FINAL, Defect, EarlierChangesUnknown, Forbidden, NotYet
 from replace_etcd.models import failure as failures
 from replace_etcd.models.commands import ours
+from replace_etcd.models.remedy import Remedy
 from replace_etcd.models.steps import RunReference, StepResult
-from replace_etcd.models.way_out import WayOut
-from replace_etcd.runs.situations import way_to_diagnose
+from replace_etcd.runs.situations import remedy_to_diagnose
 from replace_etcd.step import options_of, step
 from replace_etcd.temporal.encryption import Encryption, data_converter
 from replace_etcd.temporal.encryption_keys import KeyFile
@@ -67,7 +67,7 @@ async def received_as(error, **options):
 
 @pytest.mark.parametrize(("length", "options"), [(10, {}), (2_500, {"final": ["NotYet"]})])
 async def test_parts_reach_the_workflow_unchanged_if_temporal_has_room_for_them(length, options):
-    error = NotYet("no pod", said="x" * length, findings=["no node"], remedies=[way_to_diagnose("a")])
+    error = NotYet("no pod", said="x" * length, findings=["no node"], remedies=[remedy_to_diagnose("a")])
     sent = error.failure
     assert await received_as(error, **options) == sent
 
@@ -75,7 +75,7 @@ async def test_parts_reach_the_workflow_unchanged_if_temporal_has_room_for_them(
 @pytest.mark.parametrize("filler", ["x", "\x01", "𝄞"])
 async def test_words_of_the_tool_are_shortened_if_temporal_has_no_room_for_them(filler):
     said = f"begin{filler * 50_000}end"
-    error = NotYet("no pod", said=said, findings=["no node"], remedies=[way_to_diagnose("a")])
+    error = NotYet("no pod", said=said, findings=["no node"], remedies=[remedy_to_diagnose("a")])
     sent = error.failure
     received = await received_as(error)
     assert received.model_copy(update={"said": said}) == sent
@@ -84,14 +84,14 @@ async def test_words_of_the_tool_are_shortened_if_temporal_has_no_room_for_them(
 
 async def test_last_findings_are_counted_if_temporal_has_no_room_for_them():
     findings = [f"pod-{number} is blocked" for number in range(500)]
-    received = await received_as(NotYet("no drain", findings=findings, remedies=[way_to_diagnose("a")]))
+    received = await received_as(NotYet("no drain", findings=findings, remedies=[remedy_to_diagnose("a")]))
     *kept, more = received.findings
     assert (kept, more) == (findings[: len(kept)], f"and {500 - len(kept)} more")
-    assert (len(kept) > 20, received.remedies) == (True, [way_to_diagnose("a")])
+    assert (len(kept) > 20, received.remedies) == (True, [remedy_to_diagnose("a")])
 
 
 async def test_command_without_room_is_left_out_and_never_cut():
-    remedies = [way_to_diagnose("a"), WayOut.of("see", ours("status", "x" * 5_000))]
+    remedies = [remedy_to_diagnose("a"), Remedy.of("see", ours("status", "x" * 5_000))]
     received = await received_as(NotYet("no pod", remedies=remedies))
     assert (received.remedies, received.findings) == (
         remedies[:1],
@@ -101,7 +101,7 @@ async def test_command_without_room_is_left_out_and_never_cut():
 
 async def test_options_of_a_command_keep_their_order():
     command = ours("recover", user_cluster="a", source="etcd-0")
-    recorded = await failure_of(NotYet("two histories", remedies=[WayOut.of("decide", command)]))
+    recorded = await failure_of(NotYet("two histories", remedies=[Remedy.of("decide", command)]))
     (remedy,) = errors.failure_of(await DataConverter.default.decode_failure(recorded)).remedies
     assert [*map(str, remedy.typed_commands)] == ["replace-etcd recover --user-cluster a --source etcd-0"]
 

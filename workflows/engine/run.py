@@ -157,7 +157,7 @@ class RunWorkflow(TakesAnswers):
             await self._confirm_plan(reset)
 
     async def _confirm_plan(self, reset: ResetExamined | None) -> None:
-        """Observe and plan again. Raise if the trouble is gone, or if the plan would now do something else."""
+        """Observe and plan again. Raise if the cause is gone, or if the plan would now do something else."""
         raise NotImplementedError
 
     async def _carry_out(self, work: Coroutine[Any, Any, ReplacementResult]) -> ReplacementResult:

@@ -13,7 +13,7 @@ with workflow.unsafe.imports_passed_through():
     from replace_etcd.models.failure import Failure
     from replace_etcd.models.plan import SNAPSHOT, Check
     from replace_etcd.models.steps import SnapshotTaken, SnapshotToCopy
-    from replace_etcd.runs.situations import snapshot_in_pod, way_to_fetch_snapshot
+    from replace_etcd.runs.situations import remedy_to_fetch_snapshot, snapshot_in_pod
 
 
 class SnapshotCopy:
@@ -38,10 +38,10 @@ class SnapshotCopy:
         source = self._source
         if not (source and self.whereabouts):
             return ""
-        way_out = way_to_fetch_snapshot(
+        remedy = remedy_to_fetch_snapshot(
             source.user_cluster, source.pod, source.containers, source.path_in_pod
         )
-        return Failure(cause=self.whereabouts, remedies=[way_out])
+        return Failure(cause=self.whereabouts, remedies=[remedy])
 
     def begin(self, source: SnapshotToCopy | None) -> None:
         """Start the copy, if a step has left a snapshot to copy."""
@@ -73,9 +73,9 @@ class SnapshotCopy:
         not_copied = f"warning: the snapshot {self._report.kind.snapshot_origin} was not copied"
         self.warning = why.prefixed(not_copied).model_copy(update={"step": ""})
         if plan := self._report.plan:
-            way_out = "if you need a backup, take a snapshot of the healthy etcd"
+            remedy = "if you need a backup, take a snapshot of the healthy etcd"
             self._report.plan = plan.with_checks(
-                [Check.warn(SNAPSHOT, f"there is no copy: {why.description}", way_out)]
+                [Check.warn(SNAPSHOT, f"there is no copy: {why.description}", remedy)]
             )
 
     def cancel(self) -> None:

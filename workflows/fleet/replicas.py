@@ -41,22 +41,22 @@ with workflow.unsafe.imports_passed_through():
     from replace_etcd.models.free_volumes import VolumeDemand, has_room, with_demand
     from replace_etcd.models.notice import WaitReason
     from replace_etcd.models.plan import Plan, Verdict
+    from replace_etcd.models.remedy import Remedy
     from replace_etcd.models.result import Outcome, ReplacementResult
     from replace_etcd.models.situation import Situation
     from replace_etcd.models.step_words import doing
     from replace_etcd.models.steps import RunReference
     from replace_etcd.models.survey import Replacement, SurveyedEtcd, SurveyRequest
-    from replace_etcd.models.way_out import WayOut
     from replace_etcd.runs.situations import after
     from replace_etcd.temporal.admin_clusters import prefix_of
 
 NO_VOLUME_LEFT = Failure(
     cause="new volume: the free PersistentVolumes that fit its claim are needed by replicas that come first",
-    remedies=[WayOut.of("add a volume").then_start_again()],
+    remedies=[Remedy.of("add a volume").then_start_again()],
 )
 NO_ROOM_LEFT = Failure(
     cause="new volume: this run cannot keep track of more free PersistentVolumes",
-    remedies=[WayOut.of("start again when it has ended")],
+    remedies=[Remedy.of("start again when it has ended")],
 )
 LARGEST_EXPLANATION = 10_000
 """The bytes that the situation of one replica may add to the run's result."""
@@ -240,7 +240,7 @@ class FailedReplicas:
             otherwise = "" if target.pod_volume else ", or start again with --new-volume"
             return Failure(
                 cause=f"volume {target.data_volume} is bound to {target.node}, which is not Ready",
-                remedies=[WayOut.of(f"bring the node back{otherwise}")],
+                remedies=[Remedy.of(f"bring the node back{otherwise}")],
             )
         return None
 

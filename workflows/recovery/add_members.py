@@ -7,7 +7,7 @@ guard does not let stop stays in its learner Pod, and the next recovery hands it
 from temporalio import workflow
 
 from workflows.engine import versions
-from workflows.recovery.run import Run
+from workflows.recovery.run import Run, Success
 
 with workflow.unsafe.imports_passed_through():
     from activities.record import RecoveryRecordActivities as Record
@@ -26,8 +26,8 @@ async def examine(run: Run) -> None:
 
 
 # fmt: off
-async def carry_out(run: Run) -> str:
-    """Add each departed member, and return the result in words."""
+async def carry_out(run: Run) -> Success:
+    """Add each departed member."""
     departed = addition_of(run.target).departed
     run.steps.enter(Phase.ADDING_MEMBERS)
     await add(run)
@@ -38,7 +38,7 @@ async def carry_out(run: Run) -> str:
     if run.steps.etcd is None:                                    # up to 0.5.0, the last step did not ask
         run.note_verified()
     writes = SET_ASIDE if run.target.sets_other_history_aside else "no write was lost"
-    return f"every member is a voter again, with {', '.join(departed)}; nothing was restored, and {writes}"
+    return Success(f"every member is a voter again, with {', '.join(departed)}; nothing was restored, and {writes}")
 
 
 async def add(run: Run) -> None:

@@ -18,7 +18,7 @@ with workflow.unsafe.imports_passed_through():
 
 
 async def confirm_plan(run: Run, reset: ResetExamined | None) -> None:
-    """End the run if its trouble is gone, or if the plan would now do something else.
+    """End the run if the cause that it was to cure is gone, or if the plan would now do something else.
 
     Past the switch, the best outcome is to finish, and `with_holds` observes the members again.
     """

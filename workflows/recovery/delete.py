@@ -2,7 +2,7 @@
 
 from temporalio import workflow
 
-from workflows.recovery.run import Run
+from workflows.recovery.run import Run, Success
 
 with workflow.unsafe.imports_passed_through():
     from activities.record import RecoveryRecordActivities as Record
@@ -11,10 +11,10 @@ with workflow.unsafe.imports_passed_through():
     from replace_etcd.models.phase import Phase
 
 
-async def carry_out(run: Run) -> str:
+async def carry_out(run: Run) -> Success:
     """Delete the old data, if every member is still healthy."""
     run.steps.enter(Phase.PREPARING)
     await run.step(Data.delete_kept_data)
     await run.step(Workloads.delete_recovery_pods)
     await run.step(Record.delete_recovery_record)
-    return "the old data is deleted"
+    return Success("the old data is deleted")

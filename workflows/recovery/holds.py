@@ -10,29 +10,29 @@ from workflows.engine import versions
 from workflows.engine.errors import StepFailed, Stopped
 from workflows.engine.holds import Holds
 from workflows.engine.questions import RESOLVE
-from workflows.recovery.run import Ended, Run
+from workflows.recovery.run import Ended, Run, Success
 
 with workflow.unsafe.imports_passed_through():
     from activities.record import RecoveryRecordActivities as Record
     from activities.recovery_cluster import RecoveryMemberActivities as Members
-    from replace_etcd.diagnosis.owners import way_to_pause_healers
+    from replace_etcd.diagnosis.owners import remedy_to_pause_healers
     from replace_etcd.errors import NotPaused
     from replace_etcd.models.ending import Quotation, Statement, reason_fields
     from replace_etcd.models.failure import Failure
     from replace_etcd.models.phase import Phase
     from replace_etcd.models.recovery import Action
+    from replace_etcd.models.remedy import Remedy
     from replace_etcd.models.request import Choice, Resolution
     from replace_etcd.models.result import Outcome
     from replace_etcd.models.situation import Situation
-    from replace_etcd.models.way_out import WayOut
     from replace_etcd.runs.situations import held, quoted_reason
 
 STAYS = ("the clients stay stopped, and the old data is kept on each volume", "do not scale etcd yourself")
-OR_NEW_VOLUME = (WayOut.of("a member that has lost its node or its claim gets a new volume after retry"),)
-RETRY_STATES_PAUSE = WayOut.of("retry states each pause that the run cannot read")
+OR_NEW_VOLUME = (Remedy.of("a member that has lost its node or its claim gets a new volume after retry"),)
+RETRY_STATES_PAUSE = Remedy.of("retry states each pause that the run cannot read")
 OR_UNDO = (
-    WayOut.of("if a majority serves, retry finishes without the other members"),
-    WayOut.of("to return to the old data instead, resolve abandon, and then recover with --undo"),
+    Remedy.of("if a majority serves, retry finishes without the other members"),
+    Remedy.of("to return to the old data instead, resolve abandon, and then recover with --undo"),
 )
 
 
@@ -40,14 +40,14 @@ async def wait_until_nodes_are_off(run: Run) -> None:
     """Ask people to confirm that no member runs on a node that is not Ready."""
     if not run.target.lost_nodes:
         return
-    confirm = WayOut.of("if you know that each machine is off, confirm it")
-    abort = WayOut.of("if a node can come back, abort, because its data may be newer")
+    confirm = Remedy.of("if you know that each machine is off, confirm it")
+    abort = Remedy.of("if a node can come back, abort, because its data may be newer")
     why = Situation.of(f"not Ready: {_lost_nodes(run)}. A member may still run there", confirm, abort)
     await _Holds(run).confirm_nodes_off(run.request.limits, why, ["confirm_node_down", "abort"])
     await run.steps.confirm_plan()  # before the procedure makes any compensation due
 
 
-async def with_holds(run: Run, steps: Callable[[Run], Awaitable[Failure | str]]) -> Failure | str:
+async def with_holds(run: Run, steps: Callable[[Run], Awaitable[Success]]) -> Success:
     """Run these steps. If one fails past the point of no return, hold, and after `retry` run them again."""
     is_continued = run.plan.resume is not None
     while True:
@@ -67,7 +67,7 @@ async def hold_until_paused(run: Run, error: StepFailed) -> None:
     run.steps.enter(Phase.HELD)
     failure, stays, target = error.failure, ["the run stops no member"], run.target
     if target.healers and error.kind != NotPaused.type_name:
-        failure = failure.model_copy(update={"remedies": [way_to_pause_healers(target.healers)]})
+        failure = failure.model_copy(update={"remedies": [remedy_to_pause_healers(target.healers)]})
     if target.repair and target.repair.space and not target.repair.is_final:
         stays.append("etcd still refuses writes")
     question = held(failure, stays, [RETRY_STATES_PAUSE])
@@ -105,8 +105,8 @@ async def _observe_members(run: Run) -> None:
 
 async def _are_off(run: Run, nodes: str, pods: str) -> bool:
     """Return True if somebody confirms that the machines are off, and False after `retry`."""
-    retry = WayOut.of("bring each node back and resolve retry")
-    confirm = WayOut.of(
+    retry = Remedy.of("bring each node back and resolve retry")
+    confirm = Remedy.of(
         "or, if you know that each machine is off, confirm it, and the recovery continues without the"
         f" volume of {pods}, which is kept"
     )

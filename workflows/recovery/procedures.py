@@ -17,7 +17,7 @@ from workflows.recovery import (
     undo,
     update_peer_urls,
 )
-from workflows.recovery.run import Run
+from workflows.recovery.run import Run, Success
 
 with workflow.unsafe.imports_passed_through():
     from activities.record import RecoveryRecordActivities as Record
@@ -30,7 +30,6 @@ with workflow.unsafe.imports_passed_through():
     from activities.recovery_workloads import RecoveryWorkloadActivities as Workloads
     from activities.repair_space import RepairSpaceActivities as Database
     from activities.repair_template import RepairTemplateActivities as Template
-    from replace_etcd.models.failure import Failure
     from replace_etcd.models.phase import Phase
     from replace_etcd.models.plan import Impact
     from replace_etcd.models.recovery import Procedure, RecoveryTarget
@@ -58,7 +57,7 @@ class Definition:
     plan: Callable[[RecoveryTarget], list[str]]
     examine: Callable[[Run], Awaitable[None]] | None
     """The steps that complete the plan. They may select another procedure."""
-    carry_out: Callable[[Run], Awaitable[Failure | str]]
+    carry_out: Callable[[Run], Awaitable[Success]]
     compensations: Sequence[Step]
     changes_in: Phase | None = None
     """If set, an earlier run that has ended in another phase has made only its record and its recovery Pods."""

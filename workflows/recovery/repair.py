@@ -12,7 +12,7 @@ from workflows.engine import versions
 from workflows.engine.errors import StepFailed
 from workflows.recovery import add_members
 from workflows.recovery.holds import hold_until_paused
-from workflows.recovery.run import Run
+from workflows.recovery.run import Run, Success
 
 with workflow.unsafe.imports_passed_through():
     from activities.record import RecoveryRecordActivities as Record
@@ -24,7 +24,7 @@ with workflow.unsafe.imports_passed_through():
     from activities.repair_restarts import RepairRestartActivities as Members
     from activities.repair_space import RepairSpaceActivities as Database
     from activities.repair_template import RepairTemplateActivities as Template
-    from replace_etcd.diagnosis.alarms import way_for_live_data
+    from replace_etcd.diagnosis.alarms import remedy_for_live_data
     from replace_etcd.diagnosis.quota import FULL, in_mebibytes
     from replace_etcd.errors import ChangeReverted, NoProgress, NotPaused
     from replace_etcd.models.ending import Refusal
@@ -45,7 +45,7 @@ async def examine(run: Run) -> None:
 
 
 # fmt: off
-async def carry_out(run: Run) -> Failure:
+async def carry_out(run: Run) -> Success:
     """Repair, and return what was done and what is left to do."""
     repair = repair_in(run.target)
     run.steps.enter(Phase.STOPPING)
@@ -60,12 +60,12 @@ async def carry_out(run: Run) -> Failure:
     await run.step(Pods.restore_service_of_members)
     await run.step(Record.delete_recovery_record)
     run.report.members, diagnosis = verified.members, verified.diagnosis
-    left = [] if diagnosis.is_healthy or not diagnosis.next else [diagnosis.next.way_out]
+    left = [] if diagnosis.is_healthy or not diagnosis.next else [diagnosis.next.remedy]
     changed = [f"changed {', '.join(dict.fromkeys(each.field for each in repair.edits))}"] if repair.edits else []
     findings = [*changed, *done, *([diagnosis.summary] if left else [])]
-    remedies = [*left, *repair_in(run.target).ways_to_commit]
+    remedies = [*left, *repair_in(run.target).remedies_to_commit]
     data = "etcd starts as an empty cluster" if repair.has_no_data else "no write was lost"
-    return Failure(cause=f"nothing was restored, and {data}", findings=findings, remedies=remedies)
+    return Success(f"nothing was restored, and {data}", *findings, remedies=remedies)
 
 
 async def _free_space(run: Run, space: Space) -> list[str]:
@@ -105,7 +105,7 @@ async def _raise_quota(run: Run, space: Space) -> None:
 
 def _still_full(space: Space, results: Sequence[Defragmented], done: Sequence[str]) -> StepFailed:
     has_no_room = any(each.why_not and not each.is_dangerous for each in results)
-    remedy = way_for_live_data("expand the volumes" if has_no_room else space.why_not_raised)
+    remedy = remedy_for_live_data("expand the volumes" if has_no_room else space.why_not_raised)
     cause = f"the database still fills its quota of {in_mebibytes(space.quota)}, so the alarm stays"
     failure = Failure(cause=cause, findings=[*done], remedies=[remedy])
     return StepFailed("defragment_member", NoProgress.type_name, failure)

@@ -6,7 +6,7 @@ from workflows.engine import versions
 from workflows.engine.errors import StepFailed
 from workflows.recovery import repair
 from workflows.recovery.holds import hold_until_paused, wait_until_nodes_are_off, with_holds
-from workflows.recovery.run import Run
+from workflows.recovery.run import Run, Success
 
 with workflow.unsafe.imports_passed_through():
     from activities.record import RecoveryRecordActivities as Record
@@ -20,8 +20,8 @@ with workflow.unsafe.imports_passed_through():
     from replace_etcd.models.etcd_diagnosis import Trait
     from replace_etcd.models.failure import Failure
     from replace_etcd.models.phase import Phase
-    from replace_etcd.models.way_out import WayOut
-    from replace_etcd.runs.situations import way_to_diagnose
+    from replace_etcd.models.remedy import Remedy
+    from replace_etcd.runs.situations import remedy_to_diagnose
 
 COMPENSATIONS = ("discard_restored_data", "delete_recovery_pods", "start_members", "start_clients")
 SET_ASIDE = (
@@ -38,7 +38,7 @@ async def examine(run: Run) -> None:
 
 
 # fmt: off
-async def carry_out(run: Run) -> Failure | str:
+async def carry_out(run: Run) -> Success:
     """Restore, or finish the switch of an earlier run. Return what the result has to add."""
     if not run.plan.resume:
         await wait_until_nodes_are_off(run)
@@ -66,7 +66,7 @@ async def _stop(run: Run) -> None:
         await run.step(Data.restore_beside_old_data, pods=run.with_volume)
 
 
-async def _switch_and_start(run: Run) -> Failure | str:
+async def _switch_and_start(run: Run) -> Success:
     is_first_start = not run.is_switched
     if is_first_start:
         is_prepared = not (run.lacks_a_volume or run.target.keeps_pods)       # a deleted pod has a new emptyDir
@@ -92,8 +92,9 @@ async def _switch_and_start(run: Run) -> Failure | str:
     still_suspended = await _put_back(run) if run.target.repair else ""
     await run.step(Record.delete_recovery_record)
     aside = SET_ASIDE if run.sets_writes_aside else ""
-    done = Failure.of(str(run.target.loss or ""), aside, unverified, still_suspended, run.snapshot_copy.warning)
-    return done.with_remedies(*run.target.repair.ways_to_commit) if run.target.repair else done
+    warnings = [unverified, still_suspended, run.snapshot_copy.warning]
+    remedies = run.target.repair.remedies_to_commit if run.target.repair else []
+    return Success(str(run.target.loss or ""), aside, *warnings, remedies=remedies)
 # fmt: on
 
 
@@ -121,7 +122,7 @@ async def _put_back(run: Run) -> Failure | str:
     except StepFailed as error:
         if error.lost_lock:
             raise
-        return error.failure.with_remedies(way_to_diagnose(run.target.user_cluster))
+        return error.failure.with_remedies(remedy_to_diagnose(run.target.user_cluster))
     return ""
 
 
@@ -172,7 +173,7 @@ async def _verify(run: Run) -> Failure | str:
     if not failed:
         return ""
     return Failure(
-        cause=WITHOUT.format(", ".join(failed)), remedies=[way_to_diagnose(run.target.user_cluster)]
+        cause=WITHOUT.format(", ".join(failed)), remedies=[remedy_to_diagnose(run.target.user_cluster)]
     )
 
 
@@ -213,7 +214,7 @@ async def _ask_about_new_writes(run: Run, switched: list[str]) -> None:
             raise
         run.sets_writes_aside = True
         made = f"the switch is made on {', '.join(switched)} already"
-        finish = WayOut.of(f"`retry` finishes it, and then {SET_ASIDE}")
+        finish = Remedy.of(f"`retry` finishes it, and then {SET_ASIDE}")
         raise StepFailed(
             error.name, error.kind, Failure.of(error.failure, made).with_remedies(finish)
         ) from error

@@ -12,19 +12,31 @@ from workflows.engine.snapshot_copy import SnapshotCopy
 from workflows.recovery.steps import Steps
 
 with workflow.unsafe.imports_passed_through():
-    from replace_etcd.diagnosis.owners import PAUSE, ways_to_resume
+    from replace_etcd.diagnosis.owners import PAUSE, remedies_to_resume
     from replace_etcd.models.ending import Statement, reason_from
     from replace_etcd.models.failure import Failure
     from replace_etcd.models.phase import Phase
     from replace_etcd.models.plan import Check, Impact
     from replace_etcd.models.recovery import RecoveryRequest, RecoveryTarget
     from replace_etcd.models.recovery_steps import MembersObserved, QuorumReached, TargetUpdated
-    from replace_etcd.models.result import EtcdNow, Outcome
+    from replace_etcd.models.remedy import Remedy
+    from replace_etcd.models.result import EtcdNow, Outcome, ReplacementResult
     from replace_etcd.models.situation import Situation
     from replace_etcd.models.steps import LeftInPlace, StepResult
     from replace_etcd.runs.situations import after_recovery
 
 UNCHANGED = "etcd and its data were not changed"
+
+
+class Success:
+    """What a procedure reports when its last step is done: what it has achieved, and what is left to do.
+
+    A `Failure` among the statements is a warning, such as a snapshot that was not copied.
+    """
+
+    def __init__(self, *statements: Failure | str, remedies: Sequence[Remedy] = ()) -> None:
+        self.statements = statements
+        self.remedies = remedies
 
 
 class Ended(Exception):
@@ -40,6 +52,14 @@ class Ended(Exception):
 class Report(RunReport[RecoveryRequest]):
     """The externally visible state of one recovery."""
 
+    def conclude(self, success: Success, uncured: Failure | None) -> ReplacementResult:
+        """End as `recovered`; or as incomplete, if the verification has found a cause that is not cured."""
+        # Results store the reason of every outcome in the form of a failure.
+        reason = Failure.of(*success.statements).with_remedies(*success.remedies)
+        if uncured:
+            self.fail(Outcome.LEFT_INCOMPLETE, uncured, reason)
+        return self.finish(Outcome.RECOVERED, reason)
+
     def _after_success(self, told: Situation) -> Situation:
         return after_recovery(told, self.plan.recovery) if self.plan and self.plan.recovery else told
 
@@ -52,7 +72,7 @@ class Report(RunReport[RecoveryRequest]):
         needs_pause = (
             has_warned or target.repair or (target.procedure.switches_data and not target.keeps_pods)
         )
-        last = ways_to_resume(target.healers) if needs_pause else []
+        last = remedies_to_resume(target.healers) if needs_pause else []
         return told.model_copy(update={"remedy": [*told.remedy, *last]})
 
 
@@ -65,7 +85,7 @@ class Run(BaseRun[RecoveryRequest, Steps, Report]):
         self.unexamined: RecoveryTarget
         """The target before its examination, with which a later plan is compared."""
         self.uncured: Failure | None = None
-        """What a verification has found to be left of the trouble."""
+        """What a verification has found to be left of the cause that the run was to cure."""
         self.fingerprints: dict[str, str] = {}
         """By pod, the write-ahead log that was checked after its member had stopped."""
         self.sets_writes_aside = False

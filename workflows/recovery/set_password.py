@@ -6,7 +6,7 @@ There is no point of no return. A rollback starts the members again, but cannot 
 from temporalio import workflow
 
 from workflows.recovery.holds import wait_until_nodes_are_off
-from workflows.recovery.run import UNCHANGED, Ended, Run
+from workflows.recovery.run import UNCHANGED, Ended, Run, Success
 
 with workflow.unsafe.imports_passed_through():
     from activities.record import RecoveryRecordActivities as Record
@@ -38,8 +38,8 @@ async def examine(run: Run) -> None:
 
 
 # fmt: off
-async def carry_out(run: Run) -> str:
-    """Set the password, and return the result in words."""
+async def carry_out(run: Run) -> Success:
+    """Set the password."""
     await _confirm_plan(run)
     change = change_of(run.target)
     if change.stopped == run.target.member_pods:
@@ -64,7 +64,7 @@ async def carry_out(run: Run) -> str:
     if run.target.service_to_widen:
         await run.step(Workloads.start_clients)                   # the Service
     await run.step(Record.delete_recovery_record)
-    return f"root has the password of {change.source}; nothing was restored, and no write was lost"
+    return Success(f"root has the password of {change.source}; nothing was restored, and no write was lost")
 # fmt: on
 
 

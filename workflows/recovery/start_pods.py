@@ -5,20 +5,19 @@ There is no point of no return. A rollback leaves the created pods, because the 
 
 from temporalio import workflow
 
-from workflows.recovery.run import UNCHANGED, Ended, Run
+from workflows.recovery.run import UNCHANGED, Ended, Run, Success
 
 with workflow.unsafe.imports_passed_through():
     from activities.record import RecoveryRecordActivities as Record
     from activities.recovery_data import RecoverySourceActivities as Source
     from activities.recovery_held_back import RecoveryHeldBackActivities as Pods
     from activities.recovery_workloads import RecoveryWorkloadActivities as Workloads
-    from replace_etcd.models.failure import Failure
     from replace_etcd.models.phase import Phase
     from replace_etcd.models.result import Outcome
 
 
 # fmt: off
-async def carry_out(run: Run) -> Failure:
+async def carry_out(run: Run) -> Success:
     """Start the pods, and return what is left to do."""
     pods = run.target.held_back.pods if run.target.held_back else []
     run.steps.enter(Phase.PREPARING)
@@ -30,8 +29,8 @@ async def carry_out(run: Run) -> Failure:
     run.report.members = reached.members
     run.note_verified([each.pod for each in diagnosis.failed])
     done = f"etcd has a quorum with {', '.join(sorted(pods))}, which OrderedReady held back; nothing was restored"
-    left = [] if diagnosis.is_healthy or not diagnosis.next else [diagnosis.next.way_out]
-    return Failure(cause=done, findings=[diagnosis.summary] if left else [], remedies=left)
+    left = [] if diagnosis.is_healthy or not diagnosis.next else [diagnosis.next.remedy]
+    return Success(done, diagnosis.summary if left else "", remedies=left)
 # fmt: on
 
 

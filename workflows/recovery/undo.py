@@ -4,7 +4,7 @@ from temporalio import workflow
 
 from workflows.engine import versions
 from workflows.recovery.holds import with_holds
-from workflows.recovery.run import UNCHANGED, Ended, Run
+from workflows.recovery.run import UNCHANGED, Ended, Run, Success
 
 with workflow.unsafe.imports_passed_through():
     from activities.record import RecoveryRecordActivities as Record
@@ -21,7 +21,7 @@ async def examine(run: Run) -> None:
     await run.step(Source.find_kept_data)
 
 
-async def carry_out(run: Run) -> Failure | str:
+async def carry_out(run: Run) -> Success:
     """Undo the last restore, also one that has failed its verification; or finish the undo of an earlier run."""
     if not run.plan.resume:
         if versions.undo_looks_again():
@@ -42,7 +42,7 @@ async def _confirm_old_data(run: Run) -> None:
         raise Ended(Outcome.REFUSED, changed, UNCHANGED)
 
 
-async def _switch_and_start(run: Run) -> str:
+async def _switch_and_start(run: Run) -> Success:
     """The members stop past the point of no return: with a quorum, nothing undoes what a preStop hook does."""
     if not run.is_switched:
         is_repeated = run.steps.furthest is Phase.SWITCHING
@@ -59,4 +59,6 @@ async def _switch_and_start(run: Run) -> str:
     await run.step(Workloads.start_clients)
     await run.step(Record.delete_recovery_record)
     lost = ", ".join(each.pod for each in run.target.members if each.pod not in run.mounted)
-    return f"the members have their old data again{lost and f', except {lost}, whose volume is lost'}"
+    return Success(
+        f"the members have their old data again{lost and f', except {lost}, whose volume is lost'}"
+    )

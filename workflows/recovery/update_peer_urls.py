@@ -5,7 +5,7 @@ There is no point of no return. A rollback leaves the new URLs, because the memb
 
 from temporalio import workflow
 
-from workflows.recovery.run import Run
+from workflows.recovery.run import Run, Success
 
 with workflow.unsafe.imports_passed_through():
     from activities.record import RecoveryRecordActivities as Record
@@ -13,10 +13,12 @@ with workflow.unsafe.imports_passed_through():
     from replace_etcd.models.phase import Phase
 
 
-async def carry_out(run: Run) -> str:
-    """Update the members, and return the result in words."""
+async def carry_out(run: Run) -> Success:
+    """Update the members."""
     run.steps.enter(Phase.PREPARING)
     updated = await run.step(PeerUrls.update_peer_urls)
     run.report.members = updated.members
     await run.step(Record.delete_recovery_record)
-    return f"the members have new peer URLs ({updated.note}); nothing was restored, and no write was lost"
+    return Success(
+        f"the members have new peer URLs ({updated.note}); nothing was restored, and no write was lost"
+    )

@@ -10,7 +10,7 @@ from workflows.engine.audit import AuditTrail
 from workflows.engine.report import RunReport
 
 with workflow.unsafe.imports_passed_through():
-    from replace_etcd.diagnosis.owners import ways_to_resume
+    from replace_etcd.diagnosis.owners import remedies_to_resume
     from replace_etcd.models.ending import Statement
     from replace_etcd.models.failure import Failure
     from replace_etcd.models.request import ReplacementRequest
@@ -36,7 +36,7 @@ class Report(RunReport[ReplacementRequest]):
         told = super()._explain(outcome, reason, stays)
         if self.plan is None or outcome in (Outcome.PLANNED, Outcome.REFUSED):
             return told
-        return told.model_copy(update={"remedy": [*told.remedy, *ways_to_resume(self.plan.healers)]})
+        return told.model_copy(update={"remedy": [*told.remedy, *remedies_to_resume(self.plan.healers)]})
 
     def _subject_of_result(self) -> dict[str, Any]:
         target = self.plan.target if self.plan else None

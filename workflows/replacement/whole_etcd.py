@@ -18,7 +18,7 @@ with workflow.unsafe.imports_passed_through():
     from replace_etcd.models.janitor import Search
     from replace_etcd.models.result import Outcome
     from replace_etcd.models.steps import NodeGuardInput
-    from replace_etcd.runs.situations import way_to_let_go
+    from replace_etcd.runs.situations import remedy_to_let_go
 
 
 @contextmanager
@@ -58,7 +58,7 @@ async def let_go(run: Run, why: str) -> NoReturn:
         done = await start(WholeEtcd.let_go_of_deleted_etcd, search, why, final=ALWAYS_FINAL)
     except ActivityError as error:
         failure = failure_of(error.cause or error).prefixed("a held pod may keep the deletion from ending")
-        run.report.fail(Outcome.LEFT_INCOMPLETE, why, failure.with_remedies(way_to_let_go(namespace)))
+        run.report.fail(Outcome.LEFT_INCOMPLETE, why, failure.with_remedies(remedy_to_let_go(namespace)))
     run.report.fail(
         Outcome.ROLLED_BACK if run.steps.can_roll_back else Outcome.LEFT_INCOMPLETE, why, done.note
     )

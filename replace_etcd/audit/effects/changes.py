@@ -3,7 +3,7 @@
 from dataclasses import dataclass, field
 
 from replace_etcd.audit.effects import recovery, replacement
-from replace_etcd.audit.effects.effect import Effect, Restoration
+from replace_etcd.audit.effects.effect import Effect, RestoringStep
 from replace_etcd.audit.views import ReplacementDetails, StepView
 from replace_etcd.models.audit import EventKind
 from replace_etcd.models.plan import Plan
@@ -16,7 +16,7 @@ BY_AN_EARLIER_RUN = "as an earlier run left it"
 
 
 @dataclass
-class Changes:
+class AuditedChanges:
     """What a run has changed, and which data that has cost."""
 
     states: dict[str, list[str]] = field(default_factory=dict)
@@ -42,15 +42,15 @@ class Changes:
         if effect.lost:
             self.lost.append(perhaps.format(effect.lost))
 
-    def restore(self, restoration: Restoration, *, is_whole: bool, follows_earlier_run: bool) -> None:
+    def restore(self, restoration: RestoringStep, *, is_whole: bool, follows_earlier_run: bool) -> None:
         """Add a restoration, if there is something to restore."""
         if follows_earlier_run or restoration.subject in self.states:
             self._add(restoration.subject, BY_AN_EARLIER_RUN, restoration.after if is_whole else NOT_RESTORED)
 
 
-def changes_in(details: ReplacementDetails) -> Changes:
+def changes_in(details: ReplacementDetails) -> AuditedChanges:
     """Go through the steps of a run, each with the plan that was the latest at its time."""
-    changes, earlier = Changes(), list[StepView]()
+    changes, earlier = AuditedChanges(), list[StepView]()
     follows_earlier_run = bool(details.plans and details.plans[0].plan.resume)
     for step, plan in _steps_with_plans(details):
         if step.name not in STEP_WORDS:

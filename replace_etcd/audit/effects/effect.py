@@ -20,7 +20,7 @@ class Effect:
 
 
 @dataclass(frozen=True)
-class Restoration:
+class RestoringStep:
     """A step that puts an object back. It has no effect unless this run, or a run before it, has changed the object."""
 
     subject: str
@@ -29,7 +29,7 @@ class Restoration:
     """Whether the step's result says that this object is put back, whatever else the step has left."""
 
 
-Effects = Iterator[Effect | Restoration]
+Effects = Iterator[Effect | RestoringStep]
 
 
 def widening_of_service(target: Target) -> Effects:
@@ -41,4 +41,4 @@ def widening_of_service(target: Target) -> Effects:
 def restoration_of_service(target: Target) -> Effects:
     """The Service is put back."""
     if target.service_to_widen:
-        yield Restoration(f"Service {target.service_to_widen}", ONLY_READY)
+        yield RestoringStep(f"Service {target.service_to_widen}", ONLY_READY)

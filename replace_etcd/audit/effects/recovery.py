@@ -6,7 +6,7 @@ from replace_etcd.audit.effects import repair
 from replace_etcd.audit.effects.effect import (
     Effect,
     Effects,
-    Restoration,
+    RestoringStep,
     restoration_of_service,
     widening_of_service,
 )
@@ -36,12 +36,12 @@ def _on_workloads(step: StepView, target: RecoveryTarget) -> Effects:
                 Effect(str(each), f"replicas: {each.replicas}", "replicas: 0") for each in target.clients
             )
         case "start_clients":
-            yield from (Restoration(str(each), f"replicas: {each.replicas}") for each in target.clients)
+            yield from (RestoringStep(str(each), f"replicas: {each.replicas}") for each in target.clients)
             yield from restoration_of_service(target)
         case "stop_members":
             yield Effect(_pods(target), "not stopped", "stopped")
         case "start_members":
-            yield Restoration(_pods(target), "started again")
+            yield RestoringStep(_pods(target), "started again")
             yield from widening_of_service(target)
         case "stop_departed_pods":
             yield from (Effect(f"pod {pod}", "without a member", "kept stopped") for pod in departed)
@@ -49,7 +49,7 @@ def _on_workloads(step: StepView, target: RecoveryTarget) -> Effects:
         case "release_departed_pods" if step.evidence.get("is_incomplete"):
             yield Effect(f"pods {', '.join(departed)}", "without a member", "at least one is kept stopped")
         case "release_departed_pods":
-            yield from (Restoration(f"pod {pod}", "created again") for pod in departed)
+            yield from (RestoringStep(f"pod {pod}", "created again") for pod in departed)
             yield from restoration_of_service(target)
         case "start_held_back_pods" if target.held_back:
             yield from (Effect(f"pod {pod}", "held back", "created") for pod in target.held_back.pods)
@@ -133,8 +133,8 @@ def _on_members(step: StepView, target: RecoveryTarget, earlier: Sequence[StepVi
             )
         case "remove_learner":
             for pod in departed[done("promote_learner") :]:
-                yield Restoration(f"member {pod}", "not a member")
-                yield Restoration(f"data of {pod}", "the old member's files")
+                yield RestoringStep(f"member {pod}", "not a member")
+                yield RestoringStep(f"data of {pod}", "the old member's files")
         case "update_peer_urls" | "switch_data" if target.renaming:
             yield from (
                 Effect(f"peer URL of {each.pod}", each.old, each.new) for each in target.renaming.changes

@@ -6,7 +6,7 @@ from collections import defaultdict
 from collections.abc import Iterator, Sequence
 from typing import Any
 
-from replace_etcd.audit.effects.effect import Effect, Effects, Restoration, widening_of_service
+from replace_etcd.audit.effects.effect import Effect, Effects, RestoringStep, widening_of_service
 from replace_etcd.audit.views import StepView, snapshot_in
 from replace_etcd.models.recovery import RecoveryTarget
 from replace_etcd.models.repair import Edit, Repair
@@ -37,9 +37,9 @@ def _on_template(
                 yield Effect(f"{field} of the headless Service", "missing or wrong", json.dumps(value))
         case "resume_rollouts" | "take_change_back":
             for change in changes_of_fields(_edits_in(step)):
-                yield Restoration(change.subject, change.after, is_certain=True)
+                yield RestoringStep(change.subject, change.after, is_certain=True)
             if not step.evidence.get("is_halted"):
-                yield Restoration(strategy, OWN_STRATEGY, is_certain=bool(step.evidence))
+                yield RestoringStep(strategy, OWN_STRATEGY, is_certain=bool(step.evidence))
 
 
 def _edits_in(step: StepView) -> list[Edit]:

@@ -6,7 +6,7 @@ from typing import Any
 from replace_etcd.audit.effects.effect import (
     Effect,
     Effects,
-    Restoration,
+    RestoringStep,
     restoration_of_service,
     widening_of_service,
 )
@@ -45,7 +45,7 @@ def _on_budget(step: StepView, target: ReplacementTarget, earlier: Sequence[Step
         case "delete_pod_disruption_budget":
             yield Effect(budget, original, "absent")
         case "restore_pod_disruption_budget":
-            yield Restoration(budget, original if backup else "restored")
+            yield RestoringStep(budget, original if backup else "restored")
 
 
 def _on_stateful_set(step: StepView, target: ReplacementTarget) -> Effects:
@@ -67,9 +67,9 @@ def _on_stateful_set(step: StepView, target: ReplacementTarget) -> Effects:
             yield Effect(stateful_set, original, state("existing", strategy_meanwhile))
             yield from widening_of_service(target)
         case "restore_initial_cluster_state":
-            yield Restoration(stateful_set, state("new", strategy_meanwhile))
+            yield RestoringStep(stateful_set, state("new", strategy_meanwhile))
         case "restore_update_strategy" | "restore_flag_and_strategy":
-            yield Restoration(stateful_set, original)
+            yield RestoringStep(stateful_set, original)
             yield from restoration_of_service(target)
         case "hold_failed_pod":
             yield from widening_of_service(target)
@@ -86,9 +86,9 @@ def _on_node(step: StepView, target: ReplacementTarget, plan: Plan) -> Effects:
         case "taint_dead_node":
             yield Effect(node, "not Ready", "tainted as out of service")
         case "uncordon_node":
-            yield Restoration(node, "schedulable" if target.node_ready else "without our cordon and taint")
+            yield RestoringStep(node, "schedulable" if target.node_ready else "without our cordon and taint")
         case "release_volume_claim" if target.procedure.cordons_node and not target.node_ready:
-            yield Restoration(node, "without our cordon and taint")
+            yield RestoringStep(node, "without our cordon and taint")
         case "drain_node":
             for pod in (each for each in plan.drained if each.evict and each.name != target.replica):
                 yield Effect(f"pod {pod.namespace}/{pod.name}", f"on {target.node}", "evicted")
@@ -108,13 +108,13 @@ def _on_pod(step: StepView, target: ReplacementTarget) -> Effects:
             yield Effect(pod, original, "deleted")
         case "release_failed_pod":
             for each in target.replicas:
-                yield Restoration(f"pod {each}", "created again")
+                yield RestoringStep(f"pod {each}", "created again")
         case "uncordon_node" if target.procedure.cordons_node:
-            yield Restoration(pod, "created again")
+            yield RestoringStep(pod, "created again")
         case "wait_for_voter":
-            yield Restoration(pod, "created again")
+            yield RestoringStep(pod, "created again")
         case "restart_replaced_pod" if target.flag.original != target.flag.existing:
-            yield Restoration(pod, "restarted with the former flags")
+            yield RestoringStep(pod, "restarted with the former flags")
 
 
 def _on_members(step: StepView, target: ReplacementTarget, earlier: Sequence[StepView]) -> Effects:

@@ -12,7 +12,7 @@ from replace_etcd.cli.render.plan import print_doctor_report
 from replace_etcd.models.commands import OtherProgram, ours
 from replace_etcd.models.doctor import DoctorReport, DoctorRequest
 from replace_etcd.models.plan import Check, Verdict
-from replace_etcd.models.way_out import WayOut
+from replace_etcd.models.remedy import Remedy
 from replace_etcd.temporal import replacements, search_attributes, service
 from replace_etcd.temporal.worker_queries import ask_worker
 
@@ -74,12 +74,12 @@ async def _check_search_attributes(client: Client) -> Check:
     if not missing:
         return Check(name=name, verdict=Verdict.OK, evidence=f"all {len(names)} are registered")
     register = service.command_to_register(client.namespace, missing)
-    way_out = WayOut.of(
+    remedy = Remedy.of(
         "a worker registers them when it starts, if it has permission; otherwise run",
         register,
         afterwards=service.IN_CLOUD,
     )
-    return Check.refuse(name, f"not registered: {', '.join(missing)}", way_out)
+    return Check.refuse(name, f"not registered: {', '.join(missing)}", remedy)
 
 
 async def _check_schedule(client: Client) -> Check:
@@ -90,14 +90,14 @@ async def _check_schedule(client: Client) -> Check:
         described = await client.get_schedule_handle(schedule_id).describe()
     except RPCError as error:
         problem = "does not exist" if error.status is RPCStatusCode.NOT_FOUND else f"failed: {error.message}"
-        way_out = "a worker creates it when it starts, unless REPLACE_ETCD_JANITOR_INTERVAL_SECONDS is 0"
-        return Check(name=name, verdict=Verdict.WARN, evidence=f"{schedule} {problem}", way_out=way_out)
+        remedy = "a worker creates it when it starts, unless REPLACE_ETCD_JANITOR_INTERVAL_SECONDS is 0"
+        return Check(name=name, verdict=Verdict.WARN, evidence=f"{schedule} {problem}", remedy=remedy)
     if described.schedule.state.paused:
         evidence = f"{schedule} is paused: {described.schedule.state.note or 'no reason given'}"
         resume = OtherProgram(
             words=["temporal", "schedule", "toggle", "--unpause", "--schedule-id", schedule_id]
         )
-        return Check.warn(name, evidence, WayOut.of("resume it with", resume))
+        return Check.warn(name, evidence, Remedy.of("resume it with", resume))
     runs = described.info.recent_actions
     last = f"last run at {runs[-1].started_at:%H:%M:%S} UTC" if runs else "no run yet"
     return Check(name=name, verdict=Verdict.OK, evidence=f"{schedule}, {last}")
@@ -109,9 +109,9 @@ async def check_worker(client: Client, task_queue: str) -> Check:
         evidence = f"no worker polls the task queue {task_queue}"
         otherwise = "or name another task queue in REPLACE_ETCD_TASK_QUEUE"
         return Check.refuse(
-            "worker", evidence, WayOut.of("start one with", ours("worker"), afterwards=otherwise)
+            "worker", evidence, Remedy.of("start one with", ours("worker"), afterwards=otherwise)
         )
     if not await replacements.waits_have_worker(client, task_queue):
         evidence = replacements.no_worker_for_waits(task_queue)
-        return Check.warn("worker", evidence, WayOut.of("start a worker of this version", ours("worker")))
+        return Check.warn("worker", evidence, Remedy.of("start a worker of this version", ours("worker")))
     return Check(name="worker", verdict=Verdict.OK, evidence=f"polls the task queue {task_queue}")

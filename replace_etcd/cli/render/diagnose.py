@@ -18,8 +18,8 @@ from replace_etcd.models.commands import ours
 from replace_etcd.models.diagnosed import Diagnosed, DiagnosedEtcd, DiagnosedMember, State
 from replace_etcd.models.etcd_diagnosis import Statement
 from replace_etcd.models.kept_data import kept_line
+from replace_etcd.models.remedy import Remedy
 from replace_etcd.models.survey import Health
-from replace_etcd.models.way_out import WayOut
 
 MOST_TABLES = 3
 """With more clusters than this, the healthy clusters are only counted."""
@@ -51,7 +51,7 @@ def as_json_text(found: Diagnosed) -> str:
 
 
 def _for_programs(etcd: DiagnosedEtcd) -> DiagnosedEtcd:
-    kept = [each.model_copy(update={"way_back": with_spelled_commands(each.way_back)}) for each in etcd.kept]
+    kept = [each.model_copy(update={"rollback": with_spelled_commands(each.rollback)}) for each in etcd.kept]
     return etcd.model_copy(update={"next": etcd.next and with_spelled_commands(etcd.next), "kept": kept})
 
 
@@ -93,7 +93,7 @@ def _block(etcd: DiagnosedEtcd, *, verbose: bool) -> list[str]:
 
 
 def lines_about(
-    paragraphs: Sequence[Statement], next_step: WayOut | None, kept: Sequence[str], cautions: Sequence[str]
+    paragraphs: Sequence[Statement], next_step: Remedy | None, kept: Sequence[str], cautions: Sequence[str]
 ) -> list[str]:
     """Return what follows the table: each cause with its evidence, kept data, the next step, and the cautions."""
     lines = []
@@ -144,7 +144,7 @@ def _in_short(etcd: DiagnosedEtcd) -> str:
         f"{each.pod}: serves, but is not healthy" for each in etcd.diagnosis.doubts or etcd.diagnosis.slow
     )
     return (
-        etcd.diagnosis.root_cause or etcd.diagnosis.problem or failed or doubts or etcd.diagnosis.cure
+        etcd.diagnosis.root_cause or etcd.diagnosis.cluster_cause or failed or doubts or etcd.diagnosis.cure
     ).replace("_", " ")
 
 

@@ -73,7 +73,7 @@ def _advice(etcd: SurveyedEtcd) -> list[Line]:
     why = shown_values.why_of(etcd)
     if not why.has_commands:
         return []
-    sentence, *others = (line for way_out in why.remedies for line in lines_of_remedy(way_out))
+    sentence, *others = (line for remedy in why.remedies for line in lines_of_remedy(remedy))
     return [as_line(why.description, sentence), *others]
 
 

@@ -48,7 +48,7 @@ def print_plan(console: Console, plan: Plan, *, verbose: bool = False) -> None:
     print_changes(console, changes_of(plan))
     print_findings(console, checks, offers_more=not verbose)
     for check in plan.refusals if is_needless else []:
-        print_line(console, check.way_out, "bold green")
+        print_line(console, check.remedy, "bold green")
 
 
 def print_plan_to_approve(
@@ -175,20 +175,20 @@ def _print_check(
 ) -> None:
     label = label or _label(check.verdict)
     indent = Text(" " * len(label))
-    way_out = spelled(shown_values.remedy_of(check))
+    remedy = spelled(shown_values.remedy_of(check))
     is_apart = console.is_terminal and check.verdict is Verdict.REFUSE  # warnings have to fit on one screen
     statements = [*check.statements] if is_apart else [check.evidence]
     statements[0] = f"{name or f'{check.name}: '}{statements[0]}"
-    if way_out.commands:
-        statements[-1] = f"{statements[-1].removesuffix('.')}; {way_out.sentence}:"
-    elif way_out.sentence:
-        statements[-1] += f" ({way_out})"
+    if remedy.commands:
+        statements[-1] = f"{statements[-1].removesuffix('.')}; {remedy.sentence}:"
+    elif remedy.sentence:
+        statements[-1] += f" ({remedy})"
     for number, statement in enumerate(statements):
         print_prose(console, statement, label=indent if number else label, wrap=wrap)
-    for command in way_out.commands:
+    for command in remedy.commands:
         print_line(console, f"{indent}  {command}")
-    if way_out.commands:
-        print_prose(console, way_out.afterwards, label=indent, wrap=wrap)
+    if remedy.commands:
+        print_prose(console, remedy.afterwards, label=indent, wrap=wrap)
 
 
 def _label(verdict: Verdict) -> Text:

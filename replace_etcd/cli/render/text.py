@@ -20,8 +20,8 @@ from replace_etcd.cli.wording import Words, spelled, text_of
 from replace_etcd.models.advice_text import printable
 from replace_etcd.models.failure import Failure
 from replace_etcd.models.internal import without_internal_fields
+from replace_etcd.models.remedy import Remedy
 from replace_etcd.models.situation import Situation
-from replace_etcd.models.way_out import WayOut
 from replace_etcd.shown_values import Account, Line
 
 _MENTIONED_COMMAND = re.compile(r"`(?:kubectl|replace-etcd|temporal|etcd[cu]tl) [^`]*`")
@@ -81,22 +81,22 @@ def print_account(console: Console, account: Account, label: Text) -> None:
         print_lines(console, [*account.findings, *account.stays])
     else:
         _print_labelled(console, label, [*account.findings, *account.stays])
-    for way_out in account.remedies:
-        _print_labelled(console, Text("next", "bold cyan"), lines_of_remedy(way_out))
+    for remedy in account.remedies:
+        _print_labelled(console, Text("next", "bold cyan"), lines_of_remedy(remedy))
 
 
 def lines_of_failure(failure: Failure) -> list[Line]:
     """The statements of a failure, then each remedy with its commands."""
     return [
         *failure.statements,
-        *(line for way_out in failure.remedies for line in lines_of_remedy(way_out)),
+        *(line for remedy in failure.remedies for line in lines_of_remedy(remedy)),
     ]
 
 
-def lines_of_remedy(way_out: WayOut) -> list[Line]:
+def lines_of_remedy(remedy: Remedy) -> list[Line]:
     """The sentence of a remedy, its commands, and what remains to be done."""
-    commands = shown_values.commands_of(way_out)
-    words = spelled(way_out)
+    commands = shown_values.commands_of(remedy)
+    words = spelled(remedy)
     return [words.sentence + ":" * bool(commands), *commands, words.afterwards]
 
 

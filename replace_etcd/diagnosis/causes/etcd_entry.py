@@ -5,11 +5,18 @@ from dataclasses import dataclass
 from enum import Enum, auto
 
 from replace_etcd.diagnosis.account import account_of, ending_with
-from replace_etcd.diagnosis.incident import Incident
+from replace_etcd.diagnosis.incident import ObservedIncident
 from replace_etcd.diagnosis.pod import Finding
 from replace_etcd.diagnosis.repairs import NO_CURE
-from replace_etcd.models.etcd_diagnosis import Clues, Cure, EtcdDiagnosis, MemberDiagnosis, Problem, RootCause
-from replace_etcd.models.way_out import WayOut
+from replace_etcd.models.etcd_diagnosis import (
+    Clues,
+    ClusterCause,
+    Cure,
+    EtcdDiagnosis,
+    MemberDiagnosis,
+    RootCause,
+)
+from replace_etcd.models.remedy import Remedy
 
 UNTIL_CURED = "Until this is cured, etcd has no quorum."
 
@@ -35,7 +42,7 @@ class Explanation:
 
     causes: Sequence[str | Mapping[str, Finding]]
     """The evidence in whole sentences, and the findings that are shown beside it."""
-    way_out: WayOut | None
+    remedy: Remedy | None
     failed: list[MemberDiagnosis] | None = None
     """Takes the place of the members' own diagnoses."""
     basis: EtcdDiagnosis | None = None
@@ -50,15 +57,15 @@ class EtcdEntry:
 
     name: str
     explains: Explains
-    sign: Callable[[Incident, EtcdDiagnosis], Explanation | None]
-    kind: RootCause | Problem | None
+    sign: Callable[[ObservedIncident, EtcdDiagnosis], Explanation | None]
+    kind: RootCause | ClusterCause | None
     """The released value in JSON."""
     consequence: str = NO_CURE
     """What the cause does to the data and the service."""
     in_replacement: bool = False
     """Whether the cause counts during an unfinished replacement, which otherwise explains the `SYMPTOMS` itself."""
 
-    def diagnosis(self, incident: Incident, found: EtcdDiagnosis) -> EtcdDiagnosis | None:
+    def diagnosis(self, incident: ObservedIncident, found: EtcdDiagnosis) -> EtcdDiagnosis | None:
         """Return the diagnosis with this cause, if the incident has its evidence."""
         is_replacing = incident.observed.unfinished_replacement or incident.observed.held
         if is_replacing and self.explains is Explains.SYMPTOMS and not self.in_replacement:
@@ -66,7 +73,9 @@ class EtcdEntry:
         if (explained := self.sign(incident, found)) is None:
             return None
         kind = (
-            {"root_cause" if isinstance(self.kind, RootCause) else "problem": self.kind} if self.kind else {}
+            {"root_cause" if isinstance(self.kind, RootCause) else "cluster_cause": self.kind}
+            if self.kind
+            else {}
         )
         if self.explains is Explains.WHEREABOUTS:
             return ending_with(found, account_of(*explained.causes, state=[])["summary"])
@@ -77,22 +86,24 @@ class EtcdEntry:
         account = account_of(*explained.causes, state=[self.consequence])
         failed = found.failed if explained.failed is None else explained.failed
         diagnosis = EtcdDiagnosis(
-            cure=Cure.REPAIR, failed=failed, way_out=explained.way_out, clues=explained.clues, **account
+            cure=Cure.REPAIR, failed=failed, remedy=explained.remedy, clues=explained.clues, **account
         )
         return diagnosis.model_copy(update=kind)
 
-    def _of_symptoms(self, incident: Incident, found: EtcdDiagnosis, explained: Explanation) -> EtcdDiagnosis:
-        own, way_out = incident.own_causes, explained.way_out
+    def _of_symptoms(
+        self, incident: ObservedIncident, found: EtcdDiagnosis, explained: Explanation
+    ) -> EtcdDiagnosis:
+        own, remedy = incident.own_causes, explained.remedy
         symptoms = incident.findings.keys() - own.keys()
         is_lost = found.cure is Cure.RESTORE and self.kind is not RootCause.OTHER_LEADER
         return EtcdDiagnosis(
             cure=Cure.RESTORE if is_lost else Cure.REPAIR,
             failed=[
-                each.model_copy(update={"way_out": way_out}) if each.pod in symptoms else each
+                each.model_copy(update={"remedy": remedy}) if each.pod in symptoms else each
                 for each in found.failed
             ],
-            way_out=way_out,
-            problem=found.problem,
+            remedy=remedy,
+            cluster_cause=found.cluster_cause,
             **account_of(*explained.causes, own, state=[UNTIL_CURED if is_lost else self.consequence]),
         )
 
@@ -102,7 +113,7 @@ def _introduced(basis: EtcdDiagnosis, explained: Explanation) -> EtcdDiagnosis:
     update = {
         "summary": f"{first['summary']} {basis.summary}",
         "causes": [*first["causes"], *basis.causes],
-        "way_out": explained.way_out,
+        "remedy": explained.remedy,
         "clues": None,
     }
     return basis.model_copy(update=update)

@@ -4,7 +4,7 @@ from collections.abc import Callable
 
 from replace_etcd.diagnosis import membership, scaled_up, service
 from replace_etcd.diagnosis.account import account_of
-from replace_etcd.diagnosis.alarms import Statuses, killed_for_alarm, way_to_end_corrupt_alarm
+from replace_etcd.diagnosis.alarms import Statuses, killed_for_alarm, remedy_to_end_corrupt_alarm
 from replace_etcd.diagnosis.causes.etcd_entry import Explanation
 from replace_etcd.diagnosis.causes.member_signs import have_different_data
 from replace_etcd.diagnosis.changes import change_for
@@ -17,7 +17,7 @@ from replace_etcd.diagnosis.earlier_data import (
     released_with_data,
 )
 from replace_etcd.diagnosis.expiry import expired_certificates, repair_of_authority
-from replace_etcd.diagnosis.incident import Incident
+from replace_etcd.diagnosis.incident import ObservedIncident
 from replace_etcd.diagnosis.members import pods_held_back
 from replace_etcd.diagnosis.never_formed import (
     change_to_form,
@@ -30,17 +30,17 @@ from replace_etcd.diagnosis.repairs import (
     advises_repair,
     by_recovery,
     cure_of_first_install,
+    remedy_to_change_by_hand,
+    remedy_to_free_space,
+    remedy_to_repair,
+    remedy_to_run_repair,
     repair_or,
-    way_to_change_by_hand,
-    way_to_free_space,
-    way_to_repair,
-    way_to_run_repair,
 )
 from replace_etcd.etcd.etcdctl import ALL_MEMBERS, CORRUPT, NOSPACE, Alarm, alarms_in
 from replace_etcd.kubernetes.shapes import probes
 from replace_etcd.models.etcd_diagnosis import Cause, Cure, EtcdDiagnosis, MemberDiagnosis, Trait
 from replace_etcd.models.in_words import enumerated
-from replace_etcd.models.way_out import WayOut
+from replace_etcd.models.remedy import Remedy
 from replace_etcd.observation.value import MemberEvidence, Observation
 
 STARTS_HELD_BACK = (
@@ -53,38 +53,38 @@ WHOSE_DATA = (
 
 
 def shown_by(
-    read: Callable[[Observation], tuple[str, WayOut] | None],
-) -> Callable[[Incident, EtcdDiagnosis], Explanation | None]:
+    read: Callable[[Observation], tuple[str, Remedy] | None],
+) -> Callable[[ObservedIncident, EtcdDiagnosis], Explanation | None]:
     """Return the sign of a function that needs only the observation."""
 
-    def sign(incident: Incident, _: EtcdDiagnosis) -> Explanation | None:
+    def sign(incident: ObservedIncident, _: EtcdDiagnosis) -> Explanation | None:
         found = read(incident.observed)
         return Explanation([found[0]], found[1]) if found else None
 
     return sign
 
 
-def scaled_down(incident: Incident, found: EtcdDiagnosis) -> Explanation | None:
+def scaled_down(incident: ObservedIncident, found: EtcdDiagnosis) -> Explanation | None:
     """The StatefulSet has too few replicas for a quorum of the members."""
     if found.cure is not Cure.RESTORE or not incident.observed.claims_without_replica:
         return None
-    text, way_out = membership.way_to_scale_back(incident.observed)
+    text, remedy = membership.remedy_to_scale_back(incident.observed)
     if membership.is_scaled_back_by_recovery(incident.observed):
-        way_out = by_recovery(incident.observed, f"scale it back; {STARTS_HELD_BACK}")
-    return Explanation([f"StatefulSet {text}.", incident.own_causes], way_out)
+        remedy = by_recovery(incident.observed, f"scale it back; {STARTS_HELD_BACK}")
+    return Explanation([f"StatefulSet {text}.", incident.own_causes], remedy)
 
 
-def expired_certificate(incident: Incident, _: EtcdDiagnosis) -> Explanation | None:
+def expired_certificate(incident: ObservedIncident, _: EtcdDiagnosis) -> Explanation | None:
     """The members reject each other, and would have a quorum with a new certificate."""
     observed = incident.observed
     lost = {pod: each for pod, each in incident.findings.items() if each.cause.has(Trait.NO_VOTE)}
     if observed.voters - len(lost) < observed.quorum or not (expired := expired_certificates(incident)):
         return None
-    text, way_out = expired
-    return Explanation([text, lost], way_out)
+    text, remedy = expired
+    return Explanation([text, lost], remedy)
 
 
-def moved_data(incident: Incident, found: EtcdDiagnosis) -> Explanation | None:
+def moved_data(incident: ObservedIncident, found: EtcdDiagnosis) -> Explanation | None:
     """The members have found no data, and another template has another directory on the same volumes."""
     observed = incident.observed
     if found.cure is not Cure.RESTORE or not (moved := move_that_hides_data(observed)):
@@ -94,7 +94,7 @@ def moved_data(incident: Incident, found: EtcdDiagnosis) -> Explanation | None:
     }
     causes = (f"The data directory has changed: {moved.evidence}.", obstacles)
     if moved.change.is_by_hand:
-        return Explanation(causes, way_to_change_by_hand(observed.stateful_set, moved.change))
+        return Explanation(causes, remedy_to_change_by_hand(observed.stateful_set, moved.change))
     remedy = repair_or(incident, moved.change.sentence)
     if advises_repair(remedy):  # only the volumes tell a move from a first install that has failed twice
         remedy = remedy.introduced("search the volumes, and only if they have data, ")
@@ -106,19 +106,19 @@ def moved_data(incident: Incident, found: EtcdDiagnosis) -> Explanation | None:
     return Explanation(causes, remedy)
 
 
-def other_volumes(incident: Incident, found: EtcdDiagnosis) -> Explanation | None:
+def other_volumes(incident: ObservedIncident, found: EtcdDiagnosis) -> Explanation | None:
     """The members have found no data, and have had other volumes."""
     as_new = never_formed(incident, found)
-    if not (as_new and as_new.way_out and (volumes := earlier_volumes(incident.observed))):
+    if not (as_new and as_new.remedy and (volumes := earlier_volumes(incident.observed))):
         return None
-    question = question_about(TO_EARLIER_VOLUMES, as_new.way_out.sentence)
-    failed = [member.model_copy(update={"way_out": None}) for member in found.failed]
+    question = question_about(TO_EARLIER_VOLUMES, as_new.remedy.sentence)
+    failed = [member.model_copy(update={"remedy": None}) for member in found.failed]
     return Explanation(
         [*as_new.causes, *(f"{statement}." for statement in volumes)], question, failed, clues=as_new.clues
     )
 
 
-def never_formed(incident: Incident, found: EtcdDiagnosis) -> Explanation | None:
+def never_formed(incident: ObservedIncident, found: EtcdDiagnosis) -> Explanation | None:
     """No member has data, so there is nothing to restore. The next diagnosis shows any further obstacle."""
     observed = incident.observed
     if found.cure is not Cure.RESTORE or not has_never_formed(observed):
@@ -126,37 +126,37 @@ def never_formed(incident: Incident, found: EtcdDiagnosis) -> Explanation | None
     findings = {
         pod: each for pod, each in incident.findings.items() if pod in observed.pods
     } or incident.findings
-    repair = way_to_run_repair(incident)
+    repair = remedy_to_run_repair(incident)
     if change := change_to_form(observed):
         text = "The members have --initial-cluster-state=existing, and look for a cluster to join."
-        return Explanation([text], repair or way_to_change_by_hand(observed.stateful_set, change))
+        return Explanation([text], repair or remedy_to_change_by_hand(observed.stateful_set, change))
     if not repair and (unpublished := unpublished_names(incident, found)):
         return unpublished
-    way_out = repair or way_to_repair(incident, findings)
-    way_out = way_out or WayOut.of("compare --initial-cluster with the pods' names")
+    remedy = repair or remedy_to_repair(incident, findings)
+    remedy = remedy or Remedy.of("compare --initial-cluster with the pods' names")
     if found.clues and not repair:
-        return Explanation([NOT_KNOWN, findings], way_out, clues=found.clues)
-    return Explanation([findings], way_out)
+        return Explanation([NOT_KNOWN, findings], remedy, clues=found.clues)
+    return Explanation([findings], remedy)
 
 
-def released_volumes(incident: Incident, found: EtcdDiagnosis) -> Explanation | None:
+def released_volumes(incident: ObservedIncident, found: EtcdDiagnosis) -> Explanation | None:
     """The quorum is lost, and a volume whose claim was deleted may have data that a restore would not see."""
     if found.cure is not Cure.RESTORE or not (volumes := released_with_data(incident.observed)):
         return None
-    return Explanation([f"{statement}." for statement in volumes], found.way_out)
+    return Explanation([f"{statement}." for statement in volumes], found.remedy)
 
 
-def new_authority(incident: Incident, found: EtcdDiagnosis) -> Explanation | None:
+def new_authority(incident: ObservedIncident, found: EtcdDiagnosis) -> Explanation | None:
     """The members that have started since the change of the authority are turned away by the others."""
-    is_advised = found.way_out and any(each.cause is Cause.CERTIFICATE for each in found.failed)
+    is_advised = found.remedy and any(each.cause is Cause.CERTIFICATE for each in found.failed)
     if not (is_advised and repair_of_authority(incident.observed, incident.findings)):
         return None
     text = "The certificate authority has changed, and a running etcd trusts only the authority of its start."
     basis = found.model_copy(update=account_of(incident.findings, state=[found.state]))
-    return Explanation([text], found.way_out, basis=basis)
+    return Explanation([text], found.remedy, basis=basis)
 
 
-def scale_up(incident: Incident, found: EtcdDiagnosis) -> Explanation | None:
+def scale_up(incident: ObservedIncident, found: EtcdDiagnosis) -> Explanation | None:
     """The StatefulSet has more replicas, and nobody has added their members."""
     observed = incident.observed
     if (pods := scaled_up.scale_up_of(incident)) is None:
@@ -166,10 +166,10 @@ def scale_up(incident: Incident, found: EtcdDiagnosis) -> Explanation | None:
         f"StatefulSet {observed.name} was scaled up from {size - len(pods.added)} to {size} replicas, but nobody"
         f" added {enumerated(pods.added)} to etcd's members."
     )
-    return Explanation([text], basis.way_out, basis=basis)
+    return Explanation([text], basis.remedy, basis=basis)
 
 
-def probe_during_alarm(incident: Incident, _: EtcdDiagnosis) -> Explanation | None:
+def probe_during_alarm(incident: ObservedIncident, _: EtcdDiagnosis) -> Explanation | None:
     """A probe that asks for etcd's health fails during an alarm. The kubelet then restarts every member, for ever."""
     if not (killed := killed_for_alarm(incident.observed)):
         return None
@@ -180,7 +180,7 @@ def probe_during_alarm(incident: Incident, _: EtcdDiagnosis) -> Explanation | No
     return Explanation([text], repair_or(incident, f"suspend the {probes.LIVENESS}, and free space"))
 
 
-def unpublished_names(incident: Incident, _: EtcdDiagnosis) -> Explanation | None:
+def unpublished_names(incident: ObservedIncident, _: EtcdDiagnosis) -> Explanation | None:
     """The members find each other by the names of the headless Service, so those names must not wait for a quorum."""
     observed = incident.observed
     if not (why := service.why_unresolved(observed, incident.findings)):
@@ -188,11 +188,11 @@ def unpublished_names(incident: Incident, _: EtcdDiagnosis) -> Explanation | Non
     causes = [f"The members cannot resolve each other's names: {why}."]
     if service.only_lacks_held_back_pods(observed, incident.findings):
         return Explanation(causes, by_recovery(observed, STARTS_HELD_BACK))
-    way_out = way_to_run_repair(incident) or WayOut.of(service.PUBLISH, service.correction(observed))
-    return Explanation(causes, way_out)
+    remedy = remedy_to_run_repair(incident) or Remedy.of(service.PUBLISH, service.correction(observed))
+    return Explanation(causes, remedy)
 
 
-def held_back(incident: Incident, _: EtcdDiagnosis) -> Explanation | None:
+def held_back(incident: ObservedIncident, _: EtcdDiagnosis) -> Explanation | None:
     """With OrderedReady, a pod that never becomes Ready keeps away the pods whose data would give it a quorum."""
     observed = incident.observed
     if not (waiting := pods_held_back(observed)):
@@ -223,7 +223,7 @@ def _would_stop_every_pod(finding: Finding, member: MemberEvidence, observed: Ob
     return is_shared or change_for(finding, member, templates_of(observed)) is not None
 
 
-def members_left(incident: Incident, _: EtcdDiagnosis) -> Explanation | None:
+def members_left(incident: ObservedIncident, _: EtcdDiagnosis) -> Explanation | None:
     """So many pods have no voter that the remaining members are no majority of the pods."""
     observed = incident.observed
     if not (left := membership.pods_that_left(observed, observed.following)):
@@ -232,52 +232,52 @@ def members_left(incident: Incident, _: EtcdDiagnosis) -> Explanation | None:
     text = f"etcd has a quorum in {rest}, and accepts writes, but has no voting member in {', '.join(left)}."
     finding = "has no voting member in the cluster"
     failed = [MemberDiagnosis(pod=pod, cause=Cause.REMOVED, finding=finding) for pod in left]
-    return Explanation([text], membership.way_to_add_again(observed), failed)
+    return Explanation([text], membership.remedy_to_add_again(observed), failed)
 
 
-def members_without_pod(incident: Incident, _: EtcdDiagnosis) -> Explanation | None:
+def members_without_pod(incident: ObservedIncident, _: EtcdDiagnosis) -> Explanation | None:
     """The member list has members that no replica runs."""
     if not (incident.observed.has_majority and incident.observed.members_without_pod):
         return None
-    text, way_out = membership.after_pods_left(incident.observed)
-    return Explanation([incident.findings, f"{text[0].upper()}{text[1:]}."], way_out)
+    text, remedy = membership.after_pods_left(incident.observed)
+    return Explanation([incident.findings, f"{text[0].upper()}{text[1:]}."], remedy)
 
 
-def different_data(incident: Incident, _: EtcdDiagnosis) -> Explanation | None:
+def different_data(incident: ObservedIncident, _: EtcdDiagnosis) -> Explanation | None:
     """The members that a replacement would keep disagree about the data."""
     survivors = _survivors(incident)
     if not have_different_data(incident.observed, survivors):
         return None
     text = f"The data of {' and '.join(survivors)} differs, and no majority shows which data is correct."
-    return Explanation([incident.findings, text], WayOut.of(WHOSE_DATA))
+    return Explanation([incident.findings, text], Remedy.of(WHOSE_DATA))
 
 
-def corrupt_alarm(incident: Incident, _: EtcdDiagnosis) -> Explanation | None:
+def corrupt_alarm(incident: ObservedIncident, _: EtcdDiagnosis) -> Explanation | None:
     """etcd has a CORRUPT alarm that no member's data explains."""
     alarms = _unexplained_alarms(incident)
     if all(alarm.alarm != CORRUPT for alarm in alarms):
         return None
-    way_out = way_to_end_corrupt_alarm(incident.observed, _survivors(incident))
-    return Explanation([incident.findings, _in_words(alarms, incident)], way_out)
+    remedy = remedy_to_end_corrupt_alarm(incident.observed, _survivors(incident))
+    return Explanation([incident.findings, _in_words(alarms, incident)], remedy)
 
 
-def full_database(incident: Incident, _: EtcdDiagnosis) -> Explanation | None:
+def full_database(incident: ObservedIncident, _: EtcdDiagnosis) -> Explanation | None:
     """etcd has the alarm NOSPACE."""
     alarms = _unexplained_alarms(incident)
     if all(alarm.alarm == CORRUPT for alarm in alarms):
         return None
-    way_out = way_to_free_space(incident, _survivors(incident))
-    return Explanation([incident.findings, _in_words(alarms, incident)], way_out)
+    remedy = remedy_to_free_space(incident, _survivors(incident))
+    return Explanation([incident.findings, _in_words(alarms, incident)], remedy)
 
 
-def _survivors(incident: Incident) -> Statuses:
+def _survivors(incident: ObservedIncident) -> Statuses:
     """Return the members of the majority, except those with wrong data."""
     following = incident.observed.following if incident.observed.has_majority else {}
     wrong = [pod for pod, each in incident.findings.items() if each.cause is Cause.DIFFERENT_DATA]
     return {pod: status for pod, status in following.items() if pod not in wrong}
 
 
-def _unexplained_alarms(incident: Incident) -> list[Alarm]:
+def _unexplained_alarms(incident: ObservedIncident) -> list[Alarm]:
     """An alarm outlives its member, even through a restore. A replacement disarms only that of the failed member."""
     observed, survivors = incident.observed, _survivors(incident)
     ids = {ALL_MEMBERS, *(status.member_id for status in survivors.values())}
@@ -304,7 +304,7 @@ def _alarms(observed: Observation, survivors: Statuses) -> list[Alarm]:
     return [] if any(alarm.alarm == CORRUPT for alarm in reported) else reported
 
 
-def _in_words(alarms: list[Alarm], incident: Incident) -> str:
+def _in_words(alarms: list[Alarm], incident: ObservedIncident) -> str:
     pods = {status.member_id: pod for pod, status in _survivors(incident).items()} | {
         ALL_MEMBERS: "all members"
     }

@@ -6,10 +6,10 @@ from collections.abc import Collection, Hashable, Mapping, Sequence
 from replace_etcd.diagnosis import unfinished
 from replace_etcd.diagnosis.case import Case
 from replace_etcd.diagnosis.entry import Evidence, Sign
-from replace_etcd.diagnosis.whose_data import way_to_decide
+from replace_etcd.diagnosis.whose_data import remedy_to_decide
 from replace_etcd.etcd.etcdctl import CORRUPT, NOBODY, MemberStatus, belongs_to
 from replace_etcd.models.etcd_diagnosis import Cause, Cure, Trait
-from replace_etcd.models.way_out import WayOut
+from replace_etcd.models.remedy import Remedy
 from replace_etcd.observation.value import MemberEvidence, Observation
 
 
@@ -163,7 +163,7 @@ def _is_removed(member: MemberEvidence, etcd: Observation) -> bool:
     return not any(belongs_to(each, member.name) for each in listed if each.id not in answering)
 
 
-def choice_of_data(observed: Observation, undecided: Sequence[str], failed: Collection[str]) -> WayOut:
+def choice_of_data(observed: Observation, undecided: Sequence[str], failed: Collection[str]) -> Remedy:
     """Return one remedy for the members that may have the only copy of their data, with a command for each side."""
     by_cluster: dict[tuple[str, str], MemberEvidence] = {}
     for pod in undecided:
@@ -174,4 +174,4 @@ def choice_of_data(observed: Observation, undecided: Sequence[str], failed: Coll
     described = [*(sides.own for sides in compared), *(sides.majority for sides in compared[:1])]
     survivor = min(observed.following, key=lambda pod: (pod in failed, pod))
     outsiders = [member.name for member in by_cluster.values()]
-    return way_to_decide(observed.namespace, observed.name, outsiders, survivor, described=described)
+    return remedy_to_decide(observed.namespace, observed.name, outsiders, survivor, described=described)

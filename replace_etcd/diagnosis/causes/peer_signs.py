@@ -12,10 +12,10 @@ import re
 from dataclasses import replace
 from enum import Enum, auto
 
-from replace_etcd.diagnosis.case import Case, Stage
+from replace_etcd.diagnosis.case import Case, PodStage
 from replace_etcd.diagnosis.entry import Evidence, Sign
 from replace_etcd.diagnosis.etcd_log import peer_errors
-from replace_etcd.diagnosis.etcd_messages import OF_PEERS, Trouble
+from replace_etcd.diagnosis.etcd_messages import OF_PEERS, LoggedCause
 from replace_etcd.diagnosis.pod import STARTUP_SECONDS, failed_probe, seconds_running, seconds_since_exit
 from replace_etcd.kubernetes.objects import Pod
 from replace_etcd.kubernetes.shapes import probes
@@ -91,10 +91,10 @@ def _cluster_domain(case: Case) -> str:
 
 def _unresolved_name(case: Case) -> Evidence | None:
     if trials := _trials(case, Reach.NO_NAME):
-        return _of_trial(trials[0], Trouble.NAME_RESOLUTION)
+        return _of_trial(trials[0], LoggedCause.NAME_RESOLUTION)
     if _is_refuted(case, Reach.NO_NAME):
         return None
-    is_logged = case.logged and case.logged.trouble is Trouble.NAME_RESOLUTION
+    is_logged = case.logged and case.logged.logged_cause is LoggedCause.NAME_RESOLUTION
     errors = [each for each in _errors(case) if "lookup " in each and _is_of_settled_peer(each, case)]
     return lost_connection(case) if is_logged and (errors or case.error) else None
 
@@ -102,7 +102,7 @@ def _unresolved_name(case: Case) -> Evidence | None:
 def untrusted_peer(case: Case) -> Evidence | None:
     """A trial with the member's own peer certificate has failed in the handshake."""
     trials = _trials(case, Reach.NO_TRUST)
-    return _of_trial(trials[0], Trouble.CERTIFICATE) if trials else None
+    return _of_trial(trials[0], LoggedCause.CERTIFICATE) if trials else None
 
 
 def unless_unreachable(of_handshake: Sign) -> Sign:
@@ -116,27 +116,34 @@ def unless_unreachable(of_handshake: Sign) -> Sign:
 def closed_port(case: Case) -> Evidence | None:
     """A member that answers in its own pod refuses connections at its peer URL."""
     trials = _trials(case, Reach.REFUSED)
-    return _of_trial(trials[0], Trouble.PEERS_UNREACHABLE) if trials else None
+    return _of_trial(trials[0], LoggedCause.PEERS_UNREACHABLE) if trials else None
 
 
 def undelivered_packets(case: Case) -> Evidence | None:
     """No connection to the present address of a peer that runs comes about."""
     if trials := _trials(case, Reach.NO_ROUTE):
-        return _of_trial(trials[0], Trouble.PEERS_UNREACHABLE)
+        return _of_trial(trials[0], LoggedCause.PEERS_UNREACHABLE)
     unanswered = [each for each in _trials(case, Reach.NO_ANSWER) if each.source != case.member.name]
     errors = [
         each for each in _errors(case) if _NOT_DELIVERED.search(each) and _is_of_settled_peer(each, case)
     ]
-    if errors and case.logged and case.logged.trouble in OF_PEERS and not _is_refuted(case, Reach.NO_ANSWER):
-        return Evidence(_cause_in(errors[-1]), trouble=Trouble.PEERS_UNREACHABLE)
+    if (
+        errors
+        and case.logged
+        and case.logged.logged_cause in OF_PEERS
+        and not _is_refuted(case, Reach.NO_ANSWER)
+    ):
+        return Evidence(_cause_in(errors[-1]), logged_cause=LoggedCause.PEERS_UNREACHABLE)
     # The member answers in its own pod, so it does not hang.
-    return _of_trial(unanswered[0], Trouble.PEERS_UNREACHABLE) if unanswered and case.member.status else None
+    return (
+        _of_trial(unanswered[0], LoggedCause.PEERS_UNREACHABLE) if unanswered and case.member.status else None
+    )
 
 
 def lost_connection(case: Case) -> Evidence | None:
     """The member logs failed connections to a peer that has been running long enough to be reached."""
     found = case.logged
-    if not found or found.trouble not in OF_PEERS:
+    if not found or found.logged_cause not in OF_PEERS:
         return None
     is_alone = case.etcd is None or _misses_own_name(case)
     has_joined_none = found.fatal and case.etcd is not None and case.etcd.has_majority
@@ -145,13 +152,17 @@ def lost_connection(case: Case) -> Evidence | None:
     is_settled = peers and (
         len(settled) == len(peers) or any(_is_of_settled_peer(each, case) for each in _errors(case))
     )
-    return Evidence(found.quote, trouble=found.trouble) if is_alone or has_joined_none or is_settled else None
+    return (
+        Evidence(found.quote, logged_cause=found.logged_cause)
+        if is_alone or has_joined_none or is_settled
+        else None
+    )
 
 
 def nobody_to_join(case: Case) -> Evidence | None:
     """etcd exits for lack of peers only when it has no data, and has to join."""
     found, etcd = case.logged, case.etcd
-    if not (found and found.fatal and found.trouble in OF_PEERS and etcd) or etcd.has_majority:
+    if not (found and found.fatal and found.logged_cause in OF_PEERS and etcd) or etcd.has_majority:
         return None
     is_explained = _misses_own_name(case) or _unresolved_name(case) or undelivered_packets(case)
     return None if is_explained else Evidence(found.quote)
@@ -160,7 +171,7 @@ def nobody_to_join(case: Case) -> Evidence | None:
 def missing_quorum(case: Case) -> Evidence | None:
     """The member looks for peers that are down, or have only just started."""
     found, etcd = case.logged, case.etcd
-    if not (found and found.trouble in OF_PEERS and etcd) or etcd.has_majority:
+    if not (found and found.logged_cause in OF_PEERS and etcd) or etcd.has_majority:
         return None
     return _with_peers_that_are_down(case)
 
@@ -189,7 +200,7 @@ def _trials(case: Case, *reaches: Reach) -> list[PeerTrial]:
 
     A refusal counts only if the peer answers in its own pod.
     """
-    if case.etcd is None or case.stage is Stage.EXITED:
+    if case.etcd is None or case.stage is PodStage.EXITED:
         return []
     own, settled = case.member.name, {each.name for each in _settled(case)}
     is_settled = _is_settled(case.member, case)
@@ -211,9 +222,9 @@ def _is_refuted(case: Case, *expected: Reach) -> bool:
     return bool(results - {Reach.NO_ANSWER}) and results.isdisjoint(expected)
 
 
-def _of_trial(trial: PeerTrial, trouble: Trouble) -> Evidence:
+def _of_trial(trial: PeerTrial, logged_cause: LoggedCause) -> Evidence:
     said = _cause_in(trial.said) if trial.reach is not Reach.NO_ANSWER else "context deadline exceeded"
-    return Evidence(said, [f"tried from {trial.source} to {trial.url}"], trouble=trouble)
+    return Evidence(said, [f"tried from {trial.source} to {trial.url}"], logged_cause=logged_cause)
 
 
 def _cause_in(error: str) -> str:
@@ -222,7 +233,7 @@ def _cause_in(error: str) -> str:
 
 
 def _errors(case: Case) -> list[str]:
-    return peer_errors(case.log if case.stage is Stage.EXITED else case.member.logs.recent or case.log)
+    return peer_errors(case.log if case.stage is PodStage.EXITED else case.member.logs.recent or case.log)
 
 
 def _peers(case: Case) -> list[MemberEvidence]:
@@ -232,7 +243,7 @@ def _peers(case: Case) -> list[MemberEvidence]:
 def _settled(case: Case) -> list[MemberEvidence]:
     settled = [each for each in _peers(case) if _is_settled(each, case)]
     ended = seconds_since_exit(case.member, case.now)
-    if case.stage is Stage.EXITED and math.isfinite(
+    if case.stage is PodStage.EXITED and math.isfinite(
         ended
     ):  # a peer may have started after the member's last run
         return [each for each in settled if seconds_running(each, case.now) > ended + STARTUP_SECONDS]

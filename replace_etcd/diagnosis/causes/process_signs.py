@@ -6,7 +6,7 @@ from dataclasses import replace
 from datetime import datetime, timedelta
 from pathlib import PurePosixPath
 
-from replace_etcd.diagnosis.case import NOT_STARTED, OPENS_DATA, SERVING, STARTS_SERVER, Case, Stage
+from replace_etcd.diagnosis.case import NOT_STARTED, OPENS_DATA, SERVING, STARTS_SERVER, Case, PodStage
 from replace_etcd.diagnosis.changes import SLOWEST_START
 from replace_etcd.diagnosis.doubts import SLOW_SYNCS
 from replace_etcd.diagnosis.entry import Evidence, Sign
@@ -18,7 +18,7 @@ from replace_etcd.diagnosis.etcd_log import (
     slow_syncs,
     unfinished_defragmentation,
 )
-from replace_etcd.diagnosis.etcd_messages import OF_PEERS, Trouble
+from replace_etcd.diagnosis.etcd_messages import OF_PEERS, LoggedCause
 from replace_etcd.diagnosis.pod import SIGNALS, STARTUP_SECONDS, describe_exit, failed_probe, output_of_probe
 from replace_etcd.diagnosis.quoting import quoted
 from replace_etcd.diagnosis.safe_start import has_option, pods_with_option
@@ -47,12 +47,16 @@ _OF_KUBELETS_REQUEST = re.compile(
 )
 
 
-def logs(trouble: Trouble) -> Sign:
-    """Return the sign that etcd has logged one of the messages of this trouble (`etcd_messages.py`)."""
+def logs(logged_cause: LoggedCause) -> Sign:
+    """Return the sign that etcd has logged one of the messages of this cause (`etcd_messages.py`)."""
 
     def sign(case: Case) -> Evidence | None:
         found = case.logged
-        return Evidence(found.quote, trouble=trouble) if found and found.trouble is trouble else None
+        return (
+            Evidence(found.quote, logged_cause=logged_cause)
+            if found and found.logged_cause is logged_cause
+            else None
+        )
 
     return sign
 
@@ -61,7 +65,7 @@ def denied_access(*, by_owner: bool) -> Sign:
     """Return the sign that etcd may not access a file. On some volumes, only a change of the owner helps."""
 
     def sign(case: Case) -> Evidence | None:
-        if (evidence := logs(Trouble.PERMISSION)(case)) is None:
+        if (evidence := logs(LoggedCause.PERMISSION)(case)) is None:
             return None
         member = case.member
         source = _volume_with(evidence.said, member)
@@ -96,7 +100,7 @@ def _volume_with(error: str, member: MemberEvidence) -> Object:
 def rejected_certificate(case: Case) -> Evidence | None:
     """`etcdctl` and the member do not accept each other."""
     said = case.member.answer.words if case.member.answer else ""
-    return Evidence(said) if case.stage is Stage.SILENT and _CERTIFICATE_ERROR.search(said) else None
+    return Evidence(said) if case.stage is PodStage.SILENT and _CERTIFICATE_ERROR.search(said) else None
 
 
 def certificate_of_probe(case: Case) -> Evidence | None:
@@ -130,7 +134,7 @@ def slow_start(case: Case) -> Evidence | None:
 def slow_disk(case: Case) -> Evidence | None:
     """The disk takes seconds for a sync. A member that is killed before it serves needs more time in any case."""
     is_by_probe = failed_probe(case.member) and not case.error and case.ended.reason != "OOMKilled"
-    if case.stage is Stage.EXITED and not (is_by_probe and SERVING in case.log):
+    if case.stage is PodStage.EXITED and not (is_by_probe and SERVING in case.log):
         return None
     earlier = case.member.logs.previous if case.seconds_running < CRASH_LOOP_SECONDS else ""
     lines = [*slow_syncs("" if earlier == case.log else earlier), *slow_syncs(case.log)]
@@ -165,7 +169,7 @@ def start_without_peers(case: Case) -> Evidence | None:
         or each.is_only_ready
         or (each.could_not_be_asked and not each.may_have_just_crashed)
     ]
-    has_started_again = case.stage is Stage.EXITED or (member.container_status.restarts and script(case))
+    has_started_again = case.stage is PodStage.EXITED or (member.container_status.restarts and script(case))
     return last_line(case) if has_started_again and len(may_serve) < etcd.quorum else None
 
 
@@ -188,20 +192,20 @@ def killed_by_probe(case: Case) -> Evidence | None:
         not (probe and _end_counts(case))
         or has_other_end
         or slow_disk(case)
-        or (case.logged and case.stage is Stage.EXITED and not _misses_peers(case))
+        or (case.logged and case.stage is PodStage.EXITED and not _misses_peers(case))
     ):
         return None
     return Evidence(output_of_probe(case.member, probe))
 
 
 def _misses_peers(case: Case) -> bool:
-    return bool(case.logged and case.logged.trouble in OF_PEERS)
+    return bool(case.logged and case.logged.logged_cause in OF_PEERS)
 
 
 def _end_counts(case: Case) -> bool:
     """Whether the last end explains the present: no run has served since, and the container would be killed again."""
     logs = case.member.logs
-    if case.stage is Stage.EXITED:
+    if case.stage is PodStage.EXITED:
         return True
     has_served = SERVING in logs.current or SERVING in logs.previous
     return case.seconds_running < CRASH_LOOP_SECONDS and not (has_served or logs.unread or script(case))
@@ -267,7 +271,9 @@ def hidden_start(case: Case) -> Evidence | None:
     evidence = script(case)
     is_hidden = evidence and evidence.said.endswith(BEFORE_HIDDEN_START)
     has_waited = (
-        failed_probe(case.member) if case.stage is Stage.EXITED else case.seconds_running >= STARTUP_SECONDS
+        failed_probe(case.member)
+        if case.stage is PodStage.EXITED
+        else case.seconds_running >= STARTUP_SECONDS
     )
     unread = case.member.logs.hidden_unread
     facts = [f"that log could not be read ({quoted(unread)})"] if unread else []

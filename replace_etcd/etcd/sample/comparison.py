@@ -16,7 +16,7 @@ from replace_etcd.etcd.etcdctl import MemberStatus
 from replace_etcd.etcd.histories import EMPTY_REVISION
 from replace_etcd.etcd.running_member import printable_prefix
 from replace_etcd.etcd.sample import differences
-from replace_etcd.etcd.sample.reads import Compacted, Page, Readers
+from replace_etcd.etcd.sample.reads import Compacted, KeyPage, Readers
 from replace_etcd.kubernetes.objects import Pod
 from replace_etcd.kubernetes.shapes.pod_template import memory_limit
 from replace_etcd.models.hashes import DataComparison, Difference
@@ -129,7 +129,7 @@ class _Sample:
         by_average_size = ANSWER_BYTES * self._count / max(size, 1)
         return max(1, int(min(MOST_KEYS, by_average_size, self._memory / LIMIT_FOR_EACH_VALUE)))
 
-    async def _count_keys(self) -> tuple[int, dict[str, Page]]:
+    async def _count_keys(self) -> tuple[int, dict[str, KeyPage]]:
         for _ in range(COUNT_TRIES):
             revision = self._readers.revision
             try:
@@ -138,7 +138,7 @@ class _Sample:
                 await self._readers.revisions()
         raise Compacted(f"etcd has compacted {COUNT_TRIES} revisions in a row before their keys were counted")
 
-    async def _first_range_before(self, revision: int) -> tuple[int, dict[str, Page]] | None:
+    async def _first_range_before(self, revision: int) -> tuple[int, dict[str, KeyPage]] | None:
         """Read the first keys as they were before the newest writes. Their count shows what those writes deleted."""
         for since in dict.fromkeys([revision - self._limit - 1, revision - 2, revision - 1]):
             if since >= EMPTY_REVISION:
@@ -182,7 +182,7 @@ class _Sample:
             await self._readers.revisions()
             return None
 
-    def _compare_range(self, pages: Mapping[str, Page], revision: int) -> Difference | None:
+    def _compare_range(self, pages: Mapping[str, KeyPage], revision: int) -> Difference | None:
         self._keys.update(version.key for page in pages.values() for version in page.versions)
         return differences.of_versions({pod: page.versions for pod, page in pages.items()}, revision)
 
@@ -206,5 +206,5 @@ class _Sample:
         return differences.logged_hashes((await answer_of(read)).value or "")
 
 
-def _count_in(pages: Mapping[str, Page]) -> int:
+def _count_in(pages: Mapping[str, KeyPage]) -> int:
     return max(page.count for page in pages.values())

@@ -35,7 +35,7 @@ class Version(NamedTuple):
 
 
 @dataclass(frozen=True)
-class Page:
+class KeyPage:
     """One member's answer."""
 
     versions: list[Version]
@@ -61,31 +61,31 @@ class Readers:
         """Read the revisions. The read is linearizable, so a member that only lags catches up before it answers."""
         return {pod: page.revision for pod, page in (await self._get_from_all(ABSENT_KEY)).items()}
 
-    async def range(self, start: str, limit: int, revision: int) -> dict[str, Page]:
+    async def range(self, start: str, limit: int, revision: int) -> dict[str, KeyPage]:
         """Read keys from `start` on. A filter or an order would make etcd load every value, whatever the limit."""
         return await self._get_from_all(f"--rev={revision}", f"--limit={limit}", "--from-key", "--", start)
 
-    async def writes_since(self, revision: int) -> dict[str, Page]:
+    async def writes_since(self, revision: int) -> dict[str, KeyPage]:
         """Read the events from a *recent* revision on: etcd loads all later writes, and applies no write meanwhile."""
         pages = await gather(*(self._watch(pod, revision) for pod in self._pods))
         return dict(zip(self._pods, pages, strict=True))
 
-    async def _get_from_all(self, *words: str) -> dict[str, Page]:
+    async def _get_from_all(self, *words: str) -> dict[str, KeyPage]:
         pages = await gather(*(self._get(pod, words) for pod in self._pods))
         self.revision = min(page.revision for page in pages)
         return dict(zip(self._pods, pages, strict=True))
 
-    async def _get(self, pod: str, words: Sequence[str]) -> Page:
+    async def _get(self, pod: str, words: Sequence[str]) -> KeyPage:
         answer = await self._ask(pod, ["get", "-w", "json", *words])
         versions = [_version_of(item) for item in answer.get("kvs") or []]
-        return Page(versions, answer["header"]["revision"], answer.get("count", 0))
+        return KeyPage(versions, answer["header"]["revision"], answer.get("count", 0))
 
-    async def _watch(self, pod: str, revision: int) -> Page:
+    async def _watch(self, pod: str, revision: int) -> KeyPage:
         question = ["watch", "-w", "json", f"--rev={revision}", "--prefix", "", *END_AFTER_FIRST_RESPONSE]
         answer = await self._ask(pod, question)
         if not answer.get("Events"):
             raise NotYet(f"{pod} has cancelled the watch")
-        return Page([_version_of(event["kv"]) for event in answer["Events"]], answer["Header"]["revision"])
+        return KeyPage([_version_of(event["kv"]) for event in answer["Events"]], answer["Header"]["revision"])
 
     async def _ask(self, pod: str, question: list[str]) -> Any:
         """An error never quotes the standard output, which has values."""

@@ -7,7 +7,7 @@ from replace_etcd.kubernetes.client.configuration import ConfigException, Config
 from replace_etcd.kubernetes.client.connection import Connection
 from replace_etcd.kubernetes.client.credentials import Credentials
 from replace_etcd.kubernetes.client.identity import service_account, user_of, without_credentials
-from replace_etcd.kubernetes.client.kubeconfig import Entry, read_kubeconfig
+from replace_etcd.kubernetes.client.kubeconfig import KubeconfigEntry, read_kubeconfig
 from replace_etcd.runtime.sessions import SCHEMES
 
 
@@ -38,7 +38,7 @@ def from_pod() -> Connection:
     return Connection(configuration, Credentials(service_account(token)))
 
 
-def _configuration(cluster: Entry) -> Configuration:
+def _configuration(cluster: KubeconfigEntry) -> Configuration:
     configuration = Configuration()
     configuration.host = _server(cluster)
     configuration.ca_cert_data = cluster.pem("certificate-authority") or None
@@ -53,7 +53,7 @@ def _configuration(cluster: Entry) -> Configuration:
     return configuration
 
 
-def _server(cluster: Entry) -> str:
+def _server(cluster: KubeconfigEntry) -> str:
     """Return the server's URL; like kubectl, assume HTTP if it has no scheme."""
     server = cluster.text("server")
     if not server:

@@ -15,13 +15,13 @@ from typing import Any
 
 from replace_etcd.kubernetes.client.configuration import ConfigException
 from replace_etcd.kubernetes.client.credentials import Credential, bearer
-from replace_etcd.kubernetes.client.kubeconfig import Entry
+from replace_etcd.kubernetes.client.kubeconfig import KubeconfigEntry
 
 PLUGIN_SECONDS = 60.0
 CLUSTER_CONFIG = "client.authentication.k8s.io/exec"
 
 
-async def credential_from_plugin(user: Entry, cluster: Entry) -> Credential:
+async def credential_from_plugin(user: KubeconfigEntry, cluster: KubeconfigEntry) -> Credential:
     """Run the credential plugin of a kubeconfig user, and return the credential that it prints."""
     plugin = user.values["exec"]
     command = str(plugin.get("command") or "")
@@ -70,7 +70,7 @@ async def run_plugin(command: list[str], environment: Mapping[str, str] | None =
     return output
 
 
-def _exec_info(plugin: Mapping[str, Any], cluster: Entry) -> dict[str, Any]:
+def _exec_info(plugin: Mapping[str, Any], cluster: KubeconfigEntry) -> dict[str, Any]:
     """Return the plugin's input: the session is not interactive, and the cluster's details if it asks for them."""
     spec: dict[str, Any] = {"interactive": False}
     if plugin.get("provideClusterInfo"):

@@ -15,11 +15,11 @@ from typing import Any
 from replace_etcd.kubernetes.client.configuration import ConfigException, Overrides
 from replace_etcd.kubernetes.client.credentials import Credential, Headers, Source, basic, bearer
 from replace_etcd.kubernetes.client.exec_plugin import PluginFailed, credential_from_plugin, run_plugin
-from replace_etcd.kubernetes.client.kubeconfig import Entry, read_kubeconfig
+from replace_etcd.kubernetes.client.kubeconfig import KubeconfigEntry, read_kubeconfig
 from replace_etcd.kubernetes.client.oidc import OidcTokens
 
 
-def user_of(paths: str, context: Entry, cluster: Entry, overrides: Overrides) -> Source:
+def user_of(paths: str, context: KubeconfigEntry, cluster: KubeconfigEntry, overrides: Overrides) -> Source:
     """Return the source of a kubeconfig user's credentials; it is anonymous if the user is not defined."""
     oidc = OidcTokens()
     known = False
@@ -38,7 +38,7 @@ def user_of(paths: str, context: Entry, cluster: Entry, overrides: Overrides) ->
     return source
 
 
-def without_credentials(user: Entry, cluster: Entry) -> Source:
+def without_credentials(user: KubeconfigEntry, cluster: KubeconfigEntry) -> Source:
     """Return the source for a server without TLS. Like kubectl, it reads no credential and runs no plugin.
 
     Impersonation is no secret, and applies: `kubectl proxy` adds the credentials.
@@ -64,7 +64,7 @@ def service_account(token: Path) -> Source:
     return source
 
 
-async def _identify(user: Entry, cluster: Entry, oidc: OidcTokens) -> Credential:
+async def _identify(user: KubeconfigEntry, cluster: KubeconfigEntry, oidc: OidcTokens) -> Credential:
     """Return a user's complete credential: token, impersonation headers and client certificate together."""
     with _naming_malformed(user):
         credential = await _credential(user, cluster, oidc)
@@ -73,7 +73,7 @@ async def _identify(user: Entry, cluster: Entry, oidc: OidcTokens) -> Credential
 
 
 @contextmanager
-def _naming_malformed(user: Entry) -> Iterator[None]:
+def _naming_malformed(user: KubeconfigEntry) -> Iterator[None]:
     try:
         yield
     except (AttributeError, KeyError, TypeError, ValueError) as error:
@@ -83,7 +83,7 @@ def _naming_malformed(user: Entry) -> Iterator[None]:
         ) from error
 
 
-async def _credential(user: Entry, cluster: Entry, oidc: OidcTokens) -> Credential:
+async def _credential(user: KubeconfigEntry, cluster: KubeconfigEntry, oidc: OidcTokens) -> Credential:
     """Return the user's token or password. As in kubectl, static values take precedence over providers and plugins."""
     provider = (user.values.get("auth-provider") or {}).get("name")
     if headers := _static_headers(user):
@@ -101,7 +101,7 @@ async def _credential(user: Entry, cluster: Entry, oidc: OidcTokens) -> Credenti
     return Credential(source=f"in {user.file}")
 
 
-def _static_headers(user: Entry) -> Headers:
+def _static_headers(user: KubeconfigEntry) -> Headers:
     file, token = user.path("tokenFile"), user.text("token").strip()
     if file and (file.exists() or not token):
         return bearer(_token_in(file))
@@ -122,7 +122,7 @@ def _token_in(file: Path) -> str:
     return token
 
 
-def _certificate(user: Entry) -> str:
+def _certificate(user: KubeconfigEntry) -> str:
     certificate = user.pem("client-certificate")
     return f"{certificate}\n{user.pem('client-key')}" if certificate else ""
 
@@ -139,7 +139,7 @@ def _impersonation(user: Mapping[str, Any]) -> Headers:
     return (*((key, str(value)) for key, value in single.items() if value), *groups, *extra)
 
 
-async def _from_gcloud(user: Entry) -> Credential:
+async def _from_gcloud(user: KubeconfigEntry) -> Credential:
     """Support the legacy `auth-provider: gcp`: a token in the kubeconfig, and a command that prints a new token."""
     config = user.values["auth-provider"].get("config") or {}
     token, expiry = config.get("access-token"), str(config.get("expiry") or "")

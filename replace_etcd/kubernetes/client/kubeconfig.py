@@ -28,7 +28,7 @@ DISPLACED = {"token": "tokenFile", "server": "tls-server-name"}
 
 
 @dataclass(frozen=True)
-class Entry:
+class KubeconfigEntry:
     """A cluster, user or context of a kubeconfig, and the file that defines it."""
 
     name: str
@@ -39,7 +39,7 @@ class Entry:
         """Return a value as a string; empty if it is not set."""
         return str(self.values.get(key) or "")
 
-    def overridden(self, overrides: Overrides, *keys: str) -> "Entry":
+    def overridden(self, overrides: Overrides, *keys: str) -> "KubeconfigEntry":
         """Return the entry with the values that kubectl's flags give for these keys."""
         given = {key: overrides[key] for key in keys if key in overrides}
         displaced = {DISPLACED[key]: None for key in given if key in DISPLACED}
@@ -70,9 +70,9 @@ class Kubeconfig:
 
     files: list[Path] = field(default_factory=list)
     current: str = ""
-    clusters: dict[str, Entry] = field(default_factory=dict)
-    users: dict[str, Entry] = field(default_factory=dict)
-    contexts: dict[str, Entry] = field(default_factory=dict)
+    clusters: dict[str, KubeconfigEntry] = field(default_factory=dict)
+    users: dict[str, KubeconfigEntry] = field(default_factory=dict)
+    contexts: dict[str, KubeconfigEntry] = field(default_factory=dict)
     overrides: Overrides = field(default_factory=dict, repr=False)
 
     def add(self, file: Path) -> None:
@@ -81,12 +81,12 @@ class Kubeconfig:
         self.files.append(file)
         self.current = self.current or str(content.get("current-context") or "")
         for section, key in SECTIONS.items():
-            entries: dict[str, Entry] = getattr(self, section)
+            entries: dict[str, KubeconfigEntry] = getattr(self, section)
             for one in content.get(section) or []:
-                entry = Entry(str(one["name"]), one.get(key) or {}, file)
+                entry = KubeconfigEntry(str(one["name"]), one.get(key) or {}, file)
                 entries.setdefault(entry.name, entry)
 
-    def context(self, wanted: str | None) -> Entry:
+    def context(self, wanted: str | None) -> KubeconfigEntry:
         """Return the named context, or the current context if no name is given."""
         name = wanted or self.current
         files, known = ", ".join(map(str, self.files)), ", ".join(self.contexts)
@@ -105,12 +105,12 @@ class Kubeconfig:
                 raise ConfigException(f"--{key}: {files} has no {key} {named}{did_you_mean(named, entries)}")
         return self.contexts[name].overridden(self.overrides, "cluster", "user")
 
-    def user_of(self, context: Entry) -> Entry:
+    def user_of(self, context: KubeconfigEntry) -> KubeconfigEntry:
         """Return the user of a context; a user that no file defines has no credentials."""
-        user = self.users.get(name := context.text("user")) or Entry(name, {}, context.file)
+        user = self.users.get(name := context.text("user")) or KubeconfigEntry(name, {}, context.file)
         return user.overridden(self.overrides, "token", "as", "as-uid", "as-groups")
 
-    def cluster_of(self, context: Entry) -> Entry:
+    def cluster_of(self, context: KubeconfigEntry) -> KubeconfigEntry:
         """Return the cluster of a context."""
         name = context.text("cluster")
         if name not in self.clusters:

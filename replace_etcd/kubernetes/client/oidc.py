@@ -14,7 +14,7 @@ import structlog
 
 from replace_etcd.kubernetes.client.configuration import ConfigException
 from replace_etcd.kubernetes.client.credentials import Credential, basic, bearer, expiry_of
-from replace_etcd.kubernetes.client.kubeconfig import Entry
+from replace_etcd.kubernetes.client.kubeconfig import KubeconfigEntry
 from replace_etcd.runtime.sessions import create_session, proxy_for
 from replace_etcd.runtime.text_file import encoding_of
 
@@ -30,7 +30,7 @@ class OidcTokens:
         self._newest: Tokens = {}
         self._last_returned = ""
 
-    async def credential(self, user: Entry) -> Credential:
+    async def credential(self, user: KubeconfigEntry) -> Credential:
         """Return the id-token, refreshed if it has expired or was returned before.
 
         A second call for the same token means that the token expires soon or was rejected.
@@ -46,7 +46,7 @@ class OidcTokens:
         self._last_returned = token
         return Credential(bearer(token), expires=expiry_of(token), source=f"in {user.file}, by a new login")
 
-    async def _refresh(self, user: Entry) -> None:
+    async def _refresh(self, user: KubeconfigEntry) -> None:
         old = self._newest
         name = f"the id-token of user {user.name} in {user.file}"
         if not old.get("refresh-token"):
@@ -64,9 +64,9 @@ class OidcTokens:
         _write_back(user, old, new)
 
 
-def _authority(user: Entry, config: Tokens) -> ssl.SSLContext | bool:
+def _authority(user: KubeconfigEntry, config: Tokens) -> ssl.SSLContext | bool:
     """Return the TLS context that verifies the issuer; True (the system's authorities) if the config names none."""
-    pem = Entry(user.name, config, user.file).pem("idp-certificate-authority")
+    pem = KubeconfigEntry(user.name, config, user.file).pem("idp-certificate-authority")
     return ssl.create_default_context(cadata=pem) if pem else True
 
 
@@ -93,7 +93,7 @@ async def _request_tokens(config: Tokens, authority: ssl.SSLContext | bool) -> M
         return tokens
 
 
-def _write_back(user: Entry, old: Tokens, new: Tokens) -> None:
+def _write_back(user: KubeconfigEntry, old: Tokens, new: Tokens) -> None:
     """Replace the tokens in the text of the kubeconfig, so that everything else in it stays as it is."""
     try:
         content = user.file.read_bytes()

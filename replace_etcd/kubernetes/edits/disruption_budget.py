@@ -9,9 +9,9 @@ from replace_etcd.kubernetes.objects import DisruptionBudget, LabelSelector, Obj
 from replace_etcd.models.failure import Failure
 from replace_etcd.models.in_words import in_words
 from replace_etcd.models.plan import Backup
+from replace_etcd.models.remedy import Remedy
 from replace_etcd.models.steps import BudgetInput
 from replace_etcd.models.target import ReplacementTarget
-from replace_etcd.models.way_out import WayOut
 from replace_etcd.settings import Settings
 from replace_etcd.toolbox import Toolbox
 
@@ -128,7 +128,7 @@ def missing_budget(name: str) -> Failure:
     """Say that an etcd had no PDB before the replacement, and so has none to restore."""
     return Failure(
         cause=f"there is no PodDisruptionBudget {name}, as before the replacement",
-        remedies=[WayOut.of("if somebody deleted it by step 2 of the runbook, apply its backup")],
+        remedies=[Remedy.of("if somebody deleted it by step 2 of the runbook, apply its backup")],
     )
 
 

@@ -15,8 +15,8 @@ from replace_etcd.kubernetes.objects import Pod
 from replace_etcd.kubernetes.shapes.hosted_etcd import is_etcd_pod
 from replace_etcd.models.failure import Failure
 from replace_etcd.models.plan import DrainedPod
+from replace_etcd.models.remedy import Remedy
 from replace_etcd.models.steps import DrainInput
-from replace_etcd.models.way_out import WayOut
 from replace_etcd.runtime.gather import gather
 from replace_etcd.step import report_progress
 from replace_etcd.toolbox import Toolbox
@@ -29,10 +29,10 @@ MIRROR = "kubernetes.io/config.mirror"
 TRIES = 5
 LABELS = {"app": "replace-etcd-worker"}
 """The labels of the workers in `deploy/`."""
-IS_ETCD = Failure(cause="it is an etcd pod, too", remedies=[WayOut.of("use --drain replica")])
-HAS_DATA = Failure(cause="its emptyDir data would be lost", remedies=[WayOut.of("set delete_emptydir_data")])
+IS_ETCD = Failure(cause="it is an etcd pod, too", remedies=[Remedy.of("use --drain replica")])
+HAS_DATA = Failure(cause="its emptyDir data would be lost", remedies=[Remedy.of("set delete_emptydir_data")])
 IS_UNMANAGED = Failure(
-    cause="no controller would re-create it", remedies=[WayOut.of("use --force-drain or --drain replica")]
+    cause="no controller would re-create it", remedies=[Remedy.of("use --force-drain or --drain replica")]
 )
 
 

@@ -16,9 +16,9 @@ from replace_etcd.kubernetes.edits.patches import added, replaced
 from replace_etcd.kubernetes.objects import Object, PodTemplate, Resource, StatefulSet, UpdateStrategy
 from replace_etcd.kubernetes.shapes.template_edits import is_applied
 from replace_etcd.models.commands import ours
+from replace_etcd.models.remedy import Remedy
 from replace_etcd.models.repair import Edit
 from replace_etcd.models.variants import ON_DELETE
-from replace_etcd.models.way_out import WayOut
 
 FORMER = "replace-etcd/update-strategy"
 SUSPENDED = "replace-etcd/suspended"
@@ -80,10 +80,10 @@ def resuming(stateful_set: StatefulSet) -> Patch:
     return [*noting(stateful_set, {FORMER: None}), *(strategy if is_halted(stateful_set) else [])]
 
 
-def way_to_resume(namespace: str, name: str) -> WayOut:
+def remedy_to_resume(namespace: str, name: str) -> Remedy:
     """Return the command that finishes what a run has left halted or suspended."""
     command = ours("recover", user_cluster=namespace, stateful_set=name)
-    return WayOut.of("once every member is healthy, finish the rollout", command)
+    return Remedy.of("once every member is healthy, finish the rollout", command)
 
 
 def noting(stateful_set: StatefulSet, notes: Object) -> Patch:

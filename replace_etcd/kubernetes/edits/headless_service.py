@@ -13,8 +13,8 @@ from replace_etcd.kubernetes.edits.patches import ChangePermit, added, guarded_p
 from replace_etcd.kubernetes.objects import Object, Service
 from replace_etcd.models.commands import Kubectl
 from replace_etcd.models.recovery import Target
+from replace_etcd.models.remedy import Remedy
 from replace_etcd.models.target import ReplacementTarget
-from replace_etcd.models.way_out import WayOut
 from replace_etcd.toolbox import Toolbox
 
 ALL_PODS = "publishNotReadyAddresses"
@@ -68,9 +68,9 @@ def restore_by_kubectl(target: ReplacementTarget) -> Kubectl:
     return _by_kubectl(target, {"metadata": {"annotations": {OURS: None}}, "spec": {ALL_PODS: None}})
 
 
-def way_to_restore(target: ReplacementTarget) -> WayOut:
+def remedy_to_restore(target: ReplacementTarget) -> Remedy:
     """Return the remedy for a Service that the worker could not restore."""
-    return WayOut.of("restore the Service", restore_by_kubectl(target))
+    return Remedy.of("restore the Service", restore_by_kubectl(target))
 
 
 def _by_kubectl(target: ReplacementTarget, merged: Object) -> Kubectl:

@@ -12,9 +12,9 @@ from replace_etcd.kubernetes.edits.stateful_set import must_match_target, pods_o
 from replace_etcd.kubernetes.objects import Object, Pod, PodTemplate, StatefulSet
 from replace_etcd.kubernetes.placement.scheduling import HOSTNAME
 from replace_etcd.kubernetes.waits import until_observed, wait_for
+from replace_etcd.models.remedy import Remedy
 from replace_etcd.models.target import ReplacementTarget
 from replace_etcd.models.variants import ON_DELETE
-from replace_etcd.models.way_out import WayOut
 from replace_etcd.toolbox import Toolbox
 
 PINNED = "replace-etcd/pinned-to"
@@ -87,7 +87,7 @@ async def unpin_when_created(tools: Toolbox, permit: ChangePermit, target: Repla
     except NotYet as error:
         node = await tools.cluster.get(NODE, target.node)
         if node is not None and node.is_ready:
-            keep = WayOut.of(
+            keep = Remedy.of(
                 f"until then the pod template may select {target.node}, so do not delete a survivor's pod"
             )
             failure = error.failure.prefixed(f"pod {target.replica} is not re-created yet")

@@ -13,7 +13,7 @@ from replace_etcd.cluster import Patch
 from replace_etcd.kubernetes.edits.patches import added
 from replace_etcd.kubernetes.kubectl_commands import kubectl
 from replace_etcd.kubernetes.objects import Node, Object, Taint
-from replace_etcd.models.way_out import WayOut
+from replace_etcd.models.remedy import Remedy
 
 KEY = "node.kubernetes.io/out-of-service"
 OUR_TAINT = Taint({"key": KEY, "value": "replace-etcd", "effect": "NoSchedule"})
@@ -55,9 +55,9 @@ def taint_removal(node: Node, user_cluster: str) -> Patch:
     return []
 
 
-def way_to_detach(node: str) -> WayOut:
+def remedy_to_detach(node: str) -> Remedy:
     """Return the remedy for a volume that is still attached to a machine that is confirmed to be off."""
-    return WayOut.of(
+    return Remedy.of(
         f"a network volume leaves {node} only after six minutes, or at once with this taint",
         kubectl("", "taint", "node", node, f"{KEY}=nodeshutdown:NoSchedule"),
         afterwards="the taint also frees the volumes of the node's other terminating pods, and has to be removed"

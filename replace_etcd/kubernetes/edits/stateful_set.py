@@ -10,7 +10,7 @@ replacement at that moment. A pod runs the hook of its own spec, so the pod that
 from replace_etcd.cluster import POD, STATEFUL_SET, Patch
 from replace_etcd.errors import PreconditionFailed
 from replace_etcd.kubernetes import kubectl_commands
-from replace_etcd.kubernetes.edits.halted_rollout import FORMER, noting, way_to_resume
+from replace_etcd.kubernetes.edits.halted_rollout import FORMER, noting, remedy_to_resume
 from replace_etcd.kubernetes.edits.held_pod import has_finalizer
 from replace_etcd.kubernetes.edits.patches import added, replaced
 from replace_etcd.kubernetes.objects import Object, Pod, StatefulSet, UpdateStrategy
@@ -19,9 +19,9 @@ from replace_etcd.kubernetes.shapes.flag_in_config_map import flag_in_config_map
 from replace_etcd.kubernetes.shapes.pod_template import flag_text_in, read_pointer, template_digest
 from replace_etcd.models.flag import FlagPlace
 from replace_etcd.models.in_words import in_words
+from replace_etcd.models.remedy import Remedy
 from replace_etcd.models.target import ReplacementTarget
 from replace_etcd.models.variants import ON_DELETE
-from replace_etcd.models.way_out import WayOut
 from replace_etcd.toolbox import Toolbox
 
 
@@ -61,11 +61,11 @@ def on_delete_stays(pods: list[str]) -> str:
     return f"updateStrategy stays OnDelete, because a rollout would restart {', '.join(pods)}"
 
 
-def way_to_roll_out(target: ReplacementTarget) -> WayOut:
+def remedy_to_roll_out(target: ReplacementTarget) -> Remedy:
     """Return the remedy that restores the update strategy. It restarts pods, so every member must be healthy first."""
     if not target.data_volume.follows_replica:
-        return WayOut.of(f"do not continue the rollout: {kubectl_commands.LOSES_DATA}")
-    return way_to_resume(target.user_cluster, target.stateful_set)
+        return Remedy.of(f"do not continue the rollout: {kubectl_commands.LOSES_DATA}")
+    return remedy_to_resume(target.user_cluster, target.stateful_set)
 
 
 def noting_strategy(found: StatefulSet, target: ReplacementTarget) -> Patch:

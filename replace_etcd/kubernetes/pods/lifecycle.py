@@ -13,7 +13,7 @@ from replace_etcd.kubernetes.objects import ContainerStatus, Event, Pod, StatusC
 from replace_etcd.kubernetes.pods.utility_pod import CONTAINER, has_started, where_to_copy
 from replace_etcd.kubernetes.waits import wait_for
 from replace_etcd.models.failure import Failure
-from replace_etcd.models.way_out import WayOut
+from replace_etcd.models.remedy import Remedy
 from replace_etcd.step import report_progress
 from replace_etcd.toolbox import Toolbox
 
@@ -44,7 +44,7 @@ async def create(tools: Toolbox, permit: ChangePermit, *manifests: Pod, waits_fo
             if not quota or time.monotonic() >= deadline:
                 remedy = f"raise ResourceQuota {quota[1]}" if quota else f"let the cluster admit pod {name}"
                 raise PodRefused(
-                    error.status, error.reason, error.message, remedies=[WayOut.of(remedy)]
+                    error.status, error.reason, error.message, remedies=[Remedy.of(remedy)]
                 ) from error
             report_progress(f"waiting until ResourceQuota {quota[1]} has room for pod {name}")
         await asyncio.sleep(PAUSE_SECONDS)
@@ -123,7 +123,7 @@ def obstacle_of(pod: Pod | None, container: str = "") -> Failure:
         among = f", among them Secret {', '.join(secrets)}" if secrets else ""
         return Failure(cause=f"ContainerCreating: the Pod may be waiting for its volumes{among}")
     if waiting.reason in NOT_PULLED and container in ("", CONTAINER):
-        return _reason_of(waiting).with_remedies(WayOut.of(where_to_copy(status.image)))
+        return _reason_of(waiting).with_remedies(Remedy.of(where_to_copy(status.image)))
     return _reason_of(waiting)
 
 

@@ -22,7 +22,7 @@ from replace_etcd.kubernetes.objects import (
 from replace_etcd.kubernetes.placement.scheduling import matches_labels
 from replace_etcd.kubernetes.quantity import QUANTITY, quantity
 from replace_etcd.kubernetes.shapes.known_shapes import KUBECEPTION, recognise
-from replace_etcd.models.way_out import WayOut
+from replace_etcd.models.remedy import Remedy
 from replace_etcd.settings import PUBLIC_UTILITY_IMAGE, Settings
 
 ROOT = 0
@@ -35,7 +35,7 @@ SMALL = {"cpu": "200m", "memory": "256Mi"}
 _MINIMUM = re.compile(rf"minimum (cpu|memory) usage per (?:Container|Pod) is ({QUANTITY})")
 _MAXIMUM = re.compile(rf"maximum (cpu|memory) usage per (?:Container|Pod) is ({QUANTITY})")
 MOST_DRY_RUNS = 6
-NOT_ADMITTED = WayOut.of(
+NOT_ADMITTED = Remedy.of(
     "give the Pod what the policy wants with REPLACE_ETCD_POD_LABELS, REPLACE_ETCD_POD_ANNOTATIONS or"
     " REPLACE_ETCD_UTILITY_IMAGE, or raise the quota"
 ).then_start_again()

@@ -6,7 +6,7 @@ from dataclasses import dataclass
 from replace_etcd.kubernetes.objects import Container, NotFound, PodTemplate, StatefulSet, VolumeMount
 from replace_etcd.kubernetes.shapes.known_shapes import data_directory
 from replace_etcd.kubernetes.shapes.pod_template import expand, is_outside, option
-from replace_etcd.models.data_volume import Claim, DataVolume, EmptyDir, HostPath
+from replace_etcd.models.data_volume import ClaimedVolume, DataVolume, EmptyDir, HostPath
 
 
 class LogElsewhere(NotFound):
@@ -55,7 +55,11 @@ def must_be_of_one_replica(stateful_set: StatefulSet, location: DataLocation) ->
     """Raise `NotFound` if the data is on a claim that the pod template names, which all replicas then share."""
     has_template = any(template.name == location.mount.name for template in stateful_set.claim_templates)
     volume = location.volume
-    if isinstance(volume, Claim) and not has_template and volume.name in stateful_set.template.claim_names:
+    if (
+        isinstance(volume, ClaimedVolume)
+        and not has_template
+        and volume.name in stateful_set.template.claim_names
+    ):
         raise NotFound(
             f"all replicas share claim {volume}, so the utility Pod would mount the survivors' data, too"
         )
@@ -81,7 +85,7 @@ def reaches_data(pod: PodTemplate, volume: DataVolume, paths: list[str], *, node
     A pod that mounts a parent directory of the node counts only if the data directory of its own etcd overlaps: members
     may share a hostPath with a directory each, and monitoring agents mount the node's root.
     """
-    if isinstance(volume, Claim):
+    if isinstance(volume, ClaimedVolume):
         return volume.name in pod.claim_names
     if not isinstance(volume, HostPath) or pod.node_name != node:
         return False
@@ -127,7 +131,7 @@ def _volume_of(pod: PodTemplate, mount: VolumeMount, directory: str) -> DataVolu
     name = mount.name
     volume = pod.volume(name)
     if volume.claim_name:
-        return Claim(name=volume.claim_name)
+        return ClaimedVolume(name=volume.claim_name)
     if volume.host_path:
         return HostPath(path=posixpath.normpath(volume.host_path), type=volume.host_path_type)
     if volume.is_empty_dir:

@@ -58,7 +58,7 @@ def read_etcd(stateful_set: StatefulSet, config_maps: ConfigMaps | None = None) 
     if shape.join_method is JoinMethod.IMAGE and (lacking := why_not_adding(stateful_set, container)):
         shape, evidence = _without_adding(shape), [*evidence, f"but {lacking}"]
     data, no_data = _data(stateful_set, container)
-    managed = f"{shape.name} manages it; its own way: {shape.own_way}" if shape.own_way else ""
+    managed = f"{shape.name} manages it; its own remedy: {shape.own_remedy}" if shape.own_remedy else ""
     is_in_place = shape.name != KUBECEPTION and not why_not_in_place(
         as_written, in_template.name, config_maps
     )
@@ -76,7 +76,7 @@ def read_etcd(stateful_set: StatefulSet, config_maps: ConfigMaps | None = None) 
         recognised_as=shape.name,
         evidence=evidence,
         join_method=shape.join_method,
-        own_way=shape.own_way,
+        own_remedy=shape.own_remedy,
         is_reconciled=shape.is_reconciled,
         provided_that=HAS_SCRIPTS
         if not is_in_place and _relies_on_scripts(stateful_set, container, shape)
@@ -134,10 +134,10 @@ def _without_adding(shape: KnownShape) -> KnownShape:
     replace-etcd then adds the member, unless a controller would revert the edit of the template.
     """
     if shape.is_reconciled:
-        own_way = (
+        own_remedy = (
             "turn its launcher on, or replace the member by hand: its controller undoes edits of the template"
         )
-        return replace(shape, join_method=JoinMethod.OPERATOR, own_way=own_way)
+        return replace(shape, join_method=JoinMethod.OPERATOR, own_remedy=own_remedy)
     return replace(shape, join_method=JoinMethod.ADDED)
 
 

@@ -67,7 +67,7 @@ class KnownShape:
 
     name: str
     join_method: JoinMethod = JoinMethod.ADDED
-    own_way: str = ""
+    own_remedy: str = ""
     """The product's own procedure for replacing a member. If set, replace-etcd refuses the replacement."""
     is_reconciled: bool = False
     """Whether the product's controller reverts any change of StatefulSet or PodDisruptionBudget within seconds."""

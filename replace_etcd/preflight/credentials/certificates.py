@@ -38,8 +38,8 @@ def check_certificates(members: Members, needed: timedelta) -> list[Check]:
         checks.append(Check.ok("certificates", f"{evidence}: {paths}"))
     elif certificates.errors or not certificates.found:
         errors = [*certificates.errors] or ["the certificates could not be read in any pod"]
-        way_out = f"check that these certificates stay valid during the replacement: {paths}"
-        checks.append(Check.warn("certificates that could not be read", errors, way_out))
+        remedy = f"check that these certificates stay valid during the replacement: {paths}"
+        checks.append(Check.warn("certificates that could not be read", errors, remedy))
     return checks
 
 
@@ -97,12 +97,12 @@ def find_other_volumes(manifest: Manifest, members: Members, pod: str) -> Judged
 
 def choose_certificates_secret(names: list[str] | None, prefix: str, pod: str) -> Judged[CertificateMounts]:
     """Choose the only Secret with the configured name prefix. `names` is None if Secrets may not be listed."""
-    way_out = "set REPLACE_ETCD_CERTIFICATES_SECRET_PREFIX"
+    remedy = "set REPLACE_ETCD_CERTIFICATES_SECRET_PREFIX"
     if names is None:
         evidence = f"{pod} mounts no Secret that starts with {prefix}, and Secrets may not be listed"
-        way_out += ", or grant list of secrets in the namespace"
+        remedy += ", or grant list of secrets in the namespace"
     elif len(set(names)) != 1:
         evidence = f"{len(set(names))} Secrets start with {prefix}: {', '.join(names) or 'none'}"
     else:
         return Judged(CertificateMounts(names[0]), [Check.ok(MOUNTS, names[0])])
-    return Judged(CertificateMounts(), [Check.refuse(MOUNTS, evidence, way_out)])
+    return Judged(CertificateMounts(), [Check.refuse(MOUNTS, evidence, remedy)])

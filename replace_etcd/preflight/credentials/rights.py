@@ -40,7 +40,7 @@ class RightsGroup:
 
     name: str
     rights: list[Right]
-    way_out: str
+    remedy: str
 
 
 def needed_rights(
@@ -75,9 +75,9 @@ def check_rights(needed: list[RightsGroup], lacking: list[str]) -> list[Check]:
         missing = [str(right) for right in group.rights if str(right) in lacking]
         evidence = evidence_of(missing, len(group.rights))
         if group.name == REQUIRED:
-            checks.append(Check.require(group.name, not missing, evidence, group.way_out))
+            checks.append(Check.require(group.name, not missing, evidence, group.remedy))
         elif missing:
-            checks.append(Check.warn(group.name, evidence, group.way_out))
+            checks.append(Check.warn(group.name, evidence, group.remedy))
     return checks
 
 

@@ -13,18 +13,18 @@ from replace_etcd.etcd.health import ClusterHealth
 from replace_etcd.kubernetes.shapes.etcdctl_access import POD
 from replace_etcd.models.commands import ours
 from replace_etcd.models.plan import Check, introduced
+from replace_etcd.models.remedy import Remedy
 from replace_etcd.models.target import Survivor
-from replace_etcd.models.way_out import WayOut
 from replace_etcd.observation.access import client_secrets
 from replace_etcd.observation.value import Observation
 from replace_etcd.preflight.facts import Judged, Manifest, RootClient, Unfinished
 from replace_etcd.settings import Settings
 
 AUTHENTICATION = "authentication"
-NO_ANSWER = WayOut.of(
+NO_ANSWER = Remedy.of(
     "find out why these members report their status but fail this command"
 ).then_start_again()
-START_INSTEAD = WayOut.of(
+START_INSTEAD = Remedy.of(
     [
         "run ",
         ours("start", require_approval=True),
@@ -32,7 +32,7 @@ START_INSTEAD = WayOut.of(
         " approved",
     ]
 )
-REPAIR_POD = WayOut.of(
+REPAIR_POD = Remedy.of(
     "check that the Secret exists and has root's credentials, and that Pods of this namespace may start and may reach"
     " etcd's client port"
 ).then_start_again()
@@ -48,8 +48,8 @@ def check_client_secret(manifest: Manifest, wanted: str | None, settings: Settin
     if not wanted or wanted in allowed:
         return []
     evidence = f"Secret {wanted} may not be mounted; allowed Secrets: {', '.join(allowed) or 'none'}"
-    way_out = f"add the Secret to the setting {SECRET_SETTING}, a list with commas"
-    return [Check.refuse("client Secret", evidence, way_out)]
+    remedy = f"add the Secret to the setting {SECRET_SETTING}, a list with commas"
+    return [Check.refuse("client Secret", evidence, remedy)]
 
 
 def choose_client_secret(
@@ -66,12 +66,12 @@ def choose_client_secret(
     return f"choose the Secret with root's credentials with --client-secret: {', '.join(allowed)}"
 
 
-def refuse_without_secret(health: ClusterHealth, way_out: str) -> Check:
+def refuse_without_secret(health: ClusterHealth, remedy: str) -> Check:
     """Refuse because members deny their status, and no Secret has root's credentials."""
     evidence = _describe_denial(health)
     is_wrong_password = any(LOGIN_FAILED in said for said in health.denied.values())
     return Check.refuse(
-        AUTHENTICATION, evidence, SET_PASSWORD if is_wrong_password else f"authentication is on: {way_out}"
+        AUTHENTICATION, evidence, SET_PASSWORD if is_wrong_password else f"authentication is on: {remedy}"
     )
 
 
@@ -82,8 +82,8 @@ def refuse_without_client_pod(health: ClusterHealth, client: RootClient, *proble
     if not problems:
         needs_pod = f"only {pod} can examine the members, and a plan creates no Pod"
         return Check.refuse(AUTHENTICATION, [denial, needs_pod], START_INSTEAD)
-    way_out = SET_PASSWORD if any(LOGIN_FAILED in said for said in problems) else REPAIR_POD
-    return Check.refuse(AUTHENTICATION, [denial, *introduced(f"{pod} cannot ask either", problems)], way_out)
+    remedy = SET_PASSWORD if any(LOGIN_FAILED in said for said in problems) else REPAIR_POD
+    return Check.refuse(AUTHENTICATION, [denial, *introduced(f"{pod} cannot ask either", problems)], remedy)
 
 
 def _describe_denial(health: ClusterHealth) -> str:
@@ -121,8 +121,8 @@ def check_administration(
     endpoint = endpoint_of_each(survivors)
     if not endpoint or isinstance(chosen, str):
         evidence = f"etcdctl in the etcd pods may not administer etcd: {said}"
-        way_out = f"authentication is on: {chosen if endpoint else NO_ENDPOINT}"
-        return Judged(client, [Check.refuse(AUTHENTICATION, evidence, way_out)])
+        remedy = f"authentication is on: {chosen if endpoint else NO_ENDPOINT}"
+        return Judged(client, [Check.refuse(AUTHENTICATION, evidence, remedy)])
     evidence = (
         f"authentication is on, and the etcd pods lack root's credentials: a client Pod with Secret {chosen.secret}"
         " will administer etcd, and will compare the survivors' data before the member is removed"

@@ -3,16 +3,16 @@
 from dataclasses import replace
 
 from replace_etcd.diagnosis.move import is_cured_by_move, with_offer
-from replace_etcd.diagnosis.remedies import way_to_ask
+from replace_etcd.diagnosis.remedies import remedy_to_ask
 from replace_etcd.etcd.command_results import CommandOutcome, denial_in
 from replace_etcd.etcd.etcdctl import MemberStatus
 from replace_etcd.etcd.health import ClusterHealth
 from replace_etcd.kubernetes.shapes.data_directory import data_ends_with_pod
 from replace_etcd.models.etcd_diagnosis import Cause, Cure, EtcdDiagnosis, Trait
 from replace_etcd.models.plan import Check
-from replace_etcd.models.way_out import WayOut
+from replace_etcd.models.remedy import Remedy
 from replace_etcd.observation.value import MemberEvidence
-from replace_etcd.preflight.facts import Failure, Judged, Manifest, Members, Resumption
+from replace_etcd.preflight.facts import Judged, Manifest, Members, ReplacedMember, Resumption
 from replace_etcd.preflight.procedure import PlannedProcedure
 
 SILENT = "the failed member is silent"
@@ -22,23 +22,23 @@ KEEPS_DATA = "read the member's log before you start; the old data is kept until
 LOSES_DATA = (
     "read the member's log before you start; its emptyDir is deleted with the pod, so copy what you need"
 )
-NOT_REACHED = WayOut.of("find out why etcdctl cannot reach the member").then_start_again()
+NOT_REACHED = Remedy.of("find out why etcdctl cannot reach the member").then_start_again()
 GRANT_LOGS = "grant get on pods/log; until then, read the log yourself"
 
 
-def needs_probe(members: Members, failure: Failure, resumption: Resumption) -> bool:
+def needs_probe(members: Members, replaced: ReplacedMember, resumption: Resumption) -> bool:
     """Whether a survivor has to confirm the silence: a member may be serving although an exec into its pod fails."""
-    return not resumption.is_removed and not members.has_answered(failure.replica)
+    return not resumption.is_removed and not members.has_answered(replaced.replica)
 
 
 def check_silence(
     procedure: PlannedProcedure,
     members: Members,
-    failure: Failure,
+    replaced: ReplacedMember,
     probes: dict[str, CommandOutcome[MemberStatus]],
 ) -> Judged[Members]:
     """Refuse if the failed member has answered a survivor at a client URL; return the members with what was learnt."""
-    replica = failure.replica
+    replica = replaced.replica
 
     def with_answer(answer: ClusterHealth) -> Members:
         return replace(procedure.members_of(members.observed.with_answers(answer)), statuses=members.statuses)
@@ -46,8 +46,8 @@ def check_silence(
     for url, probe in probes.items():
         if probe.error and denial_in(str(probe.error)):
             evidence = f"{url} answers, but denies its status: {probe.error}"
-            return Judged(members, [Check.refuse(SILENT, evidence, way_to_ask([str(probe.error)]))])
-        if probe.value and probe.value.member_id == failure.member.id:
+            return Judged(members, [Check.refuse(SILENT, evidence, remedy_to_ask([str(probe.error)]))])
+        if probe.value and probe.value.member_id == replaced.member.id:
             refusal = Check.needless(SILENT, f"{url} answers", "the member has recovered: nothing to replace")
             return Judged(with_answer(ClusterHealth({replica: probe.value})), [refusal])
         if probe.error and members.cause_of(replica) is Cause.NOT_ASKED:
@@ -77,8 +77,8 @@ def check_cause(
         verdict = Check.ok(NAME, f"{found}, so the member needs a new volume")
     else:
         which = {"user_cluster": manifest.namespace}
-        way_out = with_offer(found.way_out or NOT_REACHED, members.observed, members.diagnosis, which)
-        verdict = resumption.refuse_unless_removed(NAME, str(found), way_out)
+        remedy = with_offer(found.remedy or NOT_REACHED, members.observed, members.diagnosis, which)
+        verdict = resumption.refuse_unless_removed(NAME, str(found), remedy)
     if resumption.is_removed:
         return [verdict]
     # The permissions check already reports a missing permission to read logs.
@@ -107,7 +107,7 @@ def diagnosis_for_move(diagnosis: EtcdDiagnosis, replica: str) -> EtcdDiagnosis:
     doubts = [f"{each.pod} {each.finding}." for each in diagnosis.doubts]
     state = [f"{found}."] if found else doubts or [diagnosis.summary]
     summary = " ".join([*state, f"{replica} moves to a new volume, as requested."])
-    return diagnosis.with_summary(summary, cure=Cure.REPLACE, way_out=None, next=None)
+    return diagnosis.with_summary(summary, cure=Cure.REPLACE, remedy=None, next=None)
 
 
 def _is_explained(cause: Cause, resumption: Resumption) -> bool:
@@ -121,7 +121,7 @@ def warn_of_unread_logs(members: list[MemberEvidence]) -> list[Check]:
     for member in members:
         has_node = member.node is None or member.node.is_ready
         if member.logs.unread and has_node and not (member.status and member.status.is_healthy_voter):
-            way_out = GRANT_LOGS if member.logs.is_forbidden else "read the log yourself"
+            remedy = GRANT_LOGS if member.logs.is_forbidden else "read the log yourself"
             evidence = f"{member.name} is diagnosed without its log: {member.logs.unread}"
-            checks.append(Check.warn(LOGS, evidence, way_out))
+            checks.append(Check.warn(LOGS, evidence, remedy))
     return checks

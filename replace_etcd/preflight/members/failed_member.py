@@ -2,16 +2,23 @@
 
 from dataclasses import dataclass, field, replace
 
-from replace_etcd.diagnosis.membership import way_to_remove
+from replace_etcd.diagnosis.membership import remedy_to_remove
 from replace_etcd.diagnosis.next_action import are_replaced_together
 from replace_etcd.etcd.etcdctl import belongs_to, is_address, reachable_urls
 from replace_etcd.kubernetes.ordinals import ordinal_of
 from replace_etcd.models.commands import ours
 from replace_etcd.models.plan import NOTHING_TO_REPLACE, Check, Member
+from replace_etcd.models.remedy import RESOLVE_RETRY, START_AGAIN, Remedy
 from replace_etcd.models.request import ReplacementRequest
 from replace_etcd.models.target import OtherMember, Survivor
-from replace_etcd.models.way_out import RESOLVE_RETRY, START_AGAIN, WayOut
-from replace_etcd.preflight.facts import Failure, Manifest, Members, Resumption, Unfinished, Volume
+from replace_etcd.preflight.facts import (
+    Manifest,
+    Members,
+    ReplacedMember,
+    ReplicaVolume,
+    Resumption,
+    Unfinished,
+)
 from replace_etcd.preflight.members import resume
 from replace_etcd.preflight.members.membership import listed_by_template
 from replace_etcd.preflight.members.old_data import is_proved_wrong, keeps_old_data
@@ -24,7 +31,7 @@ NAME = "exactly one failed member"
 class Identification:
     """The result of the search for the failed member. Without survivors, the preflight cannot go on."""
 
-    failure: Failure
+    replaced: ReplacedMember
     resumption: Resumption
     checks: list[Check]
 
@@ -42,8 +49,8 @@ class _Suspects:
         failed = describe_members(self.members) or "none"
         return f"failed: {failed}; pods without an answer: {', '.join(self.pods) or 'none'}"
 
-    def failure_of(self, replica: str, member: Member) -> Failure:
-        return Failure(
+    def to_replace(self, replica: str, member: Member) -> ReplacedMember:
+        return ReplacedMember(
             replica, member, other_members=self.other_members, pods_without_member=self.pods_for_later
         )
 
@@ -62,27 +69,31 @@ def find_failed_member(
     start = Resumption(unfinished, resume.is_half_done(manifest, procedure, unfinished, members.statuses))
     suspects = _suspects(manifest, procedure, members, unfinished)
     if len(suspects.members) > 1:
-        return Identification(Failure(""), start, [_refuse_several(manifest, members, suspects, unfinished)])
+        return Identification(
+            ReplacedMember(""), start, [_refuse_several(manifest, members, suspects, unfinished)]
+        )
     suspects = _one_at_a_time(suspects, request.failed_replica)
     found = _failure_among(suspects, manifest, procedure, members, start, new_volume=request.new_volume)
     if found is None:
         if len(members.listed) < manifest.replicas:
             refusal = Check.refuse(NAME, str(suspects), "add the missing member first")
         else:
-            refusal = Check.needless(NAME, str(suspects), way_without_failed_member(manifest, unfinished))
-        return Identification(Failure(""), start, [refusal])
+            refusal = Check.needless(NAME, str(suspects), remedy_without_failed_member(manifest, unfinished))
+        return Identification(ReplacedMember(""), start, [refusal])
 
-    failure, resumption = found
+    replaced, resumption = found
     checks = resume.warn_of_resumption(resumption)
-    named = None if procedure.has_approved(unfinished, failure.replica) else request.failed_replica
-    if fatal := _refuse_other_replica(failure, named) or refuse_without_peer_url(members, failure):
-        return Identification(failure, resumption, [*checks, fatal])
-    member = failure.member.model_copy(update={"client_urls": reachable_urls(failure.member, members.listed)})
-    failure = replace(failure, member=member, survivors=_survivors(manifest, members, failure.replica))
-    if members.cause_of(failure.replica) or not members.has_answered(failure.replica) or resumption.resume:
-        checks.append(Check.ok(NAME, f"{suspects}{_later(failure)}"))
-    checks.append(_check_member_matches_pod(manifest, failure))
-    return Identification(failure, resumption, checks)
+    named = None if procedure.has_approved(unfinished, replaced.replica) else request.failed_replica
+    if fatal := _refuse_other_replica(replaced, named) or refuse_without_peer_url(members, replaced):
+        return Identification(replaced, resumption, [*checks, fatal])
+    member = replaced.member.model_copy(
+        update={"client_urls": reachable_urls(replaced.member, members.listed)}
+    )
+    replaced = replace(replaced, member=member, survivors=_survivors(manifest, members, replaced.replica))
+    if members.cause_of(replaced.replica) or not members.has_answered(replaced.replica) or resumption.resume:
+        checks.append(Check.ok(NAME, f"{suspects}{_later(replaced)}"))
+    checks.append(_check_member_matches_pod(manifest, replaced))
+    return Identification(replaced, resumption, checks)
 
 
 def _suspects(
@@ -123,8 +134,8 @@ def _other_member(
         member_name=member.name or pod,
         peer_urls=member.peer_urls,
         client_urls=reachable_urls(member, members.listed),
-        keeps_old_data=keeps_old_data(members, pod, Resumption(), Volume()),
-        is_proved_wrong=is_proved_wrong(members, Failure(pod, member), Resumption()),
+        keeps_old_data=keeps_old_data(members, pod, Resumption(), ReplicaVolume()),
+        is_proved_wrong=is_proved_wrong(members, ReplacedMember(pod, member), Resumption()),
     )
 
 
@@ -146,47 +157,47 @@ def _failure_among(
     start: Resumption,
     *,
     new_volume: bool,
-) -> tuple[Failure, Resumption] | None:
+) -> tuple[ReplacedMember, Resumption] | None:
     if suspects.members and not suspects.pods:
         return None
     if suspects.members:
-        failure = suspects.failure_of(suspects.pods[0], suspects.members[0])
+        replaced = suspects.to_replace(suspects.pods[0], suspects.members[0])
         may_leave_volume = new_volume and len(members.silent) == 1
-        is_lost = may_leave_volume and members.observed.member(failure.replica).is_volume_lost
+        is_lost = may_leave_volume and members.observed.member(replaced.replica).is_volume_lost
         return resume.resume_with_silent_member(
-            manifest, procedure, members, failure, start, volume_is_lost=is_lost
+            manifest, procedure, members, replaced, start, volume_is_lost=is_lost
         )
     if suspects.pods:
         replica = suspects.pods[0]
-        failure = suspects.failure_of(
+        replaced = suspects.to_replace(
             replica, resume.removed_member(manifest, members, start.unfinished, replica)
         )
-        if resumption := resume.resume_from_removed(manifest, members, failure, start):
-            return failure, resumption
+        if resumption := resume.resume_from_removed(manifest, members, replaced, start):
+            return replaced, resumption
     if found := resume.resume_with_all_answering(members, start):
         replica, member, resumption = found
-        return suspects.failure_of(replica, member), resumption
+        return suspects.to_replace(replica, member), resumption
     return None
 
 
-def _later(failure: Failure) -> str:
-    pods = ", ".join(failure.pods_without_member)
-    if failure.other_members:
+def _later(replaced: ReplacedMember) -> str:
+    pods = ", ".join(replaced.pods_without_member)
+    if replaced.other_members:
         return f"; {pods} failed, too, and will be replaced next"
     return f"; {pods} has no member and needs its own replacement after this one" if pods else ""
 
 
-def _refuse_other_replica(failure: Failure, named: str | None) -> Check | None:
-    replica = failure.replica
-    if named in (None, replica, *(each.replica for each in failure.other_members)):
+def _refuse_other_replica(replaced: ReplacedMember, named: str | None) -> Check | None:
+    replica = replaced.replica
+    if named in (None, replica, *(each.replica for each in replaced.other_members)):
         return None
-    if named in failure.pods_without_member:
+    if named in replaced.pods_without_member:
         evidence = f"{named} has no member, and the failed member of {replica} is still listed"
-        way_out = f"replace {replica} first: etcd adds no member while an existing member is disconnected"
+        remedy = f"replace {replica} first: etcd adds no member while an existing member is disconnected"
     else:
         evidence = f"{named} answers and is healthy"
-        way_out = f"the failed replica is {replica}; name that replica in the request, or name none"
-    return Check.refuse("the named replica", evidence, way_out)
+        remedy = f"the failed replica is {replica}; name that replica in the request, or name none"
+    return Check.refuse("the named replica", evidence, remedy)
 
 
 def _survivors(manifest: Manifest, members: Members, replica: str) -> list[Survivor]:
@@ -213,21 +224,21 @@ def _refuse_several(
         return Check.refuse(NAME, evidence, members.advice)
     others = [member for member in suspects.members if not belongs_to(member, unfinished.record.replica)]
     sentence = "etcd adds no member while another is disconnected: remove it"
-    return Check.refuse(NAME, evidence, way_to_remove(members.observed, others, sentence))
+    return Check.refuse(NAME, evidence, remedy_to_remove(members.observed, others, sentence))
 
 
-def refuse_without_peer_url(members: Members, failure: Failure) -> Check | None:
+def refuse_without_peer_url(members: Members, replaced: ReplacedMember) -> Check | None:
     """Refuse if the member is removed, and nothing shows which peer URL it had."""
-    if failure.member.peer_urls:
+    if replaced.member.peer_urls:
         return None
-    evidence = f"the peer URL of {failure.replica} cannot be derived from its template or the other members"
-    command = members.command_for_people(["member", "add", failure.member.name, "--peer-urls=URL"])
+    evidence = f"the peer URL of {replaced.replica} cannot be derived from its template or the other members"
+    command = members.command_for_people(["member", "add", replaced.member.name, "--peer-urls=URL"])
     add = "add the member with its peer URL"
-    way_out = WayOut.of(f"{add}, then {START_AGAIN} to resume the replacement", command)
-    return Check.refuse("peer URL", evidence, way_out.with_hold(sentence=f"{add}, then {RESOLVE_RETRY}"))
+    remedy = Remedy.of(f"{add}, then {START_AGAIN} to resume the replacement", command)
+    return Check.refuse("peer URL", evidence, remedy.with_hold(sentence=f"{add}, then {RESOLVE_RETRY}"))
 
 
-def way_without_failed_member(manifest: Manifest, unfinished: Unfinished) -> WayOut | str:
+def remedy_without_failed_member(manifest: Manifest, unfinished: Unfinished) -> Remedy | str:
     """Return the remedy if there is no member to replace. An earlier run may have changes to roll back."""
     if unfinished.record is None:
         return NOTHING_TO_REPLACE
@@ -237,33 +248,33 @@ def way_without_failed_member(manifest: Manifest, unfinished: Unfinished) -> Way
             "the member has recovered; to roll back the changes, `resolve` with `abandon`, then take over the"
             " record"
         )
-        return WayOut.of(sentence, take_over)
+        return Remedy.of(sentence, take_over)
     if unfinished.record.outcome is not None:
         sentence = "the member has recovered; roll back the changes of the earlier run with"
-        return WayOut.of(sentence, take_over)
+        return Remedy.of(sentence, take_over)
     return (
         "the member has recovered; the workflow RestoreInterruptedReplacement rolls back the changes of the"
         " earlier run"
     )
 
 
-def _check_member_matches_pod(manifest: Manifest, failure: Failure) -> Check:
+def _check_member_matches_pod(manifest: Manifest, replaced: ReplacedMember) -> Check:
     """Check that the member matches the pod, by its name or its peer URL, and that a new pod keeps the peer URL."""
     name = "member and pod"
-    member = failure.member
+    member = replaced.member
     evidence = f"member {member.id} is {member.name or 'not named'} at {', '.join(member.peer_urls)}"
     moving = [url for url in member.peer_urls if is_address(url)]
-    if moving and not manifest.pods[failure.replica].uses_host_network:
-        way_out = (
+    if moving and not manifest.pods[replaced.replica].uses_host_network:
+        remedy = (
             "the new pod will get a different IP address: give the members peer URLs with host names (etcdctl member"
             " update)"
         )
         evidence += f": {', '.join(moving)} is an IP address, which changes when the pod is recreated"
-        return Check.refuse(name, evidence, way_out)
+        return Check.refuse(name, evidence, remedy)
     hosts = [url.split("//")[-1].split(":")[0].split(".")[0] for url in member.peer_urls]
-    if failure.replica in (member.name, *hosts):
+    if replaced.replica in (member.name, *hosts):
         return Check.ok(name, evidence)
-    return Check.warn(name, [evidence, f"paired with {failure.replica} because all other pods answer"])
+    return Check.warn(name, [evidence, f"paired with {replaced.replica} because all other pods answer"])
 
 
 def describe_members(members: list[Member]) -> str:

@@ -14,7 +14,7 @@ from replace_etcd.models.commands import ours
 from replace_etcd.models.etcd_diagnosis import ActionKind, Cause, Cure, EtcdDiagnosis, NextAction
 from replace_etcd.models.in_words import enumerated
 from replace_etcd.models.plan import Check, Verdict
-from replace_etcd.models.way_out import WayOut
+from replace_etcd.models.remedy import Remedy
 from replace_etcd.observation.value import Observation
 
 NAME = "start without the data"
@@ -77,7 +77,7 @@ def check_isolated_start(
             f" trial Pod itself, start again with --replica {pod}"
         )
         return Check.of(NAME, Verdict.WARN if is_named else Verdict.REFUSE, evidence, remedy)
-    look = WayOut.of([ours("diagnose"), " names the Secrets and ConfigMaps that have changed"])
+    look = Remedy.of([ours("diagnose"), " names the Secrets and ConfigMaps that have changed"])
     return Check.warn(NAME, evidence, look)
 
 
@@ -94,9 +94,9 @@ def diagnosis_after_trial(diagnosis: EtcdDiagnosis, checks: list[Check]) -> Etcd
     )
     if refusal is None:
         return diagnosis
-    remedy = WayOut.of(refusal.way_out)
+    remedy = Remedy.of(refusal.remedy)
     summary = " ".join(
         [*(f"{failed}." for failed in diagnosis.failed), "A new member may fail in the same way."]
     )
-    action = NextAction(kind=ActionKind.REPAIR, way_out=remedy)
-    return diagnosis.with_summary(summary, cure=Cure.REPAIR, way_out=remedy, next=action)
+    action = NextAction(kind=ActionKind.REPAIR, remedy=remedy)
+    return diagnosis.with_summary(summary, cure=Cure.REPAIR, remedy=remedy, next=action)

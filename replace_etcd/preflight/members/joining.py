@@ -13,7 +13,7 @@ from replace_etcd.etcd.etcdctl import MemberStatus
 from replace_etcd.kubernetes.shapes.etcdctl_access import credentials_of
 from replace_etcd.models.plan import Check, Member
 from replace_etcd.models.request import JoinAs
-from replace_etcd.preflight.facts import Failure, Manifest, Resumption, RootClient
+from replace_etcd.preflight.facts import Manifest, ReplacedMember, Resumption, RootClient
 from replace_etcd.preflight.procedure import PlannedProcedure
 
 NAME = "member add"
@@ -34,12 +34,12 @@ def joins_as_learner(
     return is_possible and etcdctl.joins_as_learner(version, wanted.value)
 
 
-def check_member_names(listed: list[Member], failure: Failure) -> list[Check]:
+def check_member_names(listed: list[Member], replaced: ReplacedMember) -> list[Check]:
     """Report members that share a name. etcd allows that, but a replacement checks by name that a member is gone."""
     by_name: dict[str, list[Member]] = defaultdict(list)
     for member in listed:
         by_name[member.name].append(member)
-    own = failure.member
+    own = replaced.member
     if own.name and own.id not in {member.id for member in listed}:
         by_name[own.name].append(own)
     checks = []
@@ -50,19 +50,19 @@ def check_member_names(listed: list[Member], failure: Failure) -> list[Check]:
             f"{each.id or 'the new member'} at {', '.join(each.peer_urls)}" for each in members
         )
         evidence = f"the member list has the name {name} twice: {both}"
-        remedy = "once every member is healthy, restart the pod that has the wrong name with its own --name"
+        restart = "once every member is healthy, restart the pod that has the wrong name with its own --name"
         if name == own.name:
-            way_out = f"replace member {own.id or 'of ' + failure.replica} by hand, by its id and peer URL; {remedy}"
-            checks.append(Check.refuse("member names", evidence, way_out))
+            remedy = f"replace member {own.id or 'of ' + replaced.replica} by hand, by its id and peer URL; {restart}"
+            checks.append(Check.refuse("member names", evidence, remedy))
         else:
-            checks.append(Check.warn("member names", evidence, remedy))
+            checks.append(Check.warn("member names", evidence, restart))
     return checks
 
 
 def check_joining(
     manifest: Manifest,
     procedure: PlannedProcedure,
-    failure: Failure,
+    replaced: ReplacedMember,
     resumption: Resumption,
     *,
     listed: list[Member],
@@ -70,9 +70,9 @@ def check_joining(
 ) -> Check:
     """Check the name, the peer URLs, the options and the version with which the new member starts."""
     found = (
-        _identity_problem(manifest, procedure, failure, listed),
-        _discovery_problem(manifest, procedure, failure.replica),
-        _version_problem(manifest, {each.pod: statuses[each.pod] for each in failure.survivors}),
+        _identity_problem(manifest, procedure, replaced, listed),
+        _discovery_problem(manifest, procedure, replaced.replica),
+        _version_problem(manifest, {each.pod: statuses[each.pod] for each in replaced.survivors}),
     )
     if problems := [each for each in found if each]:
         return resumption.refuse_unless_removed(NAME, problems, EDIT)
@@ -80,23 +80,23 @@ def check_joining(
 
 
 def _identity_problem(
-    manifest: Manifest, procedure: PlannedProcedure, failure: Failure, listed: list[Member]
+    manifest: Manifest, procedure: PlannedProcedure, replaced: ReplacedMember, listed: list[Member]
 ) -> str:
     """Return the problem with the new member's name or peer URL; empty if there is none.
 
     etcd looks up its `--name` in `--initial-cluster`, and takes the ID of the member that has this peer URL.
     """
-    name = _option(manifest, failure.replica, "name")
-    cluster = _option(manifest, failure.replica, "initial-cluster")
+    name = _option(manifest, replaced.replica, "name")
+    cluster = _option(manifest, replaced.replica, "initial-cluster")
     entries = [entry.strip().partition("=") for entry in cluster.split(",")] if name and cluster else []
     urls = {url for each, _, url in entries if each == name}
     if entries and not urls and not procedure.runs_learner:
-        return f"{failure.replica} starts with the name {name}, which --initial-cluster lacks"
-    survivors = {survivor.member_id for survivor in failure.survivors}
+        return f"{replaced.replica} starts with the name {name}, which --initial-cluster lacks"
+    survivors = {survivor.member_id for survivor in replaced.survivors}
     for member in listed:
-        taken = ", ".join({*urls, *failure.member.peer_urls} & {*member.peer_urls})
+        taken = ", ".join({*urls, *replaced.member.peer_urls} & {*member.peer_urls})
         if taken and member.id in survivors:
-            return f"{failure.replica} starts with the peer URL {taken}, which member {member.id} has"
+            return f"{replaced.replica} starts with the peer URL {taken}, which member {member.id} has"
     return ""
 
 

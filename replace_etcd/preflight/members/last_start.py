@@ -11,7 +11,7 @@ from replace_etcd.kubernetes.kubectl_commands import kubectl
 from replace_etcd.kubernetes.objects import Pod
 from replace_etcd.models.commands import Command
 from replace_etcd.models.plan import Check
-from replace_etcd.models.way_out import WayOut
+from replace_etcd.models.remedy import Remedy
 
 RECENTLY = timedelta(minutes=15)
 LAST_START = "survivors' last start"
@@ -28,13 +28,13 @@ def last_start(survivors: Collection[Pod], container: str, replica: str) -> Chec
     evidence = [_describe(pod, container, now) for pod in recent or survivors]
     if not recent:
         return Check.ok(LAST_START, evidence)
-    way_out = WayOut.of(
+    remedy = Remedy.of(
         f"the data of {replica} cannot be compared with theirs, so find out why they started",
         *[_logs_command(pod, container) for pod in recent],
         afterwards='`"member-initialized":false` shows a start without data: unless etcd is new, the survivors may lack'
         f" writes that {replica} has acknowledged",
     )
-    return Check.warn(LAST_START, evidence, way_out)
+    return Check.warn(LAST_START, evidence, remedy)
 
 
 def _logs_command(pod: Pod, container: str) -> Command:

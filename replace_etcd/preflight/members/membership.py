@@ -9,8 +9,8 @@ from replace_etcd.kubernetes.edits.patches import replaced, tested
 from replace_etcd.kubernetes.shapes.config_maps import origin_of
 from replace_etcd.kubernetes.shapes.pod_template import option
 from replace_etcd.models.plan import Check, Member
-from replace_etcd.models.way_out import WayOut
-from replace_etcd.preflight.facts import Failure, Manifest
+from replace_etcd.models.remedy import Remedy
+from replace_etcd.preflight.facts import Manifest, ReplacedMember
 from replace_etcd.preflight.procedure import PlannedProcedure
 
 _VARIABLE = "ETCD_INITIAL_CLUSTER"
@@ -30,13 +30,13 @@ def listed_by_template(manifest: Manifest, listed: list[Member], pod: str) -> Me
     )
 
 
-def initial_cluster_then(listed: list[Member], failure: Failure) -> str:
+def initial_cluster_then(listed: list[Member], replaced: ReplacedMember) -> str:
     """Return the `--initial-cluster` with which the replica's new member starts."""
-    return _as_flag(_members_after_adding(listed, failure))
+    return _as_flag(_members_after_adding(listed, replaced))
 
 
 def check_initial_cluster(
-    manifest: Manifest, procedure: PlannedProcedure, listed: list[Member], failure: Failure
+    manifest: Manifest, procedure: PlannedProcedure, listed: list[Member], replaced: ReplacedMember
 ) -> Check:
     """Check that `--initial-cluster` names exactly the members that are listed once the new member is added.
 
@@ -44,8 +44,8 @@ def check_initial_cluster(
     """
     if procedure.has_learner_pods(manifest.objects):
         return Check.ok(NAME, "the learner Pod names the members that are listed")
-    needed = _members_after_adding(listed, failure)
-    given = initial_cluster_of(manifest.objects, failure.replica)
+    needed = _members_after_adding(listed, replaced)
+    given = initial_cluster_of(manifest.objects, replaced.replica)
     if not given and not procedure.joining.workflow_adds_member:
         return Check.ok(NAME, "left to the image")
     if not given:
@@ -62,10 +62,10 @@ def check_initial_cluster(
         f"lacks {lacking}" if lacking else "",
     ]
     evidence = f"{' and '.join(part for part in parts if part)}: the new member would not start"
-    return Check.refuse(NAME, evidence, way_to_set_initial_cluster(manifest, _as_flag(needed)))
+    return Check.refuse(NAME, evidence, remedy_to_set_initial_cluster(manifest, _as_flag(needed)))
 
 
-def way_to_set_initial_cluster(manifest: Manifest, value: str) -> WayOut:
+def remedy_to_set_initial_cluster(manifest: Manifest, value: str) -> Remedy:
     """Return the remedy that corrects `--initial-cluster` where it is set. Members with data ignore the option."""
     found = manifest.stateful_set
     index = found.template.container_index(manifest.container)
@@ -92,14 +92,14 @@ def way_to_set_initial_cluster(manifest: Manifest, value: str) -> WayOut:
         commands = [kubectl_commands.edit_template(found, in_command_line[0])]
     else:
         commands = kubectl_commands.edit_by_hand(found)
-    return manifest.way_to_edit(f"set --initial-cluster={value}", *commands)
+    return manifest.remedy_to_edit(f"set --initial-cluster={value}", *commands)
 
 
-def _members_after_adding(listed: list[Member], failure: Failure) -> list[tuple[str, str]]:
+def _members_after_adding(listed: list[Member], replaced: ReplacedMember) -> list[tuple[str, str]]:
     """Return the name and peer URL of every member that will be listed once the new member is added."""
-    own = failure.member
-    others = [each for each in listed if each.id != own.id and not belongs_to(each, failure.replica)]
-    members = [*others, own.model_copy(update={"name": own.name or failure.replica})]
+    own = replaced.member
+    others = [each for each in listed if each.id != own.id and not belongs_to(each, replaced.replica)]
+    members = [*others, own.model_copy(update={"name": own.name or replaced.replica})]
     return sorted((member.name, url) for member in members for url in member.peer_urls)
 
 

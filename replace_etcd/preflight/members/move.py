@@ -5,11 +5,11 @@ from contextlib import suppress
 from replace_etcd.diagnosis.doubts import has_slow_disk
 from replace_etcd.kubernetes.objects import NotFound
 from replace_etcd.kubernetes.shapes.data_directory import locate_data
-from replace_etcd.models.data_volume import Claim
+from replace_etcd.models.data_volume import ClaimedVolume
 from replace_etcd.models.plan import Check
+from replace_etcd.models.remedy import Remedy
 from replace_etcd.models.request import ReplacementRequest
 from replace_etcd.models.target import ReplacementTarget
-from replace_etcd.models.way_out import WayOut
 from replace_etcd.observation.value import Observation
 from replace_etcd.preflight.facts import Manifest, Members, Resumption, Unfinished
 from replace_etcd.preflight.storage.new_volume import claim_being_left
@@ -50,9 +50,9 @@ def check_serving_member(manifest: Manifest, members: Members, pod: str) -> Chec
         *map(str, diagnosis.failed),
         *(f"{d.pod} {d.finding}" for d in diagnosis.doubts if d.pod != pod),
     ]:
-        way_out = WayOut.of("repair or replace the other members first")
+        remedy = Remedy.of("repair or replace the other members first")
         return Check.refuse(
-            NAME, [f"{pod} moves only while all other members are healthy", *problems], way_out
+            NAME, [f"{pod} moves only while all other members are healthy", *problems], remedy
         )
     if voters < FEWEST_VOTERS:
         evidence = f"without {pod}, this etcd would have {'no member' if voters == 1 else 'only one member'}"
@@ -84,7 +84,7 @@ def too_slow_to_ask(members: Members, unfinished: Unfinished, request: Replaceme
 def has_claim(manifest: Manifest, pod: str) -> bool:
     """Whether the pod's data is on a claim."""
     with suppress(NotFound):  # `find_volume` refuses
-        return isinstance(locate_data(manifest.as_started(pod), manifest.container).volume, Claim)
+        return isinstance(locate_data(manifest.as_started(pod), manifest.container).volume, ClaimedVolume)
     return False
 
 

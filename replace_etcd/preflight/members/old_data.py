@@ -7,7 +7,15 @@ from replace_etcd.models.etcd_diagnosis import Cause, EtcdDiagnosis, Trait
 from replace_etcd.models.large_database import is_hashed_quickly
 from replace_etcd.models.plan import Check
 from replace_etcd.observation.value import Observation
-from replace_etcd.preflight.facts import Failure, Manifest, Members, Placement, Resumption, Unfinished, Volume
+from replace_etcd.preflight.facts import (
+    Manifest,
+    Members,
+    Placement,
+    ReplacedMember,
+    ReplicaVolume,
+    Resumption,
+    Unfinished,
+)
 from replace_etcd.preflight.members.last_start import last_start
 
 WHOSE_DATA = "whose data is right"
@@ -37,18 +45,18 @@ def refuse_undecided_data(members: Members, diagnosis: EtcdDiagnosis, source: st
     undecided = [str(each) for each in diagnosis.failed if each.cause is Cause.NEWER_DATA]
     if source and source not in healthy:
         evidence = f"{source} is not a healthy member of the majority"
-        way_out = members.advice if undecided else f"name {' or '.join(healthy)}, or omit --source"
-        return Check.refuse(SOURCE, evidence, way_out)
+        remedy = members.advice if undecided else f"name {' or '.join(healthy)}, or omit --source"
+        return Check.refuse(SOURCE, evidence, remedy)
     return Check.refuse(WHOSE_DATA, undecided, members.advice) if undecided else None
 
 
-def is_proved_wrong(members: Members, failure: Failure, resumption: Resumption) -> bool:
+def is_proved_wrong(members: Members, replaced: ReplacedMember, resumption: Resumption) -> bool:
     """Whether the failed member answers, but its data differs from the majority's. The record remembers this."""
     earlier = resumption.unfinished.target
-    if earlier and earlier.replica == failure.replica and earlier.is_proved_wrong:
-        return resumption.is_removed or earlier.member_id == failure.member.id
-    cause = members.cause_of(failure.replica)
-    return members.has_answered(failure.replica) and bool(cause and cause.has(Trait.OWN_DATA))
+    if earlier and earlier.replica == replaced.replica and earlier.is_proved_wrong:
+        return resumption.is_removed or earlier.member_id == replaced.member.id
+    cause = members.cause_of(replaced.replica)
+    return members.has_answered(replaced.replica) and bool(cause and cause.has(Trait.OWN_DATA))
 
 
 def chosen_source(requested: str | None, replica: str, resumption: Resumption) -> str:
@@ -57,7 +65,7 @@ def chosen_source(requested: str | None, replica: str, resumption: Resumption) -
     return requested or (earlier.source if earlier else "")
 
 
-def keeps_old_data(members: Members, replica: str, resumption: Resumption, volume: Volume) -> bool:
+def keeps_old_data(members: Members, replica: str, resumption: Resumption, volume: ReplicaVolume) -> bool:
     """Whether the old data is kept until the new member is a voter. A resumed run keeps the earlier decision."""
     earlier = resumption.unfinished.target_for(replica)
     if earlier and earlier.keeps_old_data:
@@ -66,7 +74,7 @@ def keeps_old_data(members: Members, replica: str, resumption: Resumption, volum
     return is_unexplained and not volume.ends_with_pod and not resumption.is_removed
 
 
-def warn_of_chosen_source(source: str, replica: str, volume: Volume, placement: Placement) -> Check:
+def warn_of_chosen_source(source: str, replica: str, volume: ReplicaVolume, placement: Placement) -> Check:
     """Say what it costs that a person has chosen the data of `source`."""
     fate = "it is kept on its volume if the new member has room beside it, and is otherwise deleted"
     if volume.ends_with_pod:
@@ -77,25 +85,31 @@ def warn_of_chosen_source(source: str, replica: str, volume: Volume, placement: 
 
 
 def check_uncompared_data(
-    manifest: Manifest, members: Members, failure: Failure, volume: Volume, placement: Placement
+    manifest: Manifest,
+    members: Members,
+    replaced: ReplacedMember,
+    volume: ReplicaVolume,
+    placement: Placement,
 ) -> list[Check]:
     """Show the survivors' last start where no step will compare the old data with the survivors' data."""
-    compared = members.observed.member(failure.replica).compared
-    is_hashed = failure.serves and failure.replica in (members.observed.majority.hashes or {})
+    compared = members.observed.member(replaced.replica).compared
+    is_hashed = replaced.serves and replaced.replica in (members.observed.majority.hashes or {})
     is_compared = is_hashed or (compared is not None and compared.comparison.is_one_history)
     is_unread = volume.ends_with_pod or bool(placement.volume_to_leave)
-    is_lost = members.cause_of(failure.replica) is Cause.LOST_DATA
+    is_lost = members.cause_of(replaced.replica) is Cause.LOST_DATA
     if not is_lost and (is_compared or not is_unread):
         return []
-    checks = [last_start(manifest.pods_of(failure.survivors).values(), manifest.container, failure.replica)]
+    checks = [last_start(manifest.pods_of(replaced.survivors).values(), manifest.container, replaced.replica)]
     if not volume.ends_with_pod or is_lost:
         return checks
     if compared and not is_hashed_quickly(members.observed.health.database_size):
         evidence = (
-            f"the survivors are not proved to have the data of {failure.replica}, which would be deleted with"
+            f"the survivors are not proved to have the data of {replaced.replica}, which would be deleted with"
             f" {volume.pod_volume}: a hash would block etcd's clients, and {compared.comparison.why}"
         )
-        remedy = f"to give that data up, start again with --source {failure.survivors[0].pod}"
+        remedy = f"to give that data up, start again with --source {replaced.survivors[0].pod}"
         return [*checks, Check.refuse(UNPROVED, evidence, remedy)]
-    evidence = f"the data of {failure.replica} is deleted unproved: no other Pod can read {volume.pod_volume}"
+    evidence = (
+        f"the data of {replaced.replica} is deleted unproved: no other Pod can read {volume.pod_volume}"
+    )
     return [*checks, Check.warn(UNPROVED, evidence)]

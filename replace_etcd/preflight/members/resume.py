@@ -24,9 +24,9 @@ from replace_etcd.models.flag import FlagPlace
 from replace_etcd.models.phase import BEFORE_THE_EDIT, PAST_THE_REMOVAL, Phase
 from replace_etcd.models.plan import Check, Member, Resume
 from replace_etcd.models.record import Record
+from replace_etcd.models.remedy import Remedy
 from replace_etcd.models.request import ReplacementRequest
-from replace_etcd.models.way_out import WayOut
-from replace_etcd.preflight.facts import Failure, Judged, Manifest, Members, Resumption, Unfinished
+from replace_etcd.preflight.facts import Judged, Manifest, Members, ReplacedMember, Resumption, Unfinished
 from replace_etcd.preflight.members.membership import listed_by_template
 from replace_etcd.preflight.procedure import PlannedProcedure
 from replace_etcd.temporal.runs import Chain
@@ -60,7 +60,7 @@ def check_record(
             namespace, "configmap", record_name, {"data": {"taken-over-by-hand": None}}
         )
         sentence = "wait until it is finished, or give the record back"
-        verdict = Check.refuse(NAME, evidence, WayOut.of(sentence, give))
+        verdict = Check.refuse(NAME, evidence, Remedy.of(sentence, give))
     elif _is_own_unused_record(record, run_id):
         verdict = Check.ok(NAME, "the record belongs to this run")
     elif chain is Chain.CLOSED:
@@ -72,18 +72,18 @@ def check_record(
     elif chain is Chain.UNKNOWN and request.take_over:
         return Judged(continued, [Check.warn(NAME, [evidence, f"taken over: {request.take_over}"])])
     elif chain is Chain.UNKNOWN and record.held_by:
-        way_out = WayOut.of(
+        remedy = Remedy.of(
             f"ask {record.held_by} to finish or abort it: the same command continues it on that machine."
             " If that machine is gone for good, take the record over",
             ours("take-over", namespace, reason="WHY"),
         ).then_start_again()
-        verdict = Check.refuse(NAME, evidence, way_out)
+        verdict = Check.refuse(NAME, evidence, remedy)
     elif chain is Chain.UNKNOWN:
         verdict = Check.refuse(NAME, [evidence, "its Temporal cannot be asked"], BY_HAND)
     else:
         cancel = OtherProgram(words=["temporal", "workflow", "cancel", "--workflow-id", record.workflow_id])
-        way_out = WayOut.of(f"wait for {record.workflow_id}, or stop it", cancel)
-        verdict = Check.refuse(NAME, evidence, way_out)
+        remedy = Remedy.of(f"wait for {record.workflow_id}, or stop it", cancel)
+        verdict = Check.refuse(NAME, evidence, remedy)
     return Judged(Unfinished(), [verdict])
 
 
@@ -150,50 +150,52 @@ def just_removed(members: Members, unfinished: Unfinished) -> list[str]:
 
 
 def resume_from_removed(
-    manifest: Manifest, members: Members, failure: Failure, start: Resumption
+    manifest: Manifest, members: Members, replaced: ReplacedMember, start: Resumption
 ) -> Resumption | None:
     """Resume at `cleaning` if the member of the one pod that does not answer is removed."""
     answered = {status.member_id for status in members.statuses.values()}
-    others = {member.id for member in members.listed} - {each.member_id for each in failure.other_members}
-    if len(others) != failure.voters(manifest) - 1 or others != answered:
+    others = {member.id for member in members.listed} - {each.member_id for each in replaced.other_members}
+    if len(others) != replaced.voters(manifest) - 1 or others != answered:
         return None
-    return _at(Phase.CLEANING, start, f"the member of {failure.replica} is removed, and no new one was added")
+    return _at(
+        Phase.CLEANING, start, f"the member of {replaced.replica} is removed, and no new one was added"
+    )
 
 
 def resume_with_silent_member(
     manifest: Manifest,
     procedure: PlannedProcedure,
     members: Members,
-    failure: Failure,
+    replaced: ReplacedMember,
     start: Resumption,
     *,
     volume_is_lost: bool,
-) -> tuple[Failure, Resumption]:
+) -> tuple[ReplacedMember, Resumption]:
     """Decide where to resume if a listed member does not answer: it is the failed member, or the new member.
 
     `volume_is_lost` says that no Ready node can use the pod's volume, and that the request allows a new volume.
     """
-    silent = failure.member
+    silent = replaced.member
     record = start.unfinished.record
     is_new = record is not None and record.furthest in AFTER_ADDING and _was_added(silent, record)
     if is_new and (
         silent.started
         or volume_is_lost
-        or not _has_started_wrongly(manifest, procedure, members, failure.replica)
+        or not _has_started_wrongly(manifest, procedure, members, replaced.replica)
     ):
-        return failure, _resume_with_new_member(silent, start, volume_is_lost=volume_is_lost)
+        return replaced, _resume_with_new_member(silent, start, volume_is_lost=volume_is_lost)
     if silent.started:
         why = f"member {silent.id} is not removed yet"
-        return failure, _at(Phase.PROTECTING, start, why) if start.is_half_done else start
+        return replaced, _at(Phase.PROTECTING, start, why) if start.is_half_done else start
     if (record is None or silent.id != record.member_id) and _may_be_kept(manifest, procedure):
         # This member has no data yet, so it need not be removed: only the old data directory has to be emptied.
-        removed = removed_member(manifest, members, start.unfinished, failure.replica)
-        failure = replace(failure, member=removed.model_copy(update={"peer_urls": silent.peer_urls}))
+        removed = removed_member(manifest, members, start.unfinished, replaced.replica)
+        replaced = replace(replaced, member=removed.model_copy(update={"peer_urls": silent.peer_urls}))
         kind = "learner" if silent.learner else "member"
-        why = f"{kind} {silent.id} was added for {failure.replica} and never started; it is kept"
-        return failure, replace(_at(Phase.CLEANING, start, why), added_member_id=silent.id)
+        why = f"{kind} {silent.id} was added for {replaced.replica} and never started; it is kept"
+        return replaced, replace(_at(Phase.CLEANING, start, why), added_member_id=silent.id)
     why = f"member {silent.id} was added but never started; it is replaced again"
-    return failure, _at(Phase.PROTECTING, start, why)
+    return replaced, _at(Phase.PROTECTING, start, why)
 
 
 def _resume_with_new_member(new: Member, start: Resumption, *, volume_is_lost: bool) -> Resumption:

@@ -16,35 +16,35 @@ from replace_etcd.etcd.etcdctl import (
 )
 from replace_etcd.etcd.health import CLOSE_RAFT_INDEXES, ClusterHealth
 from replace_etcd.etcd.quorum import quorum, tolerance_while_replacing
-from replace_etcd.models.failure import Failure as Obstacle
+from replace_etcd.models.failure import Failure
 from replace_etcd.models.hashes import DataComparison
 from replace_etcd.models.plan import SNAPSHOT, Check, Verdict
-from replace_etcd.models.way_out import WayOut
+from replace_etcd.models.remedy import Remedy
 from replace_etcd.observation.value import Unread
-from replace_etcd.preflight.facts import Failure, Judged, Members, Resumption
+from replace_etcd.preflight.facts import Judged, Members, ReplacedMember, Resumption
 from replace_etcd.preflight.members.old_data import is_proved_wrong
 
 
-def check_statuses(members: Members, failure: Failure, resumption: Resumption) -> list[Check]:
+def check_statuses(members: Members, replaced: ReplacedMember, resumption: Resumption) -> list[Check]:
     """Check the survivors for learners, a common leader, and a common cluster ID."""
-    own = (failure.member.id, resumption.added_member_id)
+    own = (replaced.member.id, resumption.added_member_id)
     learners = [member.id for member in members.listed if member.learner and member.id not in own]
     removals = [members.command_for_people(["member", "remove", each]) for each in learners]
-    way_out = WayOut.of("promote the learner at the leader, or remove it", *removals)
+    remedy = Remedy.of("promote the learner at the leader, or remove it", *removals)
     no_learner = Check.require(
-        "no learner", not learners, f"learners: {', '.join(learners) or 'none'}", way_out
+        "no learner", not learners, f"learners: {', '.join(learners) or 'none'}", remedy
     )
 
-    survivors = _health_of_survivors(members, failure)
-    may_lead = failure.serves or is_proved_wrong(members, failure, resumption)
+    survivors = _health_of_survivors(members, replaced)
+    may_lead = replaced.serves or is_proved_wrong(members, replaced, resumption)
     is_led = ClusterHealth(members.statuses).leader is not None or (
-        may_lead and survivors.followed == failure.member.id
+        may_lead and survivors.followed == replaced.member.id
     )
     leader = Check.require(
         "leader",
         is_led,
         f"leader: {survivors.followed}",
-        WayOut.of("wait for an election").then_start_again(),
+        Remedy.of("wait for an election").then_start_again(),
     )
 
     evidence = f"cluster ids: {', '.join(survivors.clusters)}"
@@ -66,36 +66,36 @@ def check_quorum(voters: int, healthy: int, *, joins_as_learner: bool) -> Check:
     return Check.require("quorum", spare >= 0, evidence, f"{NO_QUORUM}; bring a failed member back first")
 
 
-def check_raft_indexes(members: Members, failure: Failure) -> Check:
+def check_raft_indexes(members: Members, replaced: ReplacedMember) -> Check:
     """Check that no survivor is far behind the others."""
-    distance = _health_of_survivors(members, failure).raft_distance
-    way_out = "wait until the slow survivor has caught up"
+    distance = _health_of_survivors(members, replaced).raft_distance
+    remedy = "wait until the slow survivor has caught up"
     return Check.require(
-        "raft indexes", distance <= CLOSE_RAFT_INDEXES, f"raft indexes are {distance} apart", way_out
+        "raft indexes", distance <= CLOSE_RAFT_INDEXES, f"raft indexes are {distance} apart", remedy
     )
 
 
-def _health_of_survivors(members: Members, failure: Failure) -> ClusterHealth:
-    return ClusterHealth({each.pod: members.statuses[each.pod] for each in failure.survivors})
+def _health_of_survivors(members: Members, replaced: ReplacedMember) -> ClusterHealth:
+    return ClusterHealth({each.pod: members.statuses[each.pod] for each in replaced.survivors})
 
 
 def check_alarms(
-    alarms: list[Alarm], members: Members, failure: Failure, resumption: Resumption
+    alarms: list[Alarm], members: Members, replaced: ReplacedMember, resumption: Resumption
 ) -> Judged[bool]:
     """Refuse if an alarm is active, unless it is disarmed after the removal; return whether there is such an alarm."""
-    own = [alarm for alarm in alarms if _is_of_failed_member(alarm, members, failure, resumption)]
+    own = [alarm for alarm in alarms if _is_of_failed_member(alarm, members, replaced, resumption)]
     others = [str(alarm) for alarm in alarms if alarm not in own]
     checks = []
     if own:
         evidence = f"the failed member has raised {own[0].alarm}; it is disarmed after the removal"
         checks.append(Check.warn("alarm of the failed member", evidence))
-    way_out = (
+    remedy = (
         members.advice
-        if members.diagnosis.problem
+        if members.diagnosis.cluster_cause
         else "fix the cause of the alarm, and disarm the alarm first"
     )
     evidence = ", ".join(others) or "the survivors have no active alarm"
-    return Judged(bool(own), [*checks, Check.require("no alarm", not others, evidence, way_out)])
+    return Judged(bool(own), [*checks, Check.require("no alarm", not others, evidence, remedy)])
 
 
 def with_standing_alarm(resumption: Resumption) -> Resumption:
@@ -105,19 +105,23 @@ def with_standing_alarm(resumption: Resumption) -> Resumption:
     return replace(resumption, resume=resumption.resume.model_copy(update={"alarm_stands": True}))
 
 
-def _is_of_failed_member(alarm: Alarm, members: Members, failure: Failure, resumption: Resumption) -> bool:
+def _is_of_failed_member(
+    alarm: Alarm, members: Members, replaced: ReplacedMember, resumption: Resumption
+) -> bool:
     """Whether the alarm belongs to the failed member.
 
     In a resumed replacement that member may be removed and its ID unknown. An alarm whose member ID is no longer in the
     member list then counts as the failed member's.
     """
-    is_wrong = is_proved_wrong(members, failure, resumption)
+    is_wrong = is_proved_wrong(members, replaced, resumption)
     if resumption.is_removed:
         return alarm.goes_with_failed_member(
             {member.id for member in members.listed}, is_proved_wrong=is_wrong
         )
-    survivors = {survivor.member_id for survivor in failure.survivors}
-    is_known = alarm.member_id == failure.member.id or resumption.resume is not None or alarm.alarm == CORRUPT
+    survivors = {survivor.member_id for survivor in replaced.survivors}
+    is_known = (
+        alarm.member_id == replaced.member.id or resumption.resume is not None or alarm.alarm == CORRUPT
+    )
     return is_known and alarm.goes_with_failed_member(survivors, is_proved_wrong=is_wrong)
 
 
@@ -125,7 +129,7 @@ def check_data(compared: DataComparison | Unread) -> Check:
     """Refuse if the survivors' data differs, because the new member could copy corrupt data."""
     if isinstance(compared, Unread):
         return Check.refuse(
-            "hashkv", compared.why, WayOut.of("wait until the survivors are less busy").then_start_again()
+            "hashkv", compared.why, Remedy.of("wait until the survivors are less busy").then_start_again()
         )
     if compared.difference:
         return Check.refuse("hashkv", str(compared.difference), WHOSE_DATA)
@@ -135,13 +139,13 @@ def check_data(compared: DataComparison | Unread) -> Check:
 
 
 def check_snapshot(
-    directory: Path | None, size: int, obstacle: Obstacle | None, *, is_required: bool
+    directory: Path | None, size: int, obstacle: Failure | None, *, is_required: bool
 ) -> Check:
     """Check that the worker has a directory with room for the snapshot. The utility Pod's space is checked later."""
     if directory is None:
         evidence = "no snapshot will be taken: REPLACE_ETCD_SNAPSHOT_DIR is not set"
-        way_out = "set REPLACE_ETCD_SNAPSHOT_DIR to a directory with room for the database, or take a snapshot by hand"
-        return Check.of(SNAPSHOT, Verdict.REFUSE if is_required else Verdict.WARN, evidence, way_out)
+        remedy = "set REPLACE_ETCD_SNAPSHOT_DIR to a directory with room for the database, or take a snapshot by hand"
+        return Check.of(SNAPSHOT, Verdict.REFUSE if is_required else Verdict.WARN, evidence, remedy)
     if obstacle:
         return Check.refuse(SNAPSHOT, obstacle.statements, obstacle.remedies[0].then_start_again())
     return Check.ok(SNAPSHOT, f"a snapshot of {size / 2**20:.1f} MiB fits into {directory}")
@@ -165,6 +169,6 @@ def warn_of_etcd_version(statuses: Collection[MemberStatus]) -> list[Check]:
         evidence = (
             f"etcd {untested} is newer than {tested}, the newest release that replace-etcd was tested with"
         )
-        way_out = "upgrade replace-etcd, or read etcd's changelog for changes to membership and to etcdctl"
-        checks.append(Check.warn("version", evidence, way_out))
+        remedy = "upgrade replace-etcd, or read etcd's changelog for changes to membership and to etcdctl"
+        checks.append(Check.warn("version", evidence, remedy))
     return checks

@@ -27,11 +27,11 @@ def check_eviction(dry_run: Eviction, budget: Budget, mode: PdbMode) -> Check:
             EVICTION, f"two budgets select the pod: {dry_run.reason}", "delete one of the budgets"
         )
     if budget.found is None:
-        way_out = (
+        remedy = (
             f"there is no {budget.name}, and no other budget was found that is for etcd alone: grant list of"
             " poddisruptionbudgets in the namespace, or give etcd a budget of its own"
         )
-        return Check.refuse(EVICTION, dry_run.reason, way_out)
+        return Check.refuse(EVICTION, dry_run.reason, remedy)
     if mode is PdbMode.KEEP:
         return Check.refuse(EVICTION, dry_run.reason, "use pod_disruption_budget: delete")
     return Check.ok(EVICTION, f"the PDB blocks the eviction, so the pod is deleted: {dry_run.reason}")
@@ -54,8 +54,8 @@ def check_neighbours(around: Surroundings, node: str, *, is_vendors: bool, will_
         return Check.ok(name, evidence)
     if will_drain:
         return Check.refuse(name, evidence, f"repair that etcd first, or {REPLICA_ONLY}")
-    way_out = "replace one member at a time: while the node is cordoned, no other pod can start on it"
-    return Check.warn(name, evidence, way_out)
+    remedy = "replace one member at a time: while the node is cordoned, no other pod can start on it"
+    return Check.warn(name, evidence, remedy)
 
 
 def refuse_unlisted_pods(on_node: Unread) -> Check:
@@ -81,8 +81,8 @@ def check_drain(
     if not blocked:
         return Check.ok(DRAIN, [*evidence, f"{REPLICA_RECOMMENDED}, which would move none of them"])
     reasons = introduced("blocked now", (f"{_name(row)}: {answer.reason}" for row, answer in blocked))
-    way_out = f"the drain waits for them, at most limits.drain; or {REPLICA_ONLY}"
-    return Check.warn(DRAIN, [*evidence, *reasons], way_out)
+    remedy = f"the drain waits for them, at most limits.drain; or {REPLICA_ONLY}"
+    return Check.warn(DRAIN, [*evidence, *reasons], remedy)
 
 
 def _describe_worker(row: DrainedPod, own_pod: str | None) -> str:

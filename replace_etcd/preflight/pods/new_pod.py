@@ -20,16 +20,16 @@ from replace_etcd.kubernetes.pods.new_pod import (
 from replace_etcd.kubernetes.pods.trial_pod import unproved_images
 from replace_etcd.kubernetes.shapes.certificate_volumes import secrets_of
 from replace_etcd.models.plan import Check, introduced
-from replace_etcd.models.way_out import WayOut
+from replace_etcd.models.remedy import Remedy
 from replace_etcd.observation.namespace import References
 from replace_etcd.observation.surroundings import Surroundings
 from replace_etcd.observation.value import Unread
 from replace_etcd.preflight.facts import (
     CertificateMounts,
-    Failure,
     Judged,
     Manifest,
     Placement,
+    ReplacedMember,
     ReplicaNode,
     Resumption,
 )
@@ -47,20 +47,20 @@ START = "start of the new pod"
 
 def check_old_pod(
     manifest: Manifest,
-    failure: Failure,
+    replaced: ReplacedMember,
     resumption: Resumption,
     node: ReplicaNode | None,
     now: datetime | None,
 ) -> Check:
     """Check that the old pod will terminate. The eviction's grace period already limits its preStop hook."""
     name = "end of the old pod"
-    replica = failure.replica
+    replica = replaced.replica
     pod = manifest.pods[replica]
     stateful_set = manifest.stateful_set
     of_template = stateful_set.template.finalizers
     is_overdue = not is_held(pod) and overdue_seconds(pod, now) > OVERDUE_SECONDS
     # No controller is expected to remove a finalizer that the template sets, or that is still on an overdue pod.
-    peers = [] if of_template or is_overdue else [*manifest.pods_of(failure.survivors).values()]
+    peers = [] if of_template or is_overdue else [*manifest.pods_of(replaced.survivors).values()]
     lasting = lasting_finalizers(pod, peers)
     if finalizers := list(dict.fromkeys([*lasting, *of_template])):
         change = {"metadata": {"$deleteFromPrimitiveList/finalizers": finalizers}}
@@ -68,7 +68,7 @@ def check_old_pod(
         if of_template:  # the new pod is restarted once, too
             operation = {"op": "remove", "path": "/spec/template/metadata/finalizers"}
             commands.insert(0, kubectl_commands.edit_template(stateful_set, [operation]))
-        way_out = WayOut.of(
+        remedy = Remedy.of(
             "make sure that the finalizer's controller has finished its work, then remove the finalizer",
             *commands,
             afterwards=kubectl_commands.afterwards(stateful_set) if of_template else "",
@@ -77,7 +77,7 @@ def check_old_pod(
         evidence = (
             f"{whose} has the finalizer {', '.join(finalizers)}, which keeps a deleted pod from terminating"
         )
-        return resumption.refuse_unless_removed(name, evidence, way_out)
+        return resumption.refuse_unless_removed(name, evidence, remedy)
     if is_overdue and node and node.is_ready:
         evidence = f"{replica} should have terminated at {pod.deletion_timestamp}, but still exists"
         why = (
@@ -112,8 +112,8 @@ def check_creation(
     name = "creation of the new pod"
     if since := manifest.stateful_set.deletion_timestamp:
         evidence = f"StatefulSet {manifest.name} has been terminating since {since}, and creates no pods"
-        way_out = WayOut.of("create the StatefulSet again once it is gone").then_start_again()
-        return resumption.refuse_unless_removed(name, evidence, way_out)
+        remedy = Remedy.of("create the StatefulSet again once it is gone").then_start_again()
+        return resumption.refuse_unless_removed(name, evidence, remedy)
     if not unready:
         return Check.ok(name, f"the StatefulSet creates {replica} as soon as the old pod has terminated")
     listed = ", ".join(unready)
@@ -132,9 +132,9 @@ def check_admission(answer: Admission, replica: str, resumption: Resumption) -> 
     """Check the API server's answer to a dry run of the new pod."""
     name = "admission of the new pod"
     if answer.refused:
-        way_out = f"create the missing object, or change the policy or the quota; {IF_TEMPLATE_CHANGES}"
+        remedy = f"create the missing object, or change the policy or the quota; {IF_TEMPLATE_CHANGES}"
         evidence = f"{replica} would not be created again: {answer.refused}"
-        return resumption.refuse_unless_removed(name, evidence, way_out)
+        return resumption.refuse_unless_removed(name, evidence, remedy)
     if answer.unknown:
         return Check.warn(name, f"a dry run is not possible: {answer.unknown}")
     return Check.ok(name, "admitted in a dry run")
@@ -160,9 +160,9 @@ def check_scheduler(
     if not problems:
         return []
     command = kubectl_commands.edit_pod_spec(manifest.stateful_set, **dict.fromkeys(problems))
-    way_out = manifest.way_to_edit("remove these fields from the pod template", command)
+    remedy = manifest.remedy_to_edit("remove these fields from the pod template", command)
     evidence = f"the pod template has {'; '.join(problems.values())}"
-    return [resumption.refuse_unless_removed("scheduler of the new pod", evidence, way_out)]
+    return [resumption.refuse_unless_removed("scheduler of the new pod", evidence, remedy)]
 
 
 def pods_that_stay(old_pod: Pod, around: Surroundings, placement: Placement) -> list[Pod]:
@@ -185,10 +185,10 @@ def check_scheduling(
     if not obstacles:
         return Check.ok(name, f"{node.name} can run a pod from the current template")
     evidence = [each.reason for each in obstacles]
-    return resumption.refuse_unless_removed(name, evidence, or_move(way_onto_node(node.name, obstacles)))
+    return resumption.refuse_unless_removed(name, evidence, or_move(remedy_to_fit_node(node.name, obstacles)))
 
 
-def way_onto_node(node: str, found: list[node_fit.Obstacle]) -> WayOut:
+def remedy_to_fit_node(node: str, found: list[node_fit.Obstacle]) -> Remedy:
     """Return the remedy for what keeps the new pod off the node."""
     taints = [f"{node_fit.format_taint(each.taint)}-" for each in found if each.taint]
     labels = [f"{key}={value}" for each in found for key, value in each.labels.items()]
@@ -196,9 +196,9 @@ def way_onto_node(node: str, found: list[node_fit.Obstacle]) -> WayOut:
     commands = [kubectl("", verb, "node", node, *words) for verb, words in changes.items() if words]
     if all(each.taint or each.labels for each in found):
         sentence = f"if {node} may run etcd again, change its taints or labels so that the pod fits there"
-        return WayOut.of(sentence, *commands)
+        return Remedy.of(sentence, *commands)
     sentence = f"fix the reported scheduling problem on {node}; {IF_TEMPLATE_CHANGES}"
-    return WayOut.of(sentence, *commands)
+    return Remedy.of(sentence, *commands)
 
 
 def check_references(
@@ -218,8 +218,8 @@ def check_references(
         elif lacking := needed[kind, source].difference(found.data, found.binary_data):
             missing.append(f"{kind} {source} has no key {', '.join(sorted(lacking))}")
     if missing:
-        way_out = "restore the missing object or key; until then no etcd pod can start, so do not restart any"
-        return Judged(unread, [resumption.refuse_unless_removed(name, missing, way_out)])
+        remedy = "restore the missing object or key; until then no etcd pod can start, so do not restart any"
+        return Judged(unread, [resumption.refuse_unless_removed(name, missing, remedy)])
     if unread or not seen:
         return Judged(unread, [])
     mounted = "or is mounted by the utility Pod before the removal"

@@ -12,21 +12,21 @@ from replace_etcd.kubernetes.pods.new_pod import required_keys
 from replace_etcd.kubernetes.pods.trial_pod import unproved_images
 from replace_etcd.models.failure import Failure
 from replace_etcd.models.in_words import enumerated
-from replace_etcd.models.way_out import WayOut
+from replace_etcd.models.remedy import Remedy
 from replace_etcd.observation.namespace import References
 from replace_etcd.observation.own_pod import Succession
 from replace_etcd.observation.value import Unread
-from replace_etcd.preflight.pods.new_pod import DEFAULT_SCHEDULER, IF_TEMPLATE_CHANGES, way_onto_node
+from replace_etcd.preflight.pods.new_pod import DEFAULT_SCHEDULER, IF_TEMPLATE_CHANGES, remedy_to_fit_node
 
 NO_ROOM_FOR_TRIAL = "Too many pods"
 """The scheduler's words if only the learner Pod is in the way, whose place the member's own pod gets."""
-FIX = WayOut.of(f"remove the cause; {IF_TEMPLATE_CHANGES}")
-CLAIM_GOES = WayOut.of(
+FIX = Remedy.of(f"remove the cause; {IF_TEMPLATE_CHANGES}")
+CLAIM_GOES = Remedy.of(
     "keep the learner Pod: a claim that is being deleted lasts only as long as a pod uses it"
 )
-OWN_CLAIM_GOES = WayOut.of("keep the pod: a claim that is being deleted lasts only as long as a pod uses it")
-MORE_QUOTA = WayOut.of("raise that ResourceQuota")
-UNTRIED = WayOut.of(
+OWN_CLAIM_GOES = Remedy.of("keep the pod: a claim that is being deleted lasts only as long as a pod uses it")
+MORE_QUOTA = Remedy.of("raise that ResourceQuota")
+UNTRIED = Remedy.of(
     "revert the pod template, or make sure that etcd starts with the new options: the run does not ask again"
 )
 
@@ -34,7 +34,7 @@ UNTRIED = WayOut.of(
 def why_not_created(seen: Succession, refusal: str) -> Failure | None:
     """Return why the StatefulSet would not create the pod; `refusal` is the answer to a dry run."""
     if seen.replica not in seen.stateful_set.pod_names:
-        back = WayOut.of("scale the StatefulSet back")
+        back = Remedy.of("scale the StatefulSet back")
         return Failure(cause=f"StatefulSet {seen.target.stateful_set} is scaled down", remedies=[back])
     for name, claim in seen.claims.items():
         # The controller creates the claims of a missing pod. A member that has a pod must find its data again.
@@ -81,7 +81,7 @@ def why_trial_not_scheduled(seen: Succession, verdict: StatusCondition) -> Failu
     said = verdict.message
     if verdict.status != "False" or NO_ROOM_FOR_TRIAL in said:
         return None
-    remedy = WayOut.of(f"ask an administrator of the cluster to let etcd run on {seen.node} again")
+    remedy = Remedy.of(f"ask an administrator of the cluster to let etcd run on {seen.node} again")
     return Failure(cause="the scheduler finds no node for a trial Pod", said=said, remedies=[remedy])
 
 
@@ -131,9 +131,9 @@ def why_untried(seen: Succession) -> Failure | None:
     return Failure(cause=cause, remedies=[UNTRIED])
 
 
-def way_to_uncordon(node: str) -> WayOut:
+def remedy_to_uncordon(node: str) -> Remedy:
     """Return the remedy for a cordon on the node of the member's volume."""
-    return WayOut.of(f"if {node} may run etcd again, uncordon it", kubectl("", "uncordon", node))
+    return Remedy.of(f"if {node} may run etcd again, uncordon it", kubectl("", "uncordon", node))
 
 
 def _has_options(container: Container, wanted: Container) -> bool:
@@ -195,10 +195,10 @@ def _why_not_on(node: Node, seen: Succession, pod: Pod, nodes: list[Node]) -> Fa
     obstacles += node_fit.obstacles_in_cluster(node, pod, others=seen.others, nodes=nodes)
     failures = []
     if not node.is_ready:
-        failures.append(Failure(cause=f"{name} is not Ready", remedies=[WayOut.of("bring the node back")]))
+        failures.append(Failure(cause=f"{name} is not Ready", remedies=[Remedy.of("bring the node back")]))
     if any(taint.key == CORDON for taint in untolerated_taints(pod, node)):
-        failures.append(Failure(cause=f"{name} is cordoned", remedies=[way_to_uncordon(name)]))
+        failures.append(Failure(cause=f"{name} is cordoned", remedies=[remedy_to_uncordon(name)]))
     if obstacles:
         reasons = Failure.of(*(each.reason for each in obstacles))
-        failures.append(reasons.with_remedies(way_onto_node(name, obstacles)))
+        failures.append(reasons.with_remedies(remedy_to_fit_node(name, obstacles)))
     return Failure.of(*failures) if failures else None

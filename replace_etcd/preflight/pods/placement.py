@@ -17,10 +17,10 @@ from replace_etcd.kubernetes.placement import scheduling
 from replace_etcd.kubernetes.placement.nodes import NODE_LEASES, is_deleted
 from replace_etcd.kubernetes.pods.new_pod import new_pod
 from replace_etcd.models.plan import Check
-from replace_etcd.models.way_out import WayOut
+from replace_etcd.models.remedy import Remedy
 from replace_etcd.observation.surroundings import Surroundings
 from replace_etcd.observation.value import Logs, Unread
-from replace_etcd.preflight.facts import Judged, Manifest, ReplicaNode, Resumption, Volume
+from replace_etcd.preflight.facts import Judged, Manifest, ReplicaNode, ReplicaVolume, Resumption
 
 NODES_SHOWN = 5
 
@@ -29,11 +29,11 @@ def check_readiness(node: ReplicaNode, lease: Lease | Unread | None) -> Judged[R
     """Report whether the node is Ready, its taints, and when its kubelet last renewed the Lease."""
     failed = replace(node, is_ready=False)
     if is_deleted(node.found):
-        way_out = (
+        remedy = (
             "the run holds until somebody confirms with confirm_node_down that the machine is off, because the etcd"
             " member could still be running on it"
         )
-        return Judged(failed, [Check.warn("node", f"{node.name} was deleted from Kubernetes", way_out)])
+        return Judged(failed, [Check.warn("node", f"{node.name} was deleted from Kubernetes", remedy)])
     ready = node.found.condition("Ready")
     is_ready = node.found.is_ready
     since = ready.last_transition_time or "an unknown time"
@@ -45,13 +45,13 @@ def check_readiness(node: ReplicaNode, lease: Lease | Unread | None) -> Judged[R
         return Judged(node, [Check.ok("node", evidence)])
     if isinstance(lease, Unread):
         evidence += f"; without its Lease in {NODE_LEASES}, nothing shows whether the machine is off"
-        way_out = "bring the node back, or let somebody who may read Leases start"
-        return Judged(failed, [Check.refuse("node", evidence, way_out)])
-    way_out = (
+        remedy = "bring the node back, or let somebody who may read Leases start"
+        return Judged(failed, [Check.refuse("node", evidence, remedy)])
+    remedy = (
         "bring the node back; if the machine is off for good, the run holds until somebody confirms that with"
         " confirm_node_down, because the etcd member could still be running on it"
     )
-    warning = Check.warn("node", [evidence, ready.message or "no reason given"], way_out)
+    warning = Check.warn("node", [evidence, ready.message or "no reason given"], remedy)
     return Judged(replace(failed, lease=lease.renew_time if lease else ""), [warning])
 
 
@@ -78,7 +78,7 @@ def next_pod(manifest: Manifest, replica: str) -> Pod:
 
 
 def check_other_nodes(
-    pod: Pod, volume: Volume, node: ReplicaNode, around: Surroundings, resumption: Resumption
+    pod: Pod, volume: ReplicaVolume, node: ReplicaNode, around: Surroundings, resumption: Resumption
 ) -> Judged[bool]:
     """Check which other nodes the next pod could start on; return whether its volume can move to another node."""
     if not around.sees_volumes:
@@ -104,8 +104,8 @@ def check_other_nodes(
     # The pod would start within a second, with `--initial-cluster-state=existing` and while its old member is still
     # listed, and the run would roll back.
     sentence = "cordon those nodes for the duration of the replacement"
-    way_out = WayOut.of(sentence, kubectl("", "cordon", *free)).then_start_again()
-    return Judged(can_move, [Check.refuse(name, evidence, way_out)])
+    remedy = Remedy.of(sentence, kubectl("", "cordon", *free)).then_start_again()
+    return Judged(can_move, [Check.refuse(name, evidence, remedy)])
 
 
 def _other_pods(pod: Pod, around: Surroundings) -> list[Pod]:

@@ -10,9 +10,9 @@ from replace_etcd.kubernetes.shapes.data_directory import locate_data
 from replace_etcd.kubernetes.shapes.hosted_etcd import why_not_in_place
 from replace_etcd.models.data_volume import HostPath
 from replace_etcd.models.plan import PROCEDURE, Check
+from replace_etcd.models.remedy import Remedy
 from replace_etcd.models.request import Procedure
 from replace_etcd.models.target import ReplacementTarget
-from replace_etcd.models.way_out import WayOut
 from replace_etcd.observation.permissions import InPlaceLimits
 from replace_etcd.preflight.facts import Judged, Manifest, Product, Unfinished
 from replace_etcd.preflight.procedure import PlannedProcedure
@@ -41,7 +41,7 @@ def choose_by_manifest(
     begun = _begun(manifest, unfinished)
     if wanted is None:
         evidence = "the unfinished replacement is in place, which this workflow's release cannot continue"
-        refusal = Check.refuse(PROCEDURE, evidence, WayOut.of("upgrade the workers").then_start_again())
+        refusal = Check.refuse(PROCEDURE, evidence, Remedy.of("upgrade the workers").then_start_again())
         return Judged(PlannedRunbook(product), [refusal] if begun is PlannedInPlace else [])
     if begun:
         why = "the unfinished replacement has begun so"

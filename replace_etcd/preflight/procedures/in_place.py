@@ -29,15 +29,15 @@ from replace_etcd.preflight.credentials.rights import in_place_rights
 from replace_etcd.preflight.facts import (
     Budget,
     Entrypoint,
-    Failure,
     Judged,
     Manifest,
     Members,
     Product,
+    ReplacedMember,
     ReplicaNode,
+    ReplicaVolume,
     Resumption,
     Unfinished,
-    Volume,
 )
 from replace_etcd.preflight.procedure import Departure, NewMemberStart, PlannedProcedure, ProcedureRights
 from replace_etcd.preflight.stateful_set import controllers
@@ -76,8 +76,8 @@ class PlannedInPlace(PlannedProcedure):
         checks.append(_check_rollouts(manifest))
         if owners := controllers.unknown_owners(manifest):
             evidence = f"{owners} owns {manifest.name}, and may restart pods or change etcd's members"
-            way_out = "if its controller does either, pause it until the replacement has ended"
-            checks.append(Check.warn(controllers.OWNER, evidence, way_out))
+            remedy = "if its controller does either, pause it until the replacement has ended"
+            checks.append(Check.warn(controllers.OWNER, evidence, remedy))
         return checks
 
     def check_budget(
@@ -106,7 +106,7 @@ class PlannedInPlace(PlannedProcedure):
         """The admin of one namespace sees enough."""
 
     def departure(
-        self, volume: Volume, node: ReplicaNode, resumption: Resumption, *, serves: bool
+        self, volume: ReplicaVolume, node: ReplicaNode, resumption: Resumption, *, serves: bool
     ) -> Departure:
         return Departure(may_move=volume.pod_volume is None and not node.is_ready)
 
@@ -130,7 +130,7 @@ class PlannedInPlace(PlannedProcedure):
         self,
         manifest: Manifest,
         members: Members,
-        failure: Failure,
+        replaced: ReplacedMember,
         resumption: Resumption,
         *,
         volume: PodVolume,
@@ -160,8 +160,10 @@ class PlannedInPlace(PlannedProcedure):
     def conditions_without_claim(self) -> list[str]:
         return []
 
-    def target_fields(self, manifest: Manifest, failure: Failure, node: ReplicaNode) -> dict[str, Any]:
-        survivors = manifest.pods_of(failure.survivors)
+    def target_fields(
+        self, manifest: Manifest, replaced: ReplacedMember, node: ReplicaNode
+    ) -> dict[str, Any]:
+        survivors = manifest.pods_of(replaced.survivors)
         return {
             "in_place": True,
             "member_labels": manifest.stateful_set.template.labels,

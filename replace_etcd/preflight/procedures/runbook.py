@@ -24,14 +24,14 @@ from replace_etcd.preflight.credentials.rights import lock_rights, rights
 from replace_etcd.preflight.facts import (
     Budget,
     Entrypoint,
-    Failure,
     Judged,
     Manifest,
     Members,
+    ReplacedMember,
     ReplicaNode,
+    ReplicaVolume,
     Resumption,
     Unfinished,
-    Volume,
 )
 from replace_etcd.preflight.members.resume import flag_before_edit
 from replace_etcd.preflight.procedure import Departure, NewMemberStart, PlannedProcedure, ProcedureRights
@@ -70,8 +70,8 @@ class PlannedRunbook(PlannedProcedure):
                 f"{owners} owns {manifest.name}; it is not known whether its controller reverts"
                 " edits of the StatefulSet, restarts pods, or changes etcd's members"
             )
-            way_out = "pause that controller until the replacement has ended"
-            checks.append(Check.warn(controllers.OWNER, evidence, way_out))
+            remedy = "pause that controller until the replacement has ended"
+            checks.append(Check.warn(controllers.OWNER, evidence, remedy))
         return checks
 
     def check_budget(
@@ -105,7 +105,7 @@ class PlannedRunbook(PlannedProcedure):
             raise ReplacementError("the runbook's procedure has to read nodes and PersistentVolumes")
 
     def departure(
-        self, volume: Volume, node: ReplicaNode, resumption: Resumption, *, serves: bool
+        self, volume: ReplicaVolume, node: ReplicaNode, resumption: Resumption, *, serves: bool
     ) -> Departure:
         if volume.pod_volume:  # the pod is deleted after the removal, and the template selects its node
             return Departure(affects_neighbours=not resumption.joins_only)
@@ -142,7 +142,7 @@ class PlannedRunbook(PlannedProcedure):
         self,
         manifest: Manifest,
         members: Members,
-        failure: Failure,
+        replaced: ReplacedMember,
         resumption: Resumption,
         *,
         volume: PodVolume,
@@ -151,10 +151,12 @@ class PlannedRunbook(PlannedProcedure):
         if self.joining.workflow_adds_member or resumption.joins_only:
             return []
         original = self.original_flag(manifest, resumption.unfinished, members.statuses)
-        in_failed_pod = flag_text_in(manifest.pods[failure.replica], manifest.container)
+        in_failed_pod = flag_text_in(manifest.pods[replaced.replica], manifest.container)
         if self.joining.edits_flag and in_failed_pod != original.existing:
             return []
-        return [pod_volume.check_pod_adds_itself(volume, members, failure, resumption, is_refused=is_refused)]
+        return [
+            pod_volume.check_pod_adds_itself(volume, members, replaced, resumption, is_refused=is_refused)
+        ]
 
     def needs_service(self, resumption: Resumption) -> bool:
         return not resumption.has_new_voter
@@ -184,8 +186,10 @@ class PlannedRunbook(PlannedProcedure):
             return []
         return ["you first remove the failed member, with the command that `plan` prints"]
 
-    def target_fields(self, manifest: Manifest, failure: Failure, node: ReplicaNode) -> dict[str, Any]:
-        survivors = manifest.pods_of(failure.survivors).values()
+    def target_fields(
+        self, manifest: Manifest, replaced: ReplacedMember, node: ReplicaNode
+    ) -> dict[str, Any]:
+        survivors = manifest.pods_of(replaced.survivors).values()
         return {"shares_node": any(pod.node_name == node.name for pod in survivors)}
 
     def actions(

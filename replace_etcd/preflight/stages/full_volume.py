@@ -5,10 +5,10 @@ from replace_etcd.kubernetes.pods.trial_pod import can_mount_volume
 from replace_etcd.kubernetes.pods.volume_contents import VolumeContents
 from replace_etcd.models.etcd_diagnosis import Cause
 from replace_etcd.models.plan import Check
-from replace_etcd.preflight.attempt import Attempt
+from replace_etcd.preflight.attempt import PreflightAttempt
 from replace_etcd.preflight.facts import Placement
 from replace_etcd.preflight.procedure import NewMemberStart
-from replace_etcd.preflight.stages.members import ExaminedEtcd, Unidentified
+from replace_etcd.preflight.stages.members import IdentifiedEtcd, Unidentified
 from replace_etcd.preflight.stages.objects import ExaminedObjects
 from replace_etcd.preflight.stages.site import Site, examine_site
 from replace_etcd.preflight.stages.target import target_of
@@ -18,7 +18,10 @@ from replace_etcd.preflight.trials.utility_pod import list_in_failed_container, 
 
 
 async def name_files_of_full_volume(
-    attempt: Attempt, objects: ExaminedObjects, etcd: ExaminedEtcd | Unidentified, site: Site | None
+    attempt: PreflightAttempt,
+    objects: ExaminedObjects,
+    etcd: IdentifiedEtcd | Unidentified,
+    site: Site | None,
 ) -> list[Check]:
     """Report the files on the volume; nothing if the member has failed for another reason."""
     if etcd.members is None or etcd.members.cause_of(etcd.replica) is not Cause.VOLUME_FULL:
@@ -31,7 +34,10 @@ async def name_files_of_full_volume(
 
 
 async def _contents(
-    attempt: Attempt, objects: ExaminedObjects, etcd: ExaminedEtcd | Unidentified, site: Site | None
+    attempt: PreflightAttempt,
+    objects: ExaminedObjects,
+    etcd: IdentifiedEtcd | Unidentified,
+    site: Site | None,
 ) -> VolumeContents | None:
     manifest = objects.manifest.with_pods(etcd.members.observed.pods if etcd.members else {})
     if attempt.request.dry_run:

@@ -15,7 +15,7 @@ from replace_etcd.observation.files import has_known_scripts
 from replace_etcd.observation.observe import WaitLimits, observe, with_majority_of_others
 from replace_etcd.observation.value import Observation
 from replace_etcd.preflight import etcd
-from replace_etcd.preflight.attempt import Attempt
+from replace_etcd.preflight.attempt import PreflightAttempt
 from replace_etcd.preflight.credentials.certificates import check_certificates, required_validity
 from replace_etcd.preflight.credentials.root_identity import (
     choose_client_secret,
@@ -24,10 +24,10 @@ from replace_etcd.preflight.credentials.root_identity import (
     running_client,
 )
 from replace_etcd.preflight.facts import (
-    Failure,
     Judged,
     Manifest,
     Members,
+    ReplacedMember,
     Resumption,
     RootClient,
     Unfinished,
@@ -52,13 +52,13 @@ NAME = "check etcd"
 
 
 @dataclass(frozen=True)
-class ExaminedEtcd:
+class IdentifiedEtcd:
     """An etcd with a majority, and the member to replace."""
 
     manifest: Manifest
     """With the pods as they were when the members were asked."""
     members: Members
-    failure: Failure
+    replaced: ReplacedMember
     resumption: Resumption
     checks: list[Check]
     client: RootClient = field(default_factory=RootClient)
@@ -66,7 +66,7 @@ class ExaminedEtcd:
     @property
     def replica(self) -> str:
         """The pod of the member to replace."""
-        return self.failure.replica
+        return self.replaced.replica
 
     @property
     def resume(self) -> Resume | None:
@@ -76,7 +76,7 @@ class ExaminedEtcd:
     @property
     def database_bytes(self) -> int:
         """The size of the largest database among the survivors."""
-        return max(self.members.statuses[survivor.pod].db_size for survivor in self.failure.survivors)
+        return max(self.members.statuses[survivor.pod].db_size for survivor in self.replaced.survivors)
 
     def original_flag(self, procedure: PlannedProcedure) -> FlagPlace:
         """Return `--initial-cluster-state` as it was before any edit."""
@@ -94,8 +94,8 @@ class Unidentified:
 
 
 async def examine_members(
-    attempt: Attempt, objects: ExaminedObjects, until_the_end: AsyncExitStack
-) -> ExaminedEtcd | Unidentified:
+    attempt: PreflightAttempt, objects: ExaminedObjects, until_the_end: AsyncExitStack
+) -> IdentifiedEtcd | Unidentified:
     """Observe the etcd, and identify the one member to replace. A client Pod may have to run `until_the_end`."""
     report_progress(NAME)
     patience = partial(_patience, is_resumed=objects.unfinished.record is not None)
@@ -126,7 +126,7 @@ def _patience(observed: Observation, limits: WaitLimits, *, is_resumed: bool) ->
 
 
 async def _start_client_pod(
-    attempt: Attempt, objects: ExaminedObjects, until_the_end: AsyncExitStack, observed: Observation
+    attempt: PreflightAttempt, objects: ExaminedObjects, until_the_end: AsyncExitStack, observed: Observation
 ) -> TrialClient | Check:
     """Return a Pod that gets a member's status as root, or else the refusal."""
     manifest = objects.manifest.with_pods(observed.pods)
@@ -156,12 +156,12 @@ async def _start_client_pod(
 
 
 async def judge_members(
-    attempt: Attempt,
+    attempt: PreflightAttempt,
     manifest: Manifest,
     procedure: PlannedProcedure,
     unfinished: Unfinished,
     observed: Observation,
-) -> ExaminedEtcd | Unidentified:
+) -> IdentifiedEtcd | Unidentified:
     """Refuse unless a majority serves; then find the failed member, and where an earlier run has stopped."""
     request = attempt.request
     manifest = manifest.with_pods(observed.pods)
@@ -191,14 +191,14 @@ async def judge_members(
 
 
 def _identify_member(
-    attempt: Attempt,
+    attempt: PreflightAttempt,
     manifest: Manifest,
     procedure: PlannedProcedure,
     unfinished: Unfinished,
     majority: Members,
     *,
     checks: list[Check],
-) -> ExaminedEtcd | Unidentified:
+) -> IdentifiedEtcd | Unidentified:
     """Find the member that has failed or is to move. The result has the earlier `checks`, too."""
     request = attempt.request
     checks = [*checks]
@@ -210,24 +210,24 @@ def _identify_member(
 
     found = find_failed_member(manifest, procedure, majority, unfinished, request)
     checks += found.checks
-    if not found.failure.survivors:
-        checks += check_member_names(majority.listed, found.failure)
-        return Unidentified(checks, majority, found.failure.replica, found.resumption.resume)
+    if not found.replaced.survivors:
+        checks += check_member_names(majority.listed, found.replaced)
+        return Unidentified(checks, majority, found.replaced.replica, found.resumption.resume)
     if not found.resumption.has_new_voter:
-        checks.append(check_initial_cluster(manifest, procedure, majority.listed, found.failure))
+        checks.append(check_initial_cluster(manifest, procedure, majority.listed, found.replaced))
     client = running_client(
         majority.observed,
         choose_client_secret(majority.observed, request.client_secret, unfinished, attempt.settings),
     )
-    may_move = not found.failure.other_members and move.may_leave_ready_node(
-        manifest, majority, found.failure.replica, found.resumption, request
+    may_move = not found.replaced.other_members and move.may_leave_ready_node(
+        manifest, majority, found.replaced.replica, found.resumption, request
     )
-    failure = replace(found.failure, serves=bool(mover), may_move=may_move)
-    return ExaminedEtcd(manifest, majority, failure, found.resumption, checks, client)
+    replaced = replace(found.replaced, serves=bool(mover), may_move=may_move)
+    return IdentifiedEtcd(manifest, majority, replaced, found.resumption, checks, client)
 
 
 async def _refuse_members_left(
-    attempt: Attempt, manifest: Manifest, voters: Members, first: Failure, left: list[str]
+    attempt: PreflightAttempt, manifest: Manifest, voters: Members, first: ReplacedMember, left: list[str]
 ) -> Check:
     is_by_hand = not recovery_adds_members(manifest.stateful_set, manifest.etcd_container)
     try:
@@ -238,7 +238,7 @@ async def _refuse_members_left(
 
 
 def _judge_majority(
-    attempt: Attempt, members: Members, diagnosis: EtcdDiagnosis, unfinished: Unfinished
+    attempt: PreflightAttempt, members: Members, diagnosis: EtcdDiagnosis, unfinished: Unfinished
 ) -> Judged[Members | None]:
     """Return the members that count for the majority; None if they cannot tell which member has failed."""
     observed = members.observed

@@ -8,12 +8,12 @@ from replace_etcd.models.plan import Check, any_refusal
 from replace_etcd.observation.files import observe_scripts
 from replace_etcd.observation.namespace import observe_references
 from replace_etcd.observation.value import FailedRead
-from replace_etcd.preflight.attempt import Attempt
-from replace_etcd.preflight.facts import Judged, Placement, PodNeeds, Volume
+from replace_etcd.preflight.attempt import PreflightAttempt
+from replace_etcd.preflight.facts import Judged, Placement, PodNeeds, ReplicaVolume
 from replace_etcd.preflight.members.joining import check_joining, check_member_names
 from replace_etcd.preflight.pods import new_pod
 from replace_etcd.preflight.procedure import NewMemberStart, PlannedProcedure
-from replace_etcd.preflight.stages.members import ExaminedEtcd
+from replace_etcd.preflight.stages.members import IdentifiedEtcd
 from replace_etcd.preflight.stages.objects import ExaminedObjects
 from replace_etcd.preflight.stages.site import Site
 from replace_etcd.preflight.stages.survivors import ConfirmedEtcd
@@ -25,7 +25,7 @@ from replace_etcd.toolbox import Toolbox
 
 
 async def examine_successor(
-    attempt: Attempt,
+    attempt: PreflightAttempt,
     objects: ExaminedObjects,
     etcd: ConfirmedEtcd,
     site: Site,
@@ -41,15 +41,15 @@ async def examine_successor(
         return is_refused or any_refusal(checks)
 
     members = etcd.members
-    failure = etcd.failure
+    replaced = etcd.replaced
     resumption = etcd.resumption
     if not resumption.has_new_voter:
-        checks += check_member_names(members.listed, failure)
+        checks += check_member_names(members.listed, replaced)
         checks.append(
             check_joining(
                 etcd.manifest,
                 start.procedure,
-                failure,
+                replaced,
                 resumption,
                 listed=members.listed,
                 statuses=members.statuses,
@@ -63,12 +63,12 @@ async def examine_successor(
         )
         if site.volume.exists:
             checks += check_other_claims(
-                etcd.manifest, failure.replica, site.volume, site.around.claims, resumption
+                etcd.manifest, replaced.replica, site.volume, site.around.claims, resumption
             )
         if claim := site.volume.claim:
             checks += check_data_claim(
                 members,
-                failure,
+                replaced,
                 resumption,
                 claim,
                 node=site.node,
@@ -78,20 +78,20 @@ async def examine_successor(
             )
     if volume := site.volume.pod_volume:
         checks += check_failed_node(
-            volume, members, failure, site.node, placement, is_refused=refused_so_far()
+            volume, members, replaced, site.node, placement, is_refused=refused_so_far()
         )
         checks += start.procedure.check_pod_adds_itself(
-            etcd.manifest, members, failure, resumption, volume=volume, is_refused=refused_so_far()
+            etcd.manifest, members, replaced, resumption, volume=volume, is_refused=refused_so_far()
         )
     return Judged(start, checks)
 
 
 async def examine_scripts(
-    attempt: Attempt, procedure: PlannedProcedure, etcd: ExaminedEtcd, volume: Volume
+    attempt: PreflightAttempt, procedure: PlannedProcedure, etcd: IdentifiedEtcd, volume: ReplicaVolume
 ) -> Judged[NewMemberStart]:
     """Read the start scripts and the preStop hooks in a survivor, and decide who adds the new member."""
     seen = await observe_scripts(
-        attempt.tools, etcd.manifest.objects, etcd.manifest.pods_of(etcd.failure.survivors)
+        attempt.tools, etcd.manifest.objects, etcd.manifest.pods_of(etcd.replaced.survivors)
     )
     for text in (seen.entrypoint, seen.recovery_marker, *seen.hooks.values()):
         if isinstance(text, FailedRead):
@@ -100,7 +100,7 @@ async def examine_scripts(
         etcd.manifest,
         procedure,
         etcd.members,
-        etcd.failure,
+        etcd.replaced,
         etcd.resumption,
         volume=volume,
         seen=seen,
@@ -109,7 +109,7 @@ async def examine_scripts(
 
 
 async def examine_new_pod(
-    attempt: Attempt,
+    attempt: PreflightAttempt,
     procedure: PlannedProcedure,
     etcd: ConfirmedEtcd,
     site: Site,
@@ -126,7 +126,7 @@ async def examine_new_pod(
     old_pod = manifest.pods[replica]
     checks = []
     if not resumption.joins_only:
-        checks.append(new_pod.check_old_pod(manifest, etcd.failure, resumption, site.node, site.around.now))
+        checks.append(new_pod.check_old_pod(manifest, etcd.replaced, resumption, site.node, site.around.now))
     try:
         unready = await try_creation(tools, manifest, replica, has_own_alarm=etcd.has_own_alarm)
         checks.append(
@@ -167,11 +167,11 @@ async def examine_new_pod(
 
 
 async def _try_start(
-    tools: Toolbox, etcd: ExaminedEtcd, site: Site, planned: Pod, node: str, *, needs: PodNeeds
+    tools: Toolbox, etcd: IdentifiedEtcd, site: Site, planned: Pod, node: str, *, needs: PodNeeds
 ) -> Check:
     claim = site.volume.claim
     owner = owner_of_trial(claim.name, claim.uid, site.node.name, site.node.found.uid)
-    running = etcd.manifest.pods_of(etcd.failure.survivors).values()
+    running = etcd.manifest.pods_of(etcd.replaced.survivors).values()
     fields = {
         "container": etcd.manifest.container,
         **needs.target_fields(etcd.manifest, running, tools.settings),

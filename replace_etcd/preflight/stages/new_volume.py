@@ -8,12 +8,12 @@ from replace_etcd.models.etcd_diagnosis import Cause
 from replace_etcd.models.plan import Check, any_refusal
 from replace_etcd.observation.permissions import missing_rights
 from replace_etcd.observation.surroundings import observe_storage
-from replace_etcd.preflight.attempt import Attempt
+from replace_etcd.preflight.attempt import PreflightAttempt
 from replace_etcd.preflight.credentials.rights import GRANT, volume_trial_rights
 from replace_etcd.preflight.facts import Judged, Manifest, Placement, Resumption
 from replace_etcd.preflight.pods.placement import next_pod
 from replace_etcd.preflight.procedure import PlannedProcedure
-from replace_etcd.preflight.stages.members import ExaminedEtcd
+from replace_etcd.preflight.stages.members import IdentifiedEtcd
 from replace_etcd.preflight.stages.site import Site
 from replace_etcd.preflight.storage import new_volume
 
@@ -21,7 +21,7 @@ TRIAL = "trial of the new volume"
 
 
 async def examine_move(
-    attempt: Attempt, procedure: PlannedProcedure, etcd: ExaminedEtcd, site: Site
+    attempt: PreflightAttempt, procedure: PlannedProcedure, etcd: IdentifiedEtcd, site: Site
 ) -> Judged[Placement]:
     """Decide whether the replica leaves its volume on a Ready node. The placement has `places` unless it stays.
 
@@ -48,10 +48,10 @@ async def examine_move(
     return Judged(Placement(), [Check.warn(new_volume.NAME, [f"{replica} stays on its volume", *why])])
 
 
-def _must_move(etcd: ExaminedEtcd, site: Site) -> bool:
+def _must_move(etcd: IdentifiedEtcd, site: Site) -> bool:
     """Whether a new member on the same volume is no alternative."""
     replica = etcd.replica
-    if etcd.failure.serves or site.volume.claim.uid == new_volume.claim_being_left(etcd.resumption):
+    if etcd.replaced.serves or site.volume.claim.uid == new_volume.claim_being_left(etcd.resumption):
         return True
     cause = etcd.members.cause_of(replica)
     waits_for_our_cordon = cause is Cause.UNSCHEDULABLE and etcd.resumption.is_half_done
@@ -75,7 +75,7 @@ def _check_runbook(
 
 
 async def examine_new_volume(
-    attempt: Attempt, manifest: Manifest, replica: str, resumption: Resumption, site: Site
+    attempt: PreflightAttempt, manifest: Manifest, replica: str, resumption: Resumption, site: Site
 ) -> Judged[Placement]:
     """Check that the replica can get a new volume on a node that takes its pod, and that the run may try that."""
     claim = site.volume.claim

@@ -22,7 +22,7 @@ from replace_etcd.observation.lookup import find_requested
 from replace_etcd.observation.observe import observe, read_objects
 from replace_etcd.observation.permissions import missing_rights, observe_limits
 from replace_etcd.preflight import objects, user_cluster
-from replace_etcd.preflight.attempt import Attempt
+from replace_etcd.preflight.attempt import PreflightAttempt
 from replace_etcd.preflight.credentials.rights import (
     check_rights,
     needed_rights,
@@ -72,7 +72,7 @@ class _AdminCluster:
     unfinished: Unfinished = field(default_factory=Unfinished)
 
 
-async def examine_objects(attempt: Attempt) -> ExaminedObjects:
+async def examine_objects(attempt: PreflightAttempt) -> ExaminedObjects:
     """Find and check the StatefulSet, its etcd container, `--initial-cluster-state` and the PodDisruptionBudget."""
     report_progress("checking the cluster")
     admin = await _examine_admin_cluster(attempt)
@@ -93,7 +93,7 @@ async def examine_objects(attempt: Attempt) -> ExaminedObjects:
     return found if found.is_fatal else await _with_budget_and_needs(attempt, found)
 
 
-async def _examine_admin_cluster(attempt: Attempt) -> _AdminCluster:
+async def _examine_admin_cluster(attempt: PreflightAttempt) -> _AdminCluster:
     """Check that the admin cluster answers, and that a replacement is allowed in this user cluster."""
     tools = attempt.tools
     try:
@@ -118,7 +118,7 @@ async def _examine_admin_cluster(attempt: Attempt) -> _AdminCluster:
     return _AdminCluster(checks, checks_if_vendors, unfinished)
 
 
-async def examine_record(attempt: Attempt) -> Judged[Unfinished]:
+async def examine_record(attempt: PreflightAttempt) -> Judged[Unfinished]:
     """Find the unfinished replacement that this run continues."""
     try:
         found = await namespace.observe_record(attempt.tools, attempt.namespace, attempt.workflow_id)
@@ -127,7 +127,7 @@ async def examine_record(attempt: Attempt) -> Judged[Unfinished]:
     return check_record(found, attempt.request, attempt.run_id, attempt.settings.record)
 
 
-async def _delete_left_over_trial(attempt: Attempt) -> list[Check]:
+async def _delete_left_over_trial(attempt: PreflightAttempt) -> list[Check]:
     try:
         if not attempt.request.dry_run:
             await delete_left_over_trial(attempt.tools, attempt.namespace)
@@ -136,7 +136,7 @@ async def _delete_left_over_trial(attempt: Attempt) -> list[Check]:
     return []
 
 
-async def _find_stateful_set(attempt: Attempt, unfinished: Unfinished) -> Judged[Manifest]:
+async def _find_stateful_set(attempt: PreflightAttempt, unfinished: Unfinished) -> Judged[Manifest]:
     begun = unfinished.target.stateful_set if unfinished.target else None
     try:
         found = await find_requested(attempt.tools, attempt.request, begun)
@@ -149,7 +149,7 @@ async def _find_stateful_set(attempt: Attempt, unfinished: Unfinished) -> Judged
 
 
 async def examine_manifest(
-    attempt: Attempt, manifest: Manifest, unfinished: Unfinished, *, with_pods: bool = True
+    attempt: PreflightAttempt, manifest: Manifest, unfinished: Unfinished, *, with_pods: bool = True
 ) -> ExaminedObjects:
     """Judge the StatefulSet as it is written. `discover`, `survey` and `doctor` run this too, so all commands agree.
 
@@ -204,15 +204,15 @@ async def _refuse_unusable(tools: Toolbox, manifest: Manifest, *, with_pods: boo
     """Refuse a StatefulSet that a recovery holds, or that is too small for a replacement."""
     found = manifest.stateful_set
     if (with_pods or is_stopped_by_recovery(found)) and (recovery := await unfinished_recovery(tools, found)):
-        refusal = Check.refuse("StatefulSet", recovery.evidence, recovery.way_out)
+        refusal = Check.refuse("StatefulSet", recovery.evidence, recovery.remedy)
         return ExaminedObjects(manifest, checks=[refusal], is_fatal=True)
     if not (why := too_few(manifest.replicas)):
         return None
     members = None
     if with_pods:
         members = PlannedRunbook().members_of(await observe(tools, await read_objects(tools, found)))
-    way_out = members.advice if members else recover_instead(found)
-    refusal = Check.refuse("StatefulSet", f"{manifest.namespace}/{manifest.name}: {why}", way_out)
+    remedy = members.advice if members else recover_instead(found)
+    refusal = Check.refuse("StatefulSet", f"{manifest.namespace}/{manifest.name}: {why}", remedy)
     return ExaminedObjects(manifest, checks=[refusal], is_fatal=True, members=members)
 
 
@@ -229,7 +229,7 @@ async def _with_options(tools: Toolbox, manifest: Manifest, unfinished: Unfinish
 
 
 async def _choose_procedure(
-    attempt: Attempt, manifest: Manifest, product: Product, unfinished: Unfinished
+    attempt: PreflightAttempt, manifest: Manifest, product: Product, unfinished: Unfinished
 ) -> Judged[PlannedProcedure]:
     wanted = attempt.request.procedure
     if chosen := choice.choose_by_manifest(manifest, product, wanted, unfinished):
@@ -250,7 +250,7 @@ def _with_flag(
     return Judged(replace(procedure, flag=flag), checks)
 
 
-async def _examine_copy(attempt: Attempt, flag: FlagPlace) -> list[Check]:
+async def _examine_copy(attempt: PreflightAttempt, flag: FlagPlace) -> list[Check]:
     try:
         found = await namespace.read_copy(attempt.tools, attempt.namespace, flag)
     except ReplacementError as error:
@@ -258,7 +258,7 @@ async def _examine_copy(attempt: Attempt, flag: FlagPlace) -> list[Check]:
     return objects.check_copy_of_config_map(found, flag, attempt.namespace)
 
 
-async def _with_budget_and_needs(attempt: Attempt, found: ExaminedObjects) -> ExaminedObjects:
+async def _with_budget_and_needs(attempt: PreflightAttempt, found: ExaminedObjects) -> ExaminedObjects:
     checks = [
         *found.checks,
         *check_client_secret(found.manifest, attempt.request.client_secret, attempt.settings),
@@ -293,7 +293,7 @@ def _budget_name(manifest: Manifest, unfinished: Unfinished, settings: Settings)
     return unfinished.target.pdb if unfinished.target else usual_budget_name(manifest.name, settings)
 
 
-async def examine_rights(attempt: Attempt, found: ExaminedObjects) -> list[Check]:
+async def examine_rights(attempt: PreflightAttempt, found: ExaminedObjects) -> list[Check]:
     """Check every permission that a step uses, as far as the objects are known."""
     report_progress("check rights")
     name = attempt.request.stateful_set or attempt.settings.stateful_set

@@ -9,9 +9,9 @@ from replace_etcd.models.data_volume import HostPath
 from replace_etcd.models.plan import Check, DrainedPod
 from replace_etcd.observation.permissions import missing_rights
 from replace_etcd.observation.value import Unread
-from replace_etcd.preflight.attempt import Attempt
+from replace_etcd.preflight.attempt import PreflightAttempt
 from replace_etcd.preflight.credentials.rights import pod_volume_rights
-from replace_etcd.preflight.facts import Budget, Judged, Manifest, Placement, Resumption, Volume
+from replace_etcd.preflight.facts import Budget, Judged, Manifest, Placement, ReplicaVolume, Resumption
 from replace_etcd.preflight.members.old_data import (
     check_uncompared_data,
     chosen_source,
@@ -21,7 +21,7 @@ from replace_etcd.preflight.node import check_utility_pod, utility_name
 from replace_etcd.preflight.pods import drain
 from replace_etcd.preflight.pods.placement import check_other_nodes, next_pod
 from replace_etcd.preflight.procedure import PlannedProcedure
-from replace_etcd.preflight.stages.members import ExaminedEtcd
+from replace_etcd.preflight.stages.members import IdentifiedEtcd
 from replace_etcd.preflight.stages.new_volume import examine_move, examine_new_volume
 from replace_etcd.preflight.stages.objects import ExaminedObjects
 from replace_etcd.preflight.stages.site import Site
@@ -30,7 +30,7 @@ from replace_etcd.preflight.trials.evictions import try_drain, try_eviction
 
 
 async def examine_old_pod(
-    attempt: Attempt, objects: ExaminedObjects, etcd: ExaminedEtcd, site: Site
+    attempt: PreflightAttempt, objects: ExaminedObjects, etcd: IdentifiedEtcd, site: Site
 ) -> Judged[Placement]:
     """Check the data without a claim, the utility Pod's name, the other nodes, the eviction and the drain."""
     procedure = objects.procedure
@@ -48,7 +48,7 @@ async def examine_old_pod(
             attempt.namespace, utility, site.around.pods, site.volume, resumption
         )
         checks += verdicts
-    if etcd.failure.may_move and site.node.is_ready and site.volume.claim:
+    if etcd.replaced.may_move and site.node.is_ready and site.volume.claim:
         placement, verdicts = await examine_move(attempt, procedure, etcd, site)
         checks += verdicts
         if placement.places:  # the pod is deleted after the removal, and nothing else leaves its node
@@ -83,7 +83,7 @@ async def examine_old_pod(
 
 
 async def examine_pod_volume(
-    attempt: Attempt, procedure: PlannedProcedure, etcd: ExaminedEtcd, site: Site
+    attempt: PreflightAttempt, procedure: PlannedProcedure, etcd: IdentifiedEtcd, site: Site
 ) -> Judged[Placement]:
     """Check that a pod with a hostPath or an emptyDir can be re-created on its node, and that no other data is lost."""
     volume = site.volume.pod_volume
@@ -116,12 +116,12 @@ async def examine_pod_volume(
     if not (
         chosen_source(attempt.request.source, replica, etcd.resumption) or etcd.members.has_answered(replica)
     ):
-        checks += pod_volume.check_only_copy(manifest, etcd.failure, volume)
+        checks += pod_volume.check_only_copy(manifest, etcd.replaced, volume)
     return Judged(placement, checks)
 
 
 async def look_elsewhere(
-    attempt: Attempt, manifest: Manifest, replica: str, resumption: Resumption, site: Site
+    attempt: PreflightAttempt, manifest: Manifest, replica: str, resumption: Resumption, site: Site
 ) -> Judged[Placement]:
     """Check where else the new pod could start: with its volume, or else with a new volume."""
     pod = next_pod(manifest, replica)
@@ -136,7 +136,9 @@ async def look_elsewhere(
     return Judged(placement, [*checks, *verdicts])
 
 
-async def examine_eviction(attempt: Attempt, procedure: PlannedProcedure, pod: Pod, budget: Budget) -> Check:
+async def examine_eviction(
+    attempt: PreflightAttempt, procedure: PlannedProcedure, pod: Pod, budget: Budget
+) -> Check:
     """Try the eviction of the failed pod, unless that pod is deleted anyway."""
     if not procedure.edit_policy.evicts_pod:
         return drain.report_deletion(pod.name)
@@ -148,7 +150,7 @@ async def examine_eviction(attempt: Attempt, procedure: PlannedProcedure, pod: P
 
 
 async def examine_drain(
-    attempt: Attempt, on_node: list[Pod] | Unread, gone_before: set[str]
+    attempt: PreflightAttempt, on_node: list[Pod] | Unread, gone_before: set[str]
 ) -> Judged[list[DrainedPod]]:
     """Find which pods the drain would evict, and try each eviction. The pods `gone_before` are given by UID."""
     if isinstance(on_node, Unread):
@@ -172,7 +174,7 @@ async def examine_drain(
 
 
 def check_old_data(
-    source: str | None, etcd: ExaminedEtcd, volume: Volume, placement: Placement
+    source: str | None, etcd: IdentifiedEtcd, volume: ReplicaVolume, placement: Placement
 ) -> list[Check]:
     """Say what a chosen source costs. Without one, warn where no step will compare the old data with the survivors'."""
     if etcd.resumption.joins_only:
@@ -181,4 +183,4 @@ def check_old_data(
         return [warn_of_chosen_source(chosen, etcd.replica, volume, placement)]
     if etcd.resumption.is_removed:
         return []
-    return check_uncompared_data(etcd.manifest, etcd.members, etcd.failure, volume, placement)
+    return check_uncompared_data(etcd.manifest, etcd.members, etcd.replaced, volume, placement)

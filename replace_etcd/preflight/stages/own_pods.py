@@ -9,11 +9,11 @@ from replace_etcd.models.plan import any_refusal
 from replace_etcd.models.request import ReplacementRequest
 from replace_etcd.models.target import ReplacementTarget
 from replace_etcd.preflight import history
-from replace_etcd.preflight.attempt import Attempt
+from replace_etcd.preflight.attempt import PreflightAttempt
 from replace_etcd.preflight.facts import Judged
 from replace_etcd.preflight.pods.utility_image import check_image_on_node
 from replace_etcd.preflight.procedure import PlannedProcedure
-from replace_etcd.preflight.stages.members import ExaminedEtcd
+from replace_etcd.preflight.stages.members import IdentifiedEtcd
 from replace_etcd.preflight.stages.site import Site
 from replace_etcd.preflight.storage import volume
 from replace_etcd.preflight.trials.admission import admit_own_pods
@@ -21,7 +21,11 @@ from replace_etcd.preflight.trials.utility_pod import list_in_failed_container, 
 
 
 async def try_own_pods(
-    attempt: Attempt, procedure: PlannedProcedure, etcd: ExaminedEtcd, site: Site, target: ReplacementTarget
+    attempt: PreflightAttempt,
+    procedure: PlannedProcedure,
+    etcd: IdentifiedEtcd,
+    site: Site,
+    target: ReplacementTarget,
 ) -> Judged[ReplacementTarget]:
     """Return the target with the resources that our Pods need to be admitted."""
     joins_only = etcd.resumption.joins_only
@@ -54,7 +58,7 @@ async def try_own_pods(
 
 
 def _needs_trial_pod(
-    request: ReplacementRequest, etcd: ExaminedEtcd, site: Site, target: ReplacementTarget
+    request: ReplacementRequest, etcd: IdentifiedEtcd, site: Site, target: ReplacementTarget
 ) -> bool:
     if request.dry_run or not (target.node_ready or target.utility_node):
         return False

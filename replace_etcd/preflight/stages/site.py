@@ -6,8 +6,8 @@ from replace_etcd.errors import ReplacementError
 from replace_etcd.kubernetes.objects import Node
 from replace_etcd.observation.surroundings import Surroundings, observe_surroundings
 from replace_etcd.observation.value import Observation
-from replace_etcd.preflight.attempt import Attempt
-from replace_etcd.preflight.facts import CertificateMounts, Judged, ReplicaNode, Unfinished, Volume
+from replace_etcd.preflight.attempt import PreflightAttempt
+from replace_etcd.preflight.facts import CertificateMounts, Judged, ReplicaNode, ReplicaVolume, Unfinished
 from replace_etcd.preflight.node import (
     check_alone_on_claim,
     find_node,
@@ -19,7 +19,7 @@ from replace_etcd.preflight.node_holders import check_node_holders
 from replace_etcd.preflight.pods.placement import check_readiness, check_unseen_node
 from replace_etcd.preflight.procedure import PlannedProcedure
 from replace_etcd.preflight.stages.certificates import find_certificates
-from replace_etcd.preflight.stages.members import ExaminedEtcd
+from replace_etcd.preflight.stages.members import IdentifiedEtcd
 from replace_etcd.record.node_holders import Holder, examine_holder, holder_names
 from replace_etcd.step import report_progress
 from replace_etcd.toolbox import Toolbox
@@ -30,13 +30,13 @@ class Site:
     """The failed pod's volume and node, and the objects around them."""
 
     around: Surroundings
-    volume: Volume
+    volume: ReplicaVolume
     certificates: CertificateMounts
     node: ReplicaNode
 
 
 async def examine_site(
-    attempt: Attempt, procedure: PlannedProcedure, etcd: ExaminedEtcd, *, is_refused: bool
+    attempt: PreflightAttempt, procedure: PlannedProcedure, etcd: IdentifiedEtcd, *, is_refused: bool
 ) -> Judged[Site | None]:
     """Find and check the failed pod's volume and node; None if one of them is not found."""
     report_progress("check node")
@@ -58,7 +58,7 @@ async def examine_site(
     elif not volume.exists:
         checks.append(
             refuse_missing_claim(
-                etcd.manifest, etcd.members, etcd.failure, etcd.resumption, is_refused=is_refused
+                etcd.manifest, etcd.members, etcd.replaced, etcd.resumption, is_refused=is_refused
             )
         )
 
@@ -86,7 +86,7 @@ async def observe_around(
 
 
 async def _examine_node(
-    attempt: Attempt, procedure: PlannedProcedure, etcd: ExaminedEtcd, around: Surroundings
+    attempt: PreflightAttempt, procedure: PlannedProcedure, etcd: IdentifiedEtcd, around: Surroundings
 ) -> Judged[ReplicaNode | None]:
     replica = etcd.replica
     node, checks = find_node(
@@ -95,7 +95,7 @@ async def _examine_node(
         around,
         etcd.resumption,
         attempt.request.node,
-        may_move=etcd.failure.may_move,
+        may_move=etcd.replaced.may_move,
     )
     if node is None:
         return Judged(None, checks)

@@ -11,13 +11,13 @@ from replace_etcd.models.plan import Check
 from replace_etcd.models.request import JoinAs
 from replace_etcd.observation.access import ReachedBy
 from replace_etcd.observation.survivors import compare_survivors, read_alarms, read_user_list
-from replace_etcd.preflight.attempt import Attempt
+from replace_etcd.preflight.attempt import PreflightAttempt
 from replace_etcd.preflight.credentials.root_identity import check_administration, choose_client_secret
 from replace_etcd.preflight.facts import Members, RootClient
 from replace_etcd.preflight.members import cause, survivors
 from replace_etcd.preflight.members.joining import joins_as_learner
 from replace_etcd.preflight.procedure import PlannedProcedure
-from replace_etcd.preflight.stages.members import ExaminedEtcd
+from replace_etcd.preflight.stages.members import IdentifiedEtcd
 from replace_etcd.preflight.stages.objects import ExaminedObjects, examine_rights
 from replace_etcd.preflight.trials.probes import choose_client_endpoint, probe_failed_member
 from replace_etcd.runtime.gather import gather
@@ -49,7 +49,7 @@ class AskedSurvivors:
 
 
 @dataclass(frozen=True)
-class ConfirmedEtcd(ExaminedEtcd):
+class ConfirmedEtcd(IdentifiedEtcd):
     """An etcd whose failed member was probed, and whose survivors were checked."""
 
     silence: Silence = field(kw_only=True)
@@ -58,7 +58,9 @@ class ConfirmedEtcd(ExaminedEtcd):
     """Whether the survivors could not be asked, so that the later stages have nothing to examine."""
 
 
-async def examine_survivors(attempt: Attempt, objects: ExaminedObjects, etcd: ExaminedEtcd) -> ConfirmedEtcd:
+async def examine_survivors(
+    attempt: PreflightAttempt, objects: ExaminedObjects, etcd: IdentifiedEtcd
+) -> ConfirmedEtcd:
     """Check the failed member and the survivors side by side, because the probe of a dead member takes its timeout."""
     silence, others = await gather(
         confirm_silence(attempt, objects.procedure, etcd),
@@ -67,7 +69,7 @@ async def examine_survivors(attempt: Attempt, objects: ExaminedObjects, etcd: Ex
     return ConfirmedEtcd(
         manifest=etcd.manifest,
         members=silence.members,
-        failure=etcd.failure,
+        replaced=etcd.replaced,
         resumption=survivors.with_standing_alarm(etcd.resumption)
         if others.has_own_alarm
         else etcd.resumption,
@@ -79,25 +81,27 @@ async def examine_survivors(attempt: Attempt, objects: ExaminedObjects, etcd: Ex
     )
 
 
-async def confirm_silence(attempt: Attempt, procedure: PlannedProcedure, etcd: ExaminedEtcd) -> Silence:
+async def confirm_silence(
+    attempt: PreflightAttempt, procedure: PlannedProcedure, etcd: IdentifiedEtcd
+) -> Silence:
     """Confirm from a survivor that the failed member does not answer, then check the cause of its failure."""
     report_progress("check silence")
     members = etcd.members
     replica = etcd.replica
     checks: list[Check] = []
     since = None
-    if cause.needs_probe(members, etcd.failure, etcd.resumption):
+    if cause.needs_probe(members, etcd.replaced, etcd.resumption):
         is_running = etcd.manifest.pods[replica].container(etcd.manifest.container).is_running
         since = time.monotonic() if is_running else members.observed.asked_at
         try:
             probes = await probe_failed_member(
-                attempt.tools, members.observed, etcd.failure, container_is_running=is_running
+                attempt.tools, members.observed, etcd.replaced, container_is_running=is_running
             )
         except ReplacementError as error:
             return Silence(members, [attempt.refusal_for("check silence", error)], since)
-        members, checks = cause.check_silence(procedure, members, etcd.failure, probes)
+        members, checks = cause.check_silence(procedure, members, etcd.replaced, probes)
     checks += cause.check_cause(
-        etcd.manifest, members, replica, etcd.resumption, may_move=etcd.failure.may_move
+        etcd.manifest, members, replica, etcd.resumption, may_move=etcd.replaced.may_move
     )
     return Silence(
         members, checks, since, cause.diagnosis_for_plan(members.diagnosis, replica, etcd.resumption)
@@ -105,20 +109,22 @@ async def confirm_silence(attempt: Attempt, procedure: PlannedProcedure, etcd: E
 
 
 async def _examine_rights_and_survivors(
-    attempt: Attempt, objects: ExaminedObjects, etcd: ExaminedEtcd
+    attempt: PreflightAttempt, objects: ExaminedObjects, etcd: IdentifiedEtcd
 ) -> AskedSurvivors:
     of_rights = await examine_rights(attempt, objects)
     found = await ask_survivors(attempt, objects.procedure, etcd)
     return replace(found, checks=[*of_rights, *found.checks])
 
 
-async def ask_survivors(attempt: Attempt, procedure: PlannedProcedure, etcd: ExaminedEtcd) -> AskedSurvivors:
+async def ask_survivors(
+    attempt: PreflightAttempt, procedure: PlannedProcedure, etcd: IdentifiedEtcd
+) -> AskedSurvivors:
     """Check that the survivors keep the quorum, have the same data, and can be administered."""
     report_progress("check survivors")
     tools = attempt.tools
     members = etcd.members
-    failure = etcd.failure
-    pods = [survivor.pod for survivor in failure.survivors]
+    replaced = etcd.replaced
+    pods = [survivor.pod for survivor in replaced.survivors]
     checks = check_statuses_and_quorum(procedure, etcd, attempt.request.join_as)
     chosen = choose_client_secret(
         etcd.members.observed, attempt.request.client_secret, etcd.resumption.unfinished, tools.settings
@@ -126,11 +132,11 @@ async def ask_survivors(attempt: Attempt, procedure: PlannedProcedure, etcd: Exa
     has_own_alarm = False
     try:
         alarms = await read_alarms(tools, members.observed, pods[0])
-        has_own_alarm, verdicts = survivors.check_alarms(alarms, members, failure, etcd.resumption)
+        has_own_alarm, verdicts = survivors.check_alarms(alarms, members, replaced, etcd.resumption)
         checks += [*verdicts, *survivors.check_etcd_version(members.statuses.values())]
 
         user_list = await read_user_list(tools, members.observed, pods[0])
-        client, verdicts = check_administration(user_list, etcd.client, chosen, failure.survivors)
+        client, verdicts = check_administration(user_list, etcd.client, chosen, replaced.survivors)
         checks += verdicts
         if user_list.exit_code == 0:
             checks.append(survivors.check_data(await compare_survivors(tools, members.observed, pods)))
@@ -148,7 +154,7 @@ async def ask_survivors(attempt: Attempt, procedure: PlannedProcedure, etcd: Exa
     )
     try:
         client, verdicts = await choose_client_endpoint(
-            tools, ReachedBy.of(members.observed), client, failure.survivors
+            tools, ReachedBy.of(members.observed), client, replaced.survivors
         )
     except ReplacementError as error:
         verdicts = [attempt.refusal_for("choose client endpoint", error)]
@@ -156,14 +162,14 @@ async def ask_survivors(attempt: Attempt, procedure: PlannedProcedure, etcd: Exa
 
 
 def check_statuses_and_quorum(
-    procedure: PlannedProcedure, etcd: ExaminedEtcd, join_as: JoinAs
+    procedure: PlannedProcedure, etcd: IdentifiedEtcd, join_as: JoinAs
 ) -> list[Check]:
     """Return the verdicts that the survivors' statuses settle."""
     version = next(iter(etcd.members.statuses.values())).version
     as_learner = joins_as_learner(etcd.manifest, procedure, etcd.client, version, join_as)
-    voters = etcd.failure.voters(etcd.manifest)
+    voters = etcd.replaced.voters(etcd.manifest)
     return [
-        *survivors.check_statuses(etcd.members, etcd.failure, etcd.resumption),
-        survivors.check_quorum(voters, len(etcd.failure.survivors), joins_as_learner=as_learner),
-        survivors.check_raft_indexes(etcd.members, etcd.failure),
+        *survivors.check_statuses(etcd.members, etcd.replaced, etcd.resumption),
+        survivors.check_quorum(voters, len(etcd.replaced.survivors), joins_as_learner=as_learner),
+        survivors.check_raft_indexes(etcd.members, etcd.replaced),
     ]

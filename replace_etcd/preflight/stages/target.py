@@ -9,22 +9,22 @@ from replace_etcd.kubernetes.shapes.pod_template import template_digest
 from replace_etcd.models.request import DrainMode
 from replace_etcd.models.target import ReplacementTarget
 from replace_etcd.models.variants import ON_DELETE
-from replace_etcd.preflight.attempt import Attempt
+from replace_etcd.preflight.attempt import PreflightAttempt
 from replace_etcd.preflight.credentials.certificates import required_validity
-from replace_etcd.preflight.facts import Failure, Placement, Resumption, Volume
+from replace_etcd.preflight.facts import Placement, ReplacedMember, ReplicaVolume, Resumption
 from replace_etcd.preflight.members.joining import joins_as_learner
 from replace_etcd.preflight.members.move import is_on_next_volume
 from replace_etcd.preflight.members.old_data import chosen_source, is_proved_wrong, keeps_old_data
 from replace_etcd.preflight.procedure import NewMemberStart, PlannedProcedure
-from replace_etcd.preflight.stages.members import ExaminedEtcd
+from replace_etcd.preflight.stages.members import IdentifiedEtcd
 from replace_etcd.preflight.stages.objects import ExaminedObjects
 from replace_etcd.preflight.stages.site import Site
 
 
 def target_of(
-    attempt: Attempt,
+    attempt: PreflightAttempt,
     objects: ExaminedObjects,
-    etcd: ExaminedEtcd,
+    etcd: IdentifiedEtcd,
     site: Site,
     placement: Placement,
     *,
@@ -35,30 +35,30 @@ def target_of(
     request = attempt.request
     manifest = etcd.manifest
     members = etcd.members
-    failure = etcd.failure
+    replaced = etcd.replaced
     resumption = etcd.resumption
     procedure = start.procedure
     earlier = resumption.unfinished.target
-    failed_pod = manifest.pods[failure.replica]
-    survivors = manifest.pods_of(failure.survivors)
-    first_survivor = failure.survivors[0].pod
+    failed_pod = manifest.pods[replaced.replica]
+    survivors = manifest.pods_of(replaced.survivors)
+    first_survivor = replaced.survivors[0].pod
     version = members.statuses[first_survivor].version
     strategy = manifest.stateful_set.update_strategy.json
-    is_asked_for = failure.serves or (bool(request.failed_replica) and not request.only_if_failed)
+    is_asked_for = replaced.serves or (bool(request.failed_replica) and not request.only_if_failed)
     return ReplacementTarget(
         user_cluster=request.user_cluster,
-        replica=failure.replica,
-        ordinal=ordinal_of(failure.replica),
-        voters=failure.voters(manifest),
-        member_id=removed_member_id(procedure, failure, resumption),
-        member_name=failure.member.name or failure.replica,
-        peer_urls=failure.member.peer_urls,
-        client_urls=failure.member.client_urls,
+        replica=replaced.replica,
+        ordinal=ordinal_of(replaced.replica),
+        voters=replaced.voters(manifest),
+        member_id=removed_member_id(procedure, replaced, resumption),
+        member_name=replaced.member.name or replaced.replica,
+        peer_urls=replaced.member.peer_urls,
+        client_urls=replaced.member.client_urls,
         etcd_version=version,
         join_as_learner=joins_as_learner(manifest, procedure, etcd.client, version, request.join_as),
         joins_by_itself=procedure.product.joins_by_itself,
         is_reconciled=procedure.product.is_reconciled,
-        survivors=failure.survivors,
+        survivors=replaced.survivors,
         service_to_widen=service_to_widen or (earlier.service_to_widen if earlier else ""),
         stateful_set_uid=manifest.stateful_set.uid,
         container=manifest.container,
@@ -89,9 +89,9 @@ def target_of(
         node_ready=site.node.is_ready,
         volume_can_move=placement.volume_can_move,
         volume_to_leave=placement.volume_to_leave,
-        trial_claim=placement.trial_claim or _trial_left_over(resumption, failure.replica),
+        trial_claim=placement.trial_claim or _trial_left_over(resumption, replaced.replica),
         moves_on_request=bool(placement.volume_to_leave) and site.node.is_ready and is_asked_for,
-        has_moved=is_on_next_volume(members, failure.replica, resumption),
+        has_moved=is_on_next_volume(members, replaced.replica, resumption),
         # A survivor's node is never drained, because a drain would evict the survivor.
         utility_node=survivors[first_survivor].node_name if placement.volume_to_leave else "",
         pdb=objects.budget.name,
@@ -105,19 +105,19 @@ def target_of(
         added_member_id=resumption.added_member_id,
         follows_earlier_removal=resumption.follows_earlier_removal,
         keeps_old_data=not placement.volume_to_leave
-        and keeps_old_data(members, failure.replica, resumption, site.volume),
-        is_proved_wrong=is_proved_wrong(members, failure, resumption),
-        source=chosen_source(request.source, failure.replica, resumption),
-        other_members=failure.other_members,
+        and keeps_old_data(members, replaced.replica, resumption, site.volume),
+        is_proved_wrong=is_proved_wrong(members, replaced, resumption),
+        source=chosen_source(request.source, replaced.replica, resumption),
+        other_members=replaced.other_members,
         has_start_scripts=start.has_start_scripts,
-        **procedure.target_fields(manifest, failure, site.node),
+        **procedure.target_fields(manifest, replaced, site.node),
     )
 
 
-def removed_member_id(procedure: PlannedProcedure, failure: Failure, resumption: Resumption) -> str:
+def removed_member_id(procedure: PlannedProcedure, replaced: ReplacedMember, resumption: Resumption) -> str:
     """Return the ID of the member that the replacement removes or has removed; empty if that ID is not known."""
-    earlier = procedure.earlier_target(resumption.unfinished, failure.replica)
-    member_id = earlier.member_id if earlier and resumption.is_removed else failure.member.id
+    earlier = procedure.earlier_target(resumption.unfinished, replaced.replica)
+    member_id = earlier.member_id if earlier and resumption.is_removed else replaced.member.id
     is_new_member = resumption.resume is not None and resumption.resume.new_member_id == member_id
     return "" if is_new_member else member_id
 
@@ -128,7 +128,7 @@ def _trial_left_over(resumption: Resumption, replica: str) -> str:
     return earlier.trial_claim if earlier and not resumption.is_removed else ""
 
 
-def _volume_fields(volume: Volume) -> dict[str, Any]:
+def _volume_fields(volume: ReplicaVolume) -> dict[str, Any]:
     if volume.pod_volume:
         return {"claim": "", "claim_uid": "", "pod_volume": volume.pod_volume}
     return {

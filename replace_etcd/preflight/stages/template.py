@@ -1,22 +1,24 @@
 """The fourth stage: whether a new member can start from the pod template, and be reached by its name."""
 
 from replace_etcd.diagnosis.causes.table import incident_of
-from replace_etcd.diagnosis.repairs import way_to_prove_template
+from replace_etcd.diagnosis.repairs import remedy_to_prove_template
 from replace_etcd.errors import ReplacementError
 from replace_etcd.models.etcd_diagnosis import Cure
-from replace_etcd.models.way_out import WayOut
+from replace_etcd.models.remedy import Remedy
 from replace_etcd.observation.permissions import HeadlessService, observe_service
-from replace_etcd.preflight.attempt import Attempt
+from replace_etcd.preflight.attempt import PreflightAttempt
 from replace_etcd.preflight.facts import Judged
 from replace_etcd.preflight.procedure import PlannedProcedure
-from replace_etcd.preflight.stages.members import ExaminedEtcd
+from replace_etcd.preflight.stages.members import IdentifiedEtcd
 from replace_etcd.preflight.stateful_set.new_member import check_probes, check_service, needed_service
 from replace_etcd.preflight.stateful_set.rollout import check_rollout
 from replace_etcd.preflight.trials.probes import try_name
 from replace_etcd.step import report_progress
 
 
-async def examine_template(attempt: Attempt, procedure: PlannedProcedure, etcd: ExaminedEtcd) -> Judged[str]:
+async def examine_template(
+    attempt: PreflightAttempt, procedure: PlannedProcedure, etcd: IdentifiedEtcd
+) -> Judged[str]:
     """Check the rollout, the headless Service and the probes; return the Service if the run has to change it."""
     report_progress("check new member")
     cause = etcd.members.cause_of(etcd.replica)
@@ -25,11 +27,11 @@ async def examine_template(attempt: Attempt, procedure: PlannedProcedure, etcd: 
         check_rollout(
             etcd.manifest,
             procedure,
-            etcd.failure,
+            etcd.replaced,
             etcd.resumption,
             cause=cause,
             original=original,
-            way_back=_way_back(etcd),
+            rollback=_remedy_to_roll_back(etcd),
         )
     ]
     if not procedure.needs_service(etcd.resumption):
@@ -40,26 +42,28 @@ async def examine_template(attempt: Attempt, procedure: PlannedProcedure, etcd: 
     )
 
 
-def _way_back(etcd: ExaminedEtcd) -> WayOut | None:
+def _remedy_to_roll_back(etcd: IdentifiedEtcd) -> Remedy | None:
     """A plan that is refused with commands that repair the member needs no second remedy."""
     found = etcd.members.diagnosis.of(etcd.replica)
     if found is None or etcd.resumption.is_half_done:
         return None
-    has_repair = found.cause.cure is Cure.REPAIR and found.way_out and found.way_out.commands
-    if has_repair and not etcd.failure.may_move:
-        return WayOut.of("repair the cause of the failure first")
-    return way_to_prove_template(incident_of(etcd.members.observed))
+    has_repair = found.cause.cure is Cure.REPAIR and found.remedy and found.remedy.commands
+    if has_repair and not etcd.replaced.may_move:
+        return Remedy.of("repair the cause of the failure first")
+    return remedy_to_prove_template(incident_of(etcd.members.observed))
 
 
-async def examine_service(attempt: Attempt, procedure: PlannedProcedure, etcd: ExaminedEtcd) -> Judged[str]:
+async def examine_service(
+    attempt: PreflightAttempt, procedure: PlannedProcedure, etcd: IdentifiedEtcd
+) -> Judged[str]:
     """Check the Service that gives the new member its DNS name. If it may not be read, a survivor tries the name."""
-    name = needed_service(etcd.manifest, procedure, etcd.failure)
+    name = needed_service(etcd.manifest, procedure, etcd.replaced)
     try:
         seen = await observe_service(attempt.tools, attempt.namespace, name) if name else None
         if seen and seen.publishes_unready is None:
             failed_pod = etcd.manifest.pods[etcd.replica]
             seen = HeadlessService(
-                seen.name, await try_name(attempt.tools, etcd.members.observed, etcd.failure, failed_pod)
+                seen.name, await try_name(attempt.tools, etcd.members.observed, etcd.replaced, failed_pod)
             )
     except ReplacementError as error:
         return Judged("", [attempt.refusal_for("service", error)])

@@ -34,10 +34,10 @@ def check_reconciled_budget(manifest: Manifest, budget: Budget, unfinished: Unfi
     evidence = f"{budget.name}: {limit}; its controller would undo a change, so it stays"
     if unfinished.is_past_the_removal or keeps_quorum(budget.found, manifest.replicas):
         return Check.ok(NAME, evidence)
-    way_out = (
+    remedy = (
         f"configure its controller to write a PDB that keeps {quorum(manifest.replicas)} pods of etcd Ready"
     )
-    return Check.refuse(NAME, f"{evidence}, and it does not protect the other members", way_out)
+    return Check.refuse(NAME, f"{evidence}, and it does not protect the other members", remedy)
 
 
 def check_editable_budget(manifest: Manifest, budget: Budget, usual_name: str) -> Check:

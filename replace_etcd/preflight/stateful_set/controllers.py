@@ -21,7 +21,7 @@ from replace_etcd.kubernetes.shapes.hosted_etcd import read_etcd
 from replace_etcd.kubernetes.shapes.known_shapes import recognise
 from replace_etcd.models.discovery import JoinMethod
 from replace_etcd.models.plan import Check
-from replace_etcd.models.way_out import WayOut
+from replace_etcd.models.remedy import Remedy
 from replace_etcd.preflight.facts import Judged, Manifest, Product, Unfinished
 
 NAME = "who replaces members"
@@ -53,7 +53,7 @@ def check_who_replaces(stateful_set: StatefulSet, unfinished: Unfinished) -> Jud
         verdict = Check.ok(NAME, [evidence, "it adds the new one, and replace-etcd does the rest"])
         return Judged(Product(joins_by_itself=True, is_reconciled=etcd.is_reconciled), [verdict])
     evidence = f"{etcd.recognised_as} manages {found}"
-    return Judged(Product(), [Check.refuse(NAME, evidence, f"its own way: {etcd.own_way}")])
+    return Judged(Product(), [Check.refuse(NAME, evidence, f"its own remedy: {etcd.own_remedy}")])
 
 
 def unknown_owners(manifest: Manifest) -> str:
@@ -84,21 +84,21 @@ def _check_field_owners(manifest: Manifest, found: list[FieldOwner]) -> Check:
     others = [owner for owner in found if owner.manager != FIELD_MANAGER]
     applying = [owner for owner in others if owner.applies]
     if controllers := [owner for owner in applying if not is_run_by_people(owner)]:
-        return Check.refuse(MANAGER, _listed(controllers), way_to_remove_ownership(manifest))
+        return Check.refuse(MANAGER, _listed(controllers), remedy_to_remove_ownership(manifest))
     if applying:
         tools = " and ".join(sorted({owner.manager for owner in applying}))
-        way_out = f"do not run {tools} for this StatefulSet until the end: it would overwrite the edit"
-        return Check.warn(MANAGER, _listed(applying), way_out)
+        remedy = f"do not run {tools} for this StatefulSet until the end: it would overwrite the edit"
+        return Check.warn(MANAGER, _listed(applying), remedy)
     if recent := _recent(manifest.stateful_set, others):
-        way_out = "if that is a controller, pause it: it could revert the edit, and the run would roll back"
-        return Check.warn(MANAGER, f"just edited by {', '.join(recent)}", way_out)
+        remedy = "if that is a controller, pause it: it could revert the edit, and the run would roll back"
+        return Check.warn(MANAGER, f"just edited by {', '.join(recent)}", remedy)
     return Check.ok(MANAGER, "nobody applies the flag or updateStrategy")
 
 
-def way_to_remove_ownership(manifest: Manifest) -> WayOut:
+def remedy_to_remove_ownership(manifest: Manifest) -> Remedy:
     """Return the remedy that clears the StatefulSet's field managers."""
     change = [replaced("/metadata/managedFields", [{}])]
-    return WayOut.of(
+    return Remedy.of(
         "use --procedure in-place; or pause it, then remove its ownership",
         kubectl_commands.patch(manifest.namespace, "statefulset", manifest.name, change),
     )

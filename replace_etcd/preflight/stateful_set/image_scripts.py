@@ -11,7 +11,7 @@ from contextlib import suppress
 from dataclasses import dataclass, replace
 
 from replace_etcd.diagnosis.hooks import REMOVES, why_hook_may_remove
-from replace_etcd.diagnosis.safe_start import has_healthy_peers, way_to_turn_off
+from replace_etcd.diagnosis.safe_start import has_healthy_peers, remedy_to_turn_off
 from replace_etcd.errors import ReplacementError
 from replace_etcd.kubernetes import kubectl_commands
 from replace_etcd.kubernetes.objects import Container, NotFound
@@ -22,10 +22,18 @@ from replace_etcd.kubernetes.shapes.pod_template import VARIABLE, containers_wit
 from replace_etcd.models.data_volume import EmptyDir
 from replace_etcd.models.flag import FlagPlace
 from replace_etcd.models.plan import Check
-from replace_etcd.models.way_out import WayOut
+from replace_etcd.models.remedy import Remedy
 from replace_etcd.observation.files import NotRead, Scripts, Text
 from replace_etcd.observation.value import known
-from replace_etcd.preflight.facts import Entrypoint, Failure, Judged, Manifest, Members, Resumption, Volume
+from replace_etcd.preflight.facts import (
+    Entrypoint,
+    Judged,
+    Manifest,
+    Members,
+    ReplacedMember,
+    ReplicaVolume,
+    Resumption,
+)
 from replace_etcd.preflight.objects import FLAG
 from replace_etcd.preflight.procedure import NewMemberStart, PlannedProcedure
 from replace_etcd.preflight.stateful_set import controllers
@@ -38,10 +46,10 @@ def check_image_scripts(
     manifest: Manifest,
     procedure: PlannedProcedure,
     members: Members,
-    failure: Failure,
+    replaced: ReplacedMember,
     resumption: Resumption,
     *,
-    volume: Volume,
+    volume: ReplicaVolume,
     seen: Scripts,
     copy: str,
 ) -> Judged[NewMemberStart]:
@@ -65,7 +73,7 @@ def check_image_scripts(
             if hook := _dangerous_hook(pointer, container, seen.hooks[pointer]):
                 original = start.procedure.original_flag(manifest, resumption.unfinished, members.statuses)
                 start, verdicts = _check_hook(
-                    hook, start, manifest, failure.replica, resumption, original=original, volume=volume
+                    hook, start, manifest, replaced.replica, resumption, original=original, volume=volume
                 )
                 checks += verdicts
     except ReplacementError as error:  # of a read that `seen` has kept
@@ -97,11 +105,11 @@ def check_image_adds(
             manifest.stateful_set.template, manifest.container, manifest.config_maps, copy
         )
     except NotFound:
-        way_out = way_to_set_variable(
+        remedy = remedy_to_set_variable(
             manifest, VARIABLE, "new", "set the state, so that replace-etcd adds the member"
         )
         evidence = f"nothing would add the new member: {why}, and {VARIABLE} is not set"
-        return Judged(None, [resumption.refuse_unless_removed(NAME, evidence, way_out)])
+        return Judged(None, [resumption.refuse_unless_removed(NAME, evidence, remedy)])
     corrections = {
         controllers.NAME: f"{controllers.ADDS} ({why})",
         FLAG: f"{flag.original!r} at {flag.path} ({manifest.container})",
@@ -122,8 +130,8 @@ def check_who_adds_after_the_edit(
     if unread and not (begun and begun.joining.edits_flag):
         evidence = f"{unread}, so it is not known whether the image accepts a member that replace-etcd adds"
         sentence = "set the variable as an upgrade of the chart does, so that the image adds the member"
-        way_out = way_to_set_variable(manifest, VARIABLE, "existing", sentence)
-        return Judged(start, [resumption.refuse_unless_removed(NAME, evidence, way_out)])
+        remedy = remedy_to_set_variable(manifest, VARIABLE, "existing", sentence)
+        return Judged(start, [resumption.refuse_unless_removed(NAME, evidence, remedy)])
     by_scripts = bool(entrypoint.text) and known_shapes.ACCEPTS_LISTED_MEMBER not in entrypoint.text
     if not (by_scripts or (unread and begun and begun.joins_by_itself)):
         return Judged(start, [])
@@ -136,7 +144,7 @@ def check_who_adds_after_the_edit(
 
 
 def _with_files_of_scripts(
-    start: NewMemberStart, manifest: Manifest, volume: Volume, entrypoint: Entrypoint
+    start: NewMemberStart, manifest: Manifest, volume: ReplicaVolume, entrypoint: Entrypoint
 ) -> NewMemberStart:
     """The marker lies next to the data directory. If it stayed, the new member's next start would delete its data."""
     may_have_marker = entrypoint.why_unread or known_shapes.REMOVAL_MARKER in entrypoint.text
@@ -153,8 +161,8 @@ def _check_start_from_snapshot(manifest: Manifest) -> list[Check]:
     if not known_shapes.is_on(manifest.etcd_container, "start-from-snapshot"):
         return []
     evidence = "with ETCD_START_FROM_SNAPSHOT, a pod without data restores that snapshot instead of joining"
-    way_out = way_to_set_variable(manifest, "ETCD_START_FROM_SNAPSHOT", "no", "turn it off")
-    return [Check.refuse(NAME, evidence, way_out)]
+    remedy = remedy_to_set_variable(manifest, "ETCD_START_FROM_SNAPSHOT", "no", "turn it off")
+    return [Check.refuse(NAME, evidence, remedy)]
 
 
 def _check_disaster_recovery(
@@ -163,7 +171,7 @@ def _check_disaster_recovery(
     """`is_guarded`: the peers are healthy, and the run asks them again before it lets the member's pod start."""
     if not may_be_on(manifest.etcd_container):
         return []
-    way_out = way_to_turn_off(manifest.stateful_set, manifest.container).then_start_again()
+    remedy = remedy_to_turn_off(manifest.stateful_set, manifest.container).then_start_again()
     marker = f"{known_shapes.RECOVERY_MARKER}, which makes every pod do so,"
     try:
         found = f"; {marker} exists" if known(recovery_marker) else ""
@@ -171,14 +179,14 @@ def _check_disaster_recovery(
         found = f"; {marker} may exist ({error})"
     if is_guarded and not found:
         return [Check.warn(NAME, DELETES, "restart no survivor during the run")]
-    return [resumption.refuse_unless_removed(NAME, DELETES + found, way_out)]
+    return [resumption.refuse_unless_removed(NAME, DELETES + found, remedy)]
 
 
-def way_to_set_variable(manifest: Manifest, variable: str, value: str, sentence: str) -> WayOut:
+def remedy_to_set_variable(manifest: Manifest, variable: str, value: str, sentence: str) -> Remedy:
     """Return a remedy that sets a variable of the etcd container."""
     entry = {"name": variable, "value": value, "valueFrom": None}
     command = kubectl_commands.edit_container(manifest.stateful_set, manifest.container, env=[entry])
-    return manifest.way_to_edit(sentence, command)
+    return manifest.remedy_to_edit(sentence, command)
 
 
 @dataclass(frozen=True)
@@ -199,7 +207,7 @@ def _check_hook(
     resumption: Resumption,
     *,
     original: FlagPlace,
-    volume: Volume,
+    volume: ReplicaVolume,
 ) -> Judged[NewMemberStart]:
     """Warn of the hook, and suspend it if the replacement restarts the new pod."""
     procedure = start.procedure
@@ -211,9 +219,9 @@ def _check_hook(
         and resumption.joins_only
         and _runs_with_hook(manifest, replica, hook, procedure.flag)
     ):
-        way_out = "finish by hand without a restart of that pod, and keep updateStrategy OnDelete"
+        remedy = "finish by hand without a restart of that pod, and keep updateStrategy OnDelete"
         evidence += f", and {replica} has that hook: its restart would remove the new member"
-        return Judged(start, [Check.refuse(HOOK, evidence, way_out)])
+        return Judged(start, [Check.refuse(HOOK, evidence, remedy)])
     else:
         lifecycles = {**original.lifecycles, hook.pointer: hook.container.lifecycle}
         flag = procedure.flag.model_copy(update={"lifecycles": lifecycles})

@@ -6,9 +6,9 @@ from replace_etcd.kubernetes import kubectl_commands
 from replace_etcd.kubernetes.objects import Container, Probe
 from replace_etcd.kubernetes.shapes.pod_template import option
 from replace_etcd.models.plan import Check, Verdict
-from replace_etcd.models.way_out import WayOut
+from replace_etcd.models.remedy import Remedy
 from replace_etcd.observation.permissions import HeadlessService
-from replace_etcd.preflight.facts import Failure, Judged, Manifest
+from replace_etcd.preflight.facts import Judged, Manifest, ReplacedMember
 from replace_etcd.preflight.procedure import PlannedProcedure
 
 START_SECONDS = 30
@@ -17,10 +17,10 @@ WHEN_IN_SYNC = ("/health", "/readyz")
 LOCAL = "serializable=true"
 
 
-def needed_service(manifest: Manifest, procedure: PlannedProcedure, failure: Failure) -> str | None:
+def needed_service(manifest: Manifest, procedure: PlannedProcedure, replaced: ReplacedMember) -> str | None:
     """Return the Service that has to publish the new pod before it is Ready; None if the pod is Ready at once."""
     is_late = procedure.runs_learner or any(map(_may_stay_unready, manifest.stateful_set.template.containers))
-    service = service_of(failure.replica, failure.member.peer_urls)
+    service = service_of(replaced.replica, replaced.member.peer_urls)
     return service if is_late or _verifies_peers(manifest.etcd_container) else None
 
 
@@ -42,18 +42,18 @@ def check_service(seen: HeadlessService | None, namespace: str) -> Judged[str]:
             " all pods, also to its other clients"
         )
         return Judged(service, [Check.ok(name, evidence)])
-    way_out = way_to_publish_all_pods(namespace, service)
+    remedy = remedy_to_publish_all_pods(namespace, service)
     if seen.publishes_unready is None:
         evidence = f"it is not known whether Service {service} has publishNotReadyAddresses; {why}"
-        return Judged("", [Check.warn(name, evidence, way_out)])
+        return Judged("", [Check.warn(name, evidence, remedy)])
     evidence = f"Service {service} publishes only Ready pods (no publishNotReadyAddresses), and {why}"
-    return Judged("", [Check.refuse(name, evidence, way_out)])
+    return Judged("", [Check.refuse(name, evidence, remedy)])
 
 
-def way_to_publish_all_pods(namespace: str, service: str) -> WayOut:
+def remedy_to_publish_all_pods(namespace: str, service: str) -> Remedy:
     """Return the remedy that gives a pod its DNS name before the pod is Ready."""
     change = {"spec": {"publishNotReadyAddresses": True}}
-    return WayOut.of(
+    return Remedy.of(
         "set publishNotReadyAddresses on the Service, which restarts no pod",
         kubectl_commands.patch(namespace, "service", service, change),
         afterwards="with the permission to get and patch services, replace-etcd makes this change itself",
@@ -97,8 +97,8 @@ def check_probes(manifest: Manifest, procedure: PlannedProcedure, statuses: dict
     what = f"the snapshot of {size / 2**20:.0f} MiB" if statuses else "the start of a new member"
     evidence = f"{describe_probe(container, probe)}; {what} may take {needed:.0f} s"
     command = kubectl_commands.edit_container(manifest.stateful_set, manifest.container, **{probe: None})
-    way_out = manifest.way_to_edit("remove the probe until the replacement has finished", command)
-    return Check.of(name, Verdict.WARN if manifest.is_vendors else Verdict.REFUSE, evidence, way_out)
+    remedy = manifest.remedy_to_edit("remove the probe until the replacement has finished", command)
+    return Check.of(name, Verdict.WARN if manifest.is_vendors else Verdict.REFUSE, evidence, remedy)
 
 
 def fatal_probe(container: Container) -> str | None:

@@ -14,9 +14,9 @@ from replace_etcd.kubernetes.shapes.pod_template import template_digest
 from replace_etcd.models.etcd_diagnosis import Cause, Cure
 from replace_etcd.models.flag import FlagPlace
 from replace_etcd.models.plan import Check
+from replace_etcd.models.remedy import RESOLVE_RETRY, START_AGAIN, Remedy
 from replace_etcd.models.variants import ON_DELETE
-from replace_etcd.models.way_out import RESOLVE_RETRY, START_AGAIN, WayOut
-from replace_etcd.preflight.facts import Failure, Manifest, Resumption
+from replace_etcd.preflight.facts import Manifest, ReplacedMember, Resumption
 from replace_etcd.preflight.members.resume import only_the_flag_differs
 from replace_etcd.preflight.procedure import PlannedProcedure
 
@@ -26,16 +26,16 @@ NAME = "no rollout"
 def check_rollout(
     manifest: Manifest,
     procedure: PlannedProcedure,
-    failure: Failure,
+    replaced: ReplacedMember,
     resumption: Resumption,
     *,
     cause: Cause | None,
     original: FlagPlace,
-    way_back: WayOut | None = None,
+    rollback: Remedy | None = None,
 ) -> Check:
     """Refuse while a rollout can restart a survivor, or if nothing shows that etcd starts from the template.
 
-    `way_back` is the remedy for such a template, if the diagnosis has one.
+    `rollback` is the remedy for such a template, if the diagnosis has one.
     """
     behind = _pods_behind(manifest)
     if not behind:
@@ -43,12 +43,12 @@ def check_rollout(
     evidence = _evidence(manifest.stateful_set, behind)
     if excuse := _unfinished_replacement(manifest, procedure, resumption, original):
         return Check.warn(NAME, [evidence, excuse])
-    if cause is not None and cause.cure is Cure.WAIT and _would_be_restarted(manifest, failure):
-        doubt = f"{failure.replica} may only be restarting for the rollout"
+    if cause is not None and cause.cure is Cure.WAIT and _would_be_restarted(manifest, replaced):
+        doubt = f"{replaced.replica} may only be restarting for the rollout"
         return Check.refuse(NAME, [evidence, doubt], "wait until the rollout has ended")
-    if behind == [failure.replica]:
+    if behind == [replaced.replica]:
         return Check.warn(NAME, [evidence, "it is re-created with the template's revision"])
-    return check_outdated_survivors(manifest, procedure, failure, cause, evidence, way_back=way_back)
+    return check_outdated_survivors(manifest, procedure, replaced, cause, evidence, rollback=rollback)
 
 
 def _pods_behind(manifest: Manifest) -> list[str]:
@@ -81,53 +81,53 @@ def _unfinished_replacement(
 def check_outdated_survivors(
     manifest: Manifest,
     procedure: PlannedProcedure,
-    failure: Failure,
+    replaced: ReplacedMember,
     cause: Cause | None,
     evidence: str,
     *,
-    way_back: WayOut | None = None,
+    rollback: Remedy | None = None,
 ) -> Check:
     """Judge the case that at least one survivor has an older revision than the template."""
-    replica = failure.replica
-    waiting = _would_be_restarted(manifest, failure)
+    replica = replaced.replica
+    waiting = _would_be_restarted(manifest, replaced)
     if waiting and procedure.product.is_reconciled:
         danger = f"its controller would undo OnDelete, so the rollout could restart {', '.join(waiting)}"
-        way_out = "wait until the rollout has ended; change nothing in the template while a member is down"
-        return Check.refuse(NAME, [evidence, danger], way_out)
+        remedy = "wait until the rollout has ended; change nothing in the template while a member is down"
+        return Check.refuse(NAME, [evidence, danger], remedy)
     if waiting and not _is_stuck_at_failed_pod(manifest, replica, waiting):
         danger = f"the rollout still moves, and restarts {', '.join(waiting)} while a member is down"
         sentence = "stop the rollout now, which restarts no pod"
         stop = kubectl_commands.stop_rollouts(manifest.stateful_set)
-        edit = manifest.way_to_edit(f"{sentence}, then {START_AGAIN}", stop)
+        edit = manifest.remedy_to_edit(f"{sentence}, then {START_AGAIN}", stop)
         return Check.refuse(
             NAME, [evidence, danger], edit.with_hold(sentence=f"{sentence}, then {RESOLVE_RETRY}")
         )
-    survivors = manifest.pods_of(failure.survivors)
+    survivors = manifest.pods_of(replaced.survivors)
     proof = proof_of_template(manifest.stateful_set, survivors, manifest.pods[replica], cause)
     if not proof:
         doubt = "no pod has started from the template, which the new member needs"
         if replica not in _pods_behind(manifest):
             doubt = f"only {replica} has the template, which may be why it fails"
-        by_hand = f"under updateStrategy OnDelete, return the template to that of {failure.survivors[0].pod}"
-        return Check.refuse(NAME, [evidence, doubt], way_back or by_hand)
+        by_hand = f"under updateStrategy OnDelete, return the template to that of {replaced.survivors[0].pod}"
+        return Check.refuse(NAME, [evidence, doubt], rollback or by_hand)
     if waiting:
         statements = [evidence, f"the rollout stands at {replica}", proof]
         return Check.warn(NAME, statements, procedure.after_stuck_rollout(waiting))
     if manifest.stateful_set.update_strategy.json != ON_DELETE:
         return Check.warn(NAME, [evidence, proof])
-    way_out = "nothing restarts them under OnDelete; delete them one at a time once every member is healthy"
+    remedy = "nothing restarts them under OnDelete; delete them one at a time once every member is healthy"
     if kubectl_commands.is_without_claims(manifest.stateful_set):
-        way_out = f"nothing restarts them under OnDelete; {kubectl_commands.LOSES_DATA}"
-    return Check.warn(NAME, [evidence, proof], way_out)
+        remedy = f"nothing restarts them under OnDelete; {kubectl_commands.LOSES_DATA}"
+    return Check.warn(NAME, [evidence, proof], remedy)
 
 
-def _would_be_restarted(manifest: Manifest, failure: Failure) -> list[str]:
+def _would_be_restarted(manifest: Manifest, replaced: ReplacedMember) -> list[str]:
     """Return the survivors that the rollout has yet to restart."""
     found = manifest.stateful_set
     strategy = found.update_strategy
     return [
         name
-        for name, pod in manifest.pods_of(failure.survivors).items()
+        for name, pod in manifest.pods_of(replaced.survivors).items()
         if would_restart(pod, found, strategy)
     ]
 

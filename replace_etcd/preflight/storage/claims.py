@@ -12,9 +12,16 @@ from replace_etcd.kubernetes.placement.storage import claim_problem, volume_prob
 from replace_etcd.kubernetes.pods.new_pod import new_pod
 from replace_etcd.models.commands import in_sequence
 from replace_etcd.models.plan import Check
-from replace_etcd.models.way_out import WayOut
+from replace_etcd.models.remedy import Remedy
 from replace_etcd.observation.surroundings import Surroundings
-from replace_etcd.preflight.facts import Failure, Manifest, Members, ReplicaNode, Resumption, Volume
+from replace_etcd.preflight.facts import (
+    Manifest,
+    Members,
+    ReplacedMember,
+    ReplicaNode,
+    ReplicaVolume,
+    Resumption,
+)
 from replace_etcd.preflight.storage.new_volume import claim_being_left
 
 NAME = "volume of the new pod"
@@ -22,7 +29,7 @@ NAME = "volume of the new pod"
 
 def check_data_claim(
     members: Members,
-    failure: Failure,
+    replaced: ReplacedMember,
     resumption: Resumption,
     claim: Claim,
     *,
@@ -51,32 +58,32 @@ def check_data_claim(
     if not bound and not is_deleted:
         return [resumption.refuse_unless_removed(NAME, evidence, "provide a PersistentVolume for the claim")]
     same_volume = bound if is_deleted and node.is_ready and not of_volume else ""
-    way_out = way_to_new_claim(members, failure, resumption, claim, same_volume, is_refused=is_refused)
+    remedy = remedy_with_new_claim(members, replaced, resumption, claim, same_volume, is_refused=is_refused)
     if is_deleted:  # no pod can mount it, not even the utility Pod
-        return [Check.refuse(NAME, evidence, way_out)]
-    return [resumption.refuse_unless_removed(NAME, evidence, way_out)]
+        return [Check.refuse(NAME, evidence, remedy)]
+    return [resumption.refuse_unless_removed(NAME, evidence, remedy)]
 
 
-def way_to_new_claim(
+def remedy_with_new_claim(
     members: Members,
-    failure: Failure,
+    replaced: ReplacedMember,
     resumption: Resumption,
     claim: Claim,
     same_volume: str = "",
     *,
     is_refused: bool,
-) -> WayOut:
+) -> Remedy:
     """Return the remedy that gives the replica a new claim; without commands if another check refuses.
 
     If `same_volume` is given, that PersistentVolume is reserved for the new claim, and keeps its data.
     """
     namespace = members.observed.namespace
     if is_refused and not resumption.is_removed:
-        return WayOut.of(
-            f"resolve the other refusals, then plan again to get the commands; do not delete {failure.replica}:"
+        return Remedy.of(
+            f"resolve the other refusals, then plan again to get the commands; do not delete {replaced.replica}:"
             " its member would rejoin on an empty volume, without the writes that it has acknowledged"
         )
-    steps = [delete_pod(namespace, failure.replica)]
+    steps = [delete_pod(namespace, replaced.replica)]
     if claim and not claim.is_terminating:
         steps.insert(0, kubectl(namespace, "delete", "pvc", claim.name, "--wait=false"))
     if same_volume:
@@ -84,15 +91,15 @@ def way_to_new_claim(
         steps.insert(0, patch("", "pv", same_volume, {"spec": {"claimRef": {"uid": None}}}))
     sentence = "let the StatefulSet create the pod and its claim again"
     if not resumption.is_removed:
-        steps.insert(0, members.command_for_people(["member", "remove", failure.member.id]))
+        steps.insert(0, members.command_for_people(["member", "remove", replaced.member.id]))
         sentence = f"remove the member, and only then {sentence}"
     if not same_volume:
         sentence = f"make sure that the claim's StorageClass can provide a volume; {sentence}"
-    return WayOut.of(sentence, in_sequence(*steps)).then_start_again()
+    return Remedy.of(sentence, in_sequence(*steps)).then_start_again()
 
 
 def check_other_claims(
-    manifest: Manifest, replica: str, volume: Volume, claims: dict[str, Claim], resumption: Resumption
+    manifest: Manifest, replica: str, volume: ReplicaVolume, claims: dict[str, Claim], resumption: Resumption
 ) -> list[Check]:
     """Check that the new pod can mount the claims that do not have etcd's data."""
     created = manifest.stateful_set.claim_names(replica)
@@ -109,6 +116,6 @@ def check_other_claims(
             # Kubernetes binds a Pending claim when its pod is scheduled, and the controller recreates a deleted claim.
             is_temporary = claim.phase == "Pending" or (name in created and claim.is_terminating)
             verdict = Check.warn if is_temporary else resumption.refuse_unless_removed
-            way_out = "make sure that the claim gets a volume on the same node as the data volume"
-            checks.append(verdict(NAME, problem, way_out))
+            remedy = "make sure that the claim gets a volume on the same node as the data volume"
+            checks.append(verdict(NAME, problem, remedy))
     return checks

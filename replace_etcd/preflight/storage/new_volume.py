@@ -13,7 +13,7 @@ from replace_etcd.kubernetes.placement.storage import trial_claim_name
 from replace_etcd.kubernetes.pods.volume_trial import claim_from_template
 from replace_etcd.models.free_volumes import VolumeDemand, has_room
 from replace_etcd.models.plan import Check, Verdict
-from replace_etcd.models.way_out import START_AGAIN, WayOut
+from replace_etcd.models.remedy import START_AGAIN, Remedy
 from replace_etcd.observation.surroundings import NewStorage
 from replace_etcd.preflight.facts import Judged, Manifest, Placement, ReplicaNode, Resumption
 
@@ -29,11 +29,11 @@ OR_MOVE = "or move the member to a new volume with --new-volume"
 IN_PLACE_INSTEAD = f"{START_AGAIN} with --procedure in-place"
 
 
-def or_move(way_out: WayOut) -> WayOut:
+def or_move(remedy: Remedy) -> Remedy:
     """Return the remedy for a volume or a node, with `--new-volume` as the alternative unless the run is held."""
-    held = way_out.while_held()
-    afterwards = [*way_out.afterwards_parts, f"; {OR_MOVE}"] if way_out.afterwards else OR_MOVE
-    offered = WayOut.of(way_out.sentence_parts, *way_out.typed_commands, afterwards=afterwards)
+    held = remedy.while_held()
+    afterwards = [*remedy.afterwards_parts, f"; {OR_MOVE}"] if remedy.afterwards else OR_MOVE
+    offered = Remedy.of(remedy.sentence_parts, *remedy.typed_commands, afterwards=afterwards)
     abandon = f"or resolve abandon, and {START_AGAIN} with --new-volume"
     if_held = [*held.afterwards_parts, f"; {abandon}"] if held.afterwards else abandon
     return offered.with_hold(sentence=held.sentence_parts, afterwards=if_held)
@@ -52,9 +52,9 @@ def check_consent(
         " volume, and the old volume is kept"
     )
     # The request of a running workflow cannot change.
-    way_out = WayOut.of(f"{if_lost} {new_run}").with_hold(sentence=f"{if_lost} resolve abandon and {new_run}")
+    remedy = Remedy.of(f"{if_lost} {new_run}").with_hold(sentence=f"{if_lost} resolve abandon and {new_run}")
     verdict = Verdict.REFUSE if is_deleted(node.found) else Verdict.WARN  # a deleted node will not come back
-    return [Check.of(NAME, verdict, _only_there(replica, claim, node), way_out)]
+    return [Check.of(NAME, verdict, _only_there(replica, claim, node), remedy)]
 
 
 def claim_to_bind(
@@ -107,12 +107,12 @@ def check_new_volume(
         )
     if not doubt:
         return Judged(placement, [Check.ok(NAME, evidence)])
-    way_out = (
+    remedy = (
         "if the pod cannot use the new volume, the run holds after the removal, with the scheduler's reason"
     )
     if is_tried:
-        way_out = "if the pod cannot use the new volume, the run rolls back before the removal"
-    return Judged(placement, [Check.warn(NAME, [evidence, doubt], way_out)])
+        remedy = "if the pod cannot use the new volume, the run rolls back before the removal"
+    return Judged(placement, [Check.warn(NAME, [evidence, doubt], remedy)])
 
 
 def _only_there(replica: str, claim: Claim, node: ReplicaNode) -> str:
@@ -123,10 +123,10 @@ def _only_there(replica: str, claim: Claim, node: ReplicaNode) -> str:
 
 
 def _refuse(replica: str, claim: Claim, node: ReplicaNode, problem: str) -> Check:
-    way_out = f"fix this problem, or bring {node.name} back"
+    remedy = f"fix this problem, or bring {node.name} back"
     if node.is_ready:
-        way_out = "fix this problem, or leave the member on its volume"
-    return Check.refuse(NAME, f"{_only_there(replica, claim, node)}, and {problem}", way_out)
+        remedy = "fix this problem, or leave the member on its volume"
+    return Check.refuse(NAME, f"{_only_there(replica, claim, node)}, and {problem}", remedy)
 
 
 def claim_being_left(resumption: Resumption) -> str:

@@ -16,17 +16,17 @@ from replace_etcd.models.data_volume import EmptyDir, HostPath, PodVolume
 from replace_etcd.models.flag import FlagPlace
 from replace_etcd.models.in_words import size_in_words
 from replace_etcd.models.plan import Check
-from replace_etcd.models.way_out import RESOLVE_RETRY, START_AGAIN, WayOut
+from replace_etcd.models.remedy import RESOLVE_RETRY, START_AGAIN, Remedy
 from replace_etcd.observation.value import Unread
 from replace_etcd.preflight.credentials.rights import GRANT
 from replace_etcd.preflight.facts import (
-    Failure,
     Manifest,
     Members,
     Placement,
+    ReplacedMember,
     ReplicaNode,
+    ReplicaVolume,
     Resumption,
-    Volume,
 )
 from replace_etcd.preflight.procedure import PlannedProcedure
 from replace_etcd.preflight.storage.volume import BESIDE_THE_DATABASE, ROOM
@@ -46,44 +46,44 @@ def may_leave_node(node: ReplicaNode, resumption: Resumption) -> bool:
 
 
 def check_pod_adds_itself(
-    volume: PodVolume, members: Members, failure: Failure, resumption: Resumption, *, is_refused: bool
+    volume: PodVolume, members: Members, replaced: ReplacedMember, resumption: Resumption, *, is_refused: bool
 ) -> Check:
     """Refuse a failed pod that runs until after the removal, and may add a member before the pod is deleted.
 
     The deletion would destroy that member's data. This check runs last, because its remedy removes the member.
     """
     evidence = (
-        f"the data is in {volume}, so {failure.replica} is deleted only after the removal; its image may add a"
+        f"the data is in {volume}, so {replaced.replica} is deleted only after the removal; its image may add a"
         " new member in between, whose data would be deleted with the pod"
     )
     if resumption.is_removed:
         return Check.warn(ADDS_ITSELF, evidence)
     if is_refused:
         return Check.refuse(ADDS_ITSELF, evidence, "resolve the other refusals, and plan again")
-    unless_joined = f"if {failure.replica} hangs, or has not joined after its container's next restart"
-    way_out = WayOut.of(
+    unless_joined = f"if {replaced.replica} hangs, or has not joined after its container's next restart"
+    remedy = Remedy.of(
         "remove the member, so that the image can add a new one; do not delete the pod",
-        members.command_for_people(["member", "remove", failure.member.id]),
+        members.command_for_people(["member", "remove", replaced.member.id]),
         afterwards=f"{unless_joined}, {START_AGAIN}",
     ).with_hold(afterwards=f"{unless_joined}, {RESOLVE_RETRY}")
-    return Check.refuse(ADDS_ITSELF, evidence, way_out)
+    return Check.refuse(ADDS_ITSELF, evidence, remedy)
 
 
 def check_failed_node(
     volume: PodVolume,
     members: Members,
-    failure: Failure,
+    replaced: ReplacedMember,
     node: ReplicaNode,
     placement: Placement,
     *,
     is_refused: bool,
 ) -> list[Check]:
     """Refuse if a listed member's data is on a failed node. This check runs late, because its remedy removes it."""
-    if node.is_ready or placement.volume_can_move or failure.replica in members.statuses:
+    if node.is_ready or placement.volume_can_move or replaced.replica in members.statuses:
         return []
     evidence = (
-        f"the data of {failure.replica} is in {volume} on {node.name}, which is not Ready; on another node, member"
-        f" {failure.member.id} would start without that data"
+        f"the data of {replaced.replica} is in {volume} on {node.name}, which is not Ready; on another node, member"
+        f" {replaced.member.id} would start without that data"
     )
     if is_refused:
         sentence = (
@@ -95,12 +95,12 @@ def check_failed_node(
         if volume.outlives_pod
         else ""
     )
-    way_out = WayOut.of(
+    remedy = Remedy.of(
         f"bring {node.name} back; or, if it is lost, {stale}remove the member before its pod is deleted",
-        members.command_for_people(["member", "remove", failure.member.id]),
+        members.command_for_people(["member", "remove", replaced.member.id]),
         afterwards=f"then {START_AGAIN}, and confirm that the machine is off",
     ).with_hold(afterwards=f"then {RESOLVE_RETRY}, and confirm that the machine is off")
-    return [Check.refuse(DEAD_NODE, evidence, way_out)]
+    return [Check.refuse(DEAD_NODE, evidence, remedy)]
 
 
 def check_same_node(manifest: Manifest, volume: PodVolume, node: ReplicaNode, missing: list[str]) -> Check:
@@ -130,16 +130,16 @@ def refuse_undone_pin(volume: PodVolume, node: str) -> Check:
 
 
 def check_template(
-    manifest: Manifest, procedure: PlannedProcedure, replica: str, volume: Volume
+    manifest: Manifest, procedure: PlannedProcedure, replica: str, volume: ReplicaVolume
 ) -> list[Check]:
     """Check that the new pod keeps its data where the failed pod does, and that a cordon keeps it off the old data."""
     pod = new_pod(manifest.stateful_set, replica)
     started = as_started(pod, manifest.container, manifest.config_maps, replica)
-    way_out = f"restore the template's volume; {WITH_ON_DELETE}"
+    remedy = f"restore the template's volume; {WITH_ON_DELETE}"
     try:
         new = locate_data(started, manifest.container)
     except NotFound as error:
-        return [Check.refuse(NEW_VOLUME, f"in the pod template, {error}", way_out)]
+        return [Check.refuse(NEW_VOLUME, f"in the pod template, {error}", remedy)]
     checks = []
     is_same = (new.volume, new.data_path, new.log_path) == (
         volume.pod_volume,
@@ -151,7 +151,7 @@ def check_template(
             f"{replica} has its data in {volume.data_path!r} of {volume.pod_volume}, but the pod template in"
             f" {new.data_path!r} of {new.volume}, which is not checked"
         )
-        checks.append(Check.refuse(NEW_VOLUME, evidence, way_out))
+        checks.append(Check.refuse(NEW_VOLUME, evidence, remedy))
     cordoned = Node({"spec": {"unschedulable": True}})
     if procedure.model.cordons_node and not volume.ends_with_pod and not untolerated_taints(pod, cordoned):
         evidence = f"the pod template tolerates {CORDON}, so the new pod would start on the old data despite the cordon"
@@ -161,32 +161,32 @@ def check_template(
     return checks
 
 
-def check_only_copy(manifest: Manifest, failure: Failure, volume: EmptyDir) -> list[Check]:
+def check_only_copy(manifest: Manifest, replaced: ReplacedMember, volume: EmptyDir) -> list[Check]:
     """Refuse a failed pod that is older than all others, if its member has published no URL in their cluster.
 
     Pods that were deleted together form such a new cluster.
     """
     created = {name: pod.creation_timestamp for name, pod in manifest.pods.items()}
-    own = created.pop(failure.replica, "")
-    has_never_run = failure.member.started and not failure.member.client_urls
+    own = created.pop(replaced.replica, "")
+    has_never_run = replaced.member.started and not replaced.member.client_urls
     if not (has_never_run and all(own < each for each in created.values())):
         return []
     evidence = (
-        f"the other pods are younger than {failure.replica}, and its member has never run in their cluster; so"
+        f"the other pods are younger than {replaced.replica}, and its member has never run in their cluster; so"
         f" {volume} may have the only copy of earlier data, which a replacement would delete"
     )
-    way_out = WayOut.of(
+    remedy = Remedy.of(
         [
             "compare the data with ",
             ours("recover", user_cluster=manifest.namespace, dry_run=True),
-            f"; if the data of {failure.replica} is not needed, delete that pod, and its successor joins",
+            f"; if the data of {replaced.replica} is not needed, delete that pod, and its successor joins",
         ]
     )
-    return [Check.refuse("old history", evidence, way_out)]
+    return [Check.refuse("old history", evidence, remedy)]
 
 
 def check_alone_on_host_path(
-    failed_pod: Pod, host_path: HostPath, volume: Volume, node: str, on_node: list[Pod] | Unread
+    failed_pod: Pod, host_path: HostPath, volume: ReplicaVolume, node: str, on_node: list[Pod] | Unread
 ) -> Check:
     """Refuse if another pod on the node, in any namespace, uses the directories that would be emptied."""
     if isinstance(on_node, Unread):
@@ -198,12 +198,12 @@ def check_alone_on_host_path(
     sharing = [pod for pod in on_node if reaches_data(pod, host_path, paths, node=node)]
     others = [f"{pod.namespace}/{pod.name}" for pod in sharing if not _is_expected(pod, failed_pod)]
     who = f"{', '.join(others)} also" if others else f"only {failed_pod.name}"
-    way_out = (
+    remedy = (
         "do not delete a pod that runs etcd, and do not empty the directory: it may have another member's data; stop"
         " any other pod that uses the directory, or give each member a directory of its own"
     )
     return Check.require(
-        ALONE, not others, f"on {node}, {who} uses {volume.data_path!r} of {host_path}", way_out
+        ALONE, not others, f"on {node}, {who} uses {volume.data_path!r} of {host_path}", remedy
     )
 
 
@@ -222,8 +222,8 @@ def check_flag_of_empty_dir(volume: EmptyDir, original: FlagPlace) -> list[Check
         f"the new pod cannot be restarted without losing {volume}, so it would depend for good on the temporary"
         f" copy of ConfigMap {original.original}"
     )
-    way_out = f"set the flag in the pod template instead of the ConfigMap; {WITH_ON_DELETE}"
-    return [Check.refuse("copy of the ConfigMap", evidence, way_out)]
+    remedy = f"set the flag in the pod template instead of the ConfigMap; {WITH_ON_DELETE}"
+    return [Check.refuse("copy of the ConfigMap", evidence, remedy)]
 
 
 def check_size_limit(volume: EmptyDir, database_bytes: int, resumption: Resumption) -> list[Check]:

@@ -25,9 +25,9 @@ from replace_etcd.kubernetes.shapes.known_shapes import FILES_OF_SCRIPTS
 from replace_etcd.models.data_volume import HostPath
 from replace_etcd.models.in_words import size_in_words
 from replace_etcd.models.plan import Check, Verdict, introduced
+from replace_etcd.models.remedy import Remedy
 from replace_etcd.models.request import ReplacementRequest
 from replace_etcd.models.target import ReplacementTarget
-from replace_etcd.models.way_out import WayOut
 from replace_etcd.preflight.storage.new_volume import or_move
 
 WIPE = "trial of the wipe"
@@ -81,18 +81,18 @@ def fits_beside_old_data(target: ReplacementTarget, contents: VolumeContents, *,
 
 def _failed_trial(target: ReplacementTarget, answer: CommandResult) -> Check:
     evidence = f"the data directory on {target.data_volume} cannot be emptied: {why_not_wiped(answer)}"
-    ways_out = {
+    remedies = {
         TOOL_IS_MISSING: ANOTHER_IMAGE,
         NOT_DELETABLE: "make the volume writable, and let the user of etcd's pods delete these files",
     }
-    sentence = ways_out.get(answer.exit_code, "make the data directory a plain directory of the volume")
-    way_out = WayOut.of(sentence).then_start_again()
+    sentence = remedies.get(answer.exit_code, "make the data directory a plain directory of the volume")
+    remedy = Remedy.of(sentence).then_start_again()
     may_move = answer.exit_code == NOT_DELETABLE and _can_move(target)
-    return Check.refuse(WIPE, evidence, or_move(way_out) if may_move else way_out)
+    return Check.refuse(WIPE, evidence, or_move(remedy) if may_move else remedy)
 
 
 def _can_move(target: ReplacementTarget) -> bool:
-    """Whether a new volume is a way out: the volume that is checked is a claim's, and is not itself on trial."""
+    """Whether a new volume is a remedy: the volume that is checked is a claim's, and is not itself on trial."""
     return target.claim not in ("", target.trial_claim)
 
 
@@ -102,7 +102,7 @@ def _passed_trial(target: ReplacementTarget, contents: VolumeContents) -> Check:
     if contents.elsewhere.count and not target.is_removed and not isinstance(target.data_volume, HostPath):
         evidence = f"the data is not in {data_directory(target)}, but in {contents.elsewhere}"
         sentence = "set --data-dir to the directory that etcd uses, or move that data off the volume"
-        return Check.refuse(WIPE, evidence, WayOut.of(sentence).then_start_again())
+        return Check.refuse(WIPE, evidence, Remedy.of(sentence).then_start_again())
     if contents.staying.count and target.data_path == "." and not target.joining.workflow_adds_member:
         evidence = (
             f"kept data stays in the data directory ({contents.staying}), and the image may add no new member"
@@ -126,11 +126,11 @@ def check_files(target: ReplacementTarget, contents: VolumeContents) -> Check:
     if isinstance(target.data_volume, HostPath):
         evidence = f"the wipe would delete these files of {target.node} in {target.data_volume}: {deleted}"
         return Check.refuse(
-            FILES, evidence, WayOut.of("move them out of the data directory").then_start_again()
+            FILES, evidence, Remedy.of("move them out of the data directory").then_start_again()
         )
     evidence = f"these files will be deleted with the old data on {target.data_volume}: {deleted}"
-    way_out = "copy the files that you need before the member is removed"
-    return Check.warn(FILES, evidence, way_out)
+    remedy = "copy the files that you need before the member is removed"
+    return Check.warn(FILES, evidence, remedy)
 
 
 def check_room(target: ReplacementTarget, contents: VolumeContents) -> Check:
@@ -155,9 +155,9 @@ def check_room(target: ReplacementTarget, contents: VolumeContents) -> Check:
     if contents.staying.count:
         evidence += f"; these files stay on the volume: {contents.staying}"
     expand = f"expand claim {target.claim}, or " if target.claim else ""
-    way_out = WayOut.of(f"{expand}move other files off the volume").then_start_again()
-    way_out = or_move(way_out) if _can_move(target) else way_out
-    return Check.of(ROOM, Verdict.WARN if target.is_removed else Verdict.REFUSE, evidence, way_out)
+    remedy = Remedy.of(f"{expand}move other files off the volume").then_start_again()
+    remedy = or_move(remedy) if _can_move(target) else remedy
+    return Check.of(ROOM, Verdict.WARN if target.is_removed else Verdict.REFUSE, evidence, remedy)
 
 
 def check_place_of_old_data(target: ReplacementTarget, etcd_container: Container) -> list[Check]:
@@ -169,8 +169,8 @@ def check_place_of_old_data(target: ReplacementTarget, etcd_container: Container
         f"the old data can only be kept inside the data directory ({old_data_on_volume(target)}), and the image may"
         " add no new member while that directory has files"
     )
-    way_out = WayOut.of("repair the error in etcd's log, or move the data off the volume").then_start_again()
-    return [Check.refuse("place for the old data", evidence, way_out)]
+    remedy = Remedy.of("repair the error in etcd's log, or move the data off the volume").then_start_again()
+    return [Check.refuse("place for the old data", evidence, remedy)]
 
 
 def report_unlisted_files(target: ReplacementTarget, request: ReplacementRequest) -> Check:

@@ -14,7 +14,7 @@ from replace_etcd.kubernetes.pods.utility_image import NOT_ADMITTED, smallest_ad
 from replace_etcd.kubernetes.pods.utility_pod import utility_pod
 from replace_etcd.models.plan import Check, Verdict
 from replace_etcd.models.target import ReplacementTarget
-from replace_etcd.preflight.attempt import Attempt
+from replace_etcd.preflight.attempt import PreflightAttempt
 from replace_etcd.preflight.facts import Judged, Manifest
 from replace_etcd.preflight.procedure import PlannedProcedure
 from replace_etcd.settings import Settings
@@ -26,7 +26,7 @@ LAST = -1
 
 
 async def admit_own_pods(
-    attempt: Attempt,
+    attempt: PreflightAttempt,
     manifest: Manifest,
     procedure: PlannedProcedure,
     target: ReplacementTarget,
@@ -51,7 +51,7 @@ async def admit_own_pods(
 
 
 async def with_smallest_resources(
-    attempt: Attempt,
+    attempt: PreflightAttempt,
     manifest: Manifest,
     target: ReplacementTarget,
     pods: Callable[[ReplacementTarget], list[Pod]],

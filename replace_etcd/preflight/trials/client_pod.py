@@ -29,7 +29,7 @@ from replace_etcd.models.recovery import Target
 from replace_etcd.models.target import ReplacementTarget
 from replace_etcd.observation.access import ReachedBy
 from replace_etcd.observation.value import Observation
-from replace_etcd.preflight.attempt import Attempt
+from replace_etcd.preflight.attempt import PreflightAttempt
 from replace_etcd.preflight.facts import CertificateMounts, Judged, Manifest, Members, RootClient
 from replace_etcd.preflight.procedure import PlannedProcedure
 from replace_etcd.preflight.trials.admission import ADMISSION, with_smallest_resources
@@ -70,7 +70,11 @@ def partial_target(
 
 
 async def admit_client_pod(
-    attempt: Attempt, manifest: Manifest, procedure: PlannedProcedure, target: ReplacementTarget, member: str
+    attempt: PreflightAttempt,
+    manifest: Manifest,
+    procedure: PlannedProcedure,
+    target: ReplacementTarget,
+    member: str,
 ) -> Judged[ReplacementTarget]:
     """Return the target with the smallest resources for which the API server admits the client Pod."""
     beside = manifest.pods[member]

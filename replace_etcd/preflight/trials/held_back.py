@@ -11,7 +11,7 @@ from replace_etcd.kubernetes.edits.held_pod import has_finalizer
 from replace_etcd.kubernetes.edits.patches import UNFENCED
 from replace_etcd.kubernetes.held_back_pods import create_held_back_pods, held_back
 from replace_etcd.models.plan import Check
-from replace_etcd.preflight.attempt import Attempt
+from replace_etcd.preflight.attempt import PreflightAttempt
 from replace_etcd.preflight.facts import Manifest, Unfinished
 from replace_etcd.record.unfinished_replacement import bring_back_survivors, readable_record
 from replace_etcd.step import report_progress
@@ -20,7 +20,9 @@ NAME = "pods that are held back"
 READY_SECONDS = 30.0
 
 
-async def bring_back_held_back(attempt: Attempt, manifest: Manifest, unfinished: Unfinished) -> list[Check]:
+async def bring_back_held_back(
+    attempt: PreflightAttempt, manifest: Manifest, unfinished: Unfinished
+) -> list[Check]:
     """Create the pods, and wait for them. A plan changes nothing, and neither does a run beside another run."""
     tools = attempt.tools
     waiting = held_back(manifest.stateful_set, manifest.pods)

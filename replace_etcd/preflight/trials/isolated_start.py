@@ -15,7 +15,7 @@ from replace_etcd.models.target import ReplacementTarget
 from replace_etcd.observation.replica import recent_log
 from replace_etcd.observation.value import MemberEvidence, Observation
 from replace_etcd.observation.whole_etcd import sources_of, with_times_of_sources
-from replace_etcd.preflight.attempt import Attempt
+from replace_etcd.preflight.attempt import PreflightAttempt
 from replace_etcd.preflight.facts import Members
 from replace_etcd.preflight.members.isolated_start import (
     IsolatedStart,
@@ -26,7 +26,9 @@ from replace_etcd.preflight.members.isolated_start import (
 from replace_etcd.toolbox import Toolbox
 
 
-async def try_isolated_starts(attempt: Attempt, members: Members, target: ReplacementTarget) -> list[Check]:
+async def try_isolated_starts(
+    attempt: PreflightAttempt, members: Members, target: ReplacementTarget
+) -> list[Check]:
     """Return a verdict for each such member. After the removal, etcd needs the new member in any case."""
     observed = members.observed
     pods = [] if target.is_removed else pods_to_try(observed, members.diagnosis)

@@ -15,7 +15,7 @@ from replace_etcd.models.target import Survivor
 from replace_etcd.observation.access import ReachedBy
 from replace_etcd.observation.value import Observation
 from replace_etcd.preflight.credentials.root_identity import client_url_patterns
-from replace_etcd.preflight.facts import Failure, Judged, RootClient
+from replace_etcd.preflight.facts import Judged, ReplacedMember, RootClient
 from replace_etcd.toolbox import Toolbox
 
 CLIENT_URL_SECONDS = 3.0
@@ -23,7 +23,7 @@ DNS_SECONDS = 2
 
 
 async def probe_failed_member(
-    tools: Toolbox, observed: Observation, failure: Failure, *, container_is_running: bool
+    tools: Toolbox, observed: Observation, replaced: ReplacedMember, *, container_is_running: bool
 ) -> dict[str, CommandOutcome[MemberStatus]]:
     """Ask the failed member from a survivor at each client URL, until that member answers or denies its status.
 
@@ -31,9 +31,11 @@ async def probe_failed_member(
     been down at the first query, so a shorter probe is enough to detect a recovery.
     """
     seconds = PROBE_SECONDS if container_is_running else LAST_PROBE_SECONDS
-    ask = partial(EtcdClient(tools).status, ReachedBy.of(observed), failure.survivors[0].pod, seconds=seconds)
+    ask = partial(
+        EtcdClient(tools).status, ReachedBy.of(observed), replaced.survivors[0].pod, seconds=seconds
+    )
     probes: dict[str, CommandOutcome[MemberStatus]] = {}
-    for url in failure.member.client_urls:
+    for url in replaced.member.client_urls:
         try:
             status = await ask(endpoint=url)
         except CommandFailed as error:
@@ -42,17 +44,17 @@ async def probe_failed_member(
                 break
         else:
             probes[url] = CommandOutcome(value=status)
-            if status.member_id == failure.member.id:
+            if status.member_id == replaced.member.id:
                 break
     return probes
 
 
-async def try_name(tools: Toolbox, observed: Observation, failure: Failure, pod: Pod) -> bool | None:
+async def try_name(tools: Toolbox, observed: Observation, replaced: ReplacedMember, pod: Pod) -> bool | None:
     """Whether a survivor resolves the name of the failed pod, which is not Ready; None if that cannot be tried."""
-    urls = failure.member.client_urls
+    urls = replaced.member.client_urls
     if pod.is_ready or not pod.ip or not urls:
         return None
-    survivor = failure.survivors[0].pod
+    survivor = replaced.survivors[0].pod
     answer = await EtcdClient(tools).probe(ReachedBy.of(observed), survivor, urls[0], seconds=DNS_SECONDS)
     return "no such host" not in answer.stderr
 

@@ -50,8 +50,8 @@ async def try_utility_pod(tools: Toolbox, target: ReplacementTarget, *, sees_nod
                 evidence = f"no pod can start on {target.node}, which may be cordoned or off: {why}"
                 checks.append(Check.refuse("node", evidence, "ask the owner of the cluster about that node"))
             elif failure := lifecycle.failure_of(pod):
-                way_out = where_to_copy(image) if failure.cause in lifecycle.NOT_PULLED else ANOTHER_IMAGE
-                checks.append(Check.refuse(IMAGE, f"{tried}: {failure.description}", way_out))
+                remedy = where_to_copy(image) if failure.cause in lifecycle.NOT_PULLED else ANOTHER_IMAGE
+                checks.append(Check.refuse(IMAGE, f"{tried}: {failure.description}", remedy))
             elif missing := await missing_tools(tools, pod):
                 checks.append(Check.refuse(IMAGE, f"{tried}: it has no {', '.join(missing)}", ANOTHER_IMAGE))
             else:

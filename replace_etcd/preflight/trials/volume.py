@@ -23,9 +23,9 @@ from replace_etcd.kubernetes.pods.wipe import (
     why_not_wiped,
     wipe_command,
 )
+from replace_etcd.models.remedy import Remedy
 from replace_etcd.models.steps import RemovalInput
 from replace_etcd.models.target import ReplacementTarget
-from replace_etcd.models.way_out import WayOut
 from replace_etcd.preflight.storage.volume import VolumeTrial, check_trial
 from replace_etcd.runtime.gather import gather
 from replace_etcd.toolbox import Toolbox
@@ -78,7 +78,7 @@ async def must_be_wipeable(tools: Toolbox, input: RemovalInput) -> None:
     if trial.exit_code:
         raise PreconditionFailed(why_not_wiped(trial).prefixed(would_refuse))
     if lock.exit_code == LOCKED:
-        remedy = WayOut.of(
+        remedy = Remedy.of(
             "end the process that has the file open, or release the lock on the NFS server; or use --new-volume"
         )
         raise PreconditionFailed(

@@ -24,10 +24,10 @@ def state(record: Record, _furthest: Phase) -> str:
 
 def steps(record: Record, target: ReplacementTarget, settings: Settings, furthest: Phase) -> list[Step]:
     """Return the steps that hand the failed pods back to the StatefulSet."""
-    return InPlace(record, target, settings).all(is_removed=furthest in PAST_THE_REMOVAL)
+    return InPlaceSteps(record, target, settings).all(is_removed=furthest in PAST_THE_REMOVAL)
 
 
-class InPlace(Steps):
+class InPlaceSteps(Steps):
     """The steps read the state from the cluster, so they are the same in every phase."""
 
     def inspect_node(self) -> list[str]:

@@ -9,8 +9,8 @@ from replace_etcd.diagnosis.causes.table import incident_of
 from replace_etcd.diagnosis.earlier_data import (
     BY_HAND,
     TO_EARLIER_VOLUMES,
+    DataPaths,
     Moved,
-    Place,
     earlier_volumes,
     moved_directory,
     place_under,
@@ -112,7 +112,7 @@ def _check_return(
 
 def _with_log(
     observed: Observation, template: PodTemplate, volumes: Mapping[str, Searched]
-) -> dict[str, Place]:
+) -> dict[str, DataPaths]:
     """Return the members that would find a log with this template."""
     places = {pod: place_under(observed, template, pod) for pod in volumes}
     return {
@@ -122,7 +122,7 @@ def _with_log(
     }
 
 
-def _has_further_data(found: Searched, place: Place) -> bool:
+def _has_further_data(found: Searched, place: DataPaths) -> bool:
     """Snapshots and the data that runs have kept are older than a data directory that was in use."""
     own = posixpath.normpath(f"{place.data}/member")
     return any(

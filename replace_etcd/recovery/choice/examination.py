@@ -16,9 +16,9 @@ from replace_etcd.models.recovery import SOUND, THE_FILE, Candidate, Loss, Readi
 from replace_etcd.recovery.answers import with_quorum
 from replace_etcd.recovery.choice import ranking
 from replace_etcd.recovery.choice.soundness import Soundness
-from replace_etcd.recovery.choice.source import OpenedWay, Reader, problems_of
+from replace_etcd.recovery.choice.source import OpenedReplay, Reader, problems_of
 from replace_etcd.recovery.choice.witness import VolumeWitness
-from replace_etcd.recovery.etcd_files.ways import Files, writes_beyond
+from replace_etcd.recovery.etcd_files.replays import DataFiles, writes_beyond
 from replace_etcd.recovery.volumes.files import has_users
 from replace_etcd.recovery.volumes.volume import MemberVolume
 from replace_etcd.recovery.volumes.whole_log import is_replayable
@@ -32,7 +32,7 @@ SLOW_TO_OPEN = 2**26
 class Group:
     """The volumes whose logs belong together. Their databases may still differ."""
 
-    files: list[Files]
+    files: list[DataFiles]
     comparison: Comparison | None = None
     """With the groups before."""
 
@@ -83,7 +83,7 @@ class Examination:
         shown = question.shown if question else []
         await gather(*(self._describe(each) for each in shown if each.name in read))
 
-    async def _settle_with_less(self, found: Sequence[Files], spared: Mapping[str, MemberStatus]) -> bool:
+    async def _settle_with_less(self, found: Sequence[DataFiles], spared: Mapping[str, MemberStatus]) -> bool:
         """Examine the newest entries, and the fewest databases; return False if that is not enough.
 
         The `spared` members run, but have sent no snapshot. So their files have to show all that they report.
@@ -107,7 +107,7 @@ class Examination:
             return False
         return self._is_complete or not (skips_entries or is_lazy)
 
-    async def _plan_replay_in_pod(self, found: Sequence[Files]) -> bool:
+    async def _plan_replay_in_pod(self, found: Sequence[DataFiles]) -> bool:
         """Mark the logs that can confirm the only database without a transfer, and return whether there is one.
 
         That replay has a member's ID, so it never runs beside a quorum that has something to lose.
@@ -119,7 +119,7 @@ class Examination:
             files.replays_in_pod = await is_replayable(files, self.reader.volumes[files.name])
         return any(each.replays_in_pod for each in partly_read)
 
-    async def _examine(self, found: Sequence[Files], *, is_lazy: bool = False) -> None:
+    async def _examine(self, found: Sequence[DataFiles], *, is_lazy: bool = False) -> None:
         await self._count_users(found)
         read = self.reader.leave_unopened if is_lazy else self.reader.open_alone
         self.candidates = {each.name: each for each in await gather(*map(read, found))}
@@ -129,7 +129,7 @@ class Examination:
         if not is_lazy or len(self._groups) == 1:
             await self._combine()
 
-    async def _count_users(self, found: Sequence[Files]) -> None:
+    async def _count_users(self, found: Sequence[DataFiles]) -> None:
         """Users are data, too. But a start script gives a wiped member its root again, so keys anywhere come first."""
         may_have_keys = len(found) < len(self.pods) and not self.wanted
         if self.reader.serving or may_have_keys or any(files.has_data for files in found):
@@ -149,7 +149,7 @@ class Examination:
             is_opened = self._can_be_source(files) and not files.database_problem
             if files.has_data and name != best.pod and not is_opened:
                 has_later_revision = any(each.revision > best.revision for each in files.databases)
-                has_later_entries = writes_beyond(self.reader.used[best.name].way, files) > 0
+                has_later_entries = writes_beyond(self.reader.used[best.name].replay, files) > 0
                 self._change(name, has_unopened_writes=has_later_revision or has_later_entries)
 
     async def _withdraw_unrestorable(self, names: Collection[str]) -> None:
@@ -191,7 +191,7 @@ class Examination:
         return source if source and source.name in self.reader.copies else None
 
     @property
-    def question(self) -> ranking.Question | None:
+    def question(self) -> ranking.SourceChoice | None:
         """What a person has to decide, unless the request names a source."""
         return None if self.wanted else ranking.question_of([*self.candidates.values()])
 
@@ -209,13 +209,15 @@ class Examination:
     def loss(self, source: Candidate) -> Loss:
         """Return what the volumes have, or may have, beyond this source."""
         files, used = self.reader.files, self.reader.used.get(source.name)
-        group = next((each.files for each in self._groups if used and files[used.way.host] in each.files), [])
+        group = next(
+            (each.files for each in self._groups if used and files[used.replay.host] in each.files), []
+        )
         others = [name for name, each in self.candidates.items() if each.history not in (0, source.history)]
         # Every acknowledged write is in a majority of the logs, and so in one log of any majority.
         whole = {each.name.partition("/")[0] for each in group if self._has_whole_log(each)}
         is_enough = used is None or len(whole) >= quorum(len(self.pods))
         newer = [files[name] for name in self._without_history if self.candidates[name].has_unopened_writes]
-        beyond = {each.name: writes_beyond(used.way, each) for each in (*group, *newer) if used}
+        beyond = {each.name: writes_beyond(used.replay, each) for each in (*group, *newer) if used}
         unknown = [pod for pod in self.pods if not is_enough and pod not in (*whole, *others)]
         # Whatever the other logs have, files that could not be compared may have a history of their own.
         unknown += [name for name in self._without_history if used and name not in unknown]
@@ -230,7 +232,7 @@ class Examination:
             damaged=source.name if source.is_damaged else "",
         )
 
-    def _has_whole_log(self, files: Files) -> bool:
+    def _has_whole_log(self, files: DataFiles) -> bool:
         return files.has_whole_log or files.name in self.reader.serving
 
     @property
@@ -267,7 +269,7 @@ class Examination:
         for count, group in enumerate(self._groups[1:], start=1):
             group.comparison = _weightiest(await self._compare_groups(group, *self._groups[:count]))
 
-    async def _add_to(self, groups: list[Group], files: Files) -> None:
+    async def _add_to(self, groups: list[Group], files: DataFiles) -> None:
         for group in groups:
             found = [await self._compare(files, each) for each in group.files]
             another = any(each.relation is Relation.ANOTHER for each in found)
@@ -290,7 +292,7 @@ class Examination:
         pairs = product(group.files, (files for other in others for files in other.files))
         return [await self._compare(*pair) for pair in pairs]
 
-    async def _compare(self, one: Files, other: Files) -> Comparison:
+    async def _compare(self, one: DataFiles, other: DataFiles) -> Comparison:
         serving, volumes = self.reader.serving, self.reader.volumes
         if one.name in serving and other.name in serving:
             return Comparison(Relation.SAME, "they follow one leader")
@@ -308,7 +310,7 @@ class Examination:
             )
         return self._comparisons[names]
 
-    def _can_be_source(self, files: Files) -> bool:
+    def _can_be_source(self, files: DataFiles) -> bool:
         return ranking.can_be_source(self.candidates[files.name])
 
     async def _combine(self) -> None:
@@ -330,7 +332,7 @@ class Examination:
                 await self._offer_wanted(soundness, named, group.files)
 
     async def _offer_best(
-        self, soundness: Soundness, hosts: list[Files], logs: list[Files]
+        self, soundness: Soundness, hosts: list[DataFiles], logs: list[DataFiles]
     ) -> dict[str, Comparison]:
         """Return the hosts whose databases differ from the best data, without a proof for either side."""
         is_alone_and_serves = len(hosts) == 1 and hosts[0].name in self.reader.serving and not self.wanted
@@ -342,11 +344,13 @@ class Examination:
         if best.damaged:
             self._use(soundness, best.damaged)
         if sound := best.sound:
-            shares_volume = best.damaged and best.damaged.way.host == sound.way.host
-            self._use(soundness, sound, f"{sound.way.host}/{SOUND}" if shares_volume else "")
+            shares_volume = best.damaged and best.damaged.replay.host == sound.replay.host
+            self._use(soundness, sound, f"{sound.replay.host}/{SOUND}" if shares_volume else "")
         return unsettled
 
-    async def _offer_wanted(self, soundness: Soundness, named: list[Files], group: list[Files]) -> None:
+    async def _offer_wanted(
+        self, soundness: Soundness, named: list[DataFiles], group: list[DataFiles]
+    ) -> None:
         """A choice of a question stays as it was offered. Any other source gets its own database."""
         question = ranking.question_of([*self.candidates.values()])
         if question and self.wanted in [each.name for each in question.choices] and not self.has_served:
@@ -360,15 +364,15 @@ class Examination:
         best, _ = await soundness.best(named, logs, keeps_database=self.has_served)
         if best.newest:
             self._use(soundness, best.newest)
-            await self._withdraw_unrestorable([best.newest.way.host])
+            await self._withdraw_unrestorable([best.newest.replay.host])
 
-    def _use(self, soundness: Soundness, found: OpenedWay, name: str = "") -> None:
+    def _use(self, soundness: Soundness, found: OpenedReplay, name: str = "") -> None:
         candidate = self.reader.use(found, name)
-        known = self.candidates[found.way.host].model_dump(include={"history", "relation", "difference"})
+        known = self.candidates[found.replay.host].model_dump(include={"history", "relation", "difference"})
         confirmed_by = soundness.confirmation_of(found)
         self.candidates[candidate.name] = candidate.model_copy(update=known | {"confirmed_by": confirmed_by})
 
-    def _number(self, hosts: Sequence[Files], comparison: Comparison | None) -> None:
+    def _number(self, hosts: Sequence[DataFiles], comparison: Comparison | None) -> None:
         number = 1 + max(each.history for each in self.candidates.values())
         names = {name for each in hosts for name in (each.name, f"{each.name}/{SOUND}")}
         for name in names & self.candidates.keys():
@@ -378,7 +382,7 @@ class Examination:
 
     async def _describe(self, candidate: Candidate) -> None:
         name, used = candidate.name, self.reader.used.get(candidate.name)
-        files = self.reader.files[used.way.host if used else name]
+        files = self.reader.files[used.replay.host if used else name]
         members = files.databases[0].names if files.databases else []
         facts = [
             f"members {', '.join(members)}" if members else "",
@@ -429,20 +433,20 @@ def _with_large_database(
     return {pod: each for pod, each in statuses.items() if pod in mounted and each.db_size >= SLOW_TO_OPEN}
 
 
-def _bear_out(files: Files, status: MemberStatus) -> bool:
+def _bear_out(files: DataFiles, status: MemberStatus) -> bool:
     """Whether the files are sound, and are those of the running member, which may have lost its files."""
     log = files.log
     is_own = (log.cluster_id, log.member_id) == (status.cluster_id, status.member_id)
     return is_own and not problems_of(files) and files.has_whole_log and log.last >= status.raft_index
 
 
-def last_written(files: Files) -> str:
+def last_written(files: DataFiles) -> str:
     """Say when the files were last modified; empty if that is not known."""
     at = datetime.fromtimestamp(files.written_at, UTC)
     return f"last written at {at:%Y-%m-%d %H:%M:%S} UTC" if files.written_at else ""
 
 
-def _place_of_newer(files: Files) -> str:
+def _place_of_newer(files: DataFiles) -> str:
     if files.log.damage or files.originals:
         return f"the damaged log of {files.name}"
     return f"the {'log' if files.log.last >= files.applied else 'database'} of {files.name}"

@@ -3,7 +3,7 @@
 from collections.abc import Collection, Mapping
 
 from replace_etcd.diagnosis.causes.table import incident_of
-from replace_etcd.diagnosis.membership import way_to_scale_back
+from replace_etcd.diagnosis.membership import remedy_to_scale_back
 from replace_etcd.diagnosis.repair import why_not_repaired
 from replace_etcd.diagnosis.repairs import joined
 from replace_etcd.etcd.etcdctl import MemberStatus
@@ -12,10 +12,10 @@ from replace_etcd.kubernetes import kubectl_commands
 from replace_etcd.models.commands import Command, OurCommand, ours
 from replace_etcd.models.etcd_diagnosis import (
     ActionKind,
+    ClusterCause,
     Cure,
     EtcdDiagnosis,
     NextAction,
-    Problem,
     RootCause,
     Trait,
 )
@@ -30,9 +30,10 @@ from replace_etcd.models.recovery import (
     RecoveryRequest,
     RecoveryTarget,
 )
-from replace_etcd.models.way_out import WayOut
+from replace_etcd.models.remedy import Remedy
 from replace_etcd.observation.value import Observation
 from replace_etcd.recovery.choice import ranking
+from replace_etcd.recovery.choice.ranking import ReasonToAsk
 from replace_etcd.recovery.members import advertised_peer_urls
 from replace_etcd.recovery.peer_urls import has_stale_followers
 from replace_etcd.settings import Settings
@@ -46,10 +47,10 @@ def check_next_action(
 ) -> list[Check]:
     """Refuse what needs no look at the volumes. While a quorum serves, only they show whether it was wiped."""
     if observed.claims_without_replica and not observed.has_majority:
-        return [Check.refuse(NEEDED, *way_to_scale_back(observed))]
+        return [Check.refuse(NEEDED, *remedy_to_scale_back(observed))]
     if request.action is Action.DELETE_OLD_DATA:
-        way_out = "keep the old data until every member is healthy"
-        return [Check.require("health", diagnosis.cure is Cure.NONE_NEEDED, diagnosis.summary, way_out)]
+        remedy = "keep the old data until every member is healthy"
+        return [Check.require("health", diagnosis.cure is Cure.NONE_NEEDED, diagnosis.summary, remedy)]
     if request.action is Action.UNDO:
         return [Check.warn("lost writes", UNDO_LOSES)]
     return _check_before_restore(request, observed, diagnosis)
@@ -58,7 +59,7 @@ def check_next_action(
 def _check_before_restore(
     request: RecoveryRequest, observed: Observation, diagnosis: EtcdDiagnosis
 ) -> list[Check]:
-    advice = action.way_out if (action := action_instead(diagnosis)) else ""
+    advice = action.remedy if (action := action_instead(diagnosis)) else ""
     lasting = [member for member in diagnosis.failed if member.cause.has(Trait.OUTLASTS_RESTORE)]
     names_other_data = bool(request.from_snapshot) or ranking.is_kept(request.source or "")
     is_decision = diagnosis.next is not None and diagnosis.next.kind is ActionKind.DECIDE
@@ -77,21 +78,23 @@ def _check_before_restore(
             Check.refuse("repair" if obstacle else NEEDED, evidence, obstacle or "nothing is to be recovered")
         ]
     is_only_full = (
-        diagnosis.problem is Problem.DATABASE_FULL and observed.has_majority and not diagnosis.failed
+        diagnosis.cluster_cause is ClusterCause.DATABASE_FULL
+        and observed.has_majority
+        and not diagnosis.failed
     )
     needs_space = is_only_full and not (names_other_data or request.source)
     if (
         needs_space
         or is_part_of_other_cluster
-        or diagnosis.problem is Problem.EXPIRED_CERTIFICATE
-        or (diagnosis.problem is Problem.NEVER_FORMED and not names_other_data)
+        or diagnosis.cluster_cause is ClusterCause.EXPIRED_CERTIFICATE
+        or (diagnosis.cluster_cause is ClusterCause.NEVER_FORMED and not names_other_data)
     ):
         return [Check.refuse("full database" if needs_space else NEEDED, diagnosis.summary, advice)]
     if not lasting:
         return []
     if len(observed.members) - len(lasting) < observed.quorum:
         return [Check.refuse("start of the members", [*map(str, lasting)], advice)]
-    warning = Check.warn("start of the members", [*map(str, lasting)], lasting[0].way_out or "")
+    warning = Check.warn("start of the members", [*map(str, lasting)], lasting[0].remedy or "")
     return Impact.STARTS_PODS.concerns(warning)
 
 
@@ -99,14 +102,14 @@ def action_instead(diagnosis: EtcdDiagnosis) -> NextAction | None:
     """Return what a recovery that refuses advises: the diagnosis's next action, without that very recovery."""
     if (action := diagnosis.postponed or diagnosis.next) is None:
         return None
-    advised = action.way_out
+    advised = action.remedy
     if any(map(_runs_recover, advised.typed_commands)):
-        remedies = [each.way_out for each in diagnosis.failed if each.way_out]
+        remedies = [each.remedy for each in diagnosis.failed if each.remedy]
         repairs = [each for each in remedies if not any(map(_runs_recover, each.typed_commands))]
-        return NextAction(kind=action.kind, way_out=joined(repairs)) if repairs else None
+        return NextAction(kind=action.kind, remedy=joined(repairs)) if repairs else None
     if quoted := next((at for at, part in enumerate(advised.afterwards_parts) if _runs_recover(part)), 0):
         advised = advised.with_afterwards(advised.afterwards_parts[: quoted - 1])  # and its introduction
-    return NextAction(kind=action.kind, way_out=advised)
+    return NextAction(kind=action.kind, remedy=advised)
 
 
 def _runs_recover(command: Command | str) -> bool:
@@ -158,7 +161,7 @@ def check_need(
     differ = len(found) > 1 or (action is not None and action.kind is ActionKind.DECIDE)
     # A majority that can run needs no answer about data that is only old or damaged, and which stays as it is.
     if question and (
-        question.kind is ranking.Doubt.HISTORIES or not (sound or serving) or _all_serve(question)
+        question.kind is ReasonToAsk.HISTORIES or not (sound or serving) or _all_serve(question)
     ):
         return [_ask(target, question, action)]
     if serving and not _replaces_serving(
@@ -167,7 +170,7 @@ def check_need(
         evidence = f"{target.stateful_set} still has a quorum, in {', '.join(serving)}"
         return [
             Check.refuse(
-                NEEDED, _with_doubts(evidence, target), action.way_out if action else "restore nothing"
+                NEEDED, _with_doubts(evidence, target), action.remedy if action else "restore nothing"
             )
         ]
     if sound:
@@ -178,25 +181,25 @@ def check_need(
         cure = _cure_of_sound_members(action, newest.name if newest else sound[0])
         return [Check.refuse(NEEDED, _with_doubts(evidence, target), cure)]
     if source is None:
-        way_out = "bring a lost node or volume back, or name a snapshot with --from-snapshot FILE"
+        advice = "bring a lost node or volume back, or name a snapshot with --from-snapshot FILE"
         exclusive = [each.pod for each in target.members if each.is_exclusive]
         if moving := [pod for pod in exclusive if target.member(pod).lost_node]:
-            way_out = f"once its machine is off, delete pod {moving[0]} by force, so that its volume moves; start again"
-        remedy = way_to_stop_members(target, exclusive) or way_out
+            advice = f"once its machine is off, delete pod {moving[0]} by force, so that its volume moves; start again"
+        remedy = remedy_to_stop_members(target, exclusive) or advice
         return [Check.refuse("source", introduced("no data can be restored", seen), remedy)]
     return [Check.ok(NEEDED, seen), *_warn_of_losses(target, source, serving)]
 
 
-def _cure_of_sound_members(action: NextAction | None, newest: str) -> WayOut:
+def _cure_of_sound_members(action: NextAction | None, newest: str) -> Remedy:
     last_resort = f"if the members run and still elect no leader, start again with --source {newest}"
     if action is None:
-        return WayOut.of(f"restart the members that hang, and repair the network between them; {last_resort}")
-    cure = action.way_out
+        return Remedy.of(f"restart the members that hang, and repair the network between them; {last_resort}")
+    cure = action.remedy
     separator = "; " if cure.afterwards and not cure.afterwards.endswith(". ") else ""
     return cure.with_afterwards([*cure.afterwards_parts, separator, last_resort])
 
 
-def _all_serve(question: ranking.Question) -> bool:
+def _all_serve(question: ranking.SourceChoice) -> bool:
     return len(question.shown) > 1 and all(each.reading is Reading.SERVING for each in question.shown)
 
 
@@ -214,17 +217,17 @@ def _replaces_serving(target: RecoveryTarget, *, is_named: bool, differ: bool) -
     return is_named or target.serving_revision <= EMPTY_REVISION
 
 
-def _ask(target: RecoveryTarget, question: ranking.Question, action: NextAction | None) -> Check:
+def _ask(target: RecoveryTarget, question: ranking.SourceChoice, action: NextAction | None) -> Check:
     """Show each choice with what it would lose, and give one command for each."""
     found = ranking.histories(target.candidates)
     reasons = "; ".join(dict.fromkeys(each.difference for each in target.candidates if each.difference))
     evidence = {
-        ranking.Doubt.HISTORIES: f"the volumes have {len(found)} histories, and nothing orders them",
-        ranking.Doubt.INCOMPARABLE: "the volumes cannot be compared, so it is not known which has the newest data",
-        ranking.Doubt.DAMAGE: "the newest data is damaged, and the sound data is older",
-        ranking.Doubt.UNOPENED: "the newest data cannot be opened, and the other data is older",
+        ReasonToAsk.HISTORIES: f"the volumes have {len(found)} histories, and nothing orders them",
+        ReasonToAsk.INCOMPARABLE: "the volumes cannot be compared, so it is not known which has the newest data",
+        ReasonToAsk.DAMAGE: "the newest data is damaged, and the sound data is older",
+        ReasonToAsk.UNOPENED: "the newest data cannot be opened, and the other data is older",
     }[question.kind]
-    if question.kind is ranking.Doubt.DAMAGE and len(found) > 1:
+    if question.kind is ReasonToAsk.DAMAGE and len(found) > 1:
         evidence = "a database is damaged, and nothing shows which"
     sentences = [f"{evidence} ({reasons})" if reasons else evidence]
     if serving := [each.name for each in target.candidates if each.reading is Reading.SERVING]:
@@ -232,22 +235,24 @@ def _ask(target: RecoveryTarget, question: ranking.Question, action: NextAction 
     sentences += [
         f"{each.name} is newer, but {each.problem}" for each in target.candidates if each.has_unopened_writes
     ]
-    is_one_history = question.kind in (ranking.Doubt.DAMAGE, ranking.Doubt.UNOPENED)
+    is_one_history = question.kind in (ReasonToAsk.DAMAGE, ReasonToAsk.UNOPENED)
     for number, shown in enumerate(question.shown, start=1):
         history = next(each for each in found if shown in each)
         is_split = (
-            sum(each in history for each in question.shown) > 1 or question.kind is ranking.Doubt.UNOPENED
+            sum(each in history for each in question.shown) > 1 or question.kind is ReasonToAsk.UNOPENED
         )
         loss = f", with which {shown.loss}" if shown.loss and is_one_history else ""
         sentences.append(f"{number}: {ranking.describe_history(history, shown if is_split else None)}{loss}")
     name = "which data" if is_one_history else "which history"
-    return Check.refuse(name, ". ".join(sentences), way_to_choose(target, question, action))
+    return Check.refuse(name, ". ".join(sentences), remedy_to_choose(target, question, action))
 
 
-def way_to_choose(target: RecoveryTarget, question: ranking.Question, action: NextAction | None) -> WayOut:
+def remedy_to_choose(
+    target: RecoveryTarget, question: ranking.SourceChoice, action: NextAction | None
+) -> Remedy:
     """For the data of a quorum, a replacement of the other member is the least that helps."""
     if not question.choices:
-        return WayOut.of("name a snapshot with --from-snapshot FILE")
+        return Remedy.of("name a snapshot with --from-snapshot FILE")
     can_replace = (
         action and action.kind in (ActionKind.REPLACE, ActionKind.DECIDE) and not _all_serve(question)
     )
@@ -256,9 +261,9 @@ def way_to_choose(target: RecoveryTarget, question: ranking.Question, action: Ne
         for each in question.choices
     ]
     sentence = "decide whose data is right, and run only the command that names it"
-    if question.kind is ranking.Doubt.UNOPENED:
+    if question.kind is ReasonToAsk.UNOPENED:
         sentence = "make the newer data readable, name a snapshot with --from-snapshot FILE, or accept the older data"
-    return WayOut.of(
+    return Remedy.of(
         sentence,
         *commands,
         afterwards="the other data stays on its volumes",
@@ -273,17 +278,19 @@ def check_kept_source(target: RecoveryTarget, wanted: str | None, kept: list[str
     """For a plan without a source, name the data that runs have kept, which is read only on request."""
     found = f"runs have kept the data in {', '.join(kept)}" if kept else "no run has kept any data"
     if ranking.is_kept(wanted or "") and wanted not in kept:
-        return [Check.refuse("source", f"no volume has {wanted}; {found}", way_to_kept_data(target, kept))]
+        return [
+            Check.refuse("source", f"no volume has {wanted}; {found}", remedy_for_kept_data(target, kept))
+        ]
     if kept and not ranking.question_of(target.candidates):
-        return [Check.warn("kept data", found, way_to_kept_data(target, kept))]
+        return [Check.warn("kept data", found, remedy_for_kept_data(target, kept))]
     return []
 
 
-def way_to_kept_data(target: RecoveryTarget, kept: list[str]) -> WayOut:
+def remedy_for_kept_data(target: RecoveryTarget, kept: list[str]) -> Remedy:
     """Each directory gets a command, because the volumes of one recovery may have had different histories."""
     if not kept:
-        return WayOut.of("name a pod with --source, or a snapshot with --from-snapshot FILE")
-    return WayOut.of(
+        return Remedy.of("name a pod with --source, or a snapshot with --from-snapshot FILE")
+    return Remedy.of(
         "to restore kept data, run the command that names it, and read its plan",
         *[_command("recover", target, name) for name in kept],
     )
@@ -299,7 +306,7 @@ def check_v2_keys(places: list[str]) -> list[Check]:
     return []
 
 
-def way_to_stop_members(target: RecoveryTarget, pods: list[str]) -> WayOut | None:
+def remedy_to_stop_members(target: RecoveryTarget, pods: list[str]) -> Remedy | None:
     """Return how to stop the members, unless their data would end with the pods, or a preStop hook would mark it."""
     is_unsafe = (
         target.has_start_scripts or target.keeps_pods or any(each.lost_node for each in target.members)
@@ -307,7 +314,7 @@ def way_to_stop_members(target: RecoveryTarget, pods: list[str]) -> WayOut | Non
     if not pods or is_unsafe:
         return None
     stopped = {"replicas": 0, "persistentVolumeClaimRetentionPolicy": {"whenScaled": "Retain"}}
-    return WayOut.of(
+    return Remedy.of(
         "stop the members and keep their claims, so that their data can be read",
         kubectl_commands.patch(target.user_cluster, "statefulset", target.stateful_set, {"spec": stopped}),
         kubectl_commands.kubectl(target.user_cluster, "delete", "pod", *pods, "--ignore-not-found"),

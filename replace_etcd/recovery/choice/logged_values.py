@@ -8,9 +8,9 @@ from typing import NamedTuple
 
 import google_crc32c
 
-from replace_etcd.recovery.etcd_files.database import Database, Row
+from replace_etcd.recovery.etcd_files.database import BucketRow, Database
+from replace_etcd.recovery.etcd_files.replays import Part
 from replace_etcd.recovery.etcd_files.requests import changes_admission, deletions_in, puts_in
-from replace_etcd.recovery.etcd_files.ways import Part
 from replace_etcd.recovery.volumes.files import requests_of
 from replace_etcd.recovery.volumes.rows import LocalDatabase
 from replace_etcd.recovery.volumes.volume import MemberVolume
@@ -32,7 +32,7 @@ async def wrong_values(
     if not await _admits_every_put(local.database):
         return []
     digests = await _digests_of_certain_values(_requests(chain, volumes))
-    suspects: dict[bytes, Row | None] = dict.fromkeys(digests)
+    suspects: dict[bytes, BucketRow | None] = dict.fromkeys(digests)
     async for row in local.rows():
         if (write := row.write).key in digests:
             suspects[write.key] = row
@@ -65,7 +65,7 @@ async def _digests_of_certain_values(requests: AsyncIterator[bytes]) -> dict[byt
     return digests
 
 
-def _offset_for(value: bytes, row: Row) -> int:
+def _offset_for(value: bytes, row: BucketRow) -> int:
     """Only the lease follows the value in a row."""
     stored = row.write.value or b""
     return row.offset + row.value.rfind(stored) if len(stored) == len(value) else 0

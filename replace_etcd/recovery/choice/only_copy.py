@@ -16,7 +16,7 @@ from replace_etcd.models.recovery import RecoveryMember, RecoveryTarget
 from replace_etcd.models.target import ReplacementTarget
 from replace_etcd.recovery.choice.examination import last_written
 from replace_etcd.recovery.choice.witness import UNREADABLE, VolumeWitness
-from replace_etcd.recovery.etcd_files.ways import Files, drop_idle_forks
+from replace_etcd.recovery.etcd_files.replays import DataFiles, drop_idle_forks
 from replace_etcd.recovery.volumes.files import read_databases, read_log
 from replace_etcd.recovery.volumes.rows import LocalDatabase
 from replace_etcd.recovery.volumes.volume import MemberVolume
@@ -25,7 +25,7 @@ from replace_etcd.toolbox import Toolbox
 LAST_LEAVES = 4
 
 
-class Compared(NamedTuple):
+class JudgedVolume(NamedTuple):
     """The judgement of a volume, which has the name of its pod, against the survivors."""
 
     comparison: Comparison
@@ -35,7 +35,7 @@ class Compared(NamedTuple):
     """Whether anything is worth keeping: a write, or a file that could not be read. Every intact entry was read."""
 
 
-async def compare_with_survivors(tools: Toolbox, target: ReplacementTarget, pod: Pod) -> Compared:
+async def compare_with_survivors(tools: Toolbox, target: ReplacementTarget, pod: Pod) -> JudgedVolume:
     """Compare the volume that this Pod mounts with the survivors."""
     fields = target.model_dump(include={"user_cluster", "data_path", "log_path"})
     member = RecoveryMember.model_construct(pod=target.replica, **fields)
@@ -43,18 +43,18 @@ async def compare_with_survivors(tools: Toolbox, target: ReplacementTarget, pod:
     try:
         files = await _read(volume)
     except UNREADABLE as error:
-        return Compared(Comparison(Relation.UNKNOWN, str(error)), [])
+        return JudgedVolume(Comparison(Relation.UNKNOWN, str(error)), [])
     etcd, names = Survivors(tools), " and ".join(pods_of_survivors(target))
     status = await etcd.status_by_any(target)
     survivors = await RunningMember.of(names, status, partial(etcd.run_in_any, target), serves=True)
     comparison = await compare(VolumeWitness(files, volume, directory=tools.settings.snapshot_dir), survivors)
     if not comparison.has_more(target.replica):
         has_remains = files.has_data or files.problem or (files.size and files.database_problem)
-        return Compared(comparison, [], bool(has_remains))
-    return Compared(comparison, [await _describe(tools, volume, files), await survivors.describe()])
+        return JudgedVolume(comparison, [], bool(has_remains))
+    return JudgedVolume(comparison, [await _describe(tools, volume, files), await survivors.describe()])
 
 
-async def _read(volume: MemberVolume) -> Files:
+async def _read(volume: MemberVolume) -> DataFiles:
     """etcd has no spare member meanwhile, so only the end of the log is read, from the database's last entry on."""
     files, names = await read_databases(volume, leaves=LAST_LEAVES)
     await read_log(volume, files, names, min((each.index for each in files.databases), default=2**63))
@@ -65,7 +65,7 @@ async def _read(volume: MemberVolume) -> Files:
     return files
 
 
-async def _describe(tools: Toolbox, volume: MemberVolume, files: Files) -> str:
+async def _describe(tools: Toolbox, volume: MemberVolume, files: DataFiles) -> str:
     database = next((each for each in files.databases if each.revision), None)
     if database is None:
         facts = [f"its log has entries up to {files.log.last}, and no database"]

@@ -25,7 +25,7 @@ _SET_ASIDE: dict[str, str] = {
 }
 
 
-class Doubt(StrEnum):
+class ReasonToAsk(StrEnum):
     """Why a person has to choose."""
 
     HISTORIES = "histories"
@@ -35,10 +35,10 @@ class Doubt(StrEnum):
 
 
 @dataclass(frozen=True)
-class Question:
+class SourceChoice:
     """The data between which a person has to choose."""
 
-    kind: Doubt
+    kind: ReasonToAsk
     shown: list[Candidate]
     """One for each history, and one more where the newest data of that history is damaged."""
 
@@ -98,17 +98,19 @@ def _offers_of(history: Sequence[Candidate]) -> list[Candidate]:
     return [*filter(None, [sound or newest])]
 
 
-def question_of(candidates: Sequence[Candidate], *, with_one: bool = False) -> Question | None:
+def question_of(candidates: Sequence[Candidate], *, with_one: bool = False) -> SourceChoice | None:
     """Return the question that the data poses; None if it has one answer, unless that is wanted `with_one`."""
     shown = [each for history in histories(candidates) for each in _offers_of(history) or history[:1]]
     unopened = [each for each in candidates if each.has_unopened_writes and each not in shown]
     if len(shown) < 2 and not with_one:
-        return Question(Doubt.UNOPENED, shown) if unopened else None
+        return SourceChoice(ReasonToAsk.UNOPENED, shown) if unopened else None
     shown.sort(key=lambda each: each.is_damaged and len(histories(candidates)) > 1)
     relations = {each.relation for each in candidates if each.history > 1}
     if relations - {Relation.SAME, Relation.UNKNOWN}:
-        return Question(Doubt.HISTORIES, shown)
-    return Question(Doubt.INCOMPARABLE if Relation.UNKNOWN in relations else Doubt.DAMAGE, shown)
+        return SourceChoice(ReasonToAsk.HISTORIES, shown)
+    return SourceChoice(
+        ReasonToAsk.INCOMPARABLE if Relation.UNKNOWN in relations else ReasonToAsk.DAMAGE, shown
+    )
 
 
 def choose(candidates: Sequence[Candidate], wanted: str | None = None) -> Candidate | None:
@@ -243,7 +245,7 @@ def describe(candidate: Candidate) -> str:
     facts = [
         f"revision {candidate.revision}",
         f"Raft index {candidate.raft_index}" if candidate.raft_index else "",
-        "" if candidate.reading is Reading.FILE else candidate.way or candidate.reading.value,
+        "" if candidate.reading is Reading.FILE else candidate.replay or candidate.reading.value,
     ]
     return f"{candidate.name} ({', '.join(filter(None, facts))}): {candidate.verdict}"
 

@@ -11,8 +11,8 @@ from replace_etcd.models.recovery import RecoveryTarget, Renaming
 from replace_etcd.recovery.answers import ANSWER_SECONDS, with_quorum
 from replace_etcd.recovery.choice import ranking
 from replace_etcd.recovery.choice.examination import Examination
-from replace_etcd.recovery.etcd_files.ways import Files
-from replace_etcd.recovery.peer_urls import Listed, Names, changes_of
+from replace_etcd.recovery.etcd_files.replays import DataFiles
+from replace_etcd.recovery.peer_urls import DnsNames, Listed, changes_of
 from replace_etcd.recovery.volumes.files import read_databases, read_identity
 from replace_etcd.recovery.volumes.volume import MemberVolume
 from replace_etcd.runtime.gather import gather
@@ -21,7 +21,7 @@ from replace_etcd.runtime.gather import gather
 async def renaming_of_followers(
     etcd: EtcdClient,
     target: RecoveryTarget,
-    names: Names,
+    names: DnsNames,
     statuses: Mapping[str, MemberStatus],
     volumes: Sequence[MemberVolume],
 ) -> Renaming | None:
@@ -45,7 +45,7 @@ async def renaming_of_followers(
 
 
 def renaming_of_volumes(
-    target: RecoveryTarget, names: Names, found: Examination, unsound: Collection[str]
+    target: RecoveryTarget, names: DnsNames, found: Examination, unsound: Collection[str]
 ) -> Renaming | None:
     """Return the renaming if the volumes list stale peer URLs, and the other members cannot form a quorum.
 
@@ -65,13 +65,13 @@ def _advertised(target: RecoveryTarget) -> dict[str, str]:
     return {each.pod: each.peer_url for each in target.members}
 
 
-async def _identity_of(volume: MemberVolume) -> Files:
+async def _identity_of(volume: MemberVolume) -> DataFiles:
     files, log_files = await read_databases(volume, leaves=1)
     await read_identity(volume, files, log_files)
     return files
 
 
-def _listed_in(found: Sequence[Files]) -> Listed:
+def _listed_in(found: Sequence[DataFiles]) -> Listed:
     """The newest files decide, and their log comes last: etcd 3.5.1 to 3.5.19 never update a member in the database."""
     newest = max(found, key=lambda each: (each.has_data, each.committed), default=None)
     if newest is None:

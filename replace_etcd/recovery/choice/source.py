@@ -15,9 +15,9 @@ from replace_etcd.etcd.histories import EMPTY_REVISION
 from replace_etcd.kubernetes.pods.utility_pod import SCRATCH
 from replace_etcd.models.failure import as_line
 from replace_etcd.models.recovery import THE_FILE, Candidate, Reading, RecoveryTarget, VolumeFacts
-from replace_etcd.models.way_out import WayOut
+from replace_etcd.models.remedy import Remedy
 from replace_etcd.recovery.etcd_files.database import Database, metas_in
-from replace_etcd.recovery.etcd_files.ways import Files, Way, drop_idle_forks, ways_of
+from replace_etcd.recovery.etcd_files.replays import DataFiles, Replay, drop_idle_forks, replays_of
 from replace_etcd.recovery.volumes.directory import build, continue_log
 from replace_etcd.recovery.volumes.files import read_databases, read_log
 from replace_etcd.recovery.volumes.opened_copy import (
@@ -43,38 +43,38 @@ AS_IT_IS_SECONDS, AS_IT_IS_FACTOR = 60, 5
 
 
 @dataclass(frozen=True, eq=False)
-class OpenedWay:
-    """A way, and the copy that etcd has made of it."""
+class OpenedReplay:
+    """A replay, and the copy that etcd has made of it."""
 
-    way: Way
+    replay: Replay
     copy: OpenedCopy
     seconds: float = 0.0
     """How long etcd took to start."""
 
     @property
     def revision(self) -> int:
-        """The revision after the way's last entry."""
+        """The revision after the replay's last entry."""
         return self.copy.status.revision
 
     @property
     def base_revision(self) -> int:
         """The last revision that the database had. etcd's replay has made all later rows."""
-        return self.way.database.revision if self.way.database else 0
+        return self.replay.database.revision if self.replay.database else 0
 
     @property
     def committed_revision(self) -> int:
         """A revision that no later leader can have overwritten. An entry raises the revision by at most 1."""
-        return max(self.base_revision, self.revision - (self.way.end[1] - self.way.committed))
+        return max(self.base_revision, self.revision - (self.replay.end[1] - self.replay.committed))
 
 
 class Best(NamedTuple):
     """The newest sound data that some files give, and damaged data only if that is newer."""
 
-    sound: OpenedWay | None
-    damaged: OpenedWay | None
+    sound: OpenedReplay | None
+    damaged: OpenedReplay | None
 
     @property
-    def newest(self) -> OpenedWay | None:
+    def newest(self) -> OpenedReplay | None:
         """The newest data, whatever its state."""
         return self.damaged or self.sound
 
@@ -89,9 +89,9 @@ class Reader:
         self._stack = stack.push_async_exit(AsyncExitStack())
         self.copies: dict[str, OpenedCopy] = {}
         """The running copy of each candidate that could be opened."""
-        self.files: dict[str, Files] = {}
+        self.files: dict[str, DataFiles] = {}
         self.volumes: dict[str, MemberVolume] = {}
-        self.used: dict[str, OpenedWay] = {}
+        self.used: dict[str, OpenedReplay] = {}
         """How each candidate's copy was made."""
         self.snapshots: dict[str, str] = {}
         """For each member that answers, the file in its Pod with its snapshot."""
@@ -99,7 +99,7 @@ class Reader:
         """The members that have a quorum."""
         self.wanted: str | None = None
         """The source that the request names. Other data may be too slow to open."""
-        self._opened: dict[tuple[str, Database | None, tuple[int, int]], OpenedWay | None] = {}
+        self._opened: dict[tuple[str, Database | None, tuple[int, int]], OpenedReplay | None] = {}
         self._unusable: set[Database] = set()
         self._rows: dict[OpenedCopy, LocalDatabase] = {}
 
@@ -110,7 +110,7 @@ class Reader:
 
     async def read_files(
         self, volumes: Sequence[MemberVolume], statuses: Mapping[str, MemberStatus], *, whole: bool = False
-    ) -> list[Files]:
+    ) -> list[DataFiles]:
         """Read what the files of all volumes say, at the same time, and open nothing.
 
         The logs are read from the oldest index of any database with a key on, unless they are wanted `whole`.
@@ -153,17 +153,17 @@ class Reader:
         for known in (self.copies, self.used, self._opened, self._rows):
             known.clear()
 
-    async def open_alone(self, files: Files) -> Candidate:
+    async def open_alone(self, files: DataFiles) -> Candidate:
         """Start etcd on a copy of a volume, with that volume's own log and database."""
         if files.has_data:
             await self._must_have_room(files)
-            if newest := (await self.open_best(ways_of([files], [files]))).newest:
+            if newest := (await self.open_best(replays_of([files], [files]))).newest:
                 return self.use(newest)
         usual = "no database fits its log" if files.has_data else "it is an empty cluster's"
         problem = problems_of(files) if files.size or files.log.files else "it has no data"
         return _candidate(files, problem=files.problem or problem or usual)
 
-    async def leave_unopened(self, files: Files) -> Candidate:
+    async def leave_unopened(self, files: DataFiles) -> Candidate:
         """Return the candidate of a volume whose data is opened only if the choice or its proof needs that."""
         if not files.has_data:
             return await self.open_alone(files)
@@ -171,51 +171,57 @@ class Reader:
         last = max(files.applied, *(each.last for each in files.logs))
         return _candidate(files, problem=problems_of(files) or NOT_NEEDED, raft_index=last)
 
-    async def _must_have_room(self, files: Files) -> None:
+    async def _must_have_room(self, files: DataFiles) -> None:
         await self.volumes[files.name].must_have_room(SCRATCH, room_to_open(files.size))
 
-    async def open_best(self, ways: Sequence[Way]) -> Best:
-        """Open the first way that is not known to be damaged; and the first of the others, if that has more data."""
+    async def open_best(self, replays: Sequence[Replay]) -> Best:
+        """Open the first replay that is not known to be damaged; and the first of the others, if that has more data."""
         sound = None
-        for way in ways:
-            found = None if way.damage else await self.open(way)
-            if found and not way.damage:
+        for replay in replays:
+            found = None if replay.damage else await self.open(replay)
+            if found and not replay.damage:
                 sound = found
                 break
-        for way in (way for way in ways if way.damage and not (sound and sound.way.end >= way.end)):
-            if damaged := await self.open(way):
+        for replay in (
+            replay for replay in replays if replay.damage and not (sound and sound.replay.end >= replay.end)
+        ):
+            if damaged := await self.open(replay):
                 has_more = damaged.revision > (sound.revision if sound else 0)
                 is_empty = sound is not None and sound.revision <= EMPTY_REVISION
                 return Best(None if is_empty and has_more else sound, damaged if has_more else None)
         return Best(sound, None)
 
-    async def open(self, way: Way) -> OpenedWay | None:
-        """Start etcd on a way, once; None if it does not start. A database on which it fails is not tried again."""
-        key = way.host, way.database, way.end
-        if key not in self._opened and way.database not in self._unusable:
-            self._opened[key] = await self._start(way)
+    async def open(self, replay: Replay) -> OpenedReplay | None:
+        """Start etcd on a replay, once; None if it does not start. A database on which it fails is not tried again."""
+        key = replay.host, replay.database, replay.end
+        if key not in self._opened and replay.database not in self._unusable:
+            self._opened[key] = await self._start(replay)
         return self._opened.get(key)
 
-    async def _start(self, way: Way) -> OpenedWay | None:
-        files, volume, directory = self.files[way.host], self.volumes[way.host], new_directory()
+    async def _start(self, replay: Replay) -> OpenedReplay | None:
+        files, volume, directory = self.files[replay.host], self.volumes[replay.host], new_directory()
         try:
-            has_requests = await build(way, directory, self.volumes)
+            has_requests = await build(replay, directory, self.volumes)
             begun = time.monotonic()
             copy = await self._stack.enter_async_context(opened(volume, directory))
         except (CommandFailed, SnapshotDamaged, StartTooSlow) as error:
-            if isinstance(error, StartTooSlow) and self.wanted in (None, way.host) and not way.damage:
+            if isinstance(error, StartTooSlow) and self.wanted in (None, replay.host) and not replay.damage:
                 raise
             if any(words in str(error).lower() for words in OF_THE_POD):
                 raise PreconditionFailed(
-                    error.failure.prefixed(f"the data of {way.host} could not be opened")
+                    error.failure.prefixed(f"the data of {replay.host} could not be opened")
                 ) from error
-            self._unusable.update(filter(None, [way.database]))
+            self._unusable.update(filter(None, [replay.database]))
             files.database_problem = files.database_problem or str(error)
             await volume.shell("deleting a copy", 'rm -rf "$1"', directory)
             return None
-        if way.database and not has_requests and way.database.file.path == self.snapshots.get(way.host):
-            copy.unchanged_snapshot = way.database.file.path
-        return OpenedWay(way, copy, time.monotonic() - begun)
+        if (
+            replay.database
+            and not has_requests
+            and replay.database.file.path == self.snapshots.get(replay.host)
+        ):
+            copy.unchanged_snapshot = replay.database.file.path
+        return OpenedReplay(replay, copy, time.monotonic() - begun)
 
     async def rows_of(self, copy: OpenedCopy) -> LocalDatabase:
         """Return all rows of a copy, fetched once; `Damaged` if they cannot be read."""
@@ -225,29 +231,31 @@ class Reader:
                 self._rows[copy] = await LocalDatabase.fetch(copy.volume, file, directory, self._stack)
         return self._rows[copy]
 
-    def use(self, found: OpenedWay, name: str = "") -> Candidate:
+    def use(self, found: OpenedReplay, name: str = "") -> Candidate:
         """Make this copy the candidate of the volume in whose Pod it runs, or a candidate with a name of its own."""
-        way, files = found.way, self.files[found.way.host]
-        name = name or way.host
+        replay, files = found.replay, self.files[found.replay.host]
+        name = name or replay.host
         self.used[name] = found
         self.copies[name] = found.copy
-        reading = Reading.SNAPSHOT if way.database and way.host in self.snapshots else Reading.COPY
-        if reading is Reading.COPY and not way.parts and files.log_problem:
+        reading = Reading.SNAPSHOT if replay.database and replay.host in self.snapshots else Reading.COPY
+        if reading is Reading.COPY and not replay.parts and files.log_problem:
             reading = Reading.DATABASE
         if name in self.serving:
             reading = Reading.SERVING
-        is_own = all(part.entries.source == way.host for part in way.parts)
-        is_usual = is_own and way.database is not None and not (way.database.is_previous or way.mended)
+        is_own = all(part.entries.source == replay.host for part in replay.parts)
+        is_usual = (
+            is_own and replay.database is not None and not (replay.database.is_previous or replay.mended)
+        )
         return _candidate(
             files,
             name=name,
             reading=reading,
             revision=found.revision,
-            term=way.end[0],
-            raft_index=way.end[1],
-            way="" if is_usual else str(way),
+            term=replay.end[0],
+            raft_index=replay.end[1],
+            replay="" if is_usual else str(replay),
             problem=problems_of(files),
-            is_damaged=bool(way.damage),
+            is_damaged=bool(replay.damage),
         )
 
     async def starts_as_it_is(self, name: str) -> bool:
@@ -314,7 +322,7 @@ class Reader:
         self.snapshots[volume.name] = file
 
 
-def _candidate(files: Files, **fields: object) -> Candidate:
+def _candidate(files: DataFiles, **fields: object) -> Candidate:
     log, database = files.log, next(iter(files.databases), None)
     facts = VolumeFacts(
         member_id=log.member_id,
@@ -338,7 +346,7 @@ def _candidate(files: Files, **fields: object) -> Candidate:
     return Candidate.model_validate(known | fields)
 
 
-def problems_of(files: Files) -> str:
+def problems_of(files: DataFiles) -> str:
     """Return why a member could not simply run on these files; empty if nothing says so."""
     damage = next((each.damage for each in files.databases[:1]), "")
     of_database = f"its database is damaged: {damage}" if damage else ""
@@ -370,7 +378,7 @@ def file_of(settings: Settings, name: str) -> tuple[Path, int]:
     if directory is None or ".." in path.parts or not path.is_relative_to(directory):
         raise PreconditionFailed(
             f"{name} is not in the snapshot directory, {directory} on {host()}",
-            remedies=[WayOut.of("copy it there")],
+            remedies=[Remedy.of("copy it there")],
         )
     if not path.is_file() or not (size := path.stat().st_size):
         raise PreconditionFailed(f"{path} is empty, or does not exist on {host()}")

@@ -8,11 +8,11 @@ from replace_etcd.kubernetes.pods.utility_pod import CLIENT_DIRECTORY, DATA, SCR
 from replace_etcd.models.failure import Failure
 from replace_etcd.models.plan import Check, Judged
 from replace_etcd.models.recovery import Reading, RecoveryTarget
-from replace_etcd.models.way_out import RESOLVE_RETRY, START_AGAIN, WayOut
+from replace_etcd.models.remedy import RESOLVE_RETRY, START_AGAIN, Remedy
 from replace_etcd.recovery.choice import ranking
 from replace_etcd.recovery.etcd_files.database import states_of
 from replace_etcd.recovery.volumes.opened_copy import OpenedCopy
-from replace_etcd.recovery.volumes.root_password import doubt_about_password
+from replace_etcd.recovery.volumes.root_password import objection_to_password
 from replace_etcd.recovery.volumes.volume import SOURCE, WAL_BYTES, MemberVolume
 from replace_etcd.runtime.gather import gather
 from replace_etcd.snapshot.file import mebibytes
@@ -70,16 +70,16 @@ async def save_source(
         update["revision_bump"] = ranking.revision_bump(target.candidates, last)
     else:
         evidence = "this release of etcd cannot raise the revision, so watchers may miss changes"
-        way_out = "afterwards restart every client that caches data, also outside this cluster"
-        checks.append(Check.warn("revision", evidence, way_out))
+        remedy = "afterwards restart every client that caches data, also outside this cluster"
+        checks.append(Check.warn("revision", evidence, remedy))
     update["source_pod"] = volume.member.pod
     return Judged(target.model_copy(update=update), checks)
 
 
 async def _set_password(copy: OpenedCopy) -> Check:
     other = "the source has another password for root"
-    if doubt := await doubt_about_password(copy.volume):
-        evidence = f"{other}, which stays, because the pod template {doubt.value}"
+    if objection := await objection_to_password(copy.volume):
+        evidence = f"{other}, which stays, because the pod template {objection.value}"
         return Check.warn("authentication", evidence, "correct that, and run recover again afterwards")
     await copy.set_password()
     return Check.warn("authentication", f"{other}; it gets the password of etcd's pods")
@@ -102,7 +102,7 @@ async def with_peer_urls(target: RecoveryTarget, copy: OpenedCopy, listed: Colle
 
 def refuse_snapshot_directory(problem: Failure) -> Check:
     """Refuse because the worker cannot store the snapshot."""
-    last_step = WayOut.of(f"then {START_AGAIN}").with_hold(sentence=f"then {RESOLVE_RETRY}")
+    last_step = Remedy.of(f"then {START_AGAIN}").with_hold(sentence=f"then {RESOLVE_RETRY}")
     return Check.refuse("snapshot directory", f"{problem.cause}: {problem.remedies[0]}", last_step)
 
 
@@ -119,16 +119,16 @@ async def check_room(target: RecoveryTarget, volumes: Sequence[MemberVolume], si
         return ""
 
     short = [*dict.fromkeys(filter(None, await gather(*map(shortage, volumes))))]
-    way_out = WayOut.of(
+    remedy = Remedy.of(
         "make that room, for example by expanding the claim or moving other files away"
     ).then_start_again()
     checks = [
-        Check.require("room", not short, short or f"each volume has room for {mebibytes(size)}", way_out)
+        Check.require("room", not short, short or f"each volume has room for {mebibytes(size)}", remedy)
     ]
     if size > target.quota > 0:
         evidence = (
             f"the data has {mebibytes(size)}, but etcd accepts no write above {mebibytes(target.quota)}"
         )
-        way_out = WayOut.of("raise --quota-backend-bytes in the pod template").then_start_again()
-        checks.append(Check.refuse("quota", evidence, way_out))
+        remedy = Remedy.of("raise --quota-backend-bytes in the pod template").then_start_again()
+        checks.append(Check.refuse("quota", evidence, remedy))
     return checks

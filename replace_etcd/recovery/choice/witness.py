@@ -9,8 +9,8 @@ from pathlib import Path
 from replace_etcd.errors import CommandFailed, PreconditionFailed, SnapshotDamaged
 from replace_etcd.etcd.histories import EMPTY_REVISION, Keys, Logged, NoProof, Past, Put, Write
 from replace_etcd.recovery.etcd_files.database import Damaged, Database
+from replace_etcd.recovery.etcd_files.replays import DataFiles, Part
 from replace_etcd.recovery.etcd_files.requests import deletions_in, granted_leases, is_write, puts_in
-from replace_etcd.recovery.etcd_files.ways import Files, Part
 from replace_etcd.recovery.volumes.files import requests_of
 from replace_etcd.recovery.volumes.rows import LocalDatabase
 from replace_etcd.recovery.volumes.volume import MemberVolume
@@ -25,7 +25,7 @@ class VolumeWitness:
     """Answers from the newest database that can be read, and from the log. A damaged page is no evidence."""
 
     def __init__(
-        self, files: Files, volume: MemberVolume, *, serves: bool = False, directory: Path | None = None
+        self, files: DataFiles, volume: MemberVolume, *, serves: bool = False, directory: Path | None = None
     ) -> None:
         """`directory` is where a copy of the database goes if most of its rows are needed."""
         self._files = files
@@ -163,7 +163,7 @@ def _with_most_writes(databases: Sequence[Database]) -> Database | None:
     return max(candidates, key=lambda each: each.revision, default=None)
 
 
-def _has_data(files: Files) -> bool | None:
+def _has_data(files: DataFiles) -> bool | None:
     """That no key was written is shown by a database that has applied entries, or by a log of the whole history."""
     if files.has_data or not files.is_unreadable:
         return files.has_data
@@ -188,7 +188,7 @@ async def _logged_in(parts: Sequence[Part], volume: MemberVolume) -> Logged:
     return Logged([*reversed(puts.values())], ends_with_other_write=ends_with_other_write)
 
 
-async def last_puts(files: Files, volume: MemberVolume, until: int) -> Sequence[Put]:
+async def last_puts(files: DataFiles, volume: MemberVolume, until: int) -> Sequence[Put]:
     """Return the last put that the last entries up to an index have for each key, the newest first."""
     stretches = [each for each in files.stretches if each.first <= until]
     if not stretches:

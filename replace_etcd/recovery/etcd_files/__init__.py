@@ -1,1 +1,1 @@
-"""The formats of etcd's files: the log, the database, and the ways to combine them."""
+"""The formats of etcd's files: the log, the database, and the replays that combine them."""

@@ -47,7 +47,7 @@ class Meta:
 
 
 @dataclass(frozen=True, slots=True)
-class Row:
+class BucketRow:
     """A key of a bucket, with its value. The bucket `key` has a row for each change of one of etcd's keys."""
 
     key: bytes
@@ -154,7 +154,7 @@ class Database:
     """By ID, whether each member has ever served; None if the file may not have recorded that."""
     removed: frozenset[str] = frozenset()
     peer_urls: list[str] = field(default_factory=list)
-    last_rows: list[Row] = field(default_factory=list)
+    last_rows: list[BucketRow] = field(default_factory=list)
     """The last changes, the newest first."""
     damage: str = ""
     """The proof that the database has other data than was written, although etcd may start on it."""
@@ -198,8 +198,8 @@ class Database:
         """Return the whole of a small bucket."""
         return {row.key: row.value async for leaf in self.leaves(name) for row in leaf}
 
-    async def _rows_of_last(self, leaves: int) -> list[Row]:
-        rows, size = list[Row](), 0
+    async def _rows_of_last(self, leaves: int) -> list[BucketRow]:
+        rows, size = list[BucketRow](), 0
         async for leaf in self.leaves(KEYS, b"\xff", backwards=True):
             rows += leaf
             size += sum(len(row.value) for row in leaf)
@@ -208,7 +208,7 @@ class Database:
                 break
         return rows
 
-    async def rows_back_from(self, revision: int) -> AsyncIterator[Row]:
+    async def rows_back_from(self, revision: int) -> AsyncIterator[BucketRow]:
         """Yield the changes up to a revision, the newest first; `Damaged` at a gap that no compaction explains."""
         expected = revision
         async for leaf in self.leaves(KEYS, key_of(revision + 1), backwards=True):
@@ -222,7 +222,7 @@ class Database:
 
     async def leaves(
         self, name: bytes, start: bytes = b"", *, backwards: bool = False
-    ) -> AsyncIterator[list[Row]]:
+    ) -> AsyncIterator[list[BucketRow]]:
         """Yield the leaves of a bucket in order, from the leaf that has this key, or would have it."""
         buckets = {row.key: row async for leaf in self._below(self.meta.root) for row in leaf}
         if (bucket := buckets.get(name)) is None:
@@ -233,7 +233,7 @@ class Database:
             rows = _rows(bucket.value[16:], bucket.offset + 16)
             yield rows[::-1] if backwards else rows
             return
-        edge = list[Row]()
+        edge = list[BucketRow]()
         async for leaf in self._below(root, start, backwards=backwards):
             if not all(a.key > b.key if backwards else a.key < b.key for a, b in pairwise([*edge, *leaf])):
                 raise Damaged(f"the rows of the bucket {name.decode()} are out of order")
@@ -242,7 +242,7 @@ class Database:
 
     async def _below(
         self, number: int, start: bytes = b"", *, backwards: bool = False, level: int = 0
-    ) -> AsyncIterator[list[Row]]:
+    ) -> AsyncIterator[list[BucketRow]]:
         size = self.meta.page_size
         own, kind, count, overflow = struct.unpack("<QHHI", await self.file.at(number * size, 16))
         is_inside = number + overflow < self.meta.pages
@@ -263,7 +263,7 @@ class Database:
                 yield leaf
 
 
-def _rows(page: bytes, offset: int) -> list[Row]:
+def _rows(page: bytes, offset: int) -> list[BucketRow]:
     """Return the keys of the page at this offset, each with its value or with the number of its child."""
     rows = []
     try:
@@ -275,7 +275,7 @@ def _rows(page: bytes, offset: int) -> list[Row]:
                 start, size, length = struct.unpack_from("<4xIII", page, element)
                 value = page[element + start + size : element + start + size + length]
             key = page[element + start : element + start + size]
-            rows.append(Row(key, value, offset + element + start + size))
+            rows.append(BucketRow(key, value, offset + element + start + size))
     except struct.error as error:
         raise Damaged("a page has more rows than room") from error
     return rows

@@ -56,7 +56,7 @@ def puts_in(request: bytes) -> Iterator[Put]:
         yield Put(put.key, put.value, is_plain and not has_options, bool(put.keeps_value))
 
 
-class Deletion(NamedTuple):
+class DeleteRange(NamedTuple):
     """A deletion that a request asks for. Without `end` it is of one key, and a zero byte is no upper limit."""
 
     key: bytes
@@ -69,11 +69,11 @@ class Deletion(NamedTuple):
         return {key for key in keys if self.key <= key and (key < self.end or self.end == b"\0")}
 
 
-def deletions_in(request: bytes) -> Iterator[Deletion]:
+def deletions_in(request: bytes) -> Iterator[DeleteRange]:
     """Yield the deletions of a request, those of both branches of a transaction included."""
     parts = _operations(messages.Request.FromString(request), "deletion")
     for deletion in map(messages.Deletion.FromString, parts):
-        yield Deletion(deletion.key, deletion.end)
+        yield DeleteRange(deletion.key, deletion.end)
 
 
 def _operations(message: Any, kind: str) -> Iterator[bytes]:

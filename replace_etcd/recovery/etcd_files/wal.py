@@ -35,7 +35,7 @@ _V2_WRITE = re.compile(rb".{0,24}\x12(?:\x03PUT|\x04POST)\x1a.{1,2}/1/", re.DOTA
 _PEER_URLS = re.compile(rb'\x08.{0,40}{"id":\d+,"peerURLs":\[([^]]+)]', re.DOTALL)
 
 
-class Record(NamedTuple):
+class WalRecord(NamedTuple):
     """One frame of a file, whose checksum is not verified yet."""
 
     kind: int
@@ -130,7 +130,7 @@ class Log:
     def _note_damage(self, name: str, offset: int) -> None:
         self.damage = self.damage or f"byte {offset} of {name}, after entry {self.last}"
 
-    def _take(self, record: Record, offset: int) -> bool:
+    def _take(self, record: WalRecord, offset: int) -> bool:
         """Return False if the record cannot be of its type, which no checksum covers."""
         if (record.kind == CHECKSUM) != (offset == 0) or (record.kind == METADATA) != (
             offset in _SECOND_RECORD
@@ -228,7 +228,7 @@ def frame_size(content: bytes) -> int:
     return 8 + int.from_bytes(content[:7], "little")
 
 
-def record_at(content: bytes, offset: int) -> Record | None:
+def record_at(content: bytes, offset: int) -> WalRecord | None:
     """Return the record whose frame begins at this offset; None if there is no whole frame."""
     frame = int.from_bytes(content[offset : offset + 8], "little")
     size = frame & (2**56 - 1)
@@ -241,7 +241,7 @@ def record_at(content: bytes, offset: int) -> Record | None:
         return None
     if not METADATA <= (kind := record.kind) <= SNAPSHOT:
         return None
-    return Record(kind, record.checksum, record.data, end + -size % 8, frame == _frame(size))
+    return WalRecord(kind, record.checksum, record.data, end + -size % 8, frame == _frame(size))
 
 
 def used_length(content: bytes) -> int:
@@ -263,7 +263,7 @@ def _is_unused(content: bytes, offset: int, used: int) -> bool:
     return zeros == LONGEST_HOLE or (zeros >= 8 and (offset + zeros) % SECTOR >= 8)
 
 
-def _follows(record: Record, previous: int | None) -> bool:
+def _follows(record: WalRecord, previous: int | None) -> bool:
     return previous is not None and google_crc32c.extend(previous, record.data) == record.checksum
 
 

@@ -30,12 +30,12 @@ from replace_etcd.models.commands import ours
 from replace_etcd.models.flag import FlagPlace
 from replace_etcd.models.plan import Check, Judged, introduced
 from replace_etcd.models.recovery import Action, Addition, Candidate, Reading, RecoveryRequest, RecoveryTarget
+from replace_etcd.models.remedy import RESOLVE_RETRY, START_AGAIN, Remedy
 from replace_etcd.models.variants import joining_for
-from replace_etcd.models.way_out import RESOLVE_RETRY, START_AGAIN, WayOut
 from replace_etcd.observation.access import ReachedBy
 from replace_etcd.observation.files import NotRead, read_entrypoint
 from replace_etcd.observation.value import Observation
-from replace_etcd.runs.situations import way_to_diagnose
+from replace_etcd.runs.situations import remedy_to_diagnose
 from replace_etcd.toolbox import Toolbox
 
 
@@ -112,12 +112,12 @@ def check_data(target: RecoveryTarget) -> Check:
             "which data", [voters, *introduced("as requested, other data is set aside", lacking)]
         )
     if lacking:
-        way_out = (
+        remedy = (
             f"if the voters have the right data, start again with --source {addition.voters[0]}. Otherwise name a"
             " snapshot with --from-snapshot FILE"
         )
         return Check.refuse(
-            "which data", introduced(f"{voters}, but may have been started anew", lacking), way_out
+            "which data", introduced(f"{voters}, but may have been started anew", lacking), remedy
         )
     if unknown:
         return Check.warn("which data", [voters, *unknown], "that data is set aside, and stays on its volume")
@@ -136,12 +136,12 @@ async def check_learners(
     if strangers := [each for each in others if not any(belongs_to(each, pod) for pod in addition.departed)]:
         evidence = f"no pod of {observed.name} runs the member {', '.join(each.id for each in strangers)}"
         checks.append(
-            Check.refuse("every member has a pod", evidence, membership.way_to_remove(observed, strangers))
+            Check.refuse("every member has a pod", evidence, membership.remedy_to_remove(observed, strangers))
         )
     # The restart of such a member depends on the claim, too.
-    if membership.way_to_be_reachable(observed, health.members or []):
+    if membership.remedy_to_be_reachable(observed, health.members or []):
         evidence = f"no learner could reach {addition.voters[0]}, whose peer URL is a loopback address"
-        checks.append(Check.refuse("peer URL", evidence, way_to_diagnose(target.user_cluster)))
+        checks.append(Check.refuse("peer URL", evidence, remedy_to_diagnose(target.user_cluster)))
     for member in map(target.member, addition.departed):
         listed = health.members or []
         url = member.peer_url or ",".join(membership.peer_urls_of(observed, member.pod, member.name, listed))
@@ -155,8 +155,8 @@ async def check_learners(
             )
         if member.lost_node:
             evidence = f"{member.pod} cannot start, because {member.lost_node.name} is not Ready"
-            way_out = "bring the node back; or, once the machine is off, delete the pod's claim and the pod"
-            checks.append(Check.refuse("nodes", evidence, way_out))
+            remedy = "bring the node back; or, once the machine is off, delete the pod's claim and the pod"
+            checks.append(Check.refuse("nodes", evidence, remedy))
         elif member.node and member.pod not in addition.joined:
             # The guard of the hand-over judges the members that have joined.
             pod = objects.pods.get(member.pod) or new_pod(objects.stateful_set, member.pod)
@@ -178,23 +178,21 @@ async def check_taints(tools: Toolbox, pod: Pod, name: str) -> list[Check]:
     if node is None or not (taints := [taint.key for taint in untolerated_taints(pod, node)]):
         return []
     evidence = f"the next pod {pod.name} does not tolerate {', '.join(taints)} on {name}"
-    way_out = WayOut.of(
+    remedy = Remedy.of(
         f"let {name} accept the pod",
         *([kubectl("", "uncordon", name)] if CORDON in taints else []),
         afterwards=f"then {START_AGAIN}",
     ).with_hold(afterwards=f"then {RESOLVE_RETRY}")
-    return [Check.refuse(f"scheduling on {name}", evidence, way_out)]
+    return [Check.refuse(f"scheduling on {name}", evidence, remedy)]
 
 
 def _check_voters(health: ClusterHealth, *, allows_full: bool) -> list[Check]:
     """A repair ends the alarm NOSPACE only after the restarts."""
     alarms = [each for each in health.alarms or [] if not (allows_full and each.alarm == NOSPACE)]
     problems = [*map(str, alarms), *filter(None, [health.difference])]
-    way_out = WayOut.of(
-        ["a new member would copy this: fix it first; ", ours("diagnose"), " has the details"]
-    )
+    remedy = Remedy.of(["a new member would copy this: fix it first; ", ours("diagnose"), " has the details"])
     evidence = problems or f"no alarm, and {health.comparison}"
-    checks = [Check.require("the voters", not problems, evidence, way_out)]
+    checks = [Check.require("the voters", not problems, evidence, remedy)]
     version = health.versions[0]
     if version_tuple(version)[:2] < LEARNERS_SINCE:
         checks.append(Check.refuse("learners", f"etcd {version} has no learners", "add the members by hand"))
@@ -213,5 +211,5 @@ async def _has_scripts(tools: Toolbox, observed: Observation) -> Judged[bool]:
         return Judged(bool(await read_entrypoint(tools.cluster, observed, observed.statuses)), [])
     except NotRead as error:
         evidence = f"it is not known whether the image has start scripts: {error}"
-        way_out = "put the voters' image back into the template"
-        return Judged(False, [Check.refuse("scripts of the image", evidence, way_out)])
+        remedy = "put the voters' image back into the template"
+        return Judged(False, [Check.refuse("scripts of the image", evidence, remedy)])

@@ -19,8 +19,8 @@ from replace_etcd.kubernetes.waits import until_observed
 from replace_etcd.models.failure import Failure
 from replace_etcd.models.plan import Member
 from replace_etcd.models.recovery import RecoveryTarget
+from replace_etcd.models.remedy import Remedy
 from replace_etcd.models.variants import ON_DELETE
-from replace_etcd.models.way_out import WayOut
 from replace_etcd.record.fence import Attempt
 from replace_etcd.recovery.answers import ask_running_members, read_stateful_set
 from replace_etcd.recovery.members import new_claim
@@ -190,11 +190,11 @@ async def undo_edits_of_release_0_3(
         if now and not now.is_terminating and would_restart(now, found, UpdateStrategy(strategy)):
             outdated.append(name)
     if outdated:
-        way_out = WayOut.of(
+        remedy = Remedy.of(
             "once every member is healthy, and not before, continue the rollout",
             set_strategy(target.user_cluster, target.stateful_set, strategy),
         )
-        return [Failure(cause=on_delete_stays(outdated), remedies=[way_out])]
+        return [Failure(cause=on_delete_stays(outdated), remedies=[remedy])]
     if strategy != ON_DELETE:
         await guarded_patch(
             tools, attempt, *place, change=lambda _: [added("/spec/updateStrategy", strategy)]

@@ -5,7 +5,7 @@ from collections.abc import Collection, Mapping, Sequence
 from replace_etcd.etcd.quorum import quorum
 from replace_etcd.kubernetes.held_back_pods import held_back
 from replace_etcd.kubernetes.objects import Pod, StatefulSet
-from replace_etcd.models.data_volume import Claim
+from replace_etcd.models.data_volume import ClaimedVolume
 from replace_etcd.models.recovery import Candidate, HeldBack, Reading, RecoveryTarget
 from replace_etcd.recovery.choice import ranking
 
@@ -19,10 +19,10 @@ def pods_to_start(
     """
     candidates = target.candidates
     question = ranking.question_of(candidates)
-    if question and question.kind is ranking.Doubt.HISTORIES:
+    if question and question.kind is ranking.ReasonToAsk.HISTORIES:
         return None
     waiting = held_back(stateful_set, pods)
-    with_claim = [pod for pod in waiting if isinstance(target.member(pod).volume, Claim)]
+    with_claim = [pod for pod in waiting if isinstance(target.member(pod).volume, ClaimedVolume)]
     sound = _sound_pods(target, [*unsound, *(pod for pod in waiting if pod not in with_claim)])
     newest_first = sorted((each for each in candidates if each.name in sound), key=_end_of, reverse=True)
     to_start = [each.name for each in newest_first if each.name in waiting]

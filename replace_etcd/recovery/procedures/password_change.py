@@ -22,11 +22,11 @@ from replace_etcd.models.commands import ours
 from replace_etcd.models.etcd_diagnosis import Cure, EtcdDiagnosis, RootCause
 from replace_etcd.models.plan import Check, Judged
 from replace_etcd.models.recovery import Action, PasswordChange, RecoveryRequest, RecoveryTarget
+from replace_etcd.models.remedy import Remedy
 from replace_etcd.models.target import EtcdctlAccess
-from replace_etcd.models.way_out import WayOut
 from replace_etcd.observation.access import client_secrets
 from replace_etcd.observation.value import Observation
-from replace_etcd.recovery.volumes.root_password import Doubt, Login
+from replace_etcd.recovery.volumes.root_password import Login, PasswordObjection
 from replace_etcd.settings import Settings
 
 CHECK = "root's password"
@@ -101,16 +101,16 @@ def plan_password_change(
     # Since etcd 3.5.32 and 3.6.12 a member gives its status to the user of any certificate, and only its hash to root.
     wants_root = observed.health.denied or denial_in(observed.majority.why_no_hashes)
     if is_denied or (with_password and wants_root):
-        way_out = "set REPLACE_ETCD_CLIENT_SECRET to that Secret, as NAME/KEY"
+        remedy = "set REPLACE_ETCD_CLIENT_SECRET to that Secret, as NAME/KEY"
         if with_password:
-            way_out = f"name that Secret with --client-secret: {', '.join(with_password)}"
+            remedy = f"name that Secret with --client-secret: {', '.join(with_password)}"
         return Judged(
-            None, [Check.refuse(CHECK, "it is not certain which Secret has root's password", way_out)]
+            None, [Check.refuse(CHECK, "it is not certain which Secret has root's password", remedy)]
         )
     return Judged(None, [])
 
 
-def choose_way(
+def choose_change(
     target: RecoveryTarget, container: Container, logins: Logins, *, can_stop_in_place: bool
 ) -> PasswordChange:
     """Return the change with the least interruption, for an etcd of which a majority rejects the password."""
@@ -157,24 +157,24 @@ def foreign_peers(stateful_set: StatefulSet, target: RecoveryTarget, listed: Ite
     return sorted({url for url in listed if not is_own(url)})
 
 
-def refuse_doubt(change: PasswordChange, doubt: Doubt) -> Check:
+def refuse_password(change: PasswordChange, objection: PasswordObjection) -> Check:
     """Refuse because it is not certain which password root should get."""
-    way_out = WayOut.of(
+    remedy = Remedy.of(
         "give the pods exactly one password for root, without white space, in ETCD_ROOT_PASSWORD, in"
         " ETCD_ROOT_PASSWORD_FILE, or in ETCDCTL_PASSWORD with ETCDCTL_USER=root"
     ).then_start_again()
-    return Check.refuse(CHECK, f"etcd rejects the login, but {change.source} {doubt.value}", way_out)
+    return Check.refuse(CHECK, f"etcd rejects the login, but {change.source} {objection.value}", remedy)
 
 
 def refuse_maintenance(target: RecoveryTarget, pod: str, why: str) -> Check:
     """Refuse because no member can run in a maintenance Pod, so that only a restore can set the password."""
     evidence = f"only a restore can set the password, because no member can run in a Pod of ours: {why}"
-    return Check.refuse(CHECK, evidence, way_to_restore_with_password(target, pod))
+    return Check.refuse(CHECK, evidence, remedy_to_restore_with_password(target, pod))
 
 
-def way_to_restore_with_password(target: RecoveryTarget, pod: str) -> WayOut:
+def remedy_to_restore_with_password(target: RecoveryTarget, pod: str) -> Remedy:
     """A restore sets the password on its copy of the data."""
-    return WayOut.of(
+    return Remedy.of(
         "restore the members' own data, which keeps every key but changes the cluster's ID and the revisions",
         ours("recover", user_cluster=target.user_cluster, stateful_set=target.stateful_set, source=pod),
     )

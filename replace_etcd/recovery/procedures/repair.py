@@ -69,7 +69,7 @@ def advised_repair(
 ) -> Repair | None:
     """Return the repair that `diagnose` advises for this observation."""
     action = diagnosis.next
-    is_advised = action and (action.kind is ActionKind.NOTHING or advises_repair(action.way_out))
+    is_advised = action and (action.kind is ActionKind.NOTHING or advises_repair(action.remedy))
     is_excluded = request.unless_quorum and observed.has_majority
     return (
         repair_of(incident_of(observed))
@@ -181,7 +181,7 @@ def _of_defragmentation(target: RecoveryTarget, repair: Repair) -> str:
 
 def _of_space(target: RecoveryTarget, repair: Repair, space: Space) -> list[str]:
     clauses = [
-        "take a snapshot, then discard etcd's history (no way back): a client that watches from an older revision has"
+        "take a snapshot, then discard etcd's history (no rollback): a client that watches from an older revision has"
         " to read again",
         _of_defragmentation(target, repair),
         "skip a defragmentation that frees little, or that the volume's room, the memory limit or the liveness probe"

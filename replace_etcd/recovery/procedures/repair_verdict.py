@@ -1,8 +1,8 @@
-"""Decides whether the trouble of a repair is gone. Only then is the outcome `recovered`."""
+"""Decides whether a repair has cured its cause. Only then is the outcome `recovered`."""
 
 from replace_etcd.etcd.client import EtcdClient
 from replace_etcd.etcd.command_results import denial_in, error_message
-from replace_etcd.models.etcd_diagnosis import Cure, EtcdDiagnosis, Problem
+from replace_etcd.models.etcd_diagnosis import ClusterCause, Cure, EtcdDiagnosis
 from replace_etcd.models.failure import Failure
 from replace_etcd.models.recovery import RecoveryTarget
 from replace_etcd.models.repair import Repair
@@ -25,9 +25,9 @@ async def why_writes_fail(etcd: EtcdClient, target: RecoveryTarget, observed: Ob
     return error_message(failed[0].stderr) if failed and len(failed) == len(answers) else ""
 
 
-def trouble_left(repair: Repair, diagnosis: EtcdDiagnosis, *, write_error: str) -> Failure | None:
+def uncured_cause(repair: Repair, diagnosis: EtcdDiagnosis, *, write_error: str) -> Failure | None:
     """Return what the repair was to cure, and has not cured. Damaged data is left to a replacement."""
-    if repair.space and (write_error or diagnosis.problem is Problem.DATABASE_FULL):
+    if repair.space and (write_error or diagnosis.cluster_cause is ClusterCause.DATABASE_FULL):
         return Failure(cause="etcd still refuses writes", said=write_error or NO_SPACE)
     uncured = [
         member

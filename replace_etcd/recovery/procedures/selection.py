@@ -10,8 +10,8 @@ from dataclasses import dataclass, replace
 from replace_etcd.diagnosis.causes.table import incident_of
 from replace_etcd.diagnosis.repair import suspension_of_option
 from replace_etcd.diagnosis.safe_start import before_a_start
-from replace_etcd.models.data_volume import Claim
-from replace_etcd.models.etcd_diagnosis import EtcdDiagnosis, Problem, RootCause
+from replace_etcd.models.data_volume import ClaimedVolume
+from replace_etcd.models.etcd_diagnosis import ClusterCause, EtcdDiagnosis, RootCause
 from replace_etcd.models.phase import IRREVERSIBLE, Phase
 from replace_etcd.models.plan import Check
 from replace_etcd.models.recovery import (
@@ -59,7 +59,7 @@ class Options:
 
 
 @dataclass(frozen=True)
-class Choice:
+class Selection:
     """A procedure, the part of the plan that belongs to that procedure, and the verdicts about its need."""
 
     procedure: Procedure
@@ -100,13 +100,13 @@ def may_add_members(own_pods: Observation, diagnosis: EtcdDiagnosis, *, is_repla
     if own_pods.is_led_from_outside or diagnosis.root_cause is RootCause.RENAMED:
         return False
     # An unfinished replacement adds its own member, unless too few voters are left for it.
-    return not is_replacing or diagnosis.problem is Problem.MEMBERS_LEFT
+    return not is_replacing or diagnosis.cluster_cause is ClusterCause.MEMBERS_LEFT
 
 
-def choose(options: Options) -> Choice:
+def choose(options: Options) -> Selection:
     """Return a repair, or else new peer URLs, an addition, root's password, and last the requested action."""
     if repair := _repair_among(options):
-        return Choice(procedure_of_repair(repair), repair=repair)
+        return Selection(procedure_of_repair(repair), repair=repair)
     choice = _choose_without_repair(options)
     # Every choice keeps the suspension, because an examination may still select a restore.
     return replace(choice, checks=options.password_refusals or choice.checks, suspension=options.suspension)
@@ -120,20 +120,20 @@ def _repair_among(options: Options) -> Repair | None:
     return None if sets_password or options.password_refusals else UNEXAMINED
 
 
-def _choose_without_repair(options: Options) -> Choice:
+def _choose_without_repair(options: Options) -> Selection:
     if options.renaming:
-        return Choice(Procedure.UPDATE_PEER_URLS, renaming=options.renaming)
+        return Selection(Procedure.UPDATE_PEER_URLS, renaming=options.renaming)
     if addition := options.addition:
         # Voters in learner Pods have to be handed over, however healthy etcd is.
         checks = () if addition.joined else options.need_checks
-        return Choice(Procedure.ADD_MEMBERS, checks, addition=addition)
+        return Selection(Procedure.ADD_MEMBERS, checks, addition=addition)
     if change := options.password_change:
         postponed = () if change.is_denied else options.need_checks
-        return Choice(Procedure.SET_PASSWORD, postponed=postponed, password_change=change)
-    return Choice(Procedure(options.action), options.need_checks)
+        return Selection(Procedure.SET_PASSWORD, postponed=postponed, password_change=change)
+    return Selection(Procedure(options.action), options.need_checks)
 
 
-def with_choice(target: RecoveryTarget, choice: Choice) -> RecoveryTarget:
+def with_choice(target: RecoveryTarget, choice: Selection) -> RecoveryTarget:
     """Return the target with a choice that is no repair. Only members with claims can be added."""
     chosen = target.model_copy(
         update={
@@ -144,7 +144,7 @@ def with_choice(target: RecoveryTarget, choice: Choice) -> RecoveryTarget:
             "password_change": choice.password_change,
         }
     )
-    has_claims = all(isinstance(member.volume, Claim) for member in target.members)
+    has_claims = all(isinstance(member.volume, ClaimedVolume) for member in target.members)
     return chosen if has_claims else without_addition(chosen)
 
 

@@ -4,10 +4,10 @@ from collections.abc import Mapping, Sequence
 
 from replace_etcd.cluster import CLAIM
 from replace_etcd.kubernetes.objects import NotFound
-from replace_etcd.models.data_volume import Claim
+from replace_etcd.models.data_volume import ClaimedVolume
 from replace_etcd.models.plan import Check, Judged, any_refusal
 from replace_etcd.models.recovery import RecoveryTarget
-from replace_etcd.models.way_out import WayOut
+from replace_etcd.models.remedy import Remedy
 from replace_etcd.record.fence import Attempt
 from replace_etcd.recovery.answers import read_stateful_set
 from replace_etcd.recovery.members import WITHOUT_VOLUME, must_have_new_volumes
@@ -55,14 +55,14 @@ async def with_usable_volumes(
         if obstacle and obstacle.is_read_only:
             problems[volume.member.pod] = str(obstacle)
         elif obstacle:
-            way_out = "give the volume to etcd's user, or set fsGroup in the pod template"
-            checks.append(Check.refuse("volumes", f"{volume.member.volume}: {obstacle}", way_out))
+            remedy = "give the volume to etcd's user, or set fsGroup in the pod template"
+            checks.append(Check.refuse("volumes", f"{volume.member.volume}: {obstacle}", remedy))
     for member, why in ((target.member(pod), why) for pod, why in problems.items() if why):
         evidence, claim = f"{member.volume} of {member.pod} is unusable: {why}", None
-        if isinstance(member.volume, Claim):
+        if isinstance(member.volume, ClaimedVolume):
             claim = await tools.cluster.get(CLAIM, member.volume.name, target.user_cluster)
         if claim is None:
-            repair = WayOut.of(f"repair that disk, or turn {member.node} off").then_start_again()
+            repair = Remedy.of(f"repair that disk, or turn {member.node} off").then_start_again()
             checks.append(Check.refuse("volumes", evidence, repair))
             continue
         checks.append(Check.warn("volumes", evidence, "repair that volume first if you can"))
@@ -80,5 +80,5 @@ async def _check_new_volumes(tools: Toolbox, target: RecoveryTarget) -> list[Che
         try:
             await must_have_new_volumes(tools.cluster, await read_stateful_set(tools, target), target.members)
         except NotFound as error:
-            checks.append(Check.refuse("new volumes", str(error), WayOut.of("fix this").then_start_again()))
+            checks.append(Check.refuse("new volumes", str(error), Remedy.of("fix this").then_start_again()))
     return checks

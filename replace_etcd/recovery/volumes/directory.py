@@ -1,8 +1,8 @@
-"""Builds the data directory of a way in a recovery Pod.
+"""Builds the data directory of a replay in a recovery Pod.
 
-The directory is a restored snapshot whose log continues with the way's entries. So etcd itself applies them, whichever
-volumes they come from, and the copy has no peers. The log ends with requests that keep every lease from expiring:
-the copy becomes a leader, and would otherwise delete the keys of clients that cannot reach it.
+The directory is a restored snapshot whose log continues with the replay's entries. So etcd itself applies them,
+whichever volumes they come from, and the copy has no peers. The log ends with requests that keep every lease from
+expiring: the copy becomes a leader, and would otherwise delete the keys of clients that cannot reach it.
 """
 
 import posixpath
@@ -11,8 +11,8 @@ from collections.abc import Mapping, Sequence
 from replace_etcd.errors import CommandFailed, NotYet, SnapshotDamaged
 from replace_etcd.recovery.etcd_files import wal
 from replace_etcd.recovery.etcd_files.database import Damaged, Database, states_of
+from replace_etcd.recovery.etcd_files.replays import Part, Replay
 from replace_etcd.recovery.etcd_files.requests import granted_leases, suspending_leases
-from replace_etcd.recovery.etcd_files.ways import Part, Way
 from replace_etcd.recovery.volumes.files import BATCH_BYTES, requests_of
 from replace_etcd.recovery.volumes.volume import MemberVolume
 
@@ -67,19 +67,19 @@ async def restore_database(volume: MemberVolume, state: Database, directory: str
     return state.index + applied_since
 
 
-async def build(way: Way, directory: str, volumes: Mapping[str, MemberVolume]) -> bool:
-    """Make the data directory of a way in the Pod of its host, and return whether the way has any request.
+async def build(replay: Replay, directory: str, volumes: Mapping[str, MemberVolume]) -> bool:
+    """Build a replay's data directory in the Pod of its host. Return whether its log has requests to apply.
 
     A database whose pages `snapshot status` rejects is marked as damaged.
     """
-    volume = volumes[way.host]
-    if way.database is None:
+    volume = volumes[replay.host]
+    if replay.database is None:
         log = f"{directory}/member/wal"
         await volume.shell("making a directory", 'umask 0; mkdir -p "$1" "$1/../snap"', log)
-        return await continue_log(volume, directory, way.parts, volumes, is_restored=False)
-    applied = await restore_database(volume, way.database, directory)
-    way.database.damage = way.database.damage or await volume.damage_of(database_in(directory))
-    parts = [each._replace(first=max(each.first, applied + 1)) for each in way.parts]
+        return await continue_log(volume, directory, replay.parts, volumes, is_restored=False)
+    applied = await restore_database(volume, replay.database, directory)
+    replay.database.damage = replay.database.damage or await volume.damage_of(database_in(directory))
+    parts = [each._replace(first=max(each.first, applied + 1)) for each in replay.parts]
     return await continue_log(volume, directory, parts, volumes, is_restored=True)
 
 

@@ -14,7 +14,7 @@ from urllib.parse import urlsplit
 from replace_etcd.diagnosis.service import PEER_PORT
 from replace_etcd.errors import CommandFailed, NotYet, PreconditionFailed, SnapshotDamaged
 from replace_etcd.kubernetes.pods.utility_pod import SCRATCH
-from replace_etcd.recovery.etcd_files.database import Damaged, File, Row, states_of
+from replace_etcd.recovery.etcd_files.database import BucketRow, Damaged, File, states_of
 from replace_etcd.recovery.volumes.directory import continue_log
 from replace_etcd.recovery.volumes.opened_copy import OpenedCopy, delete_copies, new_directory, opened
 from replace_etcd.recovery.volumes.volume import SOURCE, WAL_BYTES, MemberVolume
@@ -24,20 +24,20 @@ WITHOUT_REVISION = (b"alarm", b"auth", b"cluster")
 """The buckets that may change on a copy without a new revision: the alarms, root's password and etcd's version."""
 
 
-class State(NamedTuple):
+class DataIdentity(NamedTuple):
     """What identifies the data of a snapshot. Two snapshots of one copy differ in checksum and Raft index."""
 
-    last_rows: list[Row]
+    last_rows: list[BucketRow]
     buckets: list[dict[bytes, bytes]]
 
 
-async def state_in(volume: MemberVolume) -> State | None:
+async def state_in(volume: MemberVolume) -> DataIdentity | None:
     """Return the state of a Pod's snapshot; None if the Pod has none that can be read."""
     size = await volume.size_of(SOURCE)
     return await _state_of(volume.database_file(SOURCE, size)) if size else None
 
 
-async def state_on_worker(path: Path) -> State | None:
+async def state_on_worker(path: Path) -> DataIdentity | None:
     """Return the state of the worker's file; None if there is no such file."""
 
     async def read(offset: int, size: int) -> bytes:
@@ -50,16 +50,18 @@ async def state_on_worker(path: Path) -> State | None:
     return await _state_of(File(str(path), (await asyncio.to_thread(path.stat)).st_size, read))
 
 
-async def _state_of(file: File) -> State | None:
+async def _state_of(file: File) -> DataIdentity | None:
     states, _ = await states_of(file.path, file)
     if newest := next((each for each in states if not each.is_previous), None):
         with suppress(Damaged):
-            return State(newest.last_rows[:1], [await newest.bucket(name) for name in WITHOUT_REVISION])
+            return DataIdentity(
+                newest.last_rows[:1], [await newest.bucket(name) for name in WITHOUT_REVISION]
+            )
     return None
 
 
 async def distribute(
-    wanted: State,
+    wanted: DataIdentity,
     volumes: Sequence[MemberVolume],
     receivers: Sequence[MemberVolume],
     on_worker: Callable[[], Awaitable[Path]],

@@ -7,8 +7,8 @@ from functools import partial
 
 from replace_etcd.errors import NoProgress, SnapshotDamaged, SnapshotRefused
 from replace_etcd.models.recovery import RecoveryTarget
+from replace_etcd.models.remedy import Remedy
 from replace_etcd.models.result import Snapshot
-from replace_etcd.models.way_out import WayOut
 from replace_etcd.recovery.volumes.volume import SOURCE, MemberVolume
 from replace_etcd.snapshot.on_worker import SnapshotOnWorker, directory_problem, folder_for, host
 from replace_etcd.toolbox import Toolbox
@@ -27,7 +27,7 @@ async def fetch_snapshot(
     if not (size := await volume.size_of(path)):
         raise NoProgress(
             f"pod {volume.pod_name} no longer has the snapshot, and {host()} has no {target.snapshot_path or 'copy'}",
-            remedies=[WayOut.of("copy that file there")] if target.snapshot_path else [],
+            remedies=[Remedy.of("copy that file there")] if target.snapshot_path else [],
         )
     if settings.snapshot_dir is None:
         raise SnapshotRefused("REPLACE_ETCD_SNAPSHOT_DIR is not set")

@@ -11,8 +11,8 @@ import google_crc32c
 
 from replace_etcd.errors import CommandFailed, NotYet, PreconditionFailed, SnapshotDamaged
 from replace_etcd.recovery.etcd_files import database, messages, wal
+from replace_etcd.recovery.etcd_files.replays import DataFiles, Part
 from replace_etcd.recovery.etcd_files.requests import is_replayed
-from replace_etcd.recovery.etcd_files.ways import Files, Part
 from replace_etcd.recovery.volumes.volume import MemberVolume
 
 NewFile = Callable[[], IO[bytes]]
@@ -66,9 +66,9 @@ done
 
 async def read_databases(
     volume: MemberVolume, snapshot: str | None = None, leaves: int = database.SAMPLE_LEAVES
-) -> tuple[Files, dict[str, int]]:
+) -> tuple[DataFiles, dict[str, int]]:
     """Return the files with an empty log, and the sizes of the log's files. A `snapshot` stands for the database."""
-    files, lines = Files(volume.name, wal.Log(volume.name), has_snapshot=bool(snapshot)), []
+    files, lines = DataFiles(volume.name, wal.Log(volume.name), has_snapshot=bool(snapshot)), []
     try:
         lines = [line.split(" ", 2) for line in (await volume.shell("listing the files", LIST)).splitlines()]
         files.fingerprint = await volume.fingerprint()
@@ -95,7 +95,7 @@ async def read_databases(
     return files, dict(sorted((name, int(size)) for size, _, name in lines if wal.FILE_NAME.match(name)))
 
 
-async def has_users(files: Files) -> bool:
+async def has_users(files: DataFiles) -> bool:
     """Whether the newest database has users or roles, which do not raise its revision. A damaged page may have some."""
     if not files.databases:
         return False
@@ -121,7 +121,11 @@ async def _states_at_rest(
 
 
 async def read_log(
-    volume: MemberVolume, files: Files, sizes: Mapping[str, int], since: int, new_file: NewFile | None = None
+    volume: MemberVolume,
+    files: DataFiles,
+    sizes: Mapping[str, int],
+    since: int,
+    new_file: NewFile | None = None,
 ) -> None:
     """Read the part of the log that may have this index or a later one. Each file takes 64 MB of memory meanwhile.
 
@@ -175,7 +179,7 @@ async def _read_part(volume: MemberVolume, path: str, offset: int, size: int) ->
     return await volume.read(path, offset, size)
 
 
-async def _read_end(volume: MemberVolume, files: Files, name: str, size: int, since: int) -> bool:
+async def _read_end(volume: MemberVolume, files: DataFiles, name: str, size: int, since: int) -> bool:
     """Begin the log with the end of a file, if that end has the entries from this index on, and a write.
 
     Return False if the whole file is needed, as it is to judge any damage or overwritten entries in that end.
@@ -233,7 +237,7 @@ async def _before_zeros(volume: MemberVolume, path: str, start: int) -> bytes:
     )  # unless etcd has written since
 
 
-async def read_identity(volume: MemberVolume, files: Files, names: Mapping[str, int]) -> None:
+async def read_identity(volume: MemberVolume, files: DataFiles, names: Mapping[str, int]) -> None:
     """Read only the IDs of the member and of its cluster, with which every file of the log begins."""
     for name in [name for name in names if wal.FILE_NAME.fullmatch(name)][-1:]:
         beginning = wal.Log(files.name)

@@ -36,8 +36,8 @@ from replace_etcd.etcd.key_counts import LIST_KEYS, KeyCounts
 from replace_etcd.etcd.keyspace import NEWEST_HASH
 from replace_etcd.kubernetes.pods.utility_pod import SCRATCH
 from replace_etcd.models.hashes import HashKv
+from replace_etcd.models.remedy import Remedy
 from replace_etcd.models.target import EtcdctlAccess
-from replace_etcd.models.way_out import WayOut
 from replace_etcd.recovery.volumes.pod import ETCD, SHELL
 from replace_etcd.recovery.volumes.root_password import PASSWD, Login, log_in, set_password, with_login
 from replace_etcd.recovery.volumes.volume import KILLED, PROBE_SECONDS, WAL_BYTES, MemberVolume, error_in
@@ -217,10 +217,10 @@ class OpenedCopy:
         if ended.exit_code == KILLED:
             raise CopyKilled(
                 f"etcd was killed while it opened the data of {self.volume.member.pod}",
-                remedies=[WayOut.of("raise its memory limit")],
+                remedies=[Remedy.of("raise its memory limit")],
             )
         finding = read_log(log)
-        if finding and finding.trouble not in CURED_BY_REPLACEMENT:  # no verdict on the data
+        if finding and finding.logged_cause not in CURED_BY_REPLACEMENT:  # no verdict on the data
             raise PreconditionFailed(
                 f"etcd does not start in the Pod for {self.volume.member.pod}", said=error_in(log)
             )
@@ -277,7 +277,7 @@ async def opened(
             raise StartTooSlow(
                 f"etcd has not started on a copy of the data of {volume.name} within {seconds:.0f} s, and has not"
                 " called that data damaged",
-                remedies=[WayOut.of("give etcd's pods more CPU, or name other data with --source")],
+                remedies=[Remedy.of("give etcd's pods more CPU, or name other data with --source")],
             )
         for task in done:
             task.result()

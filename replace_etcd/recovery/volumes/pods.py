@@ -12,10 +12,10 @@ from replace_etcd.kubernetes.objects import Object, Pod
 from replace_etcd.kubernetes.pods import lifecycle
 from replace_etcd.kubernetes.pods.utility_pod import has_started
 from replace_etcd.kubernetes.shapes.charts import MOVED, successor_of
-from replace_etcd.models.data_volume import Claim
+from replace_etcd.models.data_volume import ClaimedVolume
 from replace_etcd.models.failure import Failure
 from replace_etcd.models.recovery import RecoveryMember, RecoveryTarget
-from replace_etcd.models.way_out import WayOut
+from replace_etcd.models.remedy import Remedy
 from replace_etcd.observation.files import has_utility_tools
 from replace_etcd.record.fence import Attempt
 from replace_etcd.recovery.answers import read_stateful_set
@@ -34,7 +34,7 @@ from replace_etcd.settings import PUBLIC_UTILITY_IMAGE
 from replace_etcd.toolbox import Toolbox
 
 MOUNT_SECONDS, READY_SECONDS, DETACH_SECONDS = 30.0, 90.0, 450.0
-NO_EMPTY_DIR = WayOut.of("if the kubelet has another --root-dir, set REPLACE_ETCD_KUBELET_DIRECTORY to it")
+NO_EMPTY_DIR = Remedy.of("if the kubelet has another --root-dir, set REPLACE_ETCD_KUBELET_DIRECTORY to it")
 ATTEMPTS = 4
 
 
@@ -74,7 +74,7 @@ async def mount(
     if found is not None and (is_stranded or not _can_be_used(found, source)):
         if LABEL not in found.labels:
             raise NoProgress(
-                f"there is a pod {name} that replace-etcd did not create", remedies=[WayOut.of("delete it")]
+                f"there is a pod {name} that replace-etcd did not create", remedies=[Remedy.of("delete it")]
             )
         await lifecycle.delete(tools, attempt, found, grace=0 if is_stranded else None)
         found = None
@@ -104,7 +104,7 @@ def _with_successor(error: _NotPulled) -> Failure:
     """No member's pod has met the missing image yet, so no diagnosis offers the repair."""
     successor = successor_of(error.pod.container_spec(ETCD).image, str(error))
     sentence = f"{MOVED}: under updateStrategy OnDelete, set the image to {successor}; then diagnose again"
-    return error.failure.with_remedies(WayOut.of(sentence)) if successor else error.failure
+    return error.failure.with_remedies(Remedy.of(sentence)) if successor else error.failure
 
 
 async def _with_present_addresses(cluster: AdminCluster, target: RecoveryTarget) -> RecoveryTarget:
@@ -184,7 +184,9 @@ async def _why_not_mounted(tools: Toolbox, pod: Pod, member: RecoveryMember, rea
     """
     cluster, namespace = tools.cluster, pod.namespace
     claim = (
-        await cluster.get(CLAIM, member.volume.name, namespace) if isinstance(member.volume, Claim) else None
+        await cluster.get(CLAIM, member.volume.name, namespace)
+        if isinstance(member.volume, ClaimedVolume)
+        else None
     )
     if not (volume := claim and claim.volume_name):
         return ""

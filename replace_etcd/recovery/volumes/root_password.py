@@ -33,7 +33,7 @@ LOG_IN = FIND + '[ -n "$found" ] && ETCDCTL_USER=root ETCDCTL_PASSWORD=$found ex
 PRINT = FIND + r"""[ -z "$doubt" ] && printf '%s\n' "$found" """
 
 
-class Doubt(Enum):
+class PasswordObjection(Enum):
     """Why the password that a Pod has must not become root's password."""
 
     NONE = "has no password for root"
@@ -68,10 +68,10 @@ def with_login(words: list[str], access: EtcdctlAccess | None = None) -> list[st
     return words if is_fixed else [*words, f"--dial-timeout={LOGIN_SECONDS}s"]
 
 
-async def doubt_about_password(pod: MemberVolume) -> Doubt | None:
+async def objection_to_password(pod: MemberVolume) -> PasswordObjection | None:
     """Return why the Pod's password must not be set; None if it has exactly one usable password."""
     printed = await pod.shell("finding root's password", FIND + 'echo "$doubt"', seconds=SHORT_SECONDS)
-    return Doubt[printed.strip()] if printed.strip() else None
+    return PasswordObjection[printed.strip()] if printed.strip() else None
 
 
 async def log_in(pod: MemberVolume, user_list: list[str]) -> Login:

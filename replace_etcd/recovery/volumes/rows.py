@@ -11,7 +11,7 @@ from typing import IO, NamedTuple, Self
 
 from replace_etcd.errors import PreconditionFailed
 from replace_etcd.etcd.histories import shown_key
-from replace_etcd.recovery.etcd_files.database import KEYS, Damaged, Database, File, Row, states_of
+from replace_etcd.recovery.etcd_files.database import KEYS, BucketRow, Damaged, Database, File, states_of
 from replace_etcd.recovery.volumes.volume import CHUNK_BYTES, MemberVolume
 
 
@@ -47,7 +47,7 @@ class LocalDatabase:
             raise Damaged(problem)
         return cls(states[0], file)
 
-    async def rows(self) -> AsyncIterator[Row]:
+    async def rows(self) -> AsyncIterator[BucketRow]:
         """Yield every change in the order of the revisions; `Damaged` if one that is not compacted is missing."""
         previous = max(self.database.compacted, 1)
         async for leaf in self.database.leaves(KEYS):
@@ -83,29 +83,29 @@ class LocalDatabase:
             yield await self.database.file.at(offset, min(CHUNK_BYTES, self.database.file.size - offset))
 
 
-class Difference(NamedTuple):
+class RowDifference(NamedTuple):
     """The first row in which two databases differ, as each has it; None on the side that lacks the row."""
 
-    own: Row | None
-    theirs: Row | None
+    own: BucketRow | None
+    theirs: BucketRow | None
 
     @property
-    def row(self) -> Row:
+    def row(self) -> BucketRow:
         """The row on either side."""
         return next(row for row in self if row)
 
-    def reversed(self) -> "Difference":
+    def reversed(self) -> "RowDifference":
         """Return the difference as the other side sees it."""
-        return Difference(self.theirs, self.own)
+        return RowDifference(self.theirs, self.own)
 
     def __str__(self) -> str:
         return f"the key {shown_key((self.theirs or self.row).write.key)} at revision {self.row.revision}"
 
 
-async def first_difference(one: LocalDatabase, other: LocalDatabase, revision: int) -> Difference | None:
+async def first_difference(one: LocalDatabase, other: LocalDatabase, revision: int) -> RowDifference | None:
     """Compare two databases up to a revision. A compaction explains a missing row only if that row is superseded."""
     compacted = one.database.compacted, other.database.compacted
-    unmatched = dict[bytes, Difference]()
+    unmatched = dict[bytes, RowDifference]()
     async for found in _side_by_side(one, other, revision):
         own, theirs = found
         if own and theirs and own != theirs:
@@ -120,7 +120,7 @@ async def first_difference(one: LocalDatabase, other: LocalDatabase, revision: i
     return next(iter(unmatched.values()), None)
 
 
-async def agree_after(one: LocalDatabase, other: LocalDatabase, row: Row) -> bool:
+async def agree_after(one: LocalDatabase, other: LocalDatabase, row: BucketRow) -> bool:
     """Whether the last put that both databases have after this row is the same. An earlier put may agree by chance."""
     agree = False
     async for own, theirs in _side_by_side(one, other, one.database.revision):
@@ -129,12 +129,14 @@ async def agree_after(one: LocalDatabase, other: LocalDatabase, row: Row) -> boo
     return agree
 
 
-async def _side_by_side(one: LocalDatabase, other: LocalDatabase, revision: int) -> AsyncIterator[Difference]:
+async def _side_by_side(
+    one: LocalDatabase, other: LocalDatabase, revision: int
+) -> AsyncIterator[RowDifference]:
     own_rows, their_rows = one.rows(), other.rows()
     own, theirs = await anext(own_rows, None), await anext(their_rows, None)
     while rows := [row for row in (own, theirs) if row and row.revision <= revision]:
         key = min(row.key for row in rows)
-        pair = Difference(*(row if row and row.key == key else None for row in (own, theirs)))
+        pair = RowDifference(*(row if row and row.key == key else None for row in (own, theirs)))
         yield pair
         own = await anext(own_rows, None) if pair.own else own
         theirs = await anext(their_rows, None) if pair.theirs else theirs

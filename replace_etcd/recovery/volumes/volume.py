@@ -27,7 +27,7 @@ from replace_etcd.kubernetes.pods.utility_pod import DATA, SCRATCH, access_in_ut
 from replace_etcd.kubernetes.shapes.known_shapes import MEMBER_ID_FILE, REMOVAL_MARKER
 from replace_etcd.models.kept_data import KeptDirectory
 from replace_etcd.models.recovery import RecoveryMember, RecoveryTarget
-from replace_etcd.models.way_out import WayOut
+from replace_etcd.models.remedy import Remedy
 from replace_etcd.recovery.etcd_files import identity
 from replace_etcd.recovery.etcd_files.database import File, in_blocks
 from replace_etcd.recovery.volumes.pod import ETCD, SHELL, recovery_pod_name
@@ -425,7 +425,7 @@ class MemberVolume:
         if answer.exit_code == KILLED:
             raise PreconditionFailed(
                 f"{tool} was killed while it checked {self.name}",
-                remedies=[WayOut.of("raise its memory limit")],
+                remedies=[Remedy.of("raise its memory limit")],
             )
         return f"{tool} snapshot status: {error_in(answer.stderr)}" if answer.exit_code else ""
 

@@ -11,7 +11,7 @@ from temporalio import activity
 from replace_etcd.errors import CommandFailed, PreconditionFailed, SnapshotDamaged
 from replace_etcd.kubernetes.pods.utility_pod import SCRATCH
 from replace_etcd.recovery.etcd_files import wal
-from replace_etcd.recovery.etcd_files.ways import Files
+from replace_etcd.recovery.etcd_files.replays import DataFiles
 from replace_etcd.recovery.volumes.files import MAY_HAVE_V2_WRITE
 from replace_etcd.recovery.volumes.opened_copy import CopyKilled, OpenedCopy, new_directory, opened
 from replace_etcd.recovery.volumes.volume import WAL_BYTES, MemberVolume
@@ -33,7 +33,7 @@ chmod -R a+rwX "$1"
 """
 
 
-async def is_replayable(files: Files, volume: MemberVolume) -> bool:
+async def is_replayable(files: DataFiles, volume: MemberVolume) -> bool:
     """Whether a log whose end is sound begins with the first entry of a cluster that was not restored."""
     if files.log_problem or files.originals or not files.has_whole_log:
         return False

@@ -22,7 +22,7 @@ from tests.support.doubles.records import record
 from tests.support.lab.kubectl import KubectlError
 from tests.support.lab.kubelet import Kubelet
 from tests.support.lab.scratch_namespace import ScratchNamespace, pod_spec, uid_of
-from tests.support.remedies.way_out import paste
+from tests.support.remedies.commands import paste
 from tests.support.scripted.script import TARGET
 
 pytestmark = [

@@ -89,7 +89,7 @@ async def test_a_worker_without_rights_names_what_is_missing(
         "snapshots",
     ):
         assert seen[name].verdict is Verdict.REFUSE, name
-        assert seen[name].way_out
+        assert seen[name].remedy
     assert "patch nodes" in seen["permissions, everywhere"].evidence
     assert "create pods/exec" in seen[f"permissions, {scratch.namespace}"].evidence
     assert seen["utility image"].verdict is Verdict.WARN
@@ -119,4 +119,4 @@ async def test_the_only_etcd_is_found_under_other_names(
 async def test_a_namespace_without_etcd_is_named(harness: ActivityHarness, scratch: ScratchNamespace) -> None:
     seen = await diagnosed(harness, harness.cluster, "default")
     assert seen["etcd"].verdict is Verdict.REFUSE
-    assert "check the namespace" in seen["etcd"].way_out
+    assert "check the namespace" in seen["etcd"].remedy

@@ -10,7 +10,7 @@ from replace_etcd.kubernetes.objects import Object
 from replace_etcd.models.plan import Verdict
 from replace_etcd.models.request import DrainMode, ReplacementRequest
 from replace_etcd.models.steps import DrainInput
-from replace_etcd.preflight.attempt import Attempt
+from replace_etcd.preflight.attempt import PreflightAttempt
 from replace_etcd.preflight.stages.old_pod import examine_drain
 from replace_etcd.settings import Settings
 from tests.support.activity_harness import ActivityHarness
@@ -48,7 +48,7 @@ async def test_other_worker_on_the_node_is_named_and_not_evicted(
     tools = replace(harness.tools, settings=Settings(own_pod=own))
 
     request = ReplacementRequest(user_cluster=scratch.namespace, drain=DrainMode.NODE, force_drain=True)
-    _, (check,) = await examine_drain(Attempt(tools, request), await pods_on(tools, node), set())
+    _, (check,) = await examine_drain(PreflightAttempt(tools, request), await pods_on(tools, node), set())
     assert (check.verdict, check.evidence) == (
         Verdict.REFUSE,
         f"{scratch.namespace}/second is the pod of another worker",

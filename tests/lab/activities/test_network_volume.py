@@ -25,7 +25,7 @@ from tests.support.activity_harness import SETTINGS, ActivityHarness
 from tests.support.doubles.records import record
 from tests.support.lab.kubectl import Kubectl
 from tests.support.lab.scratch_namespace import ScratchNamespace, is_going, uid_of
-from tests.support.remedies.way_out import carries_out, command_lines, paste
+from tests.support.remedies.commands import carries_out, command_lines, paste
 from tests.support.waiting import until
 
 pytestmark = [pytest.mark.tier("ci"), pytest.mark.needs("kubectl")]
@@ -95,7 +95,7 @@ async def die_with_volume(harness: ActivityHarness, scratch: ScratchNamespace, k
 @pytest.mark.parametrize(
     "who_taints",
     [
-        pytest.param("a person", marks=carries_out("kubernetes.edits.out_of_service.way_to_detach")),
+        pytest.param("a person", marks=carries_out("kubernetes.edits.out_of_service.remedy_to_detach")),
         "replace-etcd",
     ],
 )

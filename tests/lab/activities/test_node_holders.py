@@ -35,7 +35,7 @@ from replace_etcd.temporal.runs import Chain
 from tests.support.activity_harness import ActivityHarness
 from tests.support.kubernetes.stored_record import is_cordoned, read, write
 from tests.support.lab.scratch_namespace import ScratchNamespace, pod_spec
-from tests.support.remedies.way_out import carries_out, paste
+from tests.support.remedies.commands import carries_out, paste
 from tests.support.rights.limited_worker import grant, worker
 from tests.support.waiting import until
 
@@ -238,7 +238,7 @@ async def test_deleted_namespace_is_seen_without_any_right_in_it(
 
 
 @pytest.mark.needs("kubectl")
-@carries_out("preflight.node_holders.way_to_release")
+@carries_out("preflight.node_holders.remedy_to_release")
 async def test_person_releases_a_holder_whose_state_is_unknown(
     harness: ActivityHarness, other: ActivityHarness, control_plane: ControlPlane, tmp_path: Path
 ) -> None:

@@ -6,7 +6,7 @@ from replace_etcd.cluster import CONFIG_MAP
 from replace_etcd.models.phase import Phase
 from replace_etcd.models.record import Record
 from replace_etcd.models.request import ReplacementRequest
-from replace_etcd.preflight.attempt import Attempt
+from replace_etcd.preflight.attempt import PreflightAttempt
 from replace_etcd.preflight.stages.objects import examine_record
 from tests.support.activity_harness import SETTINGS, ActivityHarness
 
@@ -31,7 +31,7 @@ async def test_repeated_preflight_takes_over_the_changes_of_another_run(
     assert config_map is not None
     record = Record.from_data(config_map["data"]).model_copy(update=changes)
     await harness.cluster.replace(CONFIG_MAP, config_map | {"data": record.to_data()})
-    attempt = Attempt(
+    attempt = PreflightAttempt(
         harness.tools,
         ReplacementRequest(user_cluster=harness.target.user_cluster),
         workflow_id=record.workflow_id,

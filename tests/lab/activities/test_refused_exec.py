@@ -23,7 +23,7 @@ from replace_etcd.models.request import ReplacementRequest
 from replace_etcd.observation.access import ReachedBy
 from replace_etcd.observation.permissions import Right
 from replace_etcd.observation.value import MemberEvidence, Observation
-from replace_etcd.preflight.attempt import Attempt
+from replace_etcd.preflight.attempt import PreflightAttempt
 from replace_etcd.preflight.facts import Manifest, Unfinished
 from replace_etcd.preflight.procedures.runbook import PlannedRunbook
 from replace_etcd.preflight.stages.members import judge_members
@@ -49,7 +49,7 @@ async def access(cluster: AdminCluster, scratch: ScratchNamespace, node: str) ->
     status = {"containerStatuses": [running | {"image": "", "imageID": ""}]}
     pod = await scratch.client.patch("pods", POD, {"status": status}, scratch.namespace, subresource="status")
     tools = Toolbox(cluster, SETTINGS, IDENTITY, ScriptedRuns())
-    attempt = Attempt(tools, ReplacementRequest(user_cluster=scratch.namespace))
+    attempt = PreflightAttempt(tools, ReplacementRequest(user_cluster=scratch.namespace))
     stateful_set = StatefulSet({"metadata": {"name": "etcd", "namespace": scratch.namespace}, "spec": {}})
     objects = Observation(stateful_set, [MemberEvidence(POD, "main", pod)], datetime.now(UTC))
     answers = await read_statuses(Survivors(tools), ReachedBy(scratch.namespace, "main", None), [POD])
@@ -69,7 +69,7 @@ async def test_missing_exec_right_is_reported(
     check = await access(worker, scratch, node)
     said = f'pods "{POD}" is forbidden: User "{scratch.namespace}" cannot get resource "pods/exec"'
     assert said in check.evidence
-    assert check.way_out.startswith("grant get and create on pods/exec")
+    assert check.remedy.startswith("grant get and create on pods/exec")
 
 
 async def without_websockets(request: web.BaseRequest, server: Access) -> web.Response:
@@ -100,4 +100,4 @@ async def test_proxy_without_websocket_support_is_reported(
         finally:
             await cluster.close()
     assert "Upgrade request required" in check.evidence
-    assert "pass WebSockets" in check.way_out
+    assert "pass WebSockets" in check.remedy

@@ -14,7 +14,7 @@ from replace_etcd.models.flag import FlagPlace
 from replace_etcd.models.plan import Check, Verdict
 from replace_etcd.models.request import ReplacementRequest
 from replace_etcd.models.steps import StepResult
-from replace_etcd.preflight.attempt import Attempt
+from replace_etcd.preflight.attempt import PreflightAttempt
 from replace_etcd.preflight.credentials.rights import (
     copy_rights,
     event_rights,
@@ -52,7 +52,7 @@ async def checked(
 
     @step(attempt=60)
     async def activity() -> StepResult:
-        checks.extend(await examine_rights(Attempt(tools, request), objects))
+        checks.extend(await examine_rights(PreflightAttempt(tools, request), objects))
         return StepResult()
 
     await ActivityEnvironment().run(activity)

@@ -19,8 +19,8 @@ from replace_etcd.survey.direct import survey_directly
 from tests.support.backends.model import model_backend
 from tests.support.faults.nodes import ModelCluster
 from tests.support.lab.kubectl import KubectlError
+from tests.support.remedies.commands import carries_out, paste
 from tests.support.remedies.diagnosing import diagnose
-from tests.support.remedies.way_out import carries_out, paste
 
 pytestmark = pytest.mark.tier("ci")
 
@@ -41,7 +41,7 @@ async def surveyed(backend):
     return (await survey_directly(str(backend.worker_kubeconfig), Settings(), None, describe)).result
 
 
-@carries_out("runs.situations.way_to_diagnose")
+@carries_out("runs.situations.remedy_to_diagnose")
 async def test_command_at_the_end_of_a_run_says_what_etcd_needs(backend, tmp_path):
     cluster = await backend.make("Parallel")
     await backend.fail(cluster)
@@ -73,7 +73,7 @@ async def test_a_fleet(backend, monkeypatch, capsys):
     found = await surveyed(backend)
     assert exit_code(found) == 1
     assert [each.namespace for each in found.etcds[:2]] == [failed.namespace, full.namespace]
-    assert found.etcds[1].diagnosis.problem == "database_full"
+    assert found.etcds[1].diagnosis.cluster_cause == "database_full"
     with monkeypatch.context() as patch:
         patch.setenv("REPLACE_ETCD_CONTEXT", "other")
         commands = json.loads(render.as_json_text(found))["etcds"][1]["next"]["commands"]

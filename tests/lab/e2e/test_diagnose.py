@@ -14,8 +14,8 @@ from lab.binaries import etcd_assets
 from lab.fixture.names import NAMESPACE, REPLICAS, SECRET, node_of
 from lab.options import LabOptions
 from replace_etcd.diagnosis.changes import Change
-from replace_etcd.diagnosis.repairs import way_to_change, way_to_change_by_hand
-from replace_etcd.diagnosis.safe_start import way_to_turn_off
+from replace_etcd.diagnosis.repairs import remedy_to_change, remedy_to_change_by_hand
+from replace_etcd.diagnosis.safe_start import remedy_to_turn_off
 from replace_etcd.kubernetes.objects import StatefulSet
 from replace_etcd.kubernetes.shapes.template_edits import setting
 from replace_etcd.models.result import ReplacementResult
@@ -29,6 +29,7 @@ from tests.support.backends.lab import lab_backend
 from tests.support.kubernetes import audit_log
 from tests.support.lab.kubectl import KubectlError
 from tests.support.product import product_in_lab, replaced
+from tests.support.remedies.commands import carries_out, paste
 from tests.support.remedies.diagnosing import (
     ETCDCTL,
     OwnEtcd,
@@ -38,7 +39,6 @@ from tests.support.remedies.diagnosing import (
     has_problem,
     is_healthy,
 )
-from tests.support.remedies.way_out import carries_out, paste
 
 pytestmark = [pytest.mark.tier("ci"), pytest.mark.needs("namespaces"), pytest.mark.timeout(600)]
 QUESTIONS = {"endpoint status", "endpoint hashkv", "member list", "alarm list"}
@@ -55,13 +55,14 @@ async def assert_all_agree(backend, etcd):
     harness = ActivityHarness.in_lab(backend)
     plan = await harness.plan(user_cluster=etcd["namespace"])
     assert plan.target is None
-    assert plan.diagnosis.problem == etcd["diagnosis"]["problem"], plan.refusals
+    assert plan.diagnosis.cluster_cause == etcd["diagnosis"]["problem"], plan.refusals
     assert "quorum is lost" not in str(plan.refusals)
     request = SurveyRequest(user_cluster=etcd["namespace"])
     (surveyed,) = (
         await ActivityEnvironment().run(SurveyActivities(harness.tools).survey_etcd, request)
     ).etcds
-    assert (surveyed.replacement, surveyed.diagnosis.problem) == ("refused", plan.diagnosis.problem)
+    assert surveyed.replacement == "refused"
+    assert surveyed.diagnosis.cluster_cause == plan.diagnosis.cluster_cause
 
 
 async def test_it_only_reads_from_health_to_a_lost_quorum(tmp_path):
@@ -139,7 +140,7 @@ async def fill(own, key):
     "release",
     ["", pytest.param("3.5", marks=[pytest.mark.tier("all"), pytest.mark.needs("etcd-3.5")])],
 )
-@carries_out("diagnosis.repairs.way_to_run_repair", "survey.direct.next_step")
+@carries_out("diagnosis.repairs.remedy_to_run_repair", "survey.direct.next_step")
 async def test_a_full_database(tmp_path, release):
     folders = [each for each in etcd_assets() if each.name.startswith(release)]
     async with lab_backend(LabOptions(etcd=folders[-1] if folders else None)) as backend:
@@ -179,7 +180,7 @@ async def backend():
 @pytest.mark.needs("kubectl")
 @pytest.mark.asyncio(loop_scope="class")
 class TestOnOneLab:
-    @carries_out("diagnosis.alarms.way_to_end_corrupt_alarm", "diagnosis.alarms.way_without_run")
+    @carries_out("diagnosis.alarms.remedy_to_end_corrupt_alarm", "diagnosis.alarms.remedy_without_run")
     async def test_alarms_that_no_member_explains(self, backend, tmp_path):
         kubeconfig = backend.lab.kubeconfig
         for alarm, problem in (("NOSPACE", "database_full"), ("CORRUPT", "corrupt_alarm")):
@@ -191,7 +192,7 @@ class TestOnOneLab:
             await paste(etcd["next"]["commands"], kubeconfig, tmp_path)
             await diagnosed_when(kubeconfig, NAMESPACE, is_healthy)
 
-    @carries_out("diagnosis.expiry.way_to_renew")
+    @carries_out("diagnosis.expiry.remedy_to_renew")
     async def test_expired_certificates(self, backend, tmp_path):
         """Simulated nodes update the files of a Secret only for a new pod, so the test deletes the pods."""
         own = OwnEtcd(backend, "expired", tmp_path)
@@ -229,7 +230,7 @@ class TestOnOneLab:
         assert (await own.when(is_healthy))["next"] is None
         assert "readinessProbe" in await own.kubectl("get", "pod", REPLICAS[0], "--output=json")
 
-    @carries_out("diagnosis.rollout.way_to_undo")
+    @carries_out("diagnosis.rollout.remedy_to_undo")
     async def test_pending_change_is_taken_back_before_the_quota_is_raised(self, backend, tmp_path):
         own = OwnEtcd(backend, "pending", tmp_path)
         own.set_flag("quota-backend-bytes", 8 * QUOTA)
@@ -319,9 +320,9 @@ class TestOnOneLab:
         await own.when(is_healthy)
 
     @carries_out(
-        "diagnosis.repairs.way_to_change",
-        "diagnosis.repairs.way_to_change_by_hand",
-        "diagnosis.safe_start.way_to_turn_off",
+        "diagnosis.repairs.remedy_to_change",
+        "diagnosis.repairs.remedy_to_change_by_hand",
+        "diagnosis.safe_start.remedy_to_turn_off",
         "recovery.target.refuse_rights",
     )
     async def test_edits_by_hand_start_no_rollout_and_a_repair_finishes_them(self, backend, tmp_path):
@@ -335,11 +336,11 @@ class TestOnOneLab:
 
         def more_memory(found):
             edits = setting(found["spec"]["template"], path, {"limits": {"memory": "2Gi"}})
-            return way_to_change(found, Change("raise the limit", edits), member)
+            return remedy_to_change(found, Change("raise the limit", edits), member)
 
         for remedy in (
-            lambda found: way_to_change_by_hand(found, Change("correct the limit", is_unknown=True)),
-            lambda found: way_to_turn_off(found, name),
+            lambda found: remedy_to_change_by_hand(found, Change("correct the limit", is_unknown=True)),
+            lambda found: remedy_to_turn_off(found, name),
             more_memory,
         ):
             found = StatefulSet(await own.kube.get("statefulsets", "kube-etcd", own.namespace))

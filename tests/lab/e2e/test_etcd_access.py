@@ -124,7 +124,7 @@ async def test_exec_denied_by_a_policy_is_not_reported_as_lost_quorum():
     assert "no shells in production" in evidence
     assert "quorum" not in evidence
     (check,) = plan.refusals
-    assert "ask the owner of that admission policy to allow exec" in check.way_out
+    assert "ask the owner of that admission policy to allow exec" in check.remedy
 
 
 async def until_refused(harness):

@@ -21,7 +21,7 @@ from tests.support.lab.kubectl import Kubectl
 from tests.support.product import NAMESPACE, as_before, product_in_lab, replaced
 from tests.support.recoveries.members_left import all_vote
 from tests.support.recoveries.recovery import recover
-from tests.support.remedies.way_out import carries_out, carry_out, check_of, commands_in
+from tests.support.remedies.commands import carries_out, carry_out, check_of, commands_in
 
 pytestmark = [pytest.mark.tier("ci"), pytest.mark.needs("namespaces"), pytest.mark.timeout(600)]
 FAILED = "kube-etcd-1"
@@ -66,12 +66,12 @@ async def arguments(harness, change):
     )
 
 
-def way_out(plan, name):
-    return next(check.way_out for check in plan.checks if check.name == name)
+def remedy(plan, name):
+    return next(check.remedy for check in plan.checks if check.name == name)
 
 
 @pytest.mark.needs("kubectl")
-@carries_out("diagnosis.membership.way_to_remove")
+@carries_out("diagnosis.membership.remedy_to_remove")
 async def test_plan_names_each_half_finished_change_and_its_remedy(tmp_path):
     async with activities_in_lab(LabOptions(shapes=("on-delete",))) as harness:
         await a_member_without_a_pod(harness, tmp_path)
@@ -109,7 +109,7 @@ async def another_initial_cluster(harness):
     assert "--initial-cluster" in refused(plan)
     assert "lacks https://kube-etcd-2.kube-etcd:2380" in said_of(plan, "--initial-cluster")[1]
     whole = ",".join(f"kube-etcd-{n}=https://kube-etcd-{n}.kube-etcd:2380" for n in range(3))
-    assert way_out(plan, "--initial-cluster").startswith(f"set --initial-cluster={whole}: ")
+    assert remedy(plan, "--initial-cluster").startswith(f"set --initial-cluster={whole}: ")
 
 
 async def no_peer_url_in_the_template(harness):
@@ -121,7 +121,7 @@ async def no_peer_url_in_the_template(harness):
     async with arguments(harness, neither):
         plan = await harness.plan()
     assert plan.target is None or plan.target.peer_urls == [PEER_URL], plan.refusals
-    assert f"={PEER_URL}" in way_out(plan, "--initial-cluster")
+    assert f"={PEER_URL}" in remedy(plan, "--initial-cluster")
 
 
 async def added_and_never_started(harness):
@@ -150,7 +150,7 @@ async def test_a_member_that_was_added_by_hand_is_kept_and_started(tmp_path):
 
 
 @pytest.mark.needs("kubectl")
-@carries_out("diagnosis.membership.way_to_remove")
+@carries_out("diagnosis.membership.remedy_to_remove")
 async def test_two_of_five_members_come_back_as_the_refusal_advises(tmp_path):
     """etcd adds no member while a listed one is not connected, so both are removed first."""
     async with product_in_lab(LabOptions(kubernetes="simulated", members=5), tmp_path) as product:
@@ -158,7 +158,7 @@ async def test_two_of_five_members_come_back_as_the_refusal_advises(tmp_path):
             await product.destroy(failed)
         await product.lab.start_traffic()
         plan = (await product.result(await product.start())).plan
-        assert str(plan.diagnosis.next.way_out) == check_of(plan, "exactly one failed member").way_out
+        assert str(plan.diagnosis.next.remedy) == check_of(plan, "exactly one failed member").remedy
         await carry_out(plan, "exactly one failed member", product.lab.kubeconfig, tmp_path)
         plan = (await product.result(await product.start(dry_run=True))).plan
         assert plan.diagnosis.next.kind == "add_members"
@@ -204,17 +204,17 @@ async def test_hold_reason_names_a_pod_that_cannot_be_created(tmp_path):
         await deny(admin, "tonight", "CREATE", "pods", but=others, message=message)
         await until_said(product.cluster, message)
         handle = await product.start(limits={"rejoin": "PT5S"})
-        _, what_happened, _, _, way_out, *_ = await why_held(product, handle)
+        _, what_happened, _, _, remedy, *_ = await why_held(product, handle)
         assert what_happened.startswith(f"{FAILED} has no pod")
         assert message in what_happened
-        assert way_out == "when that is repaired, resolve retry"
+        assert remedy == "when that is repaired, resolve retry"
 
         await remove(product.cluster)
         await handle.execute_update("resolve", {"choice": "retry", "by": "ann"})
-        what_happened, _, try_again, way_out, *_ = await why_held(product, handle)
+        what_happened, _, try_again, remedy, *_ = await why_held(product, handle)
         assert what_happened.startswith(f"{FAILED} has no pod")
         assert message in what_happened
-        assert way_out == "then resolve retry"
+        assert remedy == "then resolve retry"
 
         await handle.execute_update("resolve", {"choice": "abandon", "by": "ann"})
         assert (await product.result(handle)).outcome is Outcome.LEFT_INCOMPLETE

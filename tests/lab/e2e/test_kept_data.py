@@ -13,8 +13,8 @@ from tests.support.audit.own_audit import kept_audit, newest_summary
 from tests.support.product import SETTINGS, product_in_lab
 from tests.support.recoveries.recovery import KEPT, write
 from tests.support.recoveries.split import keys_of, typed
+from tests.support.remedies.commands import carries_out, command_lines
 from tests.support.remedies.diagnosing import diagnosed_when, is_healthy
-from tests.support.remedies.way_out import carries_out, command_lines
 from tests.support.waiting import until
 
 pytestmark = [pytest.mark.tier("ci"), pytest.mark.needs("namespaces"), pytest.mark.timeout(900)]
@@ -80,7 +80,7 @@ async def test_a_recovery_is_undone_after_its_source_was_replaced(tmp_path):
         assert await files_with(product, f"{FIRST}/member/snap/db") == database != {}
 
 
-@carries_out("diagnosis.whose_data.way_to_delete_kept_data")
+@carries_out("diagnosis.whose_data.remedy_to_delete_kept_data")
 async def test_a_replacements_data_is_one_quiet_line_until_it_is_deleted(tmp_path):
     async with lab(tmp_path) as product:
         await write(product, SECOND, "real")

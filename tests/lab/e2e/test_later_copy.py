@@ -20,7 +20,7 @@ from tests.support.faults.proxy import Held, Rule
 from tests.support.faults.user_cluster import FAILED
 from tests.support.network.link import link_to
 from tests.support.recoveries.recovery import read, write
-from tests.support.remedies.way_out import carries_out, command_lines, paste
+from tests.support.remedies.commands import carries_out, command_lines, paste
 from tests.support.suite.ledger import LEDGER
 from tests.support.waiting import until
 
@@ -99,7 +99,7 @@ async def test_new_member_votes_before_the_copy_has_arrived_and_the_copy_survive
         await has_every_write(backend, "before")
 
 
-@carries_out("runs.situations.way_to_fetch_snapshot")
+@carries_out("runs.situations.remedy_to_fetch_snapshot")
 async def test_survivor_dies_while_the_only_snapshot_is_in_our_pod(tmp_path):
     async with (
         proxied_lab_backend(LabOptions(kubernetes="real", pod_management="Parallel"), tmp_path) as backend,

@@ -15,7 +15,7 @@ from replace_etcd.temporal.any_id import describe
 from tests.support.product import NAMESPACE, product_in_lab, until
 from tests.support.recoveries.members_left import all_vote, ask, leave, listed, undisturbed
 from tests.support.recoveries.recovery import recover, write
-from tests.support.remedies.way_out import carries_out, check_of
+from tests.support.remedies.commands import carries_out, check_of
 
 pytestmark = [pytest.mark.tier("all"), pytest.mark.needs("namespaces"), pytest.mark.timeout(900)]
 PODS = [f"kube-etcd-{ordinal}" for ordinal in range(5)]
@@ -35,7 +35,7 @@ async def test_the_command_of_the_refused_plan_adds_two_of_three_although_its_ru
         before = await undisturbed(product, PODS[0])
         plan = (await product.result(await product.start(dry_run=True))).plan
         (command,) = check_of(plan, "members that have left").commands
-        assert plan.diagnosis.way_out.commands == [command]
+        assert plan.diagnosis.remedy.commands == [command]
         recovering = asyncio.create_task(product.run_cli(*shlex.split(command)[1:], "--confirm", "kube-etcd"))
         await until(lambda: describe(product.client, f"recover-etcd.{NAMESPACE}"))
         handle = product.client.get_workflow_handle(

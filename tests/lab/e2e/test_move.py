@@ -17,8 +17,8 @@ from replace_etcd.models.plan import NOTHING_TO_REPLACE
 from tests.support.audit.own_audit import kept_audit, newest_summary
 from tests.support.clients.local_mode import person
 from tests.support.product import NAMESPACE, as_before, product_in_lab, until
+from tests.support.remedies.commands import carries_out, paste
 from tests.support.remedies.diagnosing import diagnosed_when, is_healthy
-from tests.support.remedies.way_out import carries_out, paste
 from tests.support.temporal.replay import replay
 
 pytestmark = pytest.mark.timeout(600)

@@ -12,7 +12,7 @@ from tests.support.kubernetes.readiness import is_ready
 from tests.support.lab.kubectl import Kubectl, KubectlError
 from tests.support.product import FAILED, NAMESPACE, WITHIN, product_behind_proxy, replaced, until
 from tests.support.recoveries.recovery import change_value
-from tests.support.remedies.way_out import carries_out, commands_in
+from tests.support.remedies.commands import carries_out, commands_in
 from tests.support.replacements.stale_attempts import arrived
 from tests.support.scripted.holds import asked
 
@@ -30,7 +30,7 @@ async def is_accepted(kubectl, removal):
     return True
 
 
-@carries_out("activities.verification.way_to_remove")
+@carries_out("activities.verification.remedy_to_remove")
 @pytest.mark.tier("ci")
 @pytest.mark.needs("namespaces", "kubectl", "etcd-3.5")
 async def test_run_holds_and_replaces_the_member_again_after_its_removal(tmp_path):

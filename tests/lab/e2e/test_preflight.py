@@ -31,7 +31,7 @@ async def refusal(product: ProductHarness, **fields: object) -> dict[str, str]:
     result: ReplacementResult = await product.result(await product.start(**fields))
     assert result.outcome is Outcome.REFUSED, result.outcome
     assert result.plan is not None
-    assert all(check.way_out for check in result.plan.refusals)
+    assert all(check.remedy for check in result.plan.refusals)
     return {check.name: check.evidence for check in result.plan.refusals}
 
 

@@ -10,7 +10,7 @@ from lab.options import LabOptions
 from tests.support.backends.lab import lab_backend
 from tests.support.product import NAMESPACE, running_product
 from tests.support.recoveries.recovery import recover, workloads
-from tests.support.remedies.way_out import check_of
+from tests.support.remedies.commands import check_of
 from tests.support.replacements.repetition import repeating_worker
 
 pytestmark = [pytest.mark.tier("all"), pytest.mark.needs("namespaces"), pytest.mark.timeout(900)]

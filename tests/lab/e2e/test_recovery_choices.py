@@ -9,15 +9,15 @@ from replace_etcd.kubernetes.pods.kept_data import LAST_HISTORY, recoveries_of
 from tests.support.product import product_in_lab
 from tests.support.recoveries.recovery import recover, write
 from tests.support.recoveries.split import keys_of, split_off, typed
+from tests.support.remedies.commands import carries_out, check_of
 from tests.support.remedies.diagnosing import diagnosed_when, is_healthy
-from tests.support.remedies.way_out import carries_out, check_of
 
 pytestmark = [pytest.mark.tier("all"), pytest.mark.needs("namespaces"), pytest.mark.timeout(900)]
 FIRST, SECOND, THIRD = REPLICAS
 HEARTBEATS = {f"heartbeat-{number}" for number in range(10)}
 
 
-@carries_out("recovery.choice.findings.way_to_choose", "recovery.choice.findings.way_to_kept_data")
+@carries_out("recovery.choice.findings.remedy_to_choose", "recovery.choice.findings.remedy_for_kept_data")
 async def test_each_of_two_histories_is_restored_by_a_printed_command(tmp_path):
     options = LabOptions(kubernetes="simulated", pod_management="Parallel", shapes=("on-delete",))
     async with product_in_lab(options, tmp_path, REPLACE_ETCD_SNAPSHOT_DIR=str(tmp_path)) as product:

@@ -11,8 +11,8 @@ from replace_etcd.kubernetes.pods.kept_data import HISTORY
 from tests.support.product import product_in_lab, until
 from tests.support.recoveries.recovery import recover, write
 from tests.support.recoveries.split import keys_of, set_arguments, typed
+from tests.support.remedies.commands import carries_out, check_of, command_lines
 from tests.support.remedies.diagnosing import diagnosed_when
-from tests.support.remedies.way_out import carries_out, check_of, command_lines
 
 pytestmark = [pytest.mark.tier("ci"), pytest.mark.needs("namespaces"), pytest.mark.timeout(600)]
 FIRST, SECOND, THIRD = REPLICAS
@@ -56,7 +56,7 @@ async def test_logs_beside_destroyed_databases_and_then_a_compressed_backup_into
     assert b"written/later" in running.read_bytes()
 
 
-@carries_out("diagnosis.whose_data.way_to_decide")
+@carries_out("diagnosis.whose_data.remedy_to_decide")
 async def test_only_copy_of_a_history_is_shown_by_a_recovery_and_stops_a_replacement(tmp_path):
     """Two wiped members form a cluster under the old ID, and overtake the revision of the real data."""
     async with lab(tmp_path) as product:
@@ -72,7 +72,7 @@ async def test_only_copy_of_a_history_is_shown_by_a_recovery_and_stops_a_replace
 
         asked = check_of((await recover(product, STATEFUL_SET)).plan, "which history")
         assert ("1 key (" in asked.evidence, "10 keys (" in asked.evidence) == (True, True), asked.evidence
-        assert f"--source {FIRST}" in asked.way_out
+        assert f"--source {FIRST}" in asked.remedy
 
         stopped = await product.result(await product.start())
         assert (stopped.outcome, stopped.left) == ("rolled_back", []), stopped.reason

@@ -22,8 +22,8 @@ from tests.support.recoveries.recovery import (
     workloads,
     write,
 )
+from tests.support.remedies.commands import carries_out, paste
 from tests.support.remedies.diagnosing import diagnosed_when
-from tests.support.remedies.way_out import carries_out, paste
 from tests.support.waiting import until
 
 pytestmark = [pytest.mark.tier("ci"), pytest.mark.needs("namespaces"), pytest.mark.timeout(600)]
@@ -129,7 +129,7 @@ async def test_restore_that_was_never_verified_is_undone_and_the_old_data_outliv
 
 
 @pytest.mark.needs("kubectl")
-@carries_out("diagnosis.membership.way_to_scale")
+@carries_out("diagnosis.membership.remedy_to_scale")
 async def test_newer_volumes_without_a_pod_are_scaled_back_and_nothing_is_restored(tmp_path):
     async with in_lab(tmp_path) as product:
         for other in REPLICAS[1:]:

@@ -233,7 +233,7 @@ async def somebody_applies_the_strategy(harness: ActivityHarness) -> None:
     assert refused(plan) == {"no other manager"}
     assert "gitops applies /spec/updateStrategy" in said_of(plan, "no other manager")[1]
     (check,) = plan.refusals
-    assert '{"op":"replace","path":"/metadata/managedFields","value":[{}]}' in check.way_out
+    assert '{"op":"replace","path":"/metadata/managedFields","value":[{}]}' in check.remedy
     await harness.kube.patch(
         "statefulsets",
         "kube-etcd",

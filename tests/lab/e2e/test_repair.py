@@ -18,8 +18,8 @@ from tests.support.lab.kubectl import Kubectl
 from tests.support.product import product_behind_proxy, product_in_lab, running_product, until
 from tests.support.recoveries.recovery import approve, next_question, read, recover, start_recovery
 from tests.support.recoveries.repairs import FIRST, LAST, QUOTA, ROLLING, SECOND, WRONG, Troubles
+from tests.support.remedies.commands import carries_out, check_of
 from tests.support.remedies.diagnosing import advises, diagnosed_when, has_problem, is_healthy
-from tests.support.remedies.way_out import carries_out, check_of
 from tests.support.replacements.obstacles import cordoned, frozen, keeps_running, start_of, tainted
 from tests.support.rights.rbac import FILE
 from tests.support.rights.worker_account import identity
@@ -38,7 +38,7 @@ async def full_of_live_data(product):
 
 @pytest.mark.tier("ci")
 @pytest.mark.needs("argo-cd", "git")
-@carries_out("diagnosis.owners.way_to_pause_healers", "diagnosis.owners.ways_to_resume")
+@carries_out("diagnosis.owners.remedy_to_pause_healers", "diagnosis.owners.remedies_to_resume")
 async def test_quota_is_raised_only_while_argo_cd_and_its_parent_are_paused(tmp_path):
     async with (
         product_behind_proxy(tmp_path, OPTIONS, REPLACE_ETCD_SNAPSHOT_DIR=str(tmp_path)) as product,

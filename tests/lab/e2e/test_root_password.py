@@ -24,8 +24,8 @@ from tests.support.recoveries.root_password import (
     WITHOUT_LIVENESS,
     ChartWithPassword,
 )
+from tests.support.remedies.commands import carries_out, check_of, paste
 from tests.support.remedies.diagnosing import advises, diagnosed_when
-from tests.support.remedies.way_out import carries_out, check_of, paste
 from tests.support.waiting import until
 
 pytestmark = [pytest.mark.needs("namespaces"), pytest.mark.timeout(900)]
@@ -64,7 +64,7 @@ async def run_printed(product, command):
 
 @pytest.mark.tier("ci")
 @pytest.mark.needs("kubernetes")
-@carries_out("diagnosis.password.way_to_set_password")
+@carries_out("diagnosis.password.remedy_to_set_password")
 async def test_root_gets_the_password_of_the_secret_and_nothing_else_changes(tmp_path):
     """First the pods still have the old password, and then nobody has."""
     async with lab(tmp_path, kubernetes="real") as product:
@@ -83,7 +83,7 @@ async def test_root_gets_the_password_of_the_secret_and_nothing_else_changes(tmp
         await chart.run("etcd-1", "touch", MARKER)
         diagnosis = (await product.result(await product.start(dry_run=True))).plan.diagnosis
         assert diagnosis.root_cause is RootCause.WRONG_PASSWORD
-        printed = await run_printed(product, diagnosis.way_out.commands[0])
+        printed = await run_printed(product, diagnosis.remedy.commands[0])
         assert "root has the password of Secret etcd; nothing was restored" in printed
         assert await chart.own_logins() == dict.fromkeys(chart.pods, "accepted")
         assert (await chart.content(), await chart.objects()) == (content, objects)
@@ -154,7 +154,7 @@ async def test_an_image_without_a_shell_gets_the_password_too(tmp_path):
         await chart.edit(WITHOUT_LIVENESS, *WITHOUT_SCRIPTS, WITHOUT_SHELL, WITHOUT_IDENTITY)
         await chart.lose_password()
         diagnosis = (await product.result(await product.start(dry_run=True))).plan.diagnosis
-        await run_printed(product, diagnosis.next.way_out.commands[0])
+        await run_printed(product, diagnosis.next.remedy.commands[0])
         assert (await chart.accepts(chart.password), await chart.content()) == (True, content)
 
 
@@ -242,7 +242,7 @@ async def test_with_a_lost_quorum_the_restore_sets_the_password(tmp_path):
 
 
 @pytest.mark.tier("all")
-@carries_out("recovery.procedures.password_change.way_to_restore_with_password")
+@carries_out("recovery.procedures.password_change.remedy_to_restore_with_password")
 async def test_if_no_other_pod_can_have_the_peer_certificates_the_plan_offers_a_restore(tmp_path):
     peer = "/opt/bitnami/etcd/certs/peer"
     mounts = [{"name": "etcd-peer-certs", "mountPath": "/from"}, {"name": "copied", "mountPath": peer}]

@@ -8,8 +8,8 @@ from tests.support.product import product_in_lab, until
 from tests.support.recoveries.members_left import listed
 from tests.support.recoveries.recovery import recover, write
 from tests.support.recoveries.split import keys_of, set_arguments, split_off, typed
+from tests.support.remedies.commands import carries_out, paste
 from tests.support.remedies.diagnosing import advises, diagnosed_when, is_healthy
-from tests.support.remedies.way_out import carries_out, paste
 
 pytestmark = [pytest.mark.needs("namespaces"), pytest.mark.timeout(900)]
 FIRST, *NEW = REPLICAS
@@ -45,7 +45,7 @@ async def assert_is_cured_without_restore(product, command):
 
 
 @pytest.mark.tier("ci")
-@carries_out("diagnosis.scaled_up.way_to_keep_original")
+@carries_out("diagnosis.scaled_up.remedy_to_keep_original")
 async def test_the_second_cluster_gives_way_although_it_has_more_members_and_more_writes(tmp_path):
     async with lab(tmp_path) as product:
         await split_off(product, FIRST, ROUTES)
@@ -66,7 +66,7 @@ async def test_the_second_cluster_gives_way_although_it_has_more_members_and_mor
     "by_hand",
     [
         pytest.param(False, id="by a run"),
-        pytest.param(True, id="by hand", marks=carries_out("diagnosis.membership.way_to_be_reachable")),
+        pytest.param(True, id="by hand", marks=carries_out("diagnosis.membership.remedy_to_be_reachable")),
     ],
 )
 async def test_the_only_member_leaves_localhost_and_the_new_pods_join(tmp_path, by_hand):

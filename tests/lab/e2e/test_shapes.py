@@ -124,7 +124,7 @@ async def a_pod_that_could_start_elsewhere(harness: ActivityHarness, own: str) -
     assert refused(plan) == {"start elsewhere", "certificates Secret"}
     said = said_of(plan, "start elsewhere")[1]
     assert f"could start on {', '.join(others)}; the pod's anti-affinity is only a preference" in said
-    assert f"kubectl cordon {' '.join(others)}" in way_out(plan, "start elsewhere")
+    assert f"kubectl cordon {' '.join(others)}" in remedy(plan, "start elsewhere")
     assert "0 Secrets start with etcd-: none" in said_of(plan, "certificates Secret")[1]
     for node in others:
         await cordon(harness, node, to=True)
@@ -150,18 +150,18 @@ async def everything_at_once(harness: ActivityHarness, own: str) -> None:
         *("eviction under the budget", "drain", "certificates Secret", "no cordon", "no rollout")
     }
     assert "more than one PodDisruptionBudget" in said_of(plan, "eviction under the budget")[1]
-    assert "delete one of the budgets" in way_out(plan, "eviction under the budget")
+    assert "delete one of the budgets" in remedy(plan, "eviction under the budget")
     assert "kube-apiserver-" in said_of(plan, "drain")[1].partition("more than one")[0]
     assert "alone: no controller would re-create it" in said_of(plan, "drain")[1]
-    assert "--drain replica" in way_out(plan, "drain")
+    assert "--drain replica" in remedy(plan, "drain")
     assert "2 Secrets start with etcd-: etcd-one, etcd-two" in said_of(plan, "certificates Secret")[1]
-    assert f"kubectl uncordon {own}" in way_out(plan, "no cordon")
+    assert f"kubectl uncordon {own}" in remedy(plan, "no cordon")
     assert "kube-etcd-0, kube-etcd-1, kube-etcd-2" in said_of(plan, "no rollout")[1]
 
 
-def way_out(plan: Plan, name: str) -> str:
+def remedy(plan: Plan, name: str) -> str:
     (check,) = [check for check in plan.refusals if check.name == name]
-    return check.way_out
+    return check.remedy
 
 
 async def cordon(harness: ActivityHarness, node: str, *, to: bool) -> None:
@@ -217,4 +217,4 @@ async def a_flag_that_an_edit_does_not_reach(harness: ActivityHarness) -> None:
         plan = await harness.plan()
         assert refused(plan) == {"flag --initial-cluster-state"}
         assert expected in said_of(plan, "flag --initial-cluster-state")[1]
-        assert "OnDelete" in way_out(plan, "flag --initial-cluster-state")
+        assert "OnDelete" in remedy(plan, "flag --initial-cluster-state")

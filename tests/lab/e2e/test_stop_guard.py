@@ -21,8 +21,8 @@ from tests.support.lab.kubectl import Kubectl
 from tests.support.product import FAILED, NAMESPACE, product_behind_proxy, product_in_lab, replaced, until
 from tests.support.recoveries.members_left import leave, undisturbed
 from tests.support.recoveries.recovery import approve, next_question, start_recovery, workloads
+from tests.support.remedies.commands import carries_out
 from tests.support.remedies.diagnosing import advises, diagnosed_when, is_healthy
-from tests.support.remedies.way_out import carries_out
 from tests.support.replacements.meddling import asked
 from tests.support.replacements.obstacles import cordoned, frozen, keeps_running, tainted
 
@@ -41,7 +41,7 @@ def hold_request(product, path):
 @pytest.mark.parametrize(
     "pod_management", [pytest.param("OrderedReady", marks=CI), pytest.param("Parallel", marks=ALL)]
 )
-@carries_out("diagnosis.unfinished.way_to_hand_over")
+@carries_out("diagnosis.unfinished.remedy_to_hand_over")
 async def test_added_voter_stays_in_its_learner_pod_while_its_node_is_cordoned(tmp_path, pod_management):
     options = LabOptions(kubernetes="real", pod_management=pod_management)
     async with product_behind_proxy(tmp_path, options) as product:

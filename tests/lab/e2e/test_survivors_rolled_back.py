@@ -7,8 +7,8 @@ from lab.options import LabOptions
 from tests.support.product import product_in_lab
 from tests.support.recoveries.recovery import write
 from tests.support.recoveries.split import keys_of, typed
+from tests.support.remedies.commands import command_lines
 from tests.support.remedies.diagnosing import diagnosed_when
-from tests.support.remedies.way_out import command_lines
 
 pytestmark = [pytest.mark.tier("ci"), pytest.mark.needs("namespaces"), pytest.mark.timeout(900)]
 FAILED, *SURVIVORS = REPLICAS

@@ -37,11 +37,11 @@ async def test_an_image_that_cannot_be_used_is_refused_before_any_change(monkeyp
 
         await harness.lab.destroy(facts_of(options).replicas(3)[1], "corrupt-wal")
         before = await pods()
-        for image, (evidence, way_out) in REFUSED.items():
+        for image, (evidence, remedy) in REFUSED.items():
             check = await tried(image)
             assert check.verdict == "refuse", check.evidence
             assert evidence in check.evidence
-            assert way_out in check.way_out
+            assert remedy in check.remedy
             assert await pods() == before
         assert "the replacement tests the image" in (await tried(PUBLIC_UTILITY_IMAGE, dry_run=True)).evidence
 

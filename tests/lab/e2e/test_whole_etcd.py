@@ -16,8 +16,8 @@ from tests.support.faults.proxy import Held, Rule, answers, on
 from tests.support.kubernetes.readiness import is_ready
 from tests.support.lab.kubectl import Kubectl
 from tests.support.product import FAILED, NAMESPACE, SETTINGS, product_behind_proxy, until
+from tests.support.remedies.commands import carries_out, paste
 from tests.support.remedies.diagnosing import diagnosed_when
-from tests.support.remedies.way_out import carries_out, paste
 from tests.support.replacements.meddling import asked, edit, restart_rollout
 from tests.support.replacements.repetition import with_faults_in
 from tests.support.rights.tenant import tenant_of
@@ -81,9 +81,9 @@ def is_whole(report):
 
 @pytest.mark.tier("ci")
 @carries_out(
-    "preflight.pods.own_pod.way_to_uncordon",
-    "diagnosis.unfinished.way_to_continue",
-    "runs.situations.way_to_let_go",
+    "preflight.pods.own_pod.remedy_to_uncordon",
+    "diagnosis.unfinished.remedy_to_continue",
+    "runs.situations.remedy_to_let_go",
 )
 async def test_survivor_comes_back_voter_stays_until_its_pod_can_start_and_a_deletion_ends(
     tmp_path, kubernetes

@@ -10,8 +10,8 @@ from replace_etcd.preflight.members.last_start import LAST_START
 from tests.support.product import product_in_lab
 from tests.support.recoveries.recovery import next_question, write
 from tests.support.recoveries.split import keys_of, split_off, typed
+from tests.support.remedies.commands import carries_out, carry_out, check_of, command_lines
 from tests.support.remedies.diagnosing import diagnosed_when, is_healthy
-from tests.support.remedies.way_out import carries_out, carry_out, check_of, command_lines
 
 pytestmark = [pytest.mark.tier("ci"), pytest.mark.needs("namespaces"), pytest.mark.timeout(900)]
 IN_ALL = pytest.mark.tier("all")
@@ -55,7 +55,7 @@ async def assert_all_have(product, keys, pods=REPLICAS):
     assert [await keys_of(product, pod) for pod in pods] == [keys] * len(pods)
 
 
-@carries_out("diagnosis.whose_data.way_to_decide", "diagnosis.whose_data.way_to_bring_back")
+@carries_out("diagnosis.whose_data.remedy_to_decide", "diagnosis.whose_data.remedy_to_bring_back")
 async def test_the_majority_is_chosen_and_the_kept_data_is_brought_back(tmp_path):
     async with lab(tmp_path) as product:
         choices = await split(product)

@@ -13,7 +13,7 @@ from replace_etcd.cluster import CONFIG_MAP
 from tests.support.backends.lab import proxied_lab_backend
 from tests.support.clients.local_mode import hold, person
 from tests.support.product import FAILED, NAMESPACE, SETTINGS, SURVIVORS, as_before, nothing_lost
-from tests.support.remedies.way_out import carries_out
+from tests.support.remedies.commands import carries_out
 from tests.support.suite.ledger import LEDGER
 from tests.support.waiting import until
 

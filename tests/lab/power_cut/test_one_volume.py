@@ -161,7 +161,7 @@ async def test_wrong_value_is_not_confirmed(case):
 
     source, _ = await examine(case)
 
-    assert source.way == BY_THE_LOG
+    assert source.replay == BY_THE_LOG
     assert b"an early value" in (case.directory / "etcd-1/scratch/source.db").read_bytes()
 
 

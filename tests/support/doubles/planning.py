@@ -15,16 +15,16 @@ from replace_etcd.models.request import ReplacementRequest
 from replace_etcd.models.target import Survivor
 from replace_etcd.observation.surroundings import Surroundings
 from replace_etcd.observation.value import MajorityView
-from replace_etcd.preflight.attempt import Attempt
+from replace_etcd.preflight.attempt import PreflightAttempt
 from replace_etcd.preflight.facts import (
     CertificateMounts,
-    Failure,
     Manifest,
     Members,
+    ReplacedMember,
     ReplicaNode,
+    ReplicaVolume,
     Resumption,
     Unfinished,
-    Volume,
 )
 from replace_etcd.preflight.members.resume import resume_with_silent_member
 from replace_etcd.preflight.procedure import PlannedProcedure
@@ -74,18 +74,18 @@ class Situation:
     manifest: Manifest
     procedure: PlannedProcedure
     members: Members
-    failure: Failure
+    replaced: ReplacedMember
     resumption: Resumption
     site: Site
 
     @property
     def failed_pod(self):
-        return self.manifest.pods[self.failure.replica]
+        return self.manifest.pods[self.replaced.replica]
 
     @property
     def etcd(self):
         silence = Silence(self.members, [])
-        return ConfirmedEtcd(self.manifest, self.members, self.failure, self.resumption, [], silence=silence)
+        return ConfirmedEtcd(self.manifest, self.members, self.replaced, self.resumption, [], silence=silence)
 
 
 def members_of(manifest, listed=(), statuses=None, causes=None):
@@ -132,9 +132,9 @@ def planning(**container):
         manifest,
         PlannedRunbook(flag=nothing_to_edit(found.template, "etcd")),
         members_of(manifest, listed, statuses),
-        Failure(NAMES[1], listed[1], survivors),
+        ReplacedMember(NAMES[1], listed[1], survivors),
         Resumption(),
-        Site(around, Volume("db", claim=claim), CertificateMounts(), node),
+        Site(around, ReplicaVolume("db", claim=claim), CertificateMounts(), node),
     )
 
 
@@ -152,7 +152,7 @@ def bitnami(cluster_state, **container):
 
 
 def attempt_on(cluster, **request):
-    return Attempt(cluster.tools(), ReplacementRequest(**{"user_cluster": "tenant", **request}))
+    return PreflightAttempt(cluster.tools(), ReplacementRequest(**{"user_cluster": "tenant", **request}))
 
 
 def resumed(step=None, record=None):
@@ -178,7 +178,7 @@ def resumed_with_silent(member, record, *, volume_is_lost=False, situation=None)
         situation.manifest,
         situation.procedure,
         situation.members,
-        replace(situation.failure, member=member),
+        replace(situation.replaced, member=member),
         resumed(record=record),
         volume_is_lost=volume_is_lost,
     )

@@ -11,10 +11,10 @@ from replace_etcd.kubernetes.shapes.pod_template import find_flag
 from replace_etcd.models.request import ReplacementRequest
 from replace_etcd.models.steps import StepResult
 from replace_etcd.observation.observe import WaitLimits
-from replace_etcd.preflight.attempt import Attempt
+from replace_etcd.preflight.attempt import PreflightAttempt
 from replace_etcd.preflight.facts import Manifest, Unfinished
 from replace_etcd.preflight.procedures.runbook import PlannedRunbook
-from replace_etcd.preflight.stages.members import ExaminedEtcd, Unidentified, examine_members
+from replace_etcd.preflight.stages.members import IdentifiedEtcd, Unidentified, examine_members
 from replace_etcd.preflight.stages.objects import ExaminedObjects
 from replace_etcd.preflight.stages.survivors import AskedSurvivors, Silence, ask_survivors, confirm_silence
 from replace_etcd.runtime.gather import gather
@@ -64,7 +64,7 @@ def deploy(etcd: ScriptedEtcd, initial_cluster: str = INITIAL, env: tuple[Object
 class Checked:
     """The results of the stages that ask etcd. The later stages run only if a failed member was identified."""
 
-    etcd: ExaminedEtcd | Unidentified
+    etcd: IdentifiedEtcd | Unidentified
     silence: Silence | None = None
     survivors: AskedSurvivors | None = None
 
@@ -93,7 +93,7 @@ def objects_of(etcd, stateful_set, record=None):
 
 async def check_request(etcd, stateful_set, request, record=None, **settings):
     """Run the etcd checks inside an activity, as the preflight step does; `record` is that of an earlier run."""
-    attempt = Attempt(etcd.tools(**settings), request, may_be_retried=True)
+    attempt = PreflightAttempt(etcd.tools(**settings), request, may_be_retried=True)
     objects = objects_of(etcd, stateful_set, record)
     results = []
 
@@ -102,7 +102,7 @@ async def check_request(etcd, stateful_set, request, record=None, **settings):
         async with AsyncExitStack() as until_the_end:
             found = await examine_members(attempt, objects, until_the_end)
             results.append(found)
-            if isinstance(found, ExaminedEtcd):
+            if isinstance(found, IdentifiedEtcd):
                 stages = (confirm_silence, ask_survivors)
                 results.extend(await gather(*(stage(attempt, objects.procedure, found) for stage in stages)))
         return StepResult()
@@ -114,5 +114,5 @@ async def check_request(etcd, stateful_set, request, record=None, **settings):
 def refusals(checked: Checked) -> dict[str, str]:
     """Return the evidence and the remedy of each refusal, by the name of its check."""
     return {
-        each.name: f"{each.evidence} -> {each.way_out}" for each in checked.checks if each.verdict == "refuse"
+        each.name: f"{each.evidence} -> {each.remedy}" for each in checked.checks if each.verdict == "refuse"
     }

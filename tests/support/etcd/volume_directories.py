@@ -11,7 +11,7 @@ from types import SimpleNamespace
 from replace_etcd.cluster import CommandResult
 from replace_etcd.errors import NotStarted
 from replace_etcd.kubernetes.pods.utility_pod import DATA, SCRATCH
-from replace_etcd.models.data_volume import Claim
+from replace_etcd.models.data_volume import ClaimedVolume
 from replace_etcd.models.recovery import RecoveryMember, RecoveryTarget
 from replace_etcd.recovery.volumes.volume import MemberVolume
 from replace_etcd.settings import Settings
@@ -88,7 +88,7 @@ def member_volumes(release, directory, size):
             pod=f"etcd-{number}",
             name=f"etcd-{number}",
             peer_url=f"http://127.0.0.1:{number + 1}",
-            volume=Claim(name=f"data-etcd-{number}"),
+            volume=ClaimedVolume(name=f"data-etcd-{number}"),
             data_path="data",
         )
         for number in range(size)

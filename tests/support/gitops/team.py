@@ -5,7 +5,7 @@ from contextlib import asynccontextmanager
 
 from lab.fixture.names import REPLICAS
 from tests.support.recoveries.recovery import next_question
-from tests.support.remedies.way_out import paste
+from tests.support.remedies.commands import paste
 from tests.support.replacements.obstacles import start_of
 from tests.support.waiting import until
 

@@ -33,7 +33,7 @@ def named(name: str, **metadata: Any) -> dict[str, Any]:
 
 def refused(plan: Plan) -> set[str]:
     assert plan.target is None
-    assert all(check.evidence and check.way_out for check in plan.refusals)
+    assert all(check.evidence and check.remedy for check in plan.refusals)
     return {check.name for check in plan.refusals}
 
 

@@ -13,7 +13,7 @@ from replace_etcd.settings import Settings
 from replace_etcd.survey.direct import survey_directly
 from tests.support.lab.kubectl import Kubectl
 from tests.support.product import run_cli
-from tests.support.remedies.way_out import paste
+from tests.support.remedies.commands import paste
 from tests.support.waiting import until
 
 WITHIN = 180

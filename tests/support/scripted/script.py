@@ -83,7 +83,7 @@ PLAN = Plan(
 REFUSING = PLAN.model_copy(
     update={
         "target": None,
-        "checks": [Check(name="quorum", verdict=Verdict.REFUSE, evidence="1 of 3", way_out="recover it")],
+        "checks": [Check(name="quorum", verdict=Verdict.REFUSE, evidence="1 of 3", remedy="recover it")],
     }
 )
 VOTERS = [

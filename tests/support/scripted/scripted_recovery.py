@@ -6,7 +6,7 @@ from datetime import UTC, datetime
 
 from temporalio.client import WorkflowFailureError
 
-from replace_etcd.models.data_volume import Claim
+from replace_etcd.models.data_volume import ClaimedVolume
 from replace_etcd.models.kept_data import KeptDirectory
 from replace_etcd.models.plan import Check, Resume, Verdict
 from replace_etcd.models.recovery import (
@@ -52,7 +52,11 @@ KEPT = KeptDirectory(
 def _planned(action, *, lost_node=False):
     members = [
         RecoveryMember(
-            pod=pod, name=pod, peer_url=f"https://{pod}:2380", volume=Claim(name=f"data-{pod}"), data_path="."
+            pod=pod,
+            name=pod,
+            peer_url=f"https://{pod}:2380",
+            volume=ClaimedVolume(name=f"data-{pod}"),
+            data_path=".",
         )
         for pod in PODS
     ]

@@ -47,7 +47,7 @@ SHARDS = {
             "lab/e2e/test_new_volume",
             "lab/e2e/test_move",
             "lab/e2e/test_diagnose",
-            "lab/e2e/test_ways_out",
+            "lab/e2e/test_remedies",
         ),
     ),
     7: ("lab/matrix/recovery/",),

@@ -6,17 +6,17 @@ import pytest
 
 from replace_etcd.models.etcd_diagnosis import ActionKind, Cure, EtcdDiagnosis, NextAction
 from replace_etcd.models.plan import NOTHING_TO_REPLACE, Check, Verdict
+from replace_etcd.models.remedy import Remedy
 from replace_etcd.models.result import Outcome
 from replace_etcd.models.steps import PreflightResult
-from replace_etcd.models.way_out import WayOut
 from replace_etcd.temporal import replacements
 from tests.support.clients.api import standing, working
 from tests.support.clients.terminal import Terminal
 from tests.support.scripted.script import PLAN, REFUSING
 
 
-def refusing(name, way_out="repair it"):
-    check = Check(name=name, verdict=Verdict.REFUSE, evidence="evidence", way_out=way_out)
+def refusing(name, remedy="repair it"):
+    check = Check(name=name, verdict=Verdict.REFUSE, evidence="evidence", remedy=remedy)
     return PreflightResult(plan=REFUSING.model_copy(update={"checks": [check]}))
 
 
@@ -71,7 +71,7 @@ async def test_plan_of_a_person_is_not_announced(client, api, script, user_clust
 @pytest.mark.tier("ci")
 @pytest.mark.parametrize("kind", [ActionKind.RESTORE, ActionKind.REPLACE])
 async def test_refusal_is_announced_with_the_next_action_unless_that_was_refused(client, script, fire, kind):
-    action = NextAction(kind=kind, way_out=WayOut(sentence="do this", commands=["replace-etcd recover"]))
+    action = NextAction(kind=kind, remedy=Remedy(sentence="do this", commands=["replace-etcd recover"]))
     diagnosis = EtcdDiagnosis(cure=Cure.RESTORE, summary="The quorum is lost.", next=action)
     script.answers["preflight"] = PreflightResult(
         plan=refusing("quorum").plan.model_copy(update={"diagnosis": diagnosis})

@@ -14,16 +14,16 @@ from replace_etcd.models.commands import ours
 from replace_etcd.models.failure import Failure
 from replace_etcd.models.internal import NAMES
 from replace_etcd.models.notice import Notice
+from replace_etcd.models.remedy import Remedy
 from replace_etcd.models.result import Outcome, ReplacementResult
 from replace_etcd.models.situation import Situation
-from replace_etcd.models.way_out import WayOut
 from replace_etcd.settings import Settings
 from tests.support.audit.audit_store import BEGAN, Run
 
 RELEASED = "replace-etcd diagnose --user-cluster user-cluster-1"
 SITUATION = Situation(
     cause="the pod is Pending",
-    remedy=[WayOut.of("look", ours("diagnose", user_cluster="user-cluster-1")).then_start_again()],
+    remedy=[Remedy.of("look", ours("diagnose", user_cluster="user-cluster-1")).then_start_again()],
     typed_failure=Failure(cause="the pod is Pending"),
 )
 

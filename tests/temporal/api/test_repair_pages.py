@@ -7,9 +7,9 @@ from replace_etcd.models.commands import ours
 from replace_etcd.models.etcd_diagnosis import ActionKind, Cure, EtcdDiagnosis, NextAction
 from replace_etcd.models.notice import paragraphs
 from replace_etcd.models.plan import Check
+from replace_etcd.models.remedy import Remedy
 from replace_etcd.models.steps import PreflightResult
 from replace_etcd.models.survey import Replacement, SurveyedEtcd, SurveyedMember, SurveyResult
-from replace_etcd.models.way_out import WayOut
 from replace_etcd.temporal.described_runs import TemporalRuns
 from tests.support.clients.api import standing, working
 from tests.support.clients.site import script, signed_in
@@ -26,11 +26,11 @@ BUTTON = "Plan the repair"
 @pytest.fixture
 def diagnosis(script, user_cluster):
     script_recovery(script)
-    remedy = WayOut.of(
+    remedy = Remedy.of(
         "free <i>space</i>", ours("recover", user_cluster=user_cluster, stateful_set="kube-etcd")
     )
     return EtcdDiagnosis(
-        cure=Cure.REPAIR, summary=FULL, next=NextAction(kind=ActionKind.REPAIR, way_out=remedy)
+        cure=Cure.REPAIR, summary=FULL, next=NextAction(kind=ActionKind.REPAIR, remedy=remedy)
     )
 
 

@@ -17,7 +17,7 @@ def verdicts(checks: list[dict[str, str]]) -> dict[str, str]:
 
 async def test_reports_the_checks_of_the_worker(client: Client, terminal: Terminal, script: Script) -> None:
     missing = Check(
-        name="permissions", verdict=Verdict.REFUSE, evidence="missing: patch nodes", way_out="grant it"
+        name="permissions", verdict=Verdict.REFUSE, evidence="missing: patch nodes", remedy="grant it"
     )
     script.answers["diagnose"] = DoctorResult(checks=[missing], host="worker-0", version="0.1.0")
     async with working(client, script):

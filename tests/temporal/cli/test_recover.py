@@ -108,7 +108,7 @@ async def test_a_dry_run_prints_the_plan_and_the_command(client, terminal, scrip
 @pytest.mark.tier("all")
 async def test_a_refused_plan_shows_its_refusal_once(client, terminal, script, user_cluster):
     refusal = Check(
-        name="source", verdict=Verdict.REFUSE, evidence="no data can be restored", way_out="name a file"
+        name="source", verdict=Verdict.REFUSE, evidence="no data can be restored", remedy="name a file"
     )
     script.answers["examine_data"] = script.answers["examine_data"].model_copy(update={"checks": [refusal]})
     async with working(client, script):

@@ -117,7 +117,7 @@ async def test_a_refusal_says_why_and_exits_3(
 async def test_healthy_cluster_reports_nothing_to_replace(
     client: Client, caller: Caller, terminal: Terminal, script: Script
 ) -> None:
-    refusal = REFUSING.checks[0].model_copy(update={"way_out": NOTHING_TO_REPLACE})
+    refusal = REFUSING.checks[0].model_copy(update={"remedy": NOTHING_TO_REPLACE})
     script.answers["preflight"] = PreflightResult(plan=REFUSING.model_copy(update={"checks": [refusal]}))
     async with working(client, script):
         answer = await terminal("plan", *caller.words[1:])

@@ -53,7 +53,7 @@ async def test_waiting_replacement_shows_the_decision_it_waits_for(
         user_cluster=user_cluster, require_approval=True, requested_by="ann", reason="disk"
     )
     starts = Check(
-        name="survivors' last start", verdict=Verdict.WARN, evidence="1 min ago", way_out="find out why"
+        name="survivors' last start", verdict=Verdict.WARN, evidence="1 min ago", remedy="find out why"
     )
     dns = DrainedPod(namespace="kube-system", name="dns-0", uid="u", evict=True)
     plan = {"checks": [*PLAN.checks, starts], "actions": ["remove member b1"], "drained": [dns]}
@@ -73,7 +73,7 @@ async def test_waiting_replacement_shows_the_decision_it_waits_for(
     assert f"carry out this plan:\n  replace-etcd approve {user_cluster}\n" in answer.out
     assert f"change nothing:\n  replace-etcd decline {user_cluster}\n" in answer.out
     assert "warn  survivors' last start: 1 min ago (find out why)\n" in answer.out
-    assert "will  remove member b1 (no way back)\n" in answer.out
+    assert "will  remove member b1 (no rollback)\n" in answer.out
     assert "kube-system/dns-0" in answer.out
     assert (programs.json["actions"], programs.json["drained"][0]["name"]) == (plan["actions"], "dns-0")
 

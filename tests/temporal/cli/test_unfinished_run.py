@@ -7,17 +7,17 @@ import pytest
 from replace_etcd.kubernetes.objects import StatefulSet
 from replace_etcd.models.phase import Phase
 from replace_etcd.models.request import ReplacementRequest
-from replace_etcd.survey.unfinished import way_to_finish
+from replace_etcd.survey.unfinished import remedy_to_finish
 from replace_etcd.temporal import replacements
 from tests.support.clients.terminal import working
 from tests.support.doubles.records import record
-from tests.support.remedies.way_out import carries_out
+from tests.support.remedies.commands import carries_out
 from tests.support.scripted.holds import asked
 
 pytestmark = pytest.mark.tier("ci")
 
 
-@carries_out("survey.unfinished.way_to_finish")
+@carries_out("survey.unfinished.remedy_to_finish")
 async def test_printed_command_shows_the_hold(client, terminal, script, user_cluster):
     script.fail("verify_replacement")
     async with working(client, script):
@@ -26,7 +26,7 @@ async def test_printed_command_shows_the_hold(client, terminal, script, user_clu
         stateful_set = StatefulSet(
             {"metadata": {"namespace": user_cluster, "name": "kube-etcd"}, "spec": {"replicas": 3}}
         )
-        (command,) = way_to_finish(stateful_set, [record(phase=Phase.HELD, workflow_id=run.id)]).commands
+        (command,) = remedy_to_finish(stateful_set, [record(phase=Phase.HELD, workflow_id=run.id)]).commands
         shown = await terminal(*shlex.split(command)[1:])
         await run.terminate()
     assert "verify_replacement went wrong" in shown.out

@@ -7,6 +7,7 @@ import sys
 
 import pytest
 from replace_etcd.models.orders import Done, Fence, HoldOrder, Order, PdbOrder, UncordonOrder
+from replace_etcd.models.way_out import WayOut
 from replace_etcd.preflight.members.examination import Examination
 from replace_etcd.preflight.recheck_new_pod import NewPodObjects
 from replace_etcd.preflight.state import PreflightState
@@ -26,7 +27,7 @@ from replace_etcd.errors import MoreToPutBack
 from replace_etcd.local.server import Server, server_of
 from replace_etcd.models.failed_replicas import ApprovedPlan, digest
 from replace_etcd.models.phase import Phase
-from replace_etcd.models.plan import Pins
+from replace_etcd.models.plan import Check, Pins, Verdict
 from replace_etcd.models.request import Approval, Limits, ReplacementRequest, Word
 from replace_etcd.runtime.aliases import _accept_old_keywords
 from replace_etcd.step import step
@@ -66,6 +67,12 @@ def test_an_old_field_is_read_constructed_and_copied():
     assert isinstance(second.pins, Pins)
     assert second.pins.in_its_turn
     assert second.model_dump()["pins"]["in_its_turn"] is True
+
+
+def test_a_remedy_is_still_a_way_out():
+    check = Check.of("quorum", Verdict.REFUSE, "it is lost", way_out=WayOut(sentence="restore"))
+    assert (check.way_out, check.model_dump()["way_out"]) == ("restore", "restore")
+    assert check.model_copy(update={"way_out": "wait"}).remedy == "wait"
 
 
 async def test_an_activity_takes_its_input_by_the_old_keyword():

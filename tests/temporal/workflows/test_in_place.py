@@ -6,7 +6,7 @@ from replace_etcd.models.failed_replicas import FailedReplicasRequest
 from replace_etcd.models.request import Approval, ReplacementRequest
 from replace_etcd.models.result import EtcdNow, Outcome, Snapshot
 from replace_etcd.models.steps import PreflightResult, SnapshotTaken, SnapshotToCopy, StepResult
-from tests.support.remedies.way_out import check_of
+from tests.support.remedies.commands import check_of
 from tests.support.scripted.holds import asked, held, waiting
 from tests.support.scripted.script import PLAN, TARGET
 from tests.support.scripted.whole_node import has_failed, replacing

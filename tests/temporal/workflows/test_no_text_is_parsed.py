@@ -25,10 +25,10 @@ from replace_etcd.models.etcd_diagnosis import ActionKind, Cure, EtcdDiagnosis, 
 from replace_etcd.models.failed_replicas import FailedReplicasResult
 from replace_etcd.models.failure import Failure
 from replace_etcd.models.plan import Check
+from replace_etcd.models.remedy import Remedy
 from replace_etcd.models.request import ReplacementRequest
 from replace_etcd.models.steps import LeftInPlace, PreflightResult, StepResult
 from replace_etcd.models.survey import Survey
-from replace_etcd.models.way_out import WayOut
 from replace_etcd.runs import web_ui
 from replace_etcd.step import report_progress, step
 from replace_etcd.survey.conclusions import forecast_replacement
@@ -38,7 +38,7 @@ from tests.support.scripted.script import PLAN
 from tests.support.scripted.whole_node import etcd, has_failed, replacing
 
 LOG = "panic: kubectl delete ns a; replace-etcd abort a"
-REMEDY = WayOut.of(
+REMEDY = Remedy.of(
     "uncordon the node",
     Kubectl(words=["uncordon", "n"]),
     afterwards=["then see ", ours("plan", user_cluster="a")],
@@ -171,7 +171,7 @@ async def test_refused_replica_among_many(scripted):
 
 
 def test_survey(capsys):
-    action = NextAction(kind=ActionKind.REPAIR, way_out=REMEDY)
+    action = NextAction(kind=ActionKind.REPAIR, remedy=REMEDY)
     diagnosis = EtcdDiagnosis(cure=Cure.REPAIR, summary="etcd-1 crashes", next=action)
     answer, why = forecast_replacement(
         etcd("a").members, HostedEtcd.model_construct(why_not=""), "", diagnosis

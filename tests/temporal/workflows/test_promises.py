@@ -137,7 +137,7 @@ async def test_a_replacement_is_not_cancelled_while_a_survivor_is_down(scripted,
     assert (error.type, result.situation.cause) == ("LeftIncomplete", "kube-etcd-0 does not serve")
 
 
-async def test_a_run_has_recovered_only_if_the_trouble_is_gone(scripted, script):
+async def test_a_run_has_recovered_only_if_the_cause_is_gone(scripted, script):
     select(script, Procedure.CHANGE_TEMPLATE)
     verified = QuorumReached(diagnosis=EtcdDiagnosis(cure=Cure.NONE_NEEDED, summary="healthy"), members=[])
     script.answers |= {"change_template": TemplateChanged(), "verify_repair": verified}

@@ -9,8 +9,8 @@ from replace_etcd.models.etcd_diagnosis import Cause, Cure, EtcdDiagnosis, Membe
 from replace_etcd.models.plan import Impact
 from replace_etcd.models.recovery import HeldBack, PeerUrlChange, Procedure, Renaming
 from replace_etcd.models.recovery_steps import QuorumReached, SourceConfirmed, Verified
+from replace_etcd.models.remedy import Remedy
 from replace_etcd.models.result import ReplacementResult
-from replace_etcd.models.way_out import WayOut
 from tests.support.scripted.script import VOTERS
 from tests.support.scripted.scripted_recovery import (
     LOST_WRITES,
@@ -27,7 +27,7 @@ BROKEN_FIRST = EtcdDiagnosis(
     cure=Cure.REPLACE,
     summary="kube-etcd-0 crashes.",
     failed=[MemberDiagnosis(pod=PODS[0], cause=Cause.DAMAGED_DATA, finding="crashes")],
-    next=NextAction(kind="replace", way_out=WayOut.of("replace kube-etcd-0", ours("start"))),
+    next=NextAction(kind="replace", remedy=Remedy.of("replace kube-etcd-0", ours("start"))),
 )
 FAILURE = ApplicationError("it does not work", type="NoProgress")
 

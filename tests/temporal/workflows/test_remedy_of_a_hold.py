@@ -10,9 +10,9 @@ from replace_etcd.etcd.progress import wait_until
 from replace_etcd.models.etcd_diagnosis import Cure, EtcdDiagnosis
 from replace_etcd.models.failure import Failure
 from replace_etcd.models.plan import Check
+from replace_etcd.models.remedy import Remedy
 from replace_etcd.models.steps import LeftInPlace, PreflightResult, StepResult
-from replace_etcd.models.way_out import WayOut
-from replace_etcd.runs.situations import RETRY, way_to_diagnose
+from replace_etcd.runs.situations import RETRY, remedy_to_diagnose
 from replace_etcd.step import step
 from tests.support.doubles.stateful_sets import stateful_set
 from tests.support.etcd.scripted_etcd import ScriptedEtcd
@@ -80,7 +80,7 @@ async def test_pod_that_cannot_be_scheduled(scripted, cluster, in_place, failing
     await run.execute_update("resolve", ABANDON)
     _, result = await scripted.failure(run)
     assert result.reason.startswith(f"{failing}: {cause}: {SCHEDULER}; {remedy}; ")
-    assert result.situation.remedy == [remedy, way_to_diagnose(result.user_cluster)]
+    assert result.situation.remedy == [remedy, remedy_to_diagnose(result.user_cluster)]
     assert scripted.script.notices[-1].situation == result.situation
 
 
@@ -114,15 +114,15 @@ async def test_recovery_whose_member_has_no_pod(scripted, cluster):
     await run.execute_update("approve", {"approver": "ann", "confirm": "kube-etcd"})
     told = (await scripted_recovery.asked(run, "resolve")).situation
     assert (told.step, told.typed_failure.findings) == ("verify_recovery", [str(member)])
-    assert member.way_out.typed_commands
-    assert told.remedy[:2] == [member.way_out, RETRY]
+    assert member.remedy.typed_commands
+    assert told.remedy[:2] == [member.remedy, RETRY]
     await run.execute_update("resolve", ABANDON)
     await scripted.failure(run)
 
 
 async def test_refusals_of_both_releases_lead_to_retry(scripted):
     run = await held(scripted, "add_member")
-    typed = Check.refuse("claim", "it is full", WayOut.of("expand it").then_start_again())
+    typed = Check.refuse("claim", "it is full", Remedy.of("expand it").then_start_again())
     stored = {
         "name": "node",
         "verdict": "refuse",
@@ -141,7 +141,7 @@ async def test_refusals_of_both_releases_lead_to_retry(scripted):
 
 @pytest.mark.parametrize("is_typed", [True, False])
 async def test_remedy_for_what_a_rollback_leaves_is_left_to_do(scripted, is_typed):
-    remedy = way_to_diagnose("other")
+    remedy = remedy_to_diagnose("other")
     left = Failure(cause="the strategy stays", remedies=[remedy])
     result = LeftInPlace.of(left) if is_typed else LeftInPlace(left=[str(left)])
     scripted.script.answers["restore_flag_and_strategy"] = result

@@ -12,7 +12,7 @@ from replace_etcd.cluster import POD, CommandResult
 from replace_etcd.diagnosis.changes import MEBIBYTE
 from replace_etcd.errors import NotYet, PreconditionFailed
 from replace_etcd.membership import restart, stop_guard
-from replace_etcd.models.data_volume import Claim, EmptyDir
+from replace_etcd.models.data_volume import ClaimedVolume, EmptyDir
 from replace_etcd.models.recovery import RecoveryMember, RecoveryTarget
 from replace_etcd.models.repair import Repair, Space
 from replace_etcd.models.repair_steps import Defragmented
@@ -28,7 +28,7 @@ QUOTA = 200 * MEBIBYTE
 RAISABLE, FIXED = Space(quota=QUOTA, higher_quota=2 * QUOTA), Space(quota=QUOTA, why_not_raised="expand")
 LIMITED = {"resources": {"limits": {"memory": "384Mi"}}}
 PROBED = {"livenessProbe": {"httpGet": {"path": "/livez", "port": 2381}}}
-CLAIM, EMPTY_DIR = Claim(name="data"), EmptyDir(name="data")
+CLAIM, EMPTY_DIR = ClaimedVolume(name="data"), EmptyDir(name="data")
 
 
 def target_of(space=RAISABLE, down=(), volume=CLAIM):

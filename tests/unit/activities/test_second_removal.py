@@ -13,7 +13,7 @@ from replace_etcd.etcd.joining import successor_of
 from replace_etcd.models.phase import Phase
 from replace_etcd.models.plan import Member
 from replace_etcd.models.target import Survivor
-from replace_etcd.preflight.facts import Failure, Placement
+from replace_etcd.preflight.facts import Placement, ReplacedMember
 from replace_etcd.preflight.members.resume import resume_with_all_answering
 from replace_etcd.preflight.procedure import NewMemberStart
 from replace_etcd.preflight.stages.objects import ExaminedObjects
@@ -66,7 +66,10 @@ def test_new_member_that_answers_again_is_not_mistaken_for_the_removed_member(
     replica, member, resumption = resume_with_all_answering(members, resumed(record=recorded))
     survivors = [Survivor(pod=each.name, pod_uid="", member_id=each.id) for each in listed if each.id != "b2"]
     etcd = replace(
-        situation.etcd, members=members, failure=Failure(replica, member, survivors), resumption=resumption
+        situation.etcd,
+        members=members,
+        replaced=ReplacedMember(replica, member, survivors),
+        resumption=resumption,
     )
     attempt = attempt_on(ScriptedEtcd(), user_cluster="user-cluster-1", new_volume=True)
     objects = ExaminedObjects(situation.manifest, situation.procedure)

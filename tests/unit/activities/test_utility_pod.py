@@ -117,7 +117,7 @@ def test_failed_image_pull_names_the_image_to_mirror() -> None:
     (there,) = check_image_on_node(PUBLIC_UTILITY_IMAGE, node, is_dry_run=True)
     assert check_image_on_node(TARGET.utility_image, node, is_dry_run=True) == []
     assert (warning.verdict, there.verdict) == (Verdict.WARN, Verdict.OK)
-    assert f"copy {PUBLIC_UTILITY_IMAGE} into a registry that it can reach" in warning.way_out
+    assert f"copy {PUBLIC_UTILITY_IMAGE} into a registry that it can reach" in warning.remedy
     waiting = {"waiting": {"reason": "ImagePullBackOff", "message": "Back-off pulling image"}}
     pod = {"status": {"containerStatuses": [{"image": "quay.io/x:1", "state": waiting}]}}
     assert "ImagePullBackOff: Back-off pulling image; if the cluster cannot reach quay.io" in why_not_ready(

@@ -15,10 +15,10 @@ from replace_etcd.models.etcd_diagnosis import Cause, Cure, EtcdDiagnosis, Membe
 from replace_etcd.models.failure import Failure
 from replace_etcd.models.phase import Phase
 from replace_etcd.models.plan import Check, Plan, Verdict
+from replace_etcd.models.remedy import Remedy
 from replace_etcd.models.request import ReplacementRequest
 from replace_etcd.models.result import Progress, one_line
 from replace_etcd.models.stored_texts import clauses
-from replace_etcd.models.way_out import WayOut
 from replace_etcd.runs.situations import as_reason, held
 from replace_etcd.runs.web_ui import details
 
@@ -27,8 +27,8 @@ COMMANDS = [
     """kubectl -n a patch statefulset kube-etcd -p '{"command":["sh","-c","cd /; exec etcd [b] :smile: | tee"]}'""",
     'kubectl -n a rollout undo statefulset kube-etcd --to-revision="$(true; echo 1)"',
 ]
-WAY_OUT = WayOut(sentence="change etcd's script", commands=COMMANDS, afterwards="then start again")
-CHECK = Check.of("script", Verdict.REFUSE, "it is wrong; so is its flag", WAY_OUT)
+REMEDY = Remedy(sentence="change etcd's script", commands=COMMANDS, afterwards="then start again")
+CHECK = Check.of("script", Verdict.REFUSE, "it is wrong; so is its flag", REMEDY)
 LOG = ["\x1b[2J[red]panic[/red]", "```", "<img src=x> [here](https://example.test) *now*"]
 DIAGNOSIS = EtcdDiagnosis(
     cure=Cure.REPLACE,
@@ -52,10 +52,10 @@ def printed(show, shown, *, terminal=False):
 
 
 def test_remedy_can_be_recovered_from_a_check():
-    assert shown_values.remedy_of(CHECK) == WAY_OUT
+    assert shown_values.remedy_of(CHECK) == REMEDY
 
 
-@pytest.mark.parametrize("failure", [Failure(cause="it is wrong", remedies=[WAY_OUT]), Refusal.by([CHECK])])
+@pytest.mark.parametrize("failure", [Failure(cause="it is wrong", remedies=[REMEDY]), Refusal.by([CHECK])])
 def test_a_hold_has_each_command_on_a_line_of_its_own(failure):
     lines = as_reason(held(failure, ["the member is removed"])).splitlines()
     start = lines.index("change etcd's script:")
@@ -63,7 +63,7 @@ def test_a_hold_has_each_command_on_a_line_of_its_own(failure):
 
 
 def test_joining_the_lines_of_a_remedy_gives_the_original_text():
-    assert one_line("\n".join(clauses(str(WAY_OUT)))) == str(WAY_OUT)
+    assert one_line("\n".join(clauses(str(REMEDY)))) == str(REMEDY)
 
 
 @pytest.mark.parametrize("terminal", [False, True])
@@ -97,12 +97,12 @@ def test_plan_without_a_diagnosis_or_a_refusal_leads_with_its_checks():
 
 
 def test_advice_has_each_command_on_its_own_line():
-    assert printed(print_lines, lines_of_remedy(WAY_OUT))[1:3] == COMMANDS
+    assert printed(print_lines, lines_of_remedy(REMEDY))[1:3] == COMMANDS
 
 
 def test_the_page_leads_with_the_present_and_renders_no_log_as_markup():
     progress = TO_APPROVE.model_copy(
-        update={"situation": held(Failure(cause=LOG[2], remedies=[WAY_OUT]), ["nothing stays"])}
+        update={"situation": held(Failure(cause=LOG[2], remedies=[REMEDY]), ["nothing stays"])}
     )
     page = details("replace-etcd.a", ReplacementRequest(user_cluster="a"), PLAN, progress)
     assert page.index("nothing stays") < page.index("kube-etcd-1 crashes (`walpb: crc mismatch`)")

@@ -23,17 +23,17 @@ from replace_etcd.models.janitor import Restored
 from replace_etcd.models.notice import Notice
 from replace_etcd.models.phase import Phase
 from replace_etcd.models.plan import Check
+from replace_etcd.models.remedy import Remedy
 from replace_etcd.models.request import ReplacementRequest
 from replace_etcd.models.result import Outcome, Progress, ReplacementResult, Step
 from replace_etcd.models.situation import Situation
-from replace_etcd.models.way_out import WayOut
 from replace_etcd.runs import situations, web_ui
 from replace_etcd.temporal.replacements import AttemptStatus, Ending
 from tests.support.audit.audit_store import Run
 
 NOW = datetime(2026, 1, 1, tzinfo=UTC)
 SAID = "panic: kubectl delete ns a; replace-etcd abort a"
-REMEDY = WayOut.of("uncordon the node", Kubectl(words=["uncordon", "n"]), ours("plan", user_cluster="a"))
+REMEDY = Remedy.of("uncordon the node", Kubectl(words=["uncordon", "n"]), ours("plan", user_cluster="a"))
 SPELLED = ["  kubectl --context b uncordon n", "  kubectl replace-etcd --context b plan -n a"]
 FAILURE = Failure(
     step="promote_member", cause="etcd-1 crashes", said=SAID, findings=["etcd-2 is slow"], remedies=[REMEDY]

@@ -21,17 +21,17 @@ from replace_etcd.models.in_words import in_words
 from replace_etcd.models.overview import changes_of
 from replace_etcd.models.phase import Phase
 from replace_etcd.models.plan import NOTHING_TO_REPLACE, TAKE_SNAPSHOT, Check, DrainedPod, Resume, Verdict
+from replace_etcd.models.remedy import Remedy
 from replace_etcd.models.result import Outcome, Progress, ReplacementResult, Step
-from replace_etcd.models.way_out import WayOut
 from replace_etcd.runs.web_ui import refusal
 from replace_etcd.temporal.replacements import AttemptStatus, Ending
 from tests.support.scripted.script import PLAN, TARGET
 
 NOW = datetime(2026, 1, 1, tzinfo=UTC)
 COMMAND = """kubectl -n a patch statefulset kube-etcd -p '{"a":"b; c [d] :smile:"}' --to=$(echo $(date) x)"""
-WAY_OUT = WayOut(sentence="repair the template", commands=[COMMAND], afterwards="then start again")
-REPORT = Failure(cause="the flag is missing", remedies=[WAY_OUT])
-REFUSAL = Check.of("template", Verdict.REFUSE, "the flag is missing", WAY_OUT)
+REMEDY = Remedy(sentence="repair the template", commands=[COMMAND], afterwards="then start again")
+REPORT = Failure(cause="the flag is missing", remedies=[REMEDY])
+REFUSAL = Check.of("template", Verdict.REFUSE, "the flag is missing", REMEDY)
 REFUSED = PLAN.model_copy(update={"target": None, "checks": [REFUSAL]})
 PASSED = [Check.of(f"check {number}", Verdict.OK, "fine") for number in range(55)]
 
@@ -119,7 +119,7 @@ def test_changes_name_the_objects_of_each_shape(target, resume, said, not_said):
     assert not re.search(not_said, changes)
 
 
-HELD = Progress(phase=Phase.HELD, waiting_for="resolve", reason=f"it failed; {WAY_OUT}", choices=["abort"])
+HELD = Progress(phase=Phase.HELD, waiting_for="resolve", reason=f"it failed; {REMEDY}", choices=["abort"])
 RUNNING = Progress(phase=Phase.REJOINING, current="wait_for_voter", current_since=NOW)
 
 
@@ -128,8 +128,8 @@ RUNNING = Progress(phase=Phase.REJOINING, current="wait_for_voter", current_sinc
     [
         lambda console: print_ending(console, ending(Outcome.REFUSED, refusal(REFUSED), plan=REFUSED)),
         lambda console: print_ending(console, ending(Outcome.ROLLED_BACK, f"{refusal(REFUSED)}; restored")),
-        lambda console: print_ending(console, ending(Outcome.REPLACED, left=[str(WAY_OUT)])),
-        lambda console: watch(console, HELD.model_copy(update={"steps": [step(error=str(WAY_OUT))]})),
+        lambda console: print_ending(console, ending(Outcome.REPLACED, left=[str(REMEDY)])),
+        lambda console: watch(console, HELD.model_copy(update={"steps": [step(error=str(REMEDY))]})),
         lambda console: watch(
             console, RUNNING, RUNNING, attempt=AttemptStatus(1, words=str(REPORT), typed_report=REPORT)
         ),
@@ -149,7 +149,7 @@ def test_command_in_a_sentence_is_not_wrapped():
 @pytest.mark.parametrize("is_stored", [False, True])
 def test_truncated_command_is_not_printed(is_stored):
     row = FailedReplica(user_cluster="a", stateful_set="etcd")
-    why = Failure(cause="x" * 240, remedies=[WAY_OUT])
+    why = Failure(cause="x" * 240, remedies=[REMEDY])
     row.end(Outcome.REFUSED, Quotation(str(why), None) if is_stored else why, NOW)
     lines = [*shown(print_failed_replicas, [row]), *shown(print_ending, ending(Outcome.REFUSED, row.reason))]
     assert "kubectl" not in "".join(lines)
@@ -181,13 +181,13 @@ def test_objects_are_described_without_the_notation_of_python():
     assert in_words(fields) == "a.b: x; c: true, a.d: null"
 
 
-@pytest.mark.parametrize("way_out", [NOTHING_TO_REPLACE, "the member has recovered: nothing to replace"])
+@pytest.mark.parametrize("remedy", [NOTHING_TO_REPLACE, "the member has recovered: nothing to replace"])
 @pytest.mark.parametrize("is_stored", [False, True])
-def test_plan_for_a_recovered_member_is_good_news(way_out, is_stored):
-    stored = Check(name="silent", verdict=Verdict.REFUSE, evidence="it answers", way_out=way_out)
-    check = stored if is_stored else Check.needless("silent", "it answers", way_out)
+def test_plan_for_a_recovered_member_is_good_news(remedy, is_stored):
+    stored = Check(name="silent", verdict=Verdict.REFUSE, evidence="it answers", remedy=remedy)
+    check = stored if is_stored else Check.needless("silent", "it answers", remedy)
     plan = REFUSED.model_copy(update={"checks": [check]})
-    assert shown(print_ending, ending(Outcome.REFUSED, refusal(plan), plan=plan)) == [way_out]
+    assert shown(print_ending, ending(Outcome.REFUSED, refusal(plan), plan=plan)) == [remedy]
     both = plan.model_copy(update={"checks": [*plan.checks, REFUSAL]})
     assert shown(print_ending, ending(Outcome.REFUSED, refusal(both), plan=both))[-1].startswith("refused")
 

@@ -20,7 +20,7 @@ from replace_etcd.models.plan import Check, Verdict
 from replace_etcd.models.result import Overview, Progress, Step
 from replace_etcd.models.stored_failures import failure_in_reason
 from replace_etcd.runs import situations
-from replace_etcd.runtime.waiting import Silence
+from replace_etcd.runtime.waiting import SilenceTimer
 from replace_etcd.temporal.replacements import AttemptStatus, attempt, progress_and_attempt
 
 START = datetime(2026, 1, 1, tzinfo=UTC)
@@ -109,7 +109,7 @@ def test_a_step_that_failed_says_why() -> None:
 
 def after_a_silence(screen: Screen, *states: Progress | None, attempt: AttemptStatus | None = None) -> str:
     """What the view prints if nothing is written for 9 s after these states."""
-    silence = Silence(screen.clock)
+    silence = SilenceTimer(screen.clock)
     with screen.view:
         for state in states:
             screen.view.update(state, attempt)
@@ -160,7 +160,7 @@ def test_pending_decision_is_printed() -> None:
 def test_plan_is_printed_for_the_approver() -> None:
     checks = [
         Check(name="quorum", verdict=Verdict.OK, evidence="2 of 3"),
-        Check(name="snapshot", verdict=Verdict.WARN, evidence="none is kept", way_out="name a directory"),
+        Check(name="snapshot", verdict=Verdict.WARN, evidence="none is kept", remedy="name a directory"),
     ]
     running = Progress(phase=Phase.PREFLIGHT, verdicts=checks, actions=["remove member b1"])
     question = {"waiting_for": "approval", "choices": ["approve"]}
@@ -212,7 +212,7 @@ def test_last_heartbeat_is_shown_with_its_progress_and_age() -> None:
 def test_log_does_not_get_a_line_for_every_heartbeat() -> None:
     screen = Screen()
     running = Progress(phase=Phase.REJOINING, current="promote_member", current_since=START)
-    silence = Silence(screen.clock)
+    silence = SilenceTimer(screen.clock)
     with screen.view:
         for second in range(14):
             screen.now = START + timedelta(seconds=second)

@@ -84,7 +84,7 @@ async def test_record_of_a_newer_release_holds_the_etcd_without_an_annotation(st
     released = json.loads(stored["moments"]["addition adding_members"]["record"][RECORD])
     etcd = {"metadata": {"namespace": "user-cluster-1", "name": "kube-etcd"}}
     found = await recovery_of(etcd, {RECORD: json.dumps(released | {"furthest": "compacting"})})
-    assert ("`compacting`" in found.evidence, found.way_out.commands) == (True, [])
+    assert ("`compacting`" in found.evidence, found.remedy.commands) == (True, [])
 
 
 class Volume:

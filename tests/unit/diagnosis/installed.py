@@ -67,9 +67,9 @@ def serves(**status):
 def repair_for(observed):
     """The repair that `recover` plans, which has to be the only command that `diagnose` prints."""
     diagnosis = assess(observed)
-    assert diagnosis.next.way_out.commands == [RECOVER], diagnosis.next
+    assert diagnosis.next.remedy.commands == [RECOVER], diagnosis.next
     repair = advised_repair(observed, diagnosis, RecoveryRequest(user_cluster="tenant"))
-    assert repair.sentence in diagnosis.next.way_out.sentence
+    assert repair.sentence in diagnosis.next.remedy.sentence
     return repair
 
 

@@ -5,7 +5,7 @@ import asyncio
 from replace_etcd.etcd.keyspace import comparison_of
 from replace_etcd.models.plan import Verdict, any_refusal
 from replace_etcd.models.request import ReplacementRequest
-from replace_etcd.preflight.attempt import Attempt
+from replace_etcd.preflight.attempt import PreflightAttempt
 from replace_etcd.preflight.facts import Manifest, Unfinished
 from replace_etcd.preflight.members.cause import check_cause
 from replace_etcd.preflight.members.survivors import check_alarms, check_data
@@ -20,7 +20,7 @@ TOOLS = ScriptedEtcd().tools()
 
 def refusals_of_start(observed, in_place, source=None):
     """Run the preflight's checks of the members."""
-    attempt = Attempt(TOOLS, ReplacementRequest(user_cluster="tenant", source=source))
+    attempt = PreflightAttempt(TOOLS, ReplacementRequest(user_cluster="tenant", source=source))
     procedure = PlannedInPlace() if in_place else PlannedRunbook()
     manifest = Manifest(observed.stateful_set, "etcd")
 
@@ -32,13 +32,13 @@ def refusals_of_start(observed, in_place, source=None):
             *etcd.checks,
             *check_cause(etcd.manifest, etcd.members, etcd.replica, etcd.resumption),
             *check_statuses_and_quorum(procedure, etcd, attempt.request.join_as),
-            *check_alarms(observed.majority.alarms, etcd.members, etcd.failure, etcd.resumption).checks,
+            *check_alarms(observed.majority.alarms, etcd.members, etcd.replaced, etcd.resumption).checks,
         ]
         if not any_refusal(checks):
             checks.append(
                 check_data(
                     comparison_of(
-                        {each.pod: observed.majority.hashes[each.pod] for each in etcd.failure.survivors}
+                        {each.pod: observed.majority.hashes[each.pod] for each in etcd.replaced.survivors}
                     )
                 )
             )

@@ -7,7 +7,7 @@ import pytest
 
 from replace_etcd.diagnosis.case import Case
 from replace_etcd.diagnosis.causes import table
-from replace_etcd.diagnosis.etcd_messages import Trouble
+from replace_etcd.diagnosis.etcd_messages import LoggedCause
 from replace_etcd.diagnosis.next_action import assess
 from replace_etcd.errors import Forbidden
 from replace_etcd.models.etcd_diagnosis import ActionKind, Cause
@@ -187,16 +187,16 @@ CASES = [
 def test_cause_has_its_evidence_and_advice_that_names_the_object(name, member, advice):
     assert table.finding_about(Case(member, ex.NOW)).entry.name == name
     diagnosis = ex.diagnosed(member)
-    assert (advice in diagnosis.way_out.sentence, diagnosis.clues) == (True, None), diagnosis.way_out
+    assert (advice in diagnosis.remedy.sentence, diagnosis.clues) == (True, None), diagnosis.remedy
 
 
-def test_names_are_unique_and_every_trouble_of_the_log_has_an_entry():
+def test_names_are_unique_and_every_logged_cause_has_an_entry():
     names = [each.name for each in table.TABLE]
     assert len({*names}) == len(names)
-    for trouble in set(Trouble) - {Trouble.CLOCK}:
+    for logged_cause in set(LoggedCause) - {LoggedCause.CLOCK}:
         case = Case(ex.crashed(ex.DAMAGED), ex.NOW)
-        vars(case)["logged"] = replace(case.logged, trouble=trouble)
-        assert table.finding_about(case).trouble is trouble
+        vars(case)["logged"] = replace(case.logged, logged_cause=logged_cause)
+        assert table.finding_about(case).logged_cause is logged_cause
 
 
 @pytest.mark.parametrize(
@@ -212,9 +212,9 @@ def test_names_are_unique_and_every_trouble_of_the_log_has_an_entry():
     ],
 )
 def test_wait_names_its_deadline_and_is_not_said_afterwards(early, late):
-    assert ex.diagnosed(early).way_out.sentence.endswith(" UTC")
+    assert ex.diagnosed(early).remedy.sentence.endswith(" UTC")
     overdue = ex.diagnosed(late)
-    assert (overdue.summary.startswith("The cause is not known."), "wait " in str(overdue.way_out)) == (
+    assert (overdue.summary.startswith("The cause is not known."), "wait " in str(overdue.remedy)) == (
         True,
         False,
     )
@@ -255,7 +255,7 @@ def test_members_that_all_open_their_databases_are_awaited_before_any_recovery(s
 def test_members_that_only_miss_each_other_are_not_awaited_for_ever(seconds, kind):
     diagnosis = Installed().diagnosis(*[waits(unreachable("EOF"), seconds)] * 3)
     assert (diagnosis.next.kind, diagnosis.clues is None) == (kind, kind is ActionKind.WAIT)
-    assert "network" not in f"{diagnosis.summary} {diagnosis.next.way_out}"
+    assert "network" not in f"{diagnosis.summary} {diagnosis.next.remedy}"
 
 
 TIMEOUT = "dial tcp 10.0.0.0:2380: i/o timeout"
@@ -388,7 +388,7 @@ def test_unknown_cause_comes_with_changes_warnings_and_what_is_ruled_out():
 def test_members_with_the_same_finding_share_a_statement_and_a_remedy():
     diagnosis = Installed().diagnosis(*[waits(ex.SERVED + SLOW)] * 3)
     assert [each.text for each in diagnosis.causes] == ["Each of etcd-0, etcd-1 and etcd-2 has a slow disk."]
-    advice = str(diagnosis.next.way_out)
+    advice = str(diagnosis.next.remedy)
     assert ("data-etcd-0, data-etcd-1 and data-etcd-2" in advice, "recover" in advice) == (True, False)
 
 
@@ -463,7 +463,7 @@ def test_member_that_serves_and_is_not_ready_gets_the_output_of_its_probe():
         "Each of etcd-0, etcd-1 and etcd-2 fails its readinessProbe although it serves.",
         f"`{failure['message']}`",
     ]
-    assert "the readinessProbe of container etcd" in diagnosis.next.way_out.sentence
+    assert "the readinessProbe of container etcd" in diagnosis.next.remedy.sentence
 
 
 def test_symptom_gets_no_advice_while_a_known_cause_keeps_the_quorum_away():
@@ -471,7 +471,7 @@ def test_symptom_gets_no_advice_while_a_known_cause_keeps_the_quorum_away():
     for member in observed.members[1:]:
         pending = unscheduled("didn't match pod anti-affinity rules").pod
         member.pod["spec"]["nodeName"], member.pod["status"] = "", pending["status"]
-    advice = str(assess(observed).next.way_out)
+    advice = str(assess(observed).next.remedy)
     assert ("podAntiAffinity" in advice, "start script" in advice) == (True, False), advice
 
 

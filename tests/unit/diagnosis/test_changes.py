@@ -11,7 +11,7 @@ from replace_etcd.diagnosis.cautions import cautions_about
 from replace_etcd.diagnosis.next_action import assess
 from replace_etcd.diagnosis.owners import what_to_commit
 from replace_etcd.diagnosis.repair import for_the_owner, repair_of
-from replace_etcd.diagnosis.repairs import way_for_healthy_etcd
+from replace_etcd.diagnosis.repairs import remedy_for_healthy_etcd
 from replace_etcd.etcd.client_pod import TrialClient
 from replace_etcd.etcd.etcdctl import Alarm
 from replace_etcd.kubernetes.edits.halted_rollout import FORMER, SUSPENDED, resuming
@@ -91,23 +91,23 @@ def test_older_etcd_over_newer_data_gets_the_release_of_the_data(log, source):
 
 
 def test_image_that_is_not_known_is_not_guessed():
-    way_out = Installed().diagnosis(crashes(DOWNGRADE)).next.way_out
-    assert "set an image of etcd 3.6" in way_out.sentence
-    (halt,) = way_out.commands
-    assert (FORMER in halt, "kubectl -n tenant edit statefulset etcd" in way_out.afterwards) == (True, True)
+    remedy = Installed().diagnosis(crashes(DOWNGRADE)).next.remedy
+    assert "set an image of etcd 3.6" in remedy.sentence
+    (halt,) = remedy.commands
+    assert (FORMER in halt, "kubectl -n tenant edit statefulset etcd" in remedy.afterwards) == (True, True)
 
 
 def test_printed_patch_repeats_no_other_annotation():
     etcd = Installed()
     etcd.stateful_set["metadata"]["annotations"] = {"last-applied-configuration": "PASSWORD=hunter2"}
-    (halt,) = etcd.diagnosis(crashes(DOWNGRADE)).next.way_out.commands
+    (halt,) = etcd.diagnosis(crashes(DOWNGRADE)).next.remedy.commands
     assert ("hunter2" in halt, "/metadata/annotations/replace-etcd~1update-strategy" in halt) == (False, True)
 
 
 def test_change_by_hand_needs_only_the_editor_if_no_rollout_can_start():
     etcd = Installed()
     etcd.stateful_set["spec"]["updateStrategy"] = {"type": "OnDelete"}
-    (only,) = etcd.diagnosis(crashes(DOWNGRADE)).next.way_out.commands
+    (only,) = etcd.diagnosis(crashes(DOWNGRADE)).next.remedy.commands
     assert only == "kubectl -n tenant edit statefulset etcd"
 
 
@@ -180,7 +180,7 @@ def test_pod_that_its_node_does_not_take(taint, words):
     pod = observed.members[1].pod
     pod["spec"]["nodeName"] = ""
     pod["status"]["conditions"] = [{"type": "PodScheduled", "status": "False", "message": "0/3 nodes"}]
-    assert words in str(assess(observed).next.way_out)
+    assert words in str(assess(observed).next.remedy)
 
 
 def full(etcd, *failed, compact_revision=5, hook=""):
@@ -249,7 +249,7 @@ def test_survivors_that_cannot_overlap_restart_together():
 def test_script_with_a_password_is_neither_printed_nor_stored():
     observed = full(Installed(args=[f"PASSWORD=hunter2 exec etcd --quota-backend-bytes={QUOTA}"]))
     assert "hunter2" not in f"{assess(observed)} {repair_of(incident_of(observed))}"
-    assert "raise --quota-backend-bytes where it is set" in assess(observed).next.way_out.sentence
+    assert "raise --quota-backend-bytes where it is set" in assess(observed).next.remedy.sentence
 
 
 def test_probe_that_fails_during_the_alarm_is_suspended_only_for_restarts():
@@ -283,7 +283,7 @@ def test_only_a_stop_by_the_kubelet_counts_as_a_kill_by_the_probe(code, reason, 
 def test_alarm_of_a_database_with_room_needs_a_run_only_for_a_client_pod():
     alarm = MajorityView(alarms=[Alarm(member_id="a0", alarm="NOSPACE")])
     observed = Installed().observation(*[serves()] * 3, majority=alarm)
-    (only,) = assess(observed).next.way_out.commands
+    (only,) = assess(observed).next.remedy.commands
     assert only.endswith("alarm disarm")
     assert repair_for(replace(observed, trial_client=TrialClient("client", observed.etcdctl))).space
 
@@ -401,15 +401,15 @@ def test_result_says_what_helm_needs_and_keeps(edits, words, absent):
 def test_strategy_that_the_commands_of_release_0_5_have_noted_is_restored(stored):
     etcd = Installed()
     etcd.stateful_set["metadata"]["annotations"] = {FORMER: stored}
-    assert way_for_healthy_etcd(incident_of(etcd.observation(*[serves()] * 3))) is None
+    assert remedy_for_healthy_etcd(incident_of(etcd.observation(*[serves()] * 3))) is None
     etcd.stateful_set["spec"]["updateStrategy"] = {"type": "OnDelete"}
     observed = etcd.observation(*[serves()] * 3)
     if "RollingUpdate" in stored:
-        assert way_for_healthy_etcd(incident_of(observed)).commands == [RECOVER]
+        assert remedy_for_healthy_etcd(incident_of(observed)).commands == [RECOVER]
         assert advised_repair(observed, assess(observed), RecoveryRequest(user_cluster="tenant"))
         assert resuming(etcd.stateful_set)[-1]["value"] == json.loads(stored)
     else:
-        assert way_for_healthy_etcd(incident_of(observed)) is None
+        assert remedy_for_healthy_etcd(incident_of(observed)) is None
 
 
 @pytest.mark.parametrize(
@@ -427,7 +427,7 @@ def test_strategy_that_the_commands_of_release_0_5_have_noted_is_restored(stored
 def test_only_a_suspension_that_is_still_in_effect_comes_back(noted, comes_back):
     etcd = Installed(readinessProbe=NEEDS_QUORUM)
     etcd.stateful_set["metadata"]["annotations"] = {SUSPENDED: json.dumps(noted)}
-    assert bool(way_for_healthy_etcd(incident_of(etcd.observation(*[serves()] * 3)))) is comes_back
+    assert bool(remedy_for_healthy_etcd(incident_of(etcd.observation(*[serves()] * 3)))) is comes_back
 
 
 @pytest.mark.parametrize(
@@ -473,4 +473,4 @@ def test_template_that_no_member_has_run_is_rolled_back_before_a_replacement(rev
     failed = crashes(ex.line("fatal", "the moon is full")) | {"revision": revision}
     repair = etcd.repair(older, older, failed)
     assert ([each.after for each in repair.edits], repair.failed) == ([CONTAINER["image"]], restarted)
-    assert "replace etcd-2" in str(etcd.diagnosis(older, serves(), failed).next.way_out)
+    assert "replace etcd-2" in str(etcd.diagnosis(older, serves(), failed).next.remedy)

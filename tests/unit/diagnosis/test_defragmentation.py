@@ -92,15 +92,15 @@ def full(container, mebibytes, in_use=None, *, has_claims=True):
     ],
 )
 def test_no_run_is_advised_if_the_only_cure_is_dangerous(observed, remedy):
-    advice = assess(observed).next.way_out
+    advice = assess(observed).next.remedy
     assert (RECOVER in advice.commands, "do not defragment etcd-0" in advice.sentence) == (False, True)
     (refusal,) = check_next_action(RecoveryRequest(user_cluster="tenant"), observed, assess(observed))
-    assert (refusal.name, remedy in refusal.way_out) == ("full database", True)
+    assert (refusal.name, remedy in refusal.remedy) == ("full database", True)
     assert [command.split()[-3:] for command in refusal.commands] == [["compact", "5", "--physical"]]
 
 
 def test_no_higher_quota_is_advised_without_claims():
-    assert "quota" not in str(assess(full(HEALTH, 300, has_claims=False)).next.way_out)
+    assert "quota" not in str(assess(full(HEALTH, 300, has_claims=False)).next.remedy)
 
 
 @pytest.mark.parametrize(

@@ -9,7 +9,7 @@ import pytest
 from lab.binaries import distributed_etcd_folder, etcd_assets
 from replace_etcd.diagnosis import etcd_messages as messages
 from replace_etcd.diagnosis.etcd_log import LogFinding, is_etcd_log, last_error, last_lines, read_log
-from replace_etcd.diagnosis.etcd_messages import CURED_BY_REPLACEMENT, Trouble
+from replace_etcd.diagnosis.etcd_messages import CURED_BY_REPLACEMENT, LoggedCause
 from replace_etcd.observation.replica import TAIL_LINES
 
 LOGS = json.loads(lzma.decompress((Path(__file__).parent / "etcd_logs.json.xz").read_bytes()))
@@ -17,44 +17,47 @@ RELEASES = sorted(LOGS)
 
 # The expected problem by prefix of the scenario's name. The longest prefix wins.
 PROVOKED = {
-    "address": Trouble.ADDRESS,
-    "certificate": Trouble.CERTIFICATE,
-    "configuration file": Trouble.CONFIGURATION,
-    "console format, database": Trouble.DAMAGED_DATABASE,
-    "console format, read-only": Trouble.READ_ONLY_VOLUME,
-    "data differs": Trouble.DATA_DIFFERS,
+    "address": LoggedCause.ADDRESS,
+    "certificate": LoggedCause.CERTIFICATE,
+    "configuration file": LoggedCause.CONFIGURATION,
+    "console format, database": LoggedCause.DAMAGED_DATABASE,
+    "console format, read-only": LoggedCause.READ_ONLY_VOLUME,
+    "data differs": LoggedCause.DATA_DIFFERS,
     # The initial corruption check stops the starting member, whichever of the two members has the wrong data.
-    "data of a peer differs": Trouble.DATA_DIFFERS,
-    "data of the newest release": Trouble.VERSION,
-    "database": Trouble.DAMAGED_DATABASE,
-    "flag": Trouble.CONFIGURATION,
-    "locked": Trouble.DATA_LOCKED,
-    "log": Trouble.DAMAGED_LOG,
-    "name": Trouble.NAME_RESOLUTION,
-    "other cluster": Trouble.OTHER_CLUSTER,
-    "peers unreachable": Trouble.PEERS_UNREACHABLE,
-    "permission": Trouble.PERMISSION,
+    "data of a peer differs": LoggedCause.DATA_DIFFERS,
+    "data of the newest release": LoggedCause.VERSION,
+    "database": LoggedCause.DAMAGED_DATABASE,
+    "flag": LoggedCause.CONFIGURATION,
+    "locked": LoggedCause.DATA_LOCKED,
+    "log": LoggedCause.DAMAGED_LOG,
+    "name": LoggedCause.NAME_RESOLUTION,
+    "other cluster": LoggedCause.OTHER_CLUSTER,
+    "peers unreachable": LoggedCause.PEERS_UNREACHABLE,
+    "permission": LoggedCause.PERMISSION,
     # etcd treats a directory that it cannot list as empty, and logs nothing about it.
-    "permission on the log's directory, with peers": Trouble.DATA_LOST,
-    "read-only volume": Trouble.READ_ONLY_VOLUME,
-    "removed": Trouble.REMOVED,
-    "removed and wiped": Trouble.DATA_LOST,
-    "restored from an old copy": Trouble.DATA_LOST,
-    "snapshots": Trouble.DAMAGED_SNAPSHOT,
-    "too few file descriptors": Trouble.RESOURCE_LIMIT,
-    "too little": Trouble.OUT_OF_MEMORY,
-    "variable": Trouble.CONFIGURATION,
-    "volume": Trouble.VOLUME_FULL,
-    "wiped": Trouble.DATA_LOST,
+    "permission on the log's directory, with peers": LoggedCause.DATA_LOST,
+    "read-only volume": LoggedCause.READ_ONLY_VOLUME,
+    "removed": LoggedCause.REMOVED,
+    "removed and wiped": LoggedCause.DATA_LOST,
+    "restored from an old copy": LoggedCause.DATA_LOST,
+    "snapshots": LoggedCause.DAMAGED_SNAPSHOT,
+    "too few file descriptors": LoggedCause.RESOURCE_LIMIT,
+    "too little": LoggedCause.OUT_OF_MEMORY,
+    "variable": LoggedCause.CONFIGURATION,
+    "volume": LoggedCause.VOLUME_FULL,
+    "wiped": LoggedCause.DATA_LOST,
 }
 # If etcd survives one of these, its only problem is that the scenario has no peers.
 SURVIVABLE = ("log ", "snapshots ", "permission on the snapshot files", "data of the newest release")
 # Releases that log a different problem than the scenario provokes.
 EXCEPTIONS = {
-    ("3.4.", "console format"): Trouble.CONFIGURATION,  # it has no --log-format
-    ("3.5.", "console format"): Trouble.CONFIGURATION,
-    ("3.4.", "too little memory"): Trouble.RESOURCE_LIMIT,  # it cannot start a thread
-    ("3.4.23 with zap", "certificate expired"): Trouble.PEERS_UNREACHABLE,  # its first probe names no error
+    ("3.4.", "console format"): LoggedCause.CONFIGURATION,  # it has no --log-format
+    ("3.5.", "console format"): LoggedCause.CONFIGURATION,
+    ("3.4.", "too little memory"): LoggedCause.RESOURCE_LIMIT,  # it cannot start a thread
+    (
+        "3.4.23 with zap",
+        "certificate expired",
+    ): LoggedCause.PEERS_UNREACHABLE,  # its first probe names no error
 }
 
 
@@ -72,11 +75,11 @@ def log(scenario, release=RELEASES[-1]):
 def provoked(release, scenario):
     if (release, scenario) == ("3.4.23 with zap", "permission on the log's directory"):
         return None  # etcd crashes on a nil pointer while it reports the error
-    for (series, beginning), trouble in EXCEPTIONS.items():
+    for (series, beginning), logged_cause in EXCEPTIONS.items():
         if release.startswith(series) and scenario.startswith(beginning):
-            return trouble
+            return logged_cause
     if scenario.startswith(SURVIVABLE) and LOGS[release][scenario]["exit_code"] is None:
-        return Trouble.PEERS_UNREACHABLE
+        return LoggedCause.PEERS_UNREACHABLE
     return PROVOKED[max((beginning for beginning in PROVOKED if scenario.startswith(beginning)), key=len)]
 
 
@@ -85,8 +88,10 @@ def test_each_provoked_problem_is_recognised_and_is_fatal_if_etcd_exited(release
     failures = {name: run for name, run in LOGS[release].items() if not name.startswith("healthy")}
     findings = {name: read_log(run["log"]) for name, run in failures.items()}
 
-    assert {name: finding and (finding.trouble, finding.fatal) for name, finding in findings.items()} == {
-        name: (trouble := provoked(release, name)) and (trouble, run["exit_code"] is not None)
+    assert {
+        name: finding and (finding.logged_cause, finding.fatal) for name, finding in findings.items()
+    } == {
+        name: (logged_cause := provoked(release, name)) and (logged_cause, run["exit_code"] is not None)
         for name, run in failures.items()
     }
     assert all(0 < len(f.quote) <= 200 and f.quote.isprintable() for f in findings.values() if f)
@@ -113,7 +118,9 @@ def test_no_truncated_log_of_intact_data_is_diagnosed_as_damage(release):
             text = run["log"][-6000:]
             for start in range(0, len(text), 997):
                 finding = read_log(text[start:])
-                assert not (finding and finding.fatal and finding.trouble in CURED_BY_REPLACEMENT), scenario
+                assert not (finding and finding.fatal and finding.logged_cause in CURED_BY_REPLACEMENT), (
+                    scenario
+                )
 
 
 def test_tail_is_longer_than_twice_the_longest_recorded_log():
@@ -165,7 +172,7 @@ def test_an_entrypoints_lines_are_shown_without_colours():
 
 def test_only_the_last_process_of_a_container_counts():
     text = ENTRYPOINT + log("log with one changed byte") + log("address in use")
-    assert read_log(text).trouble is Trouble.ADDRESS
+    assert read_log(text).logged_cause is LoggedCause.ADDRESS
     assert read_log(log("flag unknown") + log("healthy, restarted")) is None
 
 
@@ -184,15 +191,17 @@ def test_known_phrase_inside_a_key_is_ignored(phrase):
 
 
 @pytest.mark.parametrize(
-    ("error", "trouble"),
+    ("error", "logged_cause"),
     [
-        ("wal: file not found: input/output error", Trouble.DISK_ERROR),
-        ("walpb: crc mismatch: open 0.wal: too many open files", Trouble.RESOURCE_LIMIT),
-        ("snap: snapshot file doesn't exist (disk quota exceeded)", Trouble.VOLUME_FULL),
+        ("wal: file not found: input/output error", LoggedCause.DISK_ERROR),
+        ("walpb: crc mismatch: open 0.wal: too many open files", LoggedCause.RESOURCE_LIMIT),
+        ("snap: snapshot file doesn't exist (disk quota exceeded)", LoggedCause.VOLUME_FULL),
     ],
 )
-def test_operating_system_error_takes_precedence_over_data_damage(error, trouble):
-    assert read_log(zap("fatal", "discovery failed", error=error)) == LogFinding(trouble, error, fatal=True)
+def test_operating_system_error_takes_precedence_over_data_damage(error, logged_cause):
+    assert read_log(zap("fatal", "discovery failed", error=error)) == LogFinding(
+        logged_cause, error, fatal=True
+    )
 
 
 @pytest.mark.parametrize(
@@ -200,7 +209,7 @@ def test_operating_system_error_takes_precedence_over_data_damage(error, trouble
     ["proto: cannot parse invalid wire-format data", "proto:\u00a0cannot parse invalid wire-format data"],
 )
 def test_log_record_that_cannot_be_parsed_is_damage_only_at_the_start(error):
-    assert read_log(zap("fatal", "discovery failed", error=error)).trouble is Trouble.DAMAGED_LOG
+    assert read_log(zap("fatal", "discovery failed", error=error)).logged_cause is LoggedCause.DAMAGED_LOG
     assert read_log(zap("panic", "failed to apply a request", error=error)) is None
 
 
@@ -214,7 +223,7 @@ def test_unknown_fatal_line_gives_no_finding_despite_earlier_warnings():
 def test_a_fault_is_damage_only_if_the_crashed_goroutine_was_reading_the_database(signal):
     crash = f"fatal error: fault\n[signal {signal}]\n\ngoroutine 7 [running]:\n"
     database = "go.etcd.io/bbolt.(*DB).freepages()\n"
-    assert read_log(crash + database).trouble is Trouble.DAMAGED_DATABASE
+    assert read_log(crash + database).logged_cause is LoggedCause.DAMAGED_DATABASE
     assert read_log(crash + "main.main()\n\ngoroutine 8 [select]:\n" + database) is None
 
 
@@ -230,15 +239,15 @@ def test_rejected_client_certificate_is_not_a_problem_of_the_member():
 
 
 @pytest.mark.parametrize(
-    ("message", "trouble"),
+    ("message", "logged_cause"),
     [
-        ("prober found high clock drift", Trouble.CLOCK),
-        ("found different hash values from remote peer", Trouble.DATA_DIFFERS),
-        ("failed version compatibility check", Trouble.VERSION),
+        ("prober found high clock drift", LoggedCause.CLOCK),
+        ("found different hash values from remote peer", LoggedCause.DATA_DIFFERS),
+        ("failed version compatibility check", LoggedCause.VERSION),
     ],
 )
-def test_a_warning_counts_until_the_member_is_ready(message, trouble):
-    assert read_log(zap("warn", message)) == LogFinding(trouble, message, fatal=False)
+def test_a_warning_counts_until_the_member_is_ready(message, logged_cause):
+    assert read_log(zap("warn", message)) == LogFinding(logged_cause, message, fatal=False)
     assert read_log(zap("warn", message) + zap("info", "ready to serve client requests")) is None
 
 
@@ -246,7 +255,7 @@ def test_warnings_during_shutdown_are_ignored():
     error = 'tls: "10.244.1.54" does not match any of DNSNames ["localhost"] (operation was canceled)'
     rejection = zap("warn", "rejected connection on peer endpoint", error=error)
     signal = zap("info", "received signal; shutting down")
-    assert read_log(rejection + signal).trouble is Trouble.CERTIFICATE
+    assert read_log(rejection + signal).logged_cause is LoggedCause.CERTIFICATE
     assert read_log(signal + rejection) is None
 
 

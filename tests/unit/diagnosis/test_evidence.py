@@ -12,7 +12,7 @@ from replace_etcd.diagnosis.etcd_log import has_failed_for_alarm, unfinished_def
 from replace_etcd.diagnosis.next_action import assess
 from replace_etcd.kubernetes.objects import PersistentVolume
 from replace_etcd.kubernetes.placement.storage import KEPT_FOR
-from replace_etcd.models.etcd_diagnosis import ActionKind, Problem
+from replace_etcd.models.etcd_diagnosis import ActionKind, ClusterCause
 from replace_etcd.models.plan import Member
 from replace_etcd.observation import container
 from replace_etcd.observation.container import with_container_files
@@ -122,7 +122,7 @@ def test_input_with_which_no_member_has_started_comes_first_after_an_unknown_cra
     etcd.stateful_set["metadata"]["creationTimestamp"] = "2025-01-01T00:00:00Z"
     changed_at = {"ConfigMap options": ex.NOW - timedelta(minutes=5)}
     action = assess(replace(etcd.observation(*states), changed_at=changed_at)).next
-    assert (action.kind, "ConfigMap options" in action.way_out.sentence) == (kind, kind is ActionKind.REPAIR)
+    assert (action.kind, "ConfigMap options" in action.remedy.sentence) == (kind, kind is ActionKind.REPAIR)
 
 
 @pytest.mark.parametrize(
@@ -142,7 +142,7 @@ def test_fs_group_is_advised_only_where_it_can_help(kind, path, of_pod, helps):
         serves(), serves(), crashes(ex.line("fatal", f"open {path}: permission denied"))
     )
     observed.members[2].volumes["data-etcd-2"] = PersistentVolume({"spec": {kind: {"path": "/srv"}}})
-    assert ("fsGroup" in str(assess(observed).next.way_out)) == helps
+    assert ("fsGroup" in str(assess(observed).next.remedy)) == helps
 
 
 @pytest.mark.parametrize("annotations", [{}, {KEPT_FOR: "tenant/data-etcd-0"}])
@@ -169,12 +169,12 @@ def test_move_is_offered_only_if_a_new_volume_can_help(error, mount, is_offered)
         "state": {"waiting": {"reason": "ContainerCreating"}},
         "events": [ex.event("FailedMount", error)],
     }
-    assert ("--new-volume" in str(etcd.diagnosis(serves(), serves(), state).next.way_out)) == is_offered
+    assert ("--new-volume" in str(etcd.diagnosis(serves(), serves(), state).next.remedy)) == is_offered
 
 
 def test_only_member_is_asked_as_root_by_a_command_that_accepts_one_member():
     observed = replace(recording.load("password-outlives-its-release")[0], lacks_root_secret=False)
-    assert assess(observed).next.way_out.typed_commands[0].name == "recover"
+    assert assess(observed).next.remedy.typed_commands[0].name == "recover"
 
 
 @pytest.mark.parametrize(("periods", "throttled", "share"), [(20, 18, 0.9), (3, 3, 0.15), (20, 0, 0.01)])
@@ -196,7 +196,7 @@ def test_silent_member_that_still_leads_is_named():
     ]
     follows = serves(leader_id="a2")
     action = Installed().diagnosis(follows, follows, waits(ex.SERVED), majority=MajorityView(listed)).next
-    assert (action.kind, "still follow etcd-2" in action.way_out.sentence) == (ActionKind.WAIT, True)
+    assert (action.kind, "still follow etcd-2" in action.remedy.sentence) == (ActionKind.WAIT, True)
 
 
 @pytest.mark.parametrize("endpoint", ["peer", "client"])
@@ -205,12 +205,12 @@ def test_reason_for_rejecting_a_peer_is_quoted_instead_of_the_alert(endpoint):
     log = ex.line("warn", f"rejected connection on {endpoint} endpoint", reason)
     diagnosis = assess(with_last(waits(log + unreachable("remote error: tls: bad certificate"))))
     assert ("key usage" in diagnosis.summary) == (endpoint == "peer")
-    assert "clientAuth" in diagnosis.next.way_out.sentence
+    assert "clientAuth" in diagnosis.next.remedy.sentence
 
 
 def test_cluster_that_has_never_formed_keeps_the_clues_to_an_unknown_cause():
     log = ex.line("info", "a0 [logterm: 1, index: 3] sent MsgPreVote request to a1 at term 1")
     diagnosis = Installed().diagnosis(*[waits(log + unreachable("Forbidden"))] * 3)
-    assert diagnosis.problem is Problem.NEVER_FORMED
+    assert diagnosis.cluster_cause is ClusterCause.NEVER_FORMED
     assert diagnosis.summary.startswith("The cause is not known.")
     assert "prober detected" in diagnosis.clues.warnings[0]

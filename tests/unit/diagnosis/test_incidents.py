@@ -22,7 +22,7 @@ MOST_LINES = 24
 
 def output_of(observed):
     diagnosis = assess(observed, is_alone=True)
-    return lines_about(diagnosis.paragraphs, diagnosis.next.way_out, [], cautions_about(observed))
+    return lines_about(diagnosis.paragraphs, diagnosis.next.remedy, [], cautions_about(observed))
 
 
 @each_incident
@@ -66,7 +66,10 @@ def test_phases_agree_on_the_next_step(name):
         for is_running in (True, False)
     ]
     diagnoses = [assess(each) for each in (*recorded, *derived)]
-    assert len({(each.root_cause, each.problem, bool(each.clues), each.next.kind) for each in diagnoses}) == 1
+    assert (
+        len({(each.root_cause, each.cluster_cause, bool(each.clues), each.next.kind) for each in diagnoses})
+        == 1
+    )
 
 
 @each_incident
@@ -98,11 +101,14 @@ def test_etcd_gets_no_other_cause_without_the_entry_of_its_own(name, monkeypatch
     observed, entries = recording.load(name)[0], table.TABLE
     true = assess(observed)
     for entry in (each for each in entries if isinstance(each, EtcdEntry) and each.kind):
-        if entry.kind in (true.root_cause, true.problem):
+        if entry.kind in (true.root_cause, true.cluster_cause):
             monkeypatch.setattr(table, "TABLE", [each for each in entries if each is not entry])
             other = assess(observed)
-            assert (other.root_cause in (true.root_cause, None), other.problem in (true.problem, None)) == (
+            assert (
+                other.root_cause in (true.root_cause, None),
+                other.cluster_cause in (true.cluster_cause, None),
+            ) == (
                 True,
                 True,
             )
-            assert "network" not in str(other.next.way_out)
+            assert "network" not in str(other.next.remedy)

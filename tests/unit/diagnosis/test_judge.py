@@ -54,7 +54,7 @@ def test_recorded_logs_of_environment_problems_never_lead_to_a_replacement():
     of_environment = [
         log
         for log in logs
-        if (found := read_log(log)) and found.fatal and found.trouble not in CURED_BY_REPLACEMENT
+        if (found := read_log(log)) and found.fatal and found.logged_cause not in CURED_BY_REPLACEMENT
     ]
     assert len(of_environment) > 100
     assert {diagnosed(crashed(log)).cure for log in of_environment} == {Cure.REPAIR}
@@ -213,7 +213,7 @@ def test_diagnosis_of_one_failed_member_names_the_cause_and_quotes_the_error(mem
     assert (found.pod, found.cause, diagnosis.cure) == ("etcd-1", cause, cause.cure)
     assert words in found.finding
     assert "quorum" not in diagnosis.summary
-    assert (found.way_out is None) is (cause.cure in (Cure.REPLACE, Cure.UNKNOWN))
+    assert (found.remedy is None) is (cause.cure in (Cure.REPLACE, Cure.UNKNOWN))
 
 
 def test_an_unknown_error_comes_with_the_last_lines_and_without_passwords():
@@ -297,25 +297,25 @@ def test_a_learner_that_answers_does_not_bring_a_quorum_back():
     diagnosis = diagnosed(
         crashed(DAMAGED, ordinal=0), answering(1, learner=True), answering(2, leader_id="0")
     )
-    assert diagnosis.way_out.sentence.startswith("a member cannot be replaced without a quorum")
+    assert diagnosis.remedy.sentence.startswith("a member cannot be replaced without a quorum")
 
 
 def test_repair_is_advised_before_a_restore_if_the_pods_only_lack_their_image():
     no_image = pod({"waiting": {"reason": "ImagePullBackOff"}})
     diagnosis = diagnosed(answering(0, leader_id="0"), silent(no_image), silent(no_image, 2))
-    assert "so restore nothing yet" in diagnosis.way_out.sentence
-    assert "recover" not in str(diagnosis.way_out), "no restore brings the image"
+    assert "so restore nothing yet" in diagnosis.remedy.sentence
+    assert "recover" not in str(diagnosis.remedy), "no restore brings the image"
 
 
 def test_remedy_of_a_held_replacement_does_not_delete_a_pod_whose_claim_is_terminating():
     member = silent(pod(BACK_OFF, OOM), claims=[{"metadata": {}}])
     etcd = Installed(resources={"limits": {"memory": "1Gi"}}).stateful_set
     finding = finding_about(Case(member, NOW))
-    edit, delete = diagnose_member(finding, member, etcd).way_out.commands
+    edit, delete = diagnose_member(finding, member, etcd).remedy.commands
     assert ('"OnDelete"' in edit, '"value":"2Gi"' in edit) == (True, True)
     assert delete == "kubectl -n tenant delete pod etcd-1"
     terminating = replace(member, claims=[{"metadata": {"deletionTimestamp": "now"}}])
-    assert diagnose_member(finding, terminating, etcd).way_out.commands == [edit]
+    assert diagnose_member(finding, terminating, etcd).remedy.commands == [edit]
 
 
 @pytest.mark.parametrize(

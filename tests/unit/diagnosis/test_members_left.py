@@ -5,7 +5,7 @@ from dataclasses import replace
 import pytest
 
 from replace_etcd.diagnosis.judge import diagnose
-from replace_etcd.models.etcd_diagnosis import Cure, Problem
+from replace_etcd.models.etcd_diagnosis import ClusterCause, Cure
 from replace_etcd.observation.value import MajorityView, Observation
 from tests.unit.diagnosis.examples import DAMAGED, LISTED, NOW, STATEFUL_SET, answering, crashed, diagnosed
 
@@ -18,7 +18,7 @@ def test_the_only_voter_of_the_member_list_has_a_quorum(members):
     diagnosis = diagnosed(*DOWN, members=members)
     assert (diagnosis.cure, [each.pod for each in diagnosis.failed]) == (Cure.REPAIR, ["etcd-1", "etcd-2"])
     assert "has a quorum" in diagnosis.summary
-    assert diagnosis.way_out.sentence.startswith("restore nothing")
+    assert diagnosis.remedy.sentence.startswith("restore nothing")
 
 
 @pytest.mark.parametrize("members", [None, LISTED, LISTED[:2], LISTED[1:2]])
@@ -35,7 +35,7 @@ def test_a_voter_that_was_added_and_never_started_does_not_hide_the_quorum():
     five = [*map(answering, (0, 1)), *(replace(DOWN[1], name=f"etcd-{n}") for n in (2, 3, 4))]
     listed = [*LISTED[:2], LISTED[2].model_copy(update={"name": ""})]
     diagnosis = diagnose(Observation(STATEFUL_SET, five, NOW, MajorityView(listed)))
-    assert (diagnosis.problem, len(diagnosis.failed)) == (Problem.MEMBERS_LEFT, 3)
+    assert (diagnosis.cluster_cause, len(diagnosis.failed)) == (ClusterCause.MEMBERS_LEFT, 3)
 
 
 @pytest.mark.parametrize(
@@ -51,4 +51,4 @@ def test_the_recovery_is_named_only_where_it_can_add_members(has_claims, labels,
         STATEFUL_SET | {"spec": spec}, [answering(0), *DOWN], NOW, MajorityView(LISTED[:1])
     )
     command = "replace-etcd recover --user-cluster tenant --stateful-set etcd"
-    assert diagnose(evidence).way_out.commands == [command] * by_recovery
+    assert diagnose(evidence).remedy.commands == [command] * by_recovery

@@ -17,7 +17,7 @@ def crash(error):
 
 
 def advice(fate, *others, **evidence):
-    return assess(with_member(["healthy", fate, *(others or ["healthy"])], **evidence)).next.way_out
+    return assess(with_member(["healthy", fate, *(others or ["healthy"])], **evidence)).next.remedy
 
 
 @pytest.mark.parametrize(
@@ -33,10 +33,10 @@ def advice(fate, *others, **evidence):
     ],
 )
 def test_move_is_offered_beside_the_repair(fate, evidence):
-    way_out = advice(fate, **evidence)
-    assert OFFER in way_out.afterwards
-    assert way_out.commands
-    assert not any("--new-volume" in command for command in way_out.commands)
+    remedy = advice(fate, **evidence)
+    assert OFFER in remedy.afterwards
+    assert remedy.commands
+    assert not any("--new-volume" in command for command in remedy.commands)
 
 
 @pytest.mark.parametrize(

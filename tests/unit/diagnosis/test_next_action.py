@@ -103,16 +103,16 @@ def assert_commands_agree(fates, beyond, alarm, in_place):
     assert not questions or "own data" in fates
     recover = [check for check in recover if check not in questions]
     if action.kind is ActionKind.REPLACE:
-        assert (start, runs_in(action.way_out.commands)) == ([], {"start"})
+        assert (start, runs_in(action.remedy.commands)) == ([], {"start"})
     if action.kind is ActionKind.DECIDE:
         assert start
     if action.kind in (ActionKind.RESTORE, ActionKind.ADD_MEMBERS):
-        assert (recover, runs_in(action.way_out.commands)) == ([], {"recover"})
-    assert runs_in(each for check in start for each in check.commands) <= runs_in(action.way_out.commands) - {
+        assert (recover, runs_in(action.remedy.commands)) == ([], {"recover"})
+    assert runs_in(each for check in start for each in check.commands) <= runs_in(action.remedy.commands) - {
         "start"
     }
     assert runs_in(each for check in recover for each in check.commands) <= runs_in(
-        action.way_out.commands
+        action.remedy.commands
     ) - {"recover"}
 
 
@@ -140,12 +140,12 @@ def assert_commands_agree(fates, beyond, alarm, in_place):
 )
 def test_each_kind_of_action(fates, beyond, kind, words):
     action = assess(observation(fates.split(), beyond), procedure=procedure_for(in_place=False)).next
-    assert (action.kind, words in str(action.way_out)) == (kind, True), action
+    assert (action.kind, words in str(action.remedy)) == (kind, True), action
 
 
 def test_in_place_two_of_five_are_replaced_together():
     action = assess(observation(["healthy", "damaged", "healthy", "damaged", "healthy"])).next
-    assert (action.kind, action.way_out.sentence) == ("replace", "replace etcd-1 and etcd-3")
+    assert (action.kind, action.remedy.sentence) == ("replace", "replace etcd-1 and etcd-3")
 
 
 def test_a_slow_survivor_is_named_beside_the_failed_member():
@@ -176,10 +176,10 @@ def test_start_refuses_with_one_command_for_each_choice_and_accepts_its_own(fate
     action = assess(observed, procedure=procedure_for(in_place=True)).next
     recoveries = [f"replace-etcd recover {ETCD} {pod}" for pod in outsiders]
     assert action.kind is ActionKind.DECIDE
-    assert action.way_out.commands == [*recoveries, f"replace-etcd start {ETCD} {survivor}"]
-    assert f"{outsiders[-1]} (50 keys), or the majority (1 key)" in action.way_out.sentence
+    assert action.remedy.commands == [*recoveries, f"replace-etcd start {ETCD} {survivor}"]
+    assert f"{outsiders[-1]} (50 keys), or the majority (1 key)" in action.remedy.sentence
     (refusal,) = refusals_of_start(observed, in_place=True)
-    assert refusal.way_out == str(action.way_out)
+    assert refusal.remedy == str(action.remedy)
     assert refusals_of_start(observed, in_place=True, source=survivor) == []
 
 

@@ -130,7 +130,7 @@ def test_changes_outside_the_template_are_shown():
 )
 def test_untried_change_restarts_no_serving_member(change):
     etcd = Installed().change(**change)
-    assert assess(full(etcd)).next.way_out.commands == [UNDO]
+    assert assess(full(etcd)).next.remedy.commands == [UNDO]
     repair = repair_for(full(etcd, has_history=True))
     assert (repair.begins_with_restarts, repair.rolls_out, repair.space.higher_quota) == (False, False, 0)
 
@@ -153,7 +153,7 @@ def test_tried_or_harmless_change_is_rolled_out_and_shown(change, revisions):
 
 def test_release_that_one_member_runs_reaches_no_other_serving_member():
     etcd = Installed(**LIMITED).change(**NEWER)
-    advice = assess(full(etcd, (1, 1, 2))).next.way_out
+    advice = assess(full(etcd, (1, 1, 2))).next.remedy
     assert ("release of etcd-0" in advice.sentence, UNDO in advice.commands) == (True, False)
     repair = etcd.repair(OLD, OLD, crashes(reason="OOMKilled"))
     assert (repair.failed, repair.rolls_out) == (["etcd-2"], False)
@@ -291,7 +291,7 @@ def test_no_serving_member_tries_a_config_map():
 @pytest.mark.parametrize(("days", "is_refused"), [(0, True), (365, False)])
 def test_no_member_restarts_alone_with_a_new_authority(days, is_refused):
     certificates = CertificatesInPods(authority_since=ex.NOW - timedelta(days))
-    advice = assess(replace(full(Installed()), certificates_in_pods=certificates)).next.way_out
+    advice = assess(replace(full(Installed()), certificates_in_pods=certificates)).next.remedy
     assert ("new certificate authority" in advice.sentence) is is_refused
 
 

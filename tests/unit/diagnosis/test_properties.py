@@ -76,9 +76,9 @@ def causes_in(observed):
     return (
         entries,
         diagnosis.root_cause,
-        diagnosis.problem,
+        diagnosis.cluster_cause,
         diagnosis.next.kind,
-        diagnosis.next.way_out.commands,
+        diagnosis.next.remedy.commands,
     )
 
 
@@ -152,7 +152,7 @@ def severity(observed):
     action = assess(observed).next
     of_kind = {ActionKind.DECIDE: 0, ActionKind.ADD_MEMBERS: 2, ActionKind.REPLACE: 2, ActionKind.RESTORE: 3}
     reads = {"diagnose", "plan", "describe", "logs", "get"}
-    changes = any(reads.isdisjoint(command.split()) for command in action.way_out.commands)
+    changes = any(reads.isdisjoint(command.split()) for command in action.remedy.commands)
     return of_kind.get(action.kind, int(changes))
 
 
@@ -167,7 +167,7 @@ def test_less_evidence_never_gives_a_more_drastic_step(name):
     for observed in recording.load(name):
         true = severity(observed)
         worse = {
-            source: assess(without(observed)).next.way_out.sentence
+            source: assess(without(observed)).next.remedy.sentence
             for source, without in WITHOUT.items()
             if without(observed) != observed and severity(without(observed)) > true
         }

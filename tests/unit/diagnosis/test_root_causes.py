@@ -27,7 +27,7 @@ ALARM = ex.line("warn", "serving /health false due to an alarm", caller="etcdhtt
 
 
 def said(diagnosis):
-    return f"{diagnosis.summary} {diagnosis.next.way_out}"
+    return f"{diagnosis.summary} {diagnosis.next.remedy}"
 
 
 @pytest.mark.parametrize(
@@ -43,7 +43,7 @@ def said(diagnosis):
 def test_pods_that_ordered_ready_holds_back_are_started_by_the_recovery(first, size):
     etcd = Installed("OrderedReady", readinessProbe=NEEDS_QUORUM, livenessProbe=NEEDS_QUORUM)
     diagnosis = etcd.diagnosis(first, *[None] * (size - 1))
-    assert (diagnosis.root_cause, diagnosis.next.way_out.commands) == (RootCause.HELD_BACK, [RECOVER])
+    assert (diagnosis.root_cause, diagnosis.next.remedy.commands) == (RootCause.HELD_BACK, [RECOVER])
     assert "network" not in said(diagnosis)
 
 
@@ -71,7 +71,7 @@ def test_service_that_withholds_the_names_is_corrected(service, cause, command):
     etcd = Installed(readinessProbe=NEEDS_QUORUM)
     etcd.service = service
     diagnosis = etcd.diagnosis(*[waits(unresolved(OWN_NAME))] * 3)
-    (only,) = diagnosis.next.way_out.commands
+    (only,) = diagnosis.next.remedy.commands
     assert (diagnosis.root_cause, cause in diagnosis.summary, command in only) == (
         "unpublished_names",
         True,
@@ -137,7 +137,7 @@ def test_service_is_not_blamed_if_a_majority_is_damaged():
 )
 def test_changed_peer_urls_are_named(log):
     diagnosis = Installed().diagnosis(*[waits(log)] * 3)
-    assert (diagnosis.root_cause, diagnosis.next.way_out.commands) == (RootCause.RENAMED, [RECOVER])
+    assert (diagnosis.root_cause, diagnosis.next.remedy.commands) == (RootCause.RENAMED, [RECOVER])
     assert "network" not in said(diagnosis)
 
 
@@ -154,7 +154,7 @@ def test_network_is_named_only_if_the_peer_runs():
     for log, cause in ((to_second, Cause.NETWORK), (to_third, Cause.STARTING)):
         diagnosis = Installed().diagnosis(waits(log), waits(to_third), crashes(ex.DAMAGED))
         assert diagnosis.of("etcd-0").cause is cause
-    assert not any("delete" in each for each in diagnosis.next.way_out.commands)
+    assert not any("delete" in each for each in diagnosis.next.remedy.commands)
 
 
 @pytest.mark.parametrize(
@@ -237,7 +237,7 @@ def test_no_member_of_a_larger_cluster_is_removed():
     members = listed(*(f"etcd-{n}.etcd" for n in range(3)), "old-0.old", "old-1.old")
     diagnosis = Installed().diagnosis(*[serves(leader_id="a3")] * 3, majority=members)
     assert (diagnosis.root_cause, diagnosis.next.kind) == (RootCause.OTHER_LEADER, ActionKind.DECIDE)
-    assert diagnosis.next.way_out.commands == []
+    assert diagnosis.next.remedy.commands == []
 
 
 def test_former_names_that_still_lead_to_these_pods_are_healthy():

@@ -100,7 +100,7 @@ def test_a_restore_suspends_the_option_and_no_other_procedure_starts_a_pod_with_
     installed = Installed(**variable("yes"))
     observed = installed.observation(*states)
     action = assess(observed).next
-    assert (action.kind, action.way_out.commands) == (ActionKind.RESTORE, [RECOVER])
+    assert (action.kind, action.remedy.commands) == (ActionKind.RESTORE, [RECOVER])
     suspension = suspension_of_option(incident_of(observed))
     assert starts_without_option(installed, suspension.suspended)
     assert not starts_without_option(installed, suspension.suspended, suspension.to_put_back)
@@ -112,8 +112,8 @@ def test_a_restore_suspends_the_option_and_no_other_procedure_starts_a_pod_with_
 def test_no_scale_up_is_advised(replicas):
     observed = Installed(**variable("yes")).observation(*[WAITS] * replicas, *[None] * (3 - replicas))
     scaled = replace(observed, members=observed.members[:replicas], former=observed.members[replicas:])
-    way_out = assess(scaled).next.way_out
-    assert (VARIABLE in way_out.sentence, "scale" in "".join(way_out.commands)) == (True, False)
+    remedy = assess(scaled).next.remedy
+    assert (VARIABLE in remedy.sentence, "scale" in "".join(remedy.commands)) == (True, False)
 
 
 @pytest.mark.parametrize(
@@ -157,13 +157,13 @@ def test_a_rollback_keeps_the_option_off():
 
 def test_turning_the_option_off_is_not_taken_for_the_cause():
     installed = patched(Installed(args=[*CONTAINER["args"], "--wrong"], **variable("yes")))
-    assert "remove --wrong" in installed.diagnosis(*[WRONG_FLAG] * 3).next.way_out.sentence
+    assert "remove --wrong" in installed.diagnosis(*[WRONG_FLAG] * 3).next.remedy.sentence
 
 
 def test_a_replacement_among_healthy_peers_and_a_single_member_need_no_precaution():
     installed = Installed(**variable("yes"))
     assert installed.diagnosis(serves(), serves(), crashes(ex.DAMAGED)).next.kind is ActionKind.REPLACE
-    assert VARIABLE not in str(installed.diagnosis(OUT_OF_MEMORY).next.way_out)
+    assert VARIABLE not in str(installed.diagnosis(OUT_OF_MEMORY).next.remedy)
 
 
 @pytest.mark.parametrize(("restarted", "warns"), [(1, False), (2, True)])

@@ -22,7 +22,7 @@ def test_without_a_quorum_the_remedy_is_to_scale_back(member):
     assert diagnose(Observation(OF_ONE, [member], NOW)).cure is Cure.RESTORE
     diagnosis = diagnose(Observation(OF_ONE, [member], NOW, former=FORMER))
     assert diagnosis.cure is Cure.REPAIR
-    assert diagnosis.way_out.commands == ["kubectl -n tenant scale statefulset etcd --replicas=3"]
+    assert diagnosis.remedy.commands == ["kubectl -n tenant scale statefulset etcd --replicas=3"]
 
 
 @pytest.mark.parametrize(
@@ -51,7 +51,7 @@ def test_a_member_that_looks_for_a_former_pod_shows_the_scale_down_in_spite_of_i
     member = replace(answering(0, leader_id="0"), logs=Logs(log, recent=log * looks_for_peer))
     container = {"name": "etcd", "args": ["--initial-cluster=etcd-0=https://etcd-0.etcd:2380"]}
     diagnosis = diagnose(Observation(OF_ONE, [member], NOW, container=container, former=FORMER))
-    scales_back = "kubectl -n tenant scale statefulset etcd --replicas=3" in diagnosis.way_out.commands
+    scales_back = "kubectl -n tenant scale statefulset etcd --replicas=3" in diagnosis.remedy.commands
     assert (diagnosis.root_cause, scales_back) == (cause, looks_for_peer)
 
 
@@ -60,5 +60,5 @@ def test_a_member_that_looks_for_a_former_pod_shows_the_scale_down_in_spite_of_i
 )
 def test_recovery_scales_back_if_the_pods_would_be_held_back(policy, command):
     observed = Installed(policy, readinessProbe=NEEDS_QUORUM).observation(serves(leader_id="0"))
-    (printed,) = diagnose(replace(observed, former=FORMER)).way_out.commands
+    (printed,) = diagnose(replace(observed, former=FORMER)).remedy.commands
     assert printed.startswith(command)

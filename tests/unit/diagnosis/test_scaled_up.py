@@ -54,7 +54,7 @@ def test_the_recovery_adds_the_new_members(old, size, new_pods):
     diagnosis = assess(grown(["healthy"] * old, size - old, **new_pods))
     assert diagnosis.summary.startswith(f"StatefulSet etcd was scaled up from {old} to {size} replicas")
     assert (diagnosis.root_cause, "removed" in diagnosis.summary) == (RootCause.SCALED_UP, False)
-    assert (diagnosis.next.kind, diagnosis.next.way_out.commands) == (ActionKind.ADD_MEMBERS, [RECOVER])
+    assert (diagnosis.next.kind, diagnosis.next.remedy.commands) == (ActionKind.ADD_MEMBERS, [RECOVER])
 
 
 @pytest.mark.parametrize("evidence", [{"founders": 5}, {"logs": REMOVED}, {"logs": RESTORED}])
@@ -73,7 +73,7 @@ def test_a_second_scale_up_shows_in_the_flags_of_a_pod_from_before():
 def test_a_pod_that_cannot_start_is_repaired_first():
     diagnosis = assess(grown(["healthy"] * 3, 2, **DOWN["image"]))
     assert (diagnosis.root_cause, diagnosis.of("etcd-3").cause) == (RootCause.SCALED_UP, Cause.IMAGE)
-    assert (diagnosis.next.kind, RECOVER in diagnosis.next.way_out.commands) == (ActionKind.REPAIR, False)
+    assert (diagnosis.next.kind, RECOVER in diagnosis.next.remedy.commands) == (ActionKind.REPAIR, False)
 
 
 def test_one_replacement_also_cures_a_damaged_member():
@@ -98,7 +98,7 @@ def test_the_only_member_first_leaves_localhost(listens, restarts):
     observed.stateful_set["status"] = {"updateRevision": "new"}
     first.pod["metadata"]["labels"] = {"controller-revision-hash": "old"}
     observed.container["args"].append("--listen-peer-urls=http://0.0.0.0:2380")
-    (only,) = assess(observed).next.way_out.commands
+    (only,) = assess(observed).next.remedy.commands
     assert only.endswith(RECOVER if restarts else "member update a0 --peer-urls=http://etcd-0.etcd:2380")
     assert not restarts or repair_for(observed).restarted == ["etcd-0"]
 
@@ -125,8 +125,8 @@ def split(revision, *, has_served=False):
 def test_only_the_command_for_the_original_data_is_to_be_pasted(revision, source):
     diagnosis = assess(split(revision))
     assert (diagnosis.root_cause, "second, empty cluster" in diagnosis.summary) == (RootCause.SCALED_UP, True)
-    assert diagnosis.next.way_out.commands == [RECOVER + source]
-    assert ("--source etcd-1" in diagnosis.next.way_out.afterwards) == bool(source)
+    assert diagnosis.next.remedy.commands == [RECOVER + source]
+    assert ("--source etcd-1" in diagnosis.next.remedy.afterwards) == bool(source)
 
 
 def test_a_member_that_has_served_in_the_majority_is_not_the_original_cluster():

@@ -93,7 +93,7 @@ def test_other_slow_requests_are_normal(warning, log):
     [(None, 30, "not known"), (0.02, 30, "not known"), (0.9, 30, "limits.cpu"), (None, 2**22, "fewer keys")],
 )
 def test_cause_is_named_only_on_evidence(throttled, size, advice):
-    sentence = diagnosis_with(log_of(size=size), throttled=throttled).next.way_out.sentence
+    sentence = diagnosis_with(log_of(size=size), throttled=throttled).next.remedy.sentence
     assert [words for words in ("not known", "limits.cpu", "fewer keys") if words in sentence] == [advice]
 
 

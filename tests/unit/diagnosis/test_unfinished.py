@@ -37,8 +37,8 @@ def in_learner_pod(fates):
     return changed(observation(fates), "etcd-1", is_held=True, learner_pod=learner)
 
 
-def names(way_out):
-    return [command.name for command in way_out.typed_commands]
+def names(remedy):
+    return [command.name for command in remedy.typed_commands]
 
 
 @pytest.mark.parametrize(
@@ -50,19 +50,19 @@ def test_survivor_that_is_held_back_leads_to_the_replacement_and_not_to_a_recove
     diagnosis = assess(observed)
     assert "with OrderedReady the StatefulSet waits for" in diagnosis.of("etcd-2").finding
     assert "is stopped for its replacement" in diagnosis.of("etcd-1").finding
-    assert names(diagnosis.next.way_out) == [command]
+    assert names(diagnosis.next.remedy) == [command]
 
 
 def test_survivor_without_its_claim_leaves_the_recovery_in_the_advice():
     observed = changed(observation(["healthy", "damaged", "no pod"]), "etcd-1", is_held=True)
-    assert "recover" in str(assess(replace(observed, unfinished_replacement=record())).next.way_out)
+    assert "recover" in str(assess(replace(observed, unfinished_replacement=record())).next.remedy)
 
 
 @pytest.mark.parametrize(("furthest", "is_removed"), [(Phase.ADDING, True), (Phase.DRAINING, False)])
 def test_removed_member_cannot_help_a_survivor_to_a_quorum(furthest, is_removed):
     observed = changed(observation(["healthy", "damaged", "damaged"]), "etcd-1", is_held=True)
     diagnosis = assess(replace(observed, unfinished_replacement=record(furthest=furthest)))
-    assert (names(diagnosis.next.way_out) == ["recover"]) == is_removed
+    assert (names(diagnosis.next.remedy) == ["recover"]) == is_removed
 
 
 def test_voter_in_the_learner_pod_counts_for_the_quorum_and_is_not_stopped_then():
@@ -77,15 +77,15 @@ def test_voter_in_the_learner_pod_counts_for_the_quorum_and_is_not_stopped_then(
 def test_etcd_whose_voter_awaits_the_hand_over_is_not_healthy():
     diagnosis = assess(in_learner_pod(["healthy"] * 3))
     assert not diagnosis.is_healthy
-    assert names(diagnosis.next.way_out) == ["recover"], "without a record, `start` finds nothing to replace"
+    assert names(diagnosis.next.remedy) == ["recover"], "without a record, `start` finds nothing to replace"
     with_record = assess(replace(in_learner_pod(["healthy"] * 3), unfinished_replacement=record()))
-    assert "recover" not in names(with_record.next.way_out)
+    assert "recover" not in names(with_record.next.remedy)
 
 
 def test_deletion_leads_to_take_over():
     observed = changed(observation(["no pod", "damaged", "no pod"]), "etcd-1", is_held=True)
     diagnosis = assess(replace(observed, deletion="namespace tenant is being deleted"))
-    assert names(diagnosis.next.way_out) == ["take-over"]
+    assert names(diagnosis.next.remedy) == ["take-over"]
 
 
 @pytest.mark.parametrize("is_new", [True, False])
@@ -95,7 +95,7 @@ def test_new_voter_that_its_peers_do_not_reach_keeps_its_pod(is_new):
     found = assess(replace(observed, unfinished_replacement=record(new_member_id="b2") if is_new else None))
     failed = found.of("etcd-1")
     assert failed.cause is Cause.NETWORK
-    assert ("delete pod etcd-1" in str(failed.way_out), "DNS cache" in str(failed.way_out)) == (
+    assert ("delete pod etcd-1" in str(failed.remedy), "DNS cache" in str(failed.remedy)) == (
         not is_new,
         is_new,
     )

@@ -8,7 +8,7 @@ from replace_etcd.etcd.command_results import CommandOutcome
 from replace_etcd.etcd.etcdctl import Alarm
 from replace_etcd.kubernetes.objects import Container, PodTemplate
 from replace_etcd.kubernetes.shapes.certificate_volumes import secret_key_of
-from replace_etcd.models.etcd_diagnosis import Cure, Problem
+from replace_etcd.models.etcd_diagnosis import ClusterCause, Cure
 from replace_etcd.models.target import EtcdctlAccess
 from replace_etcd.observation.value import CertificateFile, Logs, MajorityView, MemberEvidence, Observation
 from replace_etcd.runtime.certificates import Certificate
@@ -42,20 +42,27 @@ def electing(term):
 
 
 @pytest.mark.parametrize(
-    ("term", "never_had_volume", "problem"),
-    [(1, True, Problem.NEVER_FORMED), (2, True, None), (1, False, None)],
+    ("term", "never_had_volume", "cluster_cause"),
+    [(1, True, ClusterCause.NEVER_FORMED), (2, True, None), (1, False, None)],
 )
-def test_a_cluster_has_never_formed_only_if_no_member_can_have_data(term, never_had_volume, problem):
+def test_a_cluster_has_never_formed_only_if_no_member_can_have_data(term, never_had_volume, cluster_cause):
     missing = [MemberEvidence(f"etcd-{n}", "etcd", None, never_had_volume=never_had_volume) for n in (1, 2)]
     found = diagnosed([electing(term), *missing])
-    assert (found.problem, found.cure) == (problem, Cure.REPAIR if problem else Cure.RESTORE)
+    assert (found.cluster_cause, found.cure) == (
+        cluster_cause,
+        Cure.REPAIR if cluster_cause else Cure.RESTORE,
+    )
 
 
-@pytest.mark.parametrize(("when", "problem"), [("after", Problem.EXPIRED_CERTIFICATE), ("before", None)])
-def test_without_the_files_etcdctl_shows_an_expired_certificate(when, problem):
+@pytest.mark.parametrize(
+    ("when", "cluster_cause"), [("after", ClusterCause.EXPIRED_CERTIFICATE), ("before", None)]
+)
+def test_without_the_files_etcdctl_shows_an_expired_certificate(when, cluster_cause):
     said = f"x509: certificate has expired or is not yet valid: current time 2026 is {when} 2025"
     answer = CommandOutcome(error=CommandFailed("etcdctl", 1, said))
-    assert diagnosed([silent(pod(running()), n, answer=answer) for n in range(3)]).problem == problem
+    assert (
+        diagnosed([silent(pod(running()), n, answer=answer) for n in range(3)]).cluster_cause == cluster_cause
+    )
 
 
 def test_an_expired_certificate_does_not_hide_that_a_majority_is_damaged():
@@ -68,7 +75,7 @@ def test_nothing_is_defragmented_while_a_member_joins():
     full = serves(db_size=2**31, leader_id="a1")
     assert Installed().repair(full, full, full, majority=FULL).space
     joining = Installed().diagnosis(full, full, serves(leader_id="a1", learner=True), majority=FULL)
-    assert joining.way_out.commands == []
+    assert joining.remedy.commands == []
 
 
 def test_a_status_shows_a_full_database_if_the_alarms_may_not_be_listed():

@@ -178,7 +178,7 @@ def test_client_secret_is_detected_or_configured_or_the_check_refuses(
 ) -> None:
     client, check = after_denial(Manifest(made, "etcd"), Settings(client_secret=named))
     assert (check.verdict, client.secret) == (Verdict.OK if secret else Verdict.REFUSE, secret)
-    assert secret in check.evidence if secret else "REPLACE_ETCD_CLIENT_SECRET" in check.way_out
+    assert secret in check.evidence if secret else "REPLACE_ETCD_CLIENT_SECRET" in check.remedy
 
 
 @pytest.mark.parametrize(
@@ -198,7 +198,7 @@ def test_the_request_chooses_among_the_secrets_of_the_settings(
     client, check = after_denial(manifest, settings, chosen)
     checks = [*check_client_secret(manifest, chosen, settings), check]
     assert (client.secret, client.password_key) == (secret, "password" if "root" in secret else "")
-    assert said in f"{checks[0].evidence} {checks[0].way_out}"
+    assert said in f"{checks[0].evidence} {checks[0].remedy}"
     assert any_refusal(checks) is not bool(secret)
 
 
@@ -226,8 +226,8 @@ def test_a_secret_does_not_help_where_no_endpoint_is_known() -> None:
     _, check = after_denial(
         Manifest(stateful_sets.KUBECEPTION, "etcd"), Settings(client_secret="root-certs"), reached=[]
     )
-    assert "common name root" in check.way_out
-    assert "CLIENT_SECRET" not in check.way_out
+    assert "common name root" in check.remedy
+    assert "CLIENT_SECRET" not in check.remedy
 
 
 @pytest.mark.parametrize("phase", [Phase.DRAINING, Phase.ADDING])

@@ -172,8 +172,8 @@ async def test_doctor_names_the_authentication(denied):
     etcd = EtcdForRoot(denied)
     (found,) = await examine_health(etcd.tools(), deploy(etcd))
     assert "kube-etcd-0 runs, but denies its status" in found.evidence
-    assert "REPLACE_ETCD_CLIENT_SECRET" in found.way_out
-    assert_no_false_alarm(found.evidence + found.way_out)
+    assert "REPLACE_ETCD_CLIENT_SECRET" in found.remedy
+    assert_no_false_alarm(found.evidence + found.remedy)
 
 
 @pytest.mark.parametrize("thoroughly", [False, True])

@@ -12,7 +12,7 @@ import pytest
 
 from lab.binaries import etcd_folder
 from replace_etcd.cluster import CommandResult, Kind, Object
-from replace_etcd.diagnosis.remedies import way_to_ask
+from replace_etcd.diagnosis.remedies import remedy_to_ask
 from replace_etcd.errors import CommandFailed, NotYet, OutcomeUnknown
 from replace_etcd.etcd.command_results import OutcomeKind
 from replace_etcd.etcd.health import ClusterHealth, read_statuses
@@ -140,7 +140,7 @@ async def test_a_variable_that_names_other_members_is_not_used(members: Members,
     *_, health = await searched(members, {"ETCDCTL_ENDPOINTS": endpoints, "ETCDCTL_COMMAND_TIMEOUT": "1s"})
     assert health.statuses == {}
     assert "not only the member of db-0" in health.why_silent
-    assert "must not be restarted" in way_to_ask([health.why_silent]).sentence
+    assert "must not be restarted" in remedy_to_ask([health.why_silent]).sentence
 
 
 async def test_member_without_a_quorum_is_silent_and_its_image_is_not_blamed() -> None:
@@ -172,7 +172,7 @@ async def test_a_variable_that_changes_the_answers_is_not_used(members: Members,
     name, _, value = f"ETCDCTL_{variable}".partition("=")
     *_, health = await searched(members, OWN | {name: value})
     assert health.statuses == {}
-    assert "must not be restarted" in way_to_ask([health.why_silent]).sentence
+    assert "must not be restarted" in remedy_to_ask([health.why_silent]).sentence
 
 
 @pytest.mark.server

@@ -9,7 +9,7 @@ import pytest
 
 from lab.binaries import etcd_folder
 from replace_etcd.cluster import Object
-from replace_etcd.diagnosis.remedies import way_to_ask
+from replace_etcd.diagnosis.remedies import remedy_to_ask
 from replace_etcd.etcd.command_results import error_message
 from replace_etcd.etcd.etcdctl import USER_LIST, etcdctl
 from replace_etcd.kubernetes.shapes.etcdctl_access import accesses
@@ -86,7 +86,7 @@ def test_the_containers_own_password_is_used(etcd: Path) -> None:
         answer = run(etcd, *etcdctl(USER_LIST, access, endpoint=ENDPOINT, seconds=30), **variables)
         said = answer.stdout.strip() or error_message(answer.stderr)
         assert expected in said, (variables, said)
-    assert "sets root's password from the Secret" in way_to_ask([said]).sentence, (
+    assert "sets root's password from the Secret" in remedy_to_ask([said]).sentence, (
         "a wrong password is reported with its remedy"
     )
 

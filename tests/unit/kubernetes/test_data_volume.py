@@ -4,12 +4,12 @@ import jsonpatch
 import pytest
 
 from replace_etcd.kubernetes.edits.node_pin import pinning, selected_hostname, unpinning
-from replace_etcd.kubernetes.edits.stateful_set import way_to_roll_out
+from replace_etcd.kubernetes.edits.stateful_set import remedy_to_roll_out
 from replace_etcd.kubernetes.kubectl_commands import afterwards
 from replace_etcd.kubernetes.shapes.data_directory import locate_data, must_be_of_one_replica, reaches_data
 from replace_etcd.kubernetes.shapes.hosted_etcd import read_etcd
 from replace_etcd.kubernetes.shapes.pod_template import NotFound
-from replace_etcd.models.data_volume import Claim, EmptyDir, HostPath
+from replace_etcd.models.data_volume import ClaimedVolume, EmptyDir, HostPath
 from replace_etcd.models.target import ReplacementTarget
 from tests.support.doubles.without_claim import HOST_PATH, pod_on, stateful_set_on
 from tests.support.scripted.script import TARGET
@@ -20,7 +20,7 @@ SHARED = {"persistentVolumeClaim": {"claimName": "shared"}}
 @pytest.mark.parametrize(
     ("source", "volume"),
     [
-        (SHARED, Claim(name="shared")),
+        (SHARED, ClaimedVolume(name="shared")),
         (
             {"hostPath": {"path": "/srv/etcd/", "type": "Directory"}},
             HostPath(path="/srv/etcd", type="Directory"),
@@ -90,7 +90,9 @@ def test_who_reaches_a_directory_of_a_host_path(other, reaches):
 def test_volume_is_stored_only_if_it_is_no_claim(volume):
     stored = TARGET.model_copy(update={"pod_volume": volume}).model_dump_json()
     assert ("pod_volume" in stored) == bool(volume)
-    assert ReplacementTarget.model_validate_json(stored).data_volume == (volume or Claim(name=TARGET.claim))
+    assert ReplacementTarget.model_validate_json(stored).data_volume == (
+        volume or ClaimedVolume(name=TARGET.claim)
+    )
 
 
 @pytest.mark.parametrize("selector", [None, {"pool": "etcd"}])
@@ -112,4 +114,4 @@ def test_hostname_of_the_template_itself_is_left_alone():
 
 def test_no_advice_starts_a_rollout():
     assert afterwards(stateful_set_on(HOST_PATH)).startswith("then keep updateStrategy OnDelete")
-    assert way_to_roll_out(TARGET.model_copy(update={"pod_volume": EmptyDir(name="data")})).commands == []
+    assert remedy_to_roll_out(TARGET.model_copy(update={"pod_volume": EmptyDir(name="data")})).commands == []

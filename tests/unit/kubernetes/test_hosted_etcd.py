@@ -58,7 +58,7 @@ def test_product_is_recognised_by_its_unique_signs(
     etcd = read(made)
     assert (etcd.recognised_as, etcd.join_method, etcd.evidence) == (name, join_method, evidence)
     assert etcd.replicas == 3
-    assert bool(etcd.own_way) == bool(etcd.why_not) == (join_method is JoinMethod.OPERATOR)
+    assert bool(etcd.own_remedy) == bool(etcd.why_not) == (join_method is JoinMethod.OPERATOR)
 
 
 def test_description_is_derived_from_the_etcd_flags() -> None:
@@ -112,7 +112,7 @@ def test_stateful_set_without_etcd_has_no_description() -> None:
             stateful_set(command=["etcd", "--data-dir=/tmp", *FLAGS[1:]]),
             "--data-dir /tmp is on no volume",
         ),
-        (stateful_sets.HYPERSHIFT, "HyperShift manages it; its own way: delete the pod"),
+        (stateful_sets.HYPERSHIFT, "HyperShift manages it; its own remedy: delete the pod"),
         (stateful_sets.KUBERMATIC, ""),
         (stateful_sets.BITNAMI, ""),
     ],

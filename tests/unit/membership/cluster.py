@@ -8,7 +8,7 @@ from replace_etcd.kubernetes.placement.resources import demands
 from replace_etcd.kubernetes.placement.scheduling import HOSTNAME
 from replace_etcd.kubernetes.pods.new_pod import new_pod, required_keys
 from replace_etcd.kubernetes.quantity import quantity
-from replace_etcd.models.data_volume import Claim
+from replace_etcd.models.data_volume import ClaimedVolume
 from replace_etcd.models.recovery import RecoveryMember, RecoveryTarget
 from replace_etcd.observation.own_pod import RESOURCE_QUOTA
 from tests.support.etcd.scripted_etcd import ScriptedEtcd
@@ -27,7 +27,7 @@ SPEC = {"containers": [ETCD], "volumes": [{"name": "certs", "secret": {"secretNa
 
 def target_with(**fields):
     members = [
-        RecoveryMember(pod=pod, name=pod, peer_url="", volume=Claim(name=f"data-{pod}"), data_path="")
+        RecoveryMember(pod=pod, name=pod, peer_url="", volume=ClaimedVolume(name=f"data-{pod}"), data_path="")
         for pod in PODS
     ]
     return RecoveryTarget(

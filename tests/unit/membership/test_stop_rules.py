@@ -9,13 +9,13 @@ from replace_etcd.kubernetes.objects import Pod, StatefulSet
 from replace_etcd.kubernetes.shapes.disaster_recovery import DELETES, VARIABLE
 from replace_etcd.kubernetes.shapes.known_shapes import FINAL_START, RECOVERY_MARKER
 from replace_etcd.membership import stop_rules
-from replace_etcd.membership.stop_rules import Scripts, Stop, StopFacts, why_harmful, why_to_wait
-from replace_etcd.models.data_volume import Claim
+from replace_etcd.membership.stop_rules import ScriptEffects, Stop, StopFacts, why_harmful, why_to_wait
+from replace_etcd.models.data_volume import ClaimedVolume
 from replace_etcd.models.recovery import PasswordChange, RecoveryMember, RecoveryTarget
 from replace_etcd.models.repair import Repair
 from replace_etcd.models.target import Survivor
 from replace_etcd.recovery.volumes.root_password import Login
-from replace_etcd.runs.situations import way_to_diagnose
+from replace_etcd.runs.situations import remedy_to_diagnose
 from tests.support.doubles.recheck import TARGET
 from tests.unit.membership.serving import serving_of
 
@@ -58,7 +58,7 @@ def facts_of(etcd, stop=Stop.NEW_POD, *, option="no", **of_target):
         certificates_secret="",
         token="t",
         members=[
-            RecoveryMember(pod=name, name=name, peer_url="", volume=Claim(name=name), data_path="")
+            RecoveryMember(pod=name, name=name, peer_url="", volume=ClaimedVolume(name=name), data_path="")
             for name in members
         ],
         repair=Repair(sentence="", down=[name for name in members if members[name] & {"down", "back"}]),
@@ -124,7 +124,7 @@ def test_other_voters_have_to_keep_the_quorum(etcd, count):
 def test_refusal_says_why_each_voter_is_absent():
     failure = why_to_wait(facts_of("ok ok silent leaderless terminating"))
     assert failure.findings == ["etcd-2 does not answer", "etcd-3 has no leader", "etcd-4 still starts"]
-    assert failure.remedies == [way_to_diagnose("shop")]
+    assert failure.remedies == [remedy_to_diagnose("shop")]
 
 
 @pytest.mark.parametrize("stop", Stop)
@@ -176,7 +176,7 @@ def test_only_a_recovery_waits_for_a_ready_pod_and_names_it():
         "etcd-0 is not stopped, because no pod has become Ready with the pod template",
         "etcd-2 serves with that template, but is not Ready",
     ]
-    assert why_to_wait(facts).remedies == [way_to_diagnose("shop")]
+    assert why_to_wait(facts).remedies == [remedy_to_diagnose("shop")]
     assert why_to_wait(in_replacement(facts)) is None
     assert why_to_wait(replace(facts, stateful_set=None)) is None
     assert why_to_wait(facts_of("podless ok updated+unready")) is None
@@ -215,18 +215,18 @@ def test_script_that_may_delete_data_waits_for_the_dns(etcd, option, has_scripts
     ],
 )
 def test_start_script_needs_enough_healthy_peers(etcd, stop, option, deletes):
-    failure = why_harmful(facts_of(etcd, stop, option=option), Scripts())
+    failure = why_harmful(facts_of(etcd, stop, option=option), ScriptEffects())
     assert (failure and failure.cause) == (DELETES if deletes else None)
 
 
 def test_no_peer_is_healthy_with_a_wrong_password_or_if_all_stop():
     rejected = facts_of("ok ok ok", option="yes", password_change=PasswordChange(source="a Secret"))
     together = replace(facts_of("ok ok ok", option="yes"), is_together=True)
-    assert [why_harmful(facts, Scripts()).cause for facts in (rejected, together)] == [DELETES, DELETES]
+    assert [why_harmful(facts, ScriptEffects()).cause for facts in (rejected, together)] == [DELETES, DELETES]
 
 
 def test_marker_harms_only_with_the_option():
-    marked, facts = Scripts(has_marker=True), facts_of("ok ok ok", option="yes")
+    marked, facts = ScriptEffects(has_marker=True), facts_of("ok ok ok", option="yes")
     failure = why_harmful(facts, marked)
     assert failure.cause.startswith(f"{RECOVERY_MARKER} exists")
     assert "patch statefulset etcd" in failure.remedies[0].commands[0]
@@ -237,7 +237,7 @@ def test_marker_harms_only_with_the_option():
 @pytest.mark.parametrize("stop", Stop)
 @pytest.mark.parametrize("login", [None, *Login])
 def test_hook_must_not_remove_a_member_that_no_step_adds_again(stop, login):
-    failure = why_harmful(facts_of("ok ok ok", stop), Scripts(removing_hooks=["leaves"], login=login))
+    failure = why_harmful(facts_of("ok ok ok", stop), ScriptEffects(removing_hooks=["leaves"], login=login))
     harms = stop in (Stop.NEW_POD, Stop.SAME_POD) and login not in (Login.REJECTED, Login.DENIED)
     refusal = f"the preStop hook of etcd-0 leaves; {stop_rules.KEEP_RUNNING}"
     assert (failure and str(failure)) == (refusal if harms else None)

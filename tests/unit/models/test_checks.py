@@ -2,7 +2,7 @@
 
 from replace_etcd.models.commands import ours
 from replace_etcd.models.plan import Check, introduced
-from replace_etcd.models.way_out import WayOut
+from replace_etcd.models.remedy import Remedy
 
 
 def test_statements_are_kept_beside_the_evidence():
@@ -18,12 +18,12 @@ def test_one_statement_without_a_remedy_adds_no_internal_field():
 
 
 def test_remedy_keeps_its_words_for_a_hold_in_a_payload():
-    remedies = [WayOut.of("repair it"), WayOut.of("repair it", ours("diagnose"))]
+    remedies = [Remedy.of("repair it"), Remedy.of("repair it", ours("diagnose"))]
     sent = [
         Check.refuse("node", "it is down", each.then_start_again()).model_dump_json() for each in remedies
     ]
     checks = [*map(Check.model_validate_json, sent)]
-    assert [(each.way_out, str(each.typed_remedy.while_held())) for each in checks] == [
+    assert [(each.remedy, str(each.typed_remedy.while_held())) for each in checks] == [
         ("repair it, then start again", "repair it, then resolve retry"),
         (
             "repair it: replace-etcd diagnose; then start again",

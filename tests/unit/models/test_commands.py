@@ -6,7 +6,7 @@ import pytest
 
 from replace_etcd.models.commands import EtcdctlInPod, Kubectl, ObjectPatch, ShellLine, Spelling, ours
 from replace_etcd.models.internal import without_internal_fields
-from replace_etcd.models.way_out import WayOut
+from replace_etcd.models.remedy import Remedy
 
 PLUGIN = Spelling(
     "kubectl replace-etcd",
@@ -46,7 +46,7 @@ LINES = [
 
 @pytest.mark.parametrize(("command", "released", "of_plugin"), LINES)
 def test_command_is_rendered_in_each_spelling(command, released, of_plugin):
-    received = WayOut.model_validate_json(WayOut.of("do this", command).model_dump_json())
+    received = Remedy.model_validate_json(Remedy.of("do this", command).model_dump_json())
     assert received.commands == [released]
     assert [each.line(PLUGIN) for each in received.typed_commands] == [of_plugin]
 
@@ -57,19 +57,19 @@ def test_text_of_a_person_stays_one_word():
 
 
 def test_other_programs_get_only_the_released_fields():
-    document = WayOut.of("delete it", DELETE).then_start_again().model_dump(mode="json")
+    document = Remedy.of("delete it", DELETE).then_start_again().model_dump(mode="json")
     assert without_internal_fields([document]) == [
         {"sentence": "delete it", "commands": [str(DELETE)], "afterwards": "then start again"}
     ]
-    assert [*WayOut.model_json_schema()["properties"]] == ["sentence", "commands", "afterwards"]
+    assert [*Remedy.model_json_schema()["properties"]] == ["sentence", "commands", "afterwards"]
 
 
 @pytest.mark.parametrize(
     ("remedy", "held"),
     [
-        (WayOut.of("wait"), "wait"),
-        (WayOut.of("wait").then_start_again(), "wait, then resolve retry"),
-        (WayOut.of("delete it", DELETE).then_start_again(), f"delete it: {DELETE}; then resolve retry"),
+        (Remedy.of("wait"), "wait"),
+        (Remedy.of("wait").then_start_again(), "wait, then resolve retry"),
+        (Remedy.of("delete it", DELETE).then_start_again(), f"delete it: {DELETE}; then resolve retry"),
     ],
 )
 def test_held_run_is_continued_instead_of_started_again(remedy, held):

@@ -3,9 +3,9 @@
 from datetime import UTC, datetime, timedelta
 
 from replace_etcd.models.notice import Notice, WaitReason, paragraphs, sentence
+from replace_etcd.models.remedy import Remedy
 from replace_etcd.models.result import Outcome
 from replace_etcd.models.situation import Situation
-from replace_etcd.models.way_out import WayOut
 
 AT = datetime(2026, 3, 1, 3, tzinfo=UTC)
 RECOVERED = Notice(
@@ -23,7 +23,7 @@ RECOVERED = Notice(
         seen_at=AT,
         cause="nothing is lost",
         stays=["the old data is kept"],
-        remedy=[WayOut(sentence="restart the clients", commands=["kubectl rollout restart deploy/a"])],
+        remedy=[Remedy(sentence="restart the clients", commands=["kubectl rollout restart deploy/a"])],
     ),
 )
 

@@ -72,10 +72,10 @@ async def test_doctor_finds_every_kind_of_run_possible_with_the_permissions_of_a
 async def test_doctor_names_the_switch_or_the_setting_that_a_kind_of_run_lacks():
     found = await impossible(rights_in(chart()))
     assert [*found] == ["repair", "restore"]
-    assert "recovery=true" in found["repair"].way_out
+    assert "recovery=true" in found["repair"].remedy
     granted = installations()[CHART]
     assert [*await impossible(granted, snapshot_dir=None)] == ["restore"]
     assert [*await impossible({right for right in granted if right.resource != "controllerrevisions"})] == [
         "repair"
     ]
-    assert "name a namespace" in (await impossible(granted, namespace=""))["repair"].way_out
+    assert "name a namespace" in (await impossible(granted, namespace=""))["repair"].remedy

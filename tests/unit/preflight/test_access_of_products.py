@@ -6,7 +6,7 @@ import subprocess
 
 import pytest
 
-from replace_etcd.diagnosis.remedies import way_to_ask
+from replace_etcd.diagnosis.remedies import remedy_to_ask
 from replace_etcd.etcd.etcdctl import etcdctl, reachable_urls
 from replace_etcd.kubernetes.objects import Container
 from replace_etcd.kubernetes.shapes.etcdctl_access import accesses, without_env
@@ -127,7 +127,9 @@ def test_without_env_a_flag_is_omitted_if_a_variable_has_the_same_value() -> Non
 
 def test_without_env_a_variable_for_the_output_format_must_be_unset() -> None:
     assert bare(**SAME, ETCDCTL_WRITE_OUT="table").clear == ["ETCDCTL_WRITE_OUT"]
-    assert "must not be restarted" in way_to_ask(['exec: "env": executable file not found in $PATH']).sentence
+    assert (
+        "must not be restarted" in remedy_to_ask(['exec: "env": executable file not found in $PATH']).sentence
+    )
 
 
 def test_without_env_a_shell_unsets_conflicting_variables() -> None:

@@ -11,7 +11,7 @@ import tomllib
 from pathlib import Path
 
 from replace_etcd import preflight
-from tests.support.suite.ledger import ways_out
+from tests.support.suite.ledger import remedies
 
 ROOT = Path(preflight.__file__).parent
 SOURCES = {path.relative_to(ROOT).as_posix(): path.read_text() for path in ROOT.rglob("*.py")}
@@ -24,7 +24,7 @@ def modules_with(pattern):
 
 
 def test_the_import_contract_covers_every_module_with_checks():
-    contracts = tomllib.loads((ways_out.ROOT / "pyproject.toml").read_text())["tool"]["importlinter"][
+    contracts = tomllib.loads((remedies.ROOT / "pyproject.toml").read_text())["tool"]["importlinter"][
         "contracts"
     ]
     (contract,) = [each for each in contracts if each["name"].startswith("A check of the preflight")]

@@ -18,7 +18,7 @@ from replace_etcd.models.request import ReplacementRequest
 from replace_etcd.models.steps import StepResult
 from replace_etcd.observation.lookup import find_stateful_set
 from replace_etcd.observation.value import Unread
-from replace_etcd.preflight.attempt import Attempt
+from replace_etcd.preflight.attempt import PreflightAttempt
 from replace_etcd.preflight.facts import Unfinished
 from replace_etcd.preflight.stages.objects import ExaminedObjects, examine_objects
 from replace_etcd.preflight.stateful_set.controllers import check_who_replaces
@@ -68,7 +68,9 @@ async def examined(
     @step(attempt=60)
     async def activity() -> StepResult:
         results.append(
-            await examine_objects(Attempt(tools, ReplacementRequest(user_cluster="tenant", **request)))
+            await examine_objects(
+                PreflightAttempt(tools, ReplacementRequest(user_cluster="tenant", **request))
+            )
         )
         return StepResult()
 
@@ -94,7 +96,7 @@ async def refusal(
 
 
 @pytest.mark.parametrize(
-    ("made", "evidence", "own_way"),
+    ("made", "evidence", "own_remedy"),
     [
         (
             stateful_sets.HYPERSHIFT,
@@ -115,12 +117,12 @@ async def refusal(
     ],
 )
 async def test_refusal_names_the_operator_and_its_own_procedure(
-    made: StatefulSet, evidence: str, own_way: str
+    made: StatefulSet, evidence: str, own_remedy: str
 ) -> None:
     """This also holds if the settings name a StatefulSet that does not exist in the namespace."""
     check = await refusal(made)
     assert (check.name, check.evidence) == ("who replaces members", evidence)
-    assert check.way_out.startswith(f"its own way: {own_way}")
+    assert check.remedy.startswith(f"its own remedy: {own_remedy}")
 
 
 @pytest.mark.parametrize(
@@ -163,7 +165,7 @@ async def test_an_unfinished_replacement_is_found_by_the_name_of_its_pod() -> No
 
 
 @pytest.mark.parametrize(
-    ("there", "evidence", "way_out"),
+    ("there", "evidence", "remedy"),
     [
         (
             True,
@@ -174,7 +176,7 @@ async def test_an_unfinished_replacement_is_found_by_the_name_of_its_pod() -> No
     ],
 )
 async def test_unfinished_replacement_blocks_another_etcd_in_the_namespace(
-    there: bool, evidence: str, way_out: str
+    there: bool, evidence: str, remedy: str
 ) -> None:
     """One namespace has one record."""
     tools = tools_for(*[created(stateful_sets.KAMAJI)] * there, created(stateful_sets.KUBECEPTION))
@@ -183,7 +185,7 @@ async def test_unfinished_replacement_blocks_another_etcd_in_the_namespace(
     )
     (check,) = [each for each in objects.checks if each.verdict is Verdict.REFUSE]
     assert check.evidence == f"the unfinished replacement in tenant is of kamaji-etcd{evidence}"
-    assert check.way_out.endswith(way_out)
+    assert check.remedy.endswith(remedy)
 
 
 async def test_an_etcd_with_one_member_is_refused_with_the_reason() -> None:
@@ -213,7 +215,7 @@ async def test_typing_error_gets_a_near_name(namespace, named, meant):
 async def test_request_must_name_the_stateful_set_if_there_are_several() -> None:
     check = await refusal(stateful_sets.KAMAJI, stateful_sets.stateful_set("db"))
     assert check.evidence == "etcd runs in several StatefulSets of tenant: kamaji-etcd (Kamaji), db"
-    assert "--stateful-set" in check.way_out
+    assert "--stateful-set" in check.remedy
 
 
 @pytest.mark.parametrize(

@@ -25,8 +25,8 @@ from replace_etcd.models.request import ReplacementRequest
 from replace_etcd.models.result import Outcome
 from replace_etcd.models.target import Survivor
 from replace_etcd.preflight import plan
-from replace_etcd.preflight.attempt import Attempt
-from replace_etcd.preflight.facts import Failure
+from replace_etcd.preflight.attempt import PreflightAttempt
+from replace_etcd.preflight.facts import ReplacedMember
 from replace_etcd.preflight.members.survivors import check_alarms, with_standing_alarm
 from replace_etcd.preflight.procedures.in_place import PlannedInPlace
 from replace_etcd.preflight.procedures.runbook import PlannedRunbook
@@ -65,7 +65,7 @@ async def run_checks(etcd: ScriptedEtcd, found: Record | None = None, **fields: 
     request = ReplacementRequest.model_validate({"user_cluster": "user-cluster-1", **fields})
     checks = (await check_request(etcd, deploy(etcd), request, found)).checks
     assert all(check.evidence for check in checks)
-    assert all(check.way_out for check in checks if check.verdict is REFUSE)
+    assert all(check.remedy for check in checks if check.verdict is REFUSE)
     return {check.name: check for check in checks}
 
 
@@ -129,7 +129,7 @@ async def test_missing_pod_is_refused_with_the_reason_why_it_was_not_created(
     (check,) = [check for check in checked.checks if check.verdict is REFUSE]
     why = "failed error: not tonight"
     assert (why if may_list_events else "describe statefulset kube-etcd") in check.evidence
-    assert check.way_out.startswith("fix the cause")
+    assert check.remedy.startswith("fix the cause")
 
 
 async def test_time_of_the_first_unanswered_query_is_recorded() -> None:
@@ -222,7 +222,9 @@ async def test_failed_preflight_attempt_cancels_its_pending_probe(monkeypatch: p
     )
     situation = planning()
     with pytest.raises(ConnectionLost):
-        await examine_survivors(Attempt(None, REQUEST), ExaminedObjects(situation.manifest), situation.etcd)
+        await examine_survivors(
+            PreflightAttempt(None, REQUEST), ExaminedObjects(situation.manifest), situation.etcd
+        )
     assert [task is not None and task.cancelled() for task in asking] == [True]
 
 
@@ -234,7 +236,10 @@ async def test_missing_permission_is_reported_even_if_no_member_could_be_queried
     monkeypatch.setattr(plan, "examine_objects", AsyncMock(return_value=ExaminedObjects(planning().manifest)))
     monkeypatch.setattr(plan, "examine_members", AsyncMock(return_value=Unidentified([lost])))
     monkeypatch.setattr(plan, "examine_rights", AsyncMock(return_value=[lacking]))
-    assert (await plan.plan_replacement(Attempt(ScriptedEtcd().tools(), REQUEST))).checks == [lost, lacking]
+    assert (await plan.plan_replacement(PreflightAttempt(ScriptedEtcd().tools(), REQUEST))).checks == [
+        lost,
+        lacking,
+    ]
 
 
 @pytest.mark.parametrize(("procedure", "names"), [(PlannedRunbook, ["Flux"]), (PlannedInPlace, [])])
@@ -247,7 +252,7 @@ async def test_plan_has_the_healers_only_if_it_edits_the_stateful_set(monkeypatc
     }
     for name, result in stages.items():
         monkeypatch.setattr(plan, name, AsyncMock(return_value=result))
-    planned = await plan.plan_replacement(Attempt(None, REQUEST))
+    planned = await plan.plan_replacement(PreflightAttempt(None, REQUEST))
     assert [healer.name for healer in planned.healers] == names
 
 
@@ -372,21 +377,21 @@ async def test_each_problem_is_refused_by_exactly_one_check(
 
 
 @pytest.mark.parametrize(
-    ("outcome", "way_out"),
+    ("outcome", "remedy"),
     [
         (None, "RestoreInterruptedReplacement rolls back"),
         (Outcome.INTERRUPTED, "replace-etcd take-over user-cluster-1 --reason"),
     ],
 )
 async def test_remedy_for_a_recovered_member_is_to_roll_back_the_earlier_run(
-    outcome: Outcome | None, way_out: str
+    outcome: Outcome | None, remedy: str
 ) -> None:
     """The removal was sent but never applied. The janitor does not roll back a record that has an outcome."""
     etcd = ScriptedEtcd()
     etcd.members[1].answers = True
     checks = await run_checks(etcd, record(Phase.REMOVING, outcome=outcome, member_id="b"))
     assert list(refused(checks)) == ["exactly one failed member"]
-    assert way_out in checks["exactly one failed member"].way_out
+    assert remedy in checks["exactly one failed member"].remedy
 
 
 async def test_peer_url_that_cannot_be_derived_is_refused(monkeypatch: pytest.MonkeyPatch) -> None:
@@ -404,7 +409,7 @@ async def test_peer_url_that_cannot_be_derived_is_refused(monkeypatch: pytest.Mo
     check = (await run_checks(etcd))["peer URL"]
     assert check.verdict is REFUSE
     assert "the peer URL of kube-etcd-1 cannot be derived" in check.evidence
-    assert "member add kube-etcd-1 --peer-urls=URL" in check.way_out
+    assert "member add kube-etcd-1 --peer-urls=URL" in check.remedy
 
 
 async def test_forbidden_hashkv_is_requested_only_once() -> None:
@@ -446,7 +451,9 @@ def test_resumed_run_disarms_an_alarm_of_the_removed_member(
     survivors = [Survivor(pod=NAMES[n], pod_uid="u", member_id=listed[n].id) for n in (0, 2)]
     members = members_of(planning().manifest, listed)
     alarms = parse_alarms(json.dumps({"alarms": [alarm]}))
-    is_own, checks = check_alarms(alarms, members, Failure(NAMES[1], listed[1], survivors), resumed(from_))
+    is_own, checks = check_alarms(
+        alarms, members, ReplacedMember(NAMES[1], listed[1], survivors), resumed(from_)
+    )
     assert [check.name for check in checks if check.verdict is REFUSE] == (
         [] if stands is not None else ["no alarm"]
     )
@@ -532,7 +539,7 @@ async def test_healthy_named_replica_lost_quorum_and_healthy_cluster_are_refused
     etcd.members[1].answers = etcd.members[2].answers = True
     checks = await run_checks(etcd)
     assert "failed: none" in refused(checks)["exactly one failed member"]
-    assert checks["exactly one failed member"].way_out == NOTHING_TO_REPLACE
+    assert checks["exactly one failed member"].remedy == NOTHING_TO_REPLACE
     assert checks["exactly one failed member"].typed_good_news
 
 
@@ -548,7 +555,7 @@ async def test_a_listed_member_without_a_pod_is_named_with_the_command_that_remo
     checks = await run_checks(etcd)
     assert list(refused(checks)) == ["every member has a pod"]
     assert "member d (kube-etcd-3" in checks["every member has a pod"].evidence
-    assert checks["every member has a pod"].way_out.endswith(" member remove d")
+    assert checks["every member has a pod"].remedy.endswith(" member remove d")
 
 
 async def test_an_initial_cluster_that_differs_from_the_member_list_is_refused() -> None:

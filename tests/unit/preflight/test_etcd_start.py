@@ -102,7 +102,7 @@ async def test_option_set_as_flag_and_in_a_config_map_is_refused() -> None:
     check = (await look({"args": [STATE], "envFrom": [source]}, data))["etcd options"]
     assert check.verdict is Verdict.REFUSE
     assert f"{VARIABLE} in ConfigMap settings" in check.evidence
-    assert "patch configmap settings" in check.way_out
+    assert "patch configmap settings" in check.remedy
     assert operations(check) == {"data": {"INITIAL_CLUSTER_STATE": None}}
     assert "OnDelete" in check.commands[0]
 
@@ -112,7 +112,7 @@ async def test_a_variable_on_which_a_running_member_relies_stays_in_its_config_m
     running = {"envFrom": [{"configMapRef": {"name": "settings"}}]}
     data = {"settings": {"ETCD_DATA_DIR": "/var/lib/etcd"}}
     check = (await look({**running, "args": ["--data-dir=/var/lib/etcd"]}, data, pod=running))["etcd options"]
-    assert check.way_out.startswith("remove --data-dir from the command line")
+    assert check.remedy.startswith("remove --data-dir from the command line")
     assert not any("configmap" in command for command in check.commands)
 
 
@@ -137,7 +137,7 @@ async def test_force_new_cluster_is_found_in_a_config_map() -> None:
 async def test_a_source_that_may_not_be_read_is_named(source: Object) -> None:
     check = (await look({"args": [STATE], "envFrom": [source]}))["etcd options"]
     assert check.verdict is Verdict.WARN
-    assert re.search(r"describe (configmap|secret) a$", check.way_out)
+    assert re.search(r"describe (configmap|secret) a$", check.remedy)
 
 
 async def test_a_script_that_unsets_the_variable_runs_and_is_accepted() -> None:
@@ -199,4 +199,4 @@ async def test_hook_and_script_that_change_members_are_refused() -> None:
     assert operations(check)[1]["path"] == "/spec/template/spec/containers/0/lifecycle/preStop"
     check = (await look({"command": ["sh", "-c", f"{REJOIN}; exec etcd {STATE}"]}))["membership"]
     assert check.verdict is Verdict.REFUSE
-    assert "kubectl -n user-cluster-1 edit statefulset kube-etcd" in check.way_out
+    assert "kubectl -n user-cluster-1 edit statefulset kube-etcd" in check.remedy

@@ -116,7 +116,7 @@ def test_trial_has_the_secrets_and_nothing_that_reaches_the_cluster():
 def test_same_failure_without_the_data_refuses(state, start, verdict):
     observed = Installed().observation(serves(), serves(), state)
     check = check_isolated_start(observed, "etcd-2", start, ["Secret key"])
-    advice = str(diagnosis_after_trial(assess(observed), [check]).next.way_out)
+    advice = str(diagnosis_after_trial(assess(observed), [check]).next.remedy)
     assert check.verdict == verdict
     assert ("Secret key" if verdict == "refuse" else "replace-etcd start") in advice
 
@@ -129,7 +129,7 @@ def test_changed_input_refuses_if_the_trial_shows_nothing(is_named, verdict):
     check = check_isolated_start(
         observed, "etcd-2", IsolatedStart(why_unknown="a launcher"), [], is_named=is_named
     )
-    assert (check.verdict, "Secret key" in check.way_out) == (verdict, True)
+    assert (check.verdict, "Secret key" in check.remedy) == (verdict, True)
 
 
 @pytest.mark.parametrize("first", ["", "export A=1\n", ". /config/env\n", "ETCD_AUTH_TOKEN=jwt\n"])
@@ -141,4 +141,4 @@ def test_variables_of_a_script_are_noticed(first):
 def test_another_crash_refuses_unless_the_member_is_named(is_named, verdict):
     observed = Installed().observation(serves(), serves(), UNKNOWN)
     check = check_isolated_start(observed, "etcd-2", IsolatedStart("bad cipher"), [], is_named=is_named)
-    assert (check.verdict, "--replica etcd-2" in check.way_out) == (verdict, True)
+    assert (check.verdict, "--replica etcd-2" in check.remedy) == (verdict, True)

@@ -15,7 +15,7 @@ from replace_etcd.models.phase import Phase
 from replace_etcd.models.plan import Verdict
 from replace_etcd.models.request import ReplacementRequest
 from replace_etcd.observation.value import Logs, MajorityView
-from replace_etcd.preflight.attempt import Attempt
+from replace_etcd.preflight.attempt import PreflightAttempt
 from replace_etcd.preflight.facts import Manifest, Members, Unfinished
 from replace_etcd.preflight.members.move import check_serving_member, serving_member_to_move, too_slow_to_ask
 from replace_etcd.preflight.procedures.in_place import PlannedInPlace
@@ -93,7 +93,7 @@ def test_a_move_resumes_if_the_member_is_removed_between_its_status_and_the_memb
     others = [each for each in observed.majority.members if each.id != "a1"]
     observed = replace(observed, majority=replace(observed.majority, members=others))
     begun = record(Phase.REMOVING, replica="etcd-1", member_id="a1", target=None)
-    attempt = Attempt(ScriptedEtcd().tools(), MOVE)
+    attempt = PreflightAttempt(ScriptedEtcd().tools(), MOVE)
     manifest = Manifest(observed.stateful_set, "etcd")
 
     found = asyncio.run(judge_members(attempt, manifest, PlannedInPlace(), Unfinished(begun), observed))

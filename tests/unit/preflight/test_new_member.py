@@ -10,10 +10,10 @@ from replace_etcd.kubernetes.objects import Container, Pod, Probe, StatefulSet
 from replace_etcd.models.plan import Check, Member, Verdict
 from replace_etcd.models.request import ReplacementRequest
 from replace_etcd.models.target import Survivor
-from replace_etcd.preflight.attempt import Attempt
-from replace_etcd.preflight.facts import Failure, Judged, Manifest, Resumption
+from replace_etcd.preflight.attempt import PreflightAttempt
+from replace_etcd.preflight.facts import Judged, Manifest, ReplacedMember, Resumption
 from replace_etcd.preflight.procedures.runbook import PlannedRunbook
-from replace_etcd.preflight.stages.members import ExaminedEtcd
+from replace_etcd.preflight.stages.members import IdentifiedEtcd
 from replace_etcd.preflight.stages.template import examine_service
 from replace_etcd.preflight.stateful_set.new_member import (
     check_probes,
@@ -76,10 +76,10 @@ async def preflight_result(
     manifest = replace(manifest, container="kube-etcd", pods=pods)
     urls = [f"https://{NAMES[1]}.kube-etcd:2380"]
     survivors = [Survivor(pod=NAMES[0], pod_uid="", member_id="a", client_urls=[])]
-    failure = Failure(NAMES[1], Member(id="b", peer_urls=urls, client_urls=urls), survivors)
+    replaced = ReplacedMember(NAMES[1], Member(id="b", peer_urls=urls, client_urls=urls), survivors)
     statuses = {NAMES[0]: status_of("a", 1, 1).model_copy(update={"db_size": megabytes << 20})}
-    etcd = ExaminedEtcd(manifest, members_of(manifest), failure, Resumption(), [])
-    attempt = Attempt(tools, ReplacementRequest(user_cluster="user-cluster-1"))
+    etcd = IdentifiedEtcd(manifest, members_of(manifest), replaced, Resumption(), [])
+    attempt = PreflightAttempt(tools, ReplacementRequest(user_cluster="user-cluster-1"))
     to_widen, checks = await examine_service(attempt, PlannedRunbook(), etcd)
     return Judged(to_widen, [*checks, check_probes(manifest, PlannedRunbook(), statuses)])
 
@@ -117,7 +117,7 @@ async def test_service_without_unready_pods_is_refused_if_the_worker_may_not_pat
 ) -> None:
     check = (await run_checks(container, service))["names of new pods"]
     assert check.verdict is verdict
-    assert verdict is OK or "kubectl -n user-cluster-1 patch service kube-etcd -p " in check.way_out
+    assert verdict is OK or "kubectl -n user-cluster-1 patch service kube-etcd -p " in check.remedy
 
 
 @pytest.mark.parametrize(
@@ -170,7 +170,7 @@ async def test_time_that_a_probe_must_allow_grows_with_the_database_size() -> No
     check = (await run_checks({"livenessProbe": probe}, megabytes=2000))["probes of new pods"]
     assert check.verdict is WARN
     assert "livenessProbe (GET :2381/health)" in check.evidence
-    assert '"livenessProbe":null' in check.way_out
+    assert '"livenessProbe":null' in check.remedy
 
 
 async def test_another_product_is_refused_before_its_startup_probe_can_restart_the_learner() -> None:

@@ -54,7 +54,7 @@ def of_old_pod(situation):
     return [
         check_old_pod(
             situation.manifest,
-            situation.failure,
+            situation.replaced,
             Resumption(),
             situation.site.node,
             situation.site.around.now,
@@ -66,7 +66,7 @@ def of_claim(situation, *, is_refused):
     site = situation.site
     return check_data_claim(
         situation.members,
-        situation.failure,
+        situation.replaced,
         Resumption(),
         site.volume.claim,
         node=site.node,
@@ -239,7 +239,7 @@ def test_remedy_for_a_claim_removes_the_member_before_it_deletes_anything(proble
 def test_duplicate_member_name_refuses_only_if_it_is_the_failed_members(name, verdict):
     situation = planning()
     first, failed, last = situation.members.listed
-    checks = check_member_names([first, failed, last.model_copy(update={"name": name})], situation.failure)
+    checks = check_member_names([first, failed, last.model_copy(update={"name": name})], situation.replaced)
     assert f"the member list has the name {name} twice" in only(checks, verdict).evidence
 
 
@@ -263,7 +263,7 @@ def test_template_with_which_etcd_cannot_join_is_refused(change, words):
         check_joining(
             situation.manifest,
             situation.procedure,
-            situation.failure,
+            situation.replaced,
             Resumption(),
             listed=members.listed,
             statuses=members.statuses,

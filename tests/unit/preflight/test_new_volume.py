@@ -15,15 +15,15 @@ from replace_etcd.models.phase import Phase
 from replace_etcd.models.plan import Verdict, any_refusal
 from replace_etcd.models.request import ReplacementRequest
 from replace_etcd.observation.surroundings import Surroundings
-from replace_etcd.preflight.attempt import Attempt
+from replace_etcd.preflight.attempt import PreflightAttempt
 from replace_etcd.preflight.facts import (
     CertificateMounts,
     Judged,
     Manifest,
     Placement,
     ReplicaNode,
+    ReplicaVolume,
     Resumption,
-    Volume,
 )
 from replace_etcd.preflight.stages.new_volume import examine_new_volume
 from replace_etcd.preflight.stages.site import Site
@@ -66,8 +66,8 @@ class LostVolume:
     async def examine(self, places: list[Node], resumption: Resumption | None = None) -> Judged[Placement]:
         request = ReplacementRequest(user_cluster="user-cluster-1", new_volume=self.consent)
         node = ReplicaNode(Node({"metadata": {"name": "node-2"}}), is_ready=False)
-        site = Site(Surroundings(nodes=places), Volume(claim=self.claim), CertificateMounts(), node)
-        attempt = Attempt(self.cluster.tools(), request)
+        site = Site(Surroundings(nodes=places), ReplicaVolume(claim=self.claim), CertificateMounts(), node)
+        attempt = PreflightAttempt(self.cluster.tools(), request)
         return await examine_new_volume(
             attempt, self.manifest, "kube-etcd-1", resumption or Resumption(), site
         )
@@ -117,7 +117,7 @@ async def test_without_new_volume_the_plan_warns_and_suggests_the_option() -> No
     (check,) = checks
     assert (check.verdict, placement.volume_to_leave) == (Verdict.WARN, "")
     assert "only node-2, which is not Ready, can use PersistentVolume pv" in check.evidence
-    assert "--new-volume" in check.way_out
+    assert "--new-volume" in check.remedy
 
 
 @pytest.mark.parametrize(

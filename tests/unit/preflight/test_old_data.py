@@ -16,7 +16,7 @@ from replace_etcd.models.etcd_diagnosis import Cause
 from replace_etcd.models.plan import Check, Verdict
 from replace_etcd.observation.value import Compared
 from replace_etcd.preflight import history
-from replace_etcd.preflight.facts import Placement, Volume
+from replace_etcd.preflight.facts import Placement, ReplicaVolume
 from replace_etcd.preflight.members.last_start import LAST_START, last_start
 from replace_etcd.preflight.stages.old_pod import check_old_data
 from replace_etcd.preflight.storage.volume import VolumeTrial
@@ -52,15 +52,15 @@ def test_only_a_container_that_was_restarted_has_a_previous_log():
 @pytest.mark.parametrize(
     ("cause", "volume", "placement", "names"),
     [
-        (Cause.DAMAGED_DATA, Volume(), Placement(), []),
-        (Cause.LOST_DATA, Volume(), Placement(), [LAST_START]),
+        (Cause.DAMAGED_DATA, ReplicaVolume(), Placement(), []),
+        (Cause.LOST_DATA, ReplicaVolume(), Placement(), [LAST_START]),
         (
             Cause.DAMAGED_DATA,
-            Volume(pod_volume=EmptyDir(name="data")),
+            ReplicaVolume(pod_volume=EmptyDir(name="data")),
             Placement(),
             [LAST_START, "unproved data"],
         ),
-        (Cause.NODE_DOWN, Volume(), Placement(volume_to_leave="pv-1"), [LAST_START]),
+        (Cause.NODE_DOWN, ReplicaVolume(), Placement(volume_to_leave="pv-1"), [LAST_START]),
     ],
 )
 def test_the_plan_shows_the_last_start_only_if_no_volume_will_be_compared(cause, volume, placement, names):
@@ -84,13 +84,13 @@ def test_an_empty_dir_is_not_deleted_for_lack_of_a_hash(size, relation, verdicts
     failed = replace(observed.member(etcd.replica), answer=answer, compared=compared(etcd.replica, relation))
     members = [failed if member.name == etcd.replica else member for member in observed.members]
     etcd = replace(etcd, members=replace(etcd.members, observed=replace(observed, members=members)))
-    checks = check_old_data(None, etcd, Volume(pod_volume=EmptyDir(name="data")), Placement())
+    checks = check_old_data(None, etcd, ReplicaVolume(pod_volume=EmptyDir(name="data")), Placement())
     assert [check.verdict for check in checks if check.name == "unproved data"] == verdicts
 
 
 def test_the_plan_says_that_a_chosen_source_costs_the_data_of_an_empty_dir():
     (check,) = check_old_data(
-        "kube-etcd-0", planning().etcd, Volume(pod_volume=EmptyDir(name="data")), Placement()
+        "kube-etcd-0", planning().etcd, ReplicaVolume(pod_volume=EmptyDir(name="data")), Placement()
     )
     assert (check.verdict, check.evidence.endswith("it is deleted with emptyDir data")) == (
         Verdict.WARN,

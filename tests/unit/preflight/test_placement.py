@@ -14,9 +14,9 @@ from replace_etcd.preflight.facts import (
     CertificateMounts,
     Manifest,
     ReplicaNode,
+    ReplicaVolume,
     Resumption,
     Unfinished,
-    Volume,
 )
 from replace_etcd.preflight.node import find_node
 from replace_etcd.preflight.pods.placement import check_other_nodes, check_readiness
@@ -77,7 +77,7 @@ def site_of(host=None, *, ready=True, others=None):
     """Return the site of a failed pod on node-2, whose volume only `host` can use."""
     own = node("node-2", ready=ready)
     around = Surroundings([*(others or [node("node-1")]), own], volumes={"pv": volume_on(host)})
-    return Site(around, Volume(claim=CLAIM), CertificateMounts(), ReplicaNode(own, is_ready=ready))
+    return Site(around, ReplicaVolume(claim=CLAIM), CertificateMounts(), ReplicaNode(own, is_ready=ready))
 
 
 def other_nodes(site):
@@ -110,7 +110,7 @@ def test_unready_node_is_a_warning_with_its_lease_taints_and_condition():
     assert check.verdict is Verdict.WARN
     for words in ("not Ready", "lease renewed", "unreachable:NoExecute", "Kubelet stopped posting"):
         assert words in check.evidence
-    assert "confirm_node_down" in check.way_out
+    assert "confirm_node_down" in check.remedy
     assert (found.is_ready, found.lease) == (False, RENEWED)
 
 
@@ -137,7 +137,7 @@ def test_cordon_is_advised_if_the_pod_could_start_on_another_node():
     can_move, check = other_nodes(site_of())
     assert can_move
     assert "the pod could start on node-1; the pod's anti-affinity is only a preference" in check.evidence
-    assert "kubectl cordon node-1" in check.way_out
+    assert "kubectl cordon node-1" in check.remedy
 
 
 def test_possible_start_elsewhere_is_only_a_warning_if_the_node_is_dead():
@@ -180,7 +180,7 @@ async def test_deleted_node_is_refused_unless_a_new_volume_is_requested(consent)
     own, of_search = find_node(POD, PlannedRunbook(), around, Resumption(), None)
     own, of_readiness = check_readiness(own, around.lease)
     placement, checks = await elsewhere(
-        Site(around, Volume(claim=CLAIM), CertificateMounts(), own), new_volume=consent
+        Site(around, ReplicaVolume(claim=CLAIM), CertificateMounts(), own), new_volume=consent
     )
     assert (own.name, own.is_ready) == ("node-2", False)
     assert placement.volume_to_leave == ("pv" if consent else "")

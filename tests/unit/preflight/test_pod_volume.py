@@ -17,12 +17,12 @@ from replace_etcd.observation.surroundings import Surroundings
 from replace_etcd.observation.value import Unread
 from replace_etcd.preflight.facts import (
     CertificateMounts,
-    Failure,
     Manifest,
     Product,
+    ReplacedMember,
     ReplicaNode,
+    ReplicaVolume,
     Resumption,
-    Volume,
 )
 from replace_etcd.preflight.procedures.runbook import PlannedRunbook
 from replace_etcd.preflight.stages.old_pod import examine_pod_volume
@@ -45,12 +45,12 @@ def situation_on(source):
     manifest = Manifest(stateful_set_on(source), "etcd", pods={"etcd-1": pod})
     statuses = {each.pod: status_of(each.member_id, 1, 1) for each in TARGET.survivors}
     node = ReplicaNode(Node({"metadata": {"name": "node-2", "labels": {"kubernetes.io/hostname": "node-2"}}}))
-    volume = Volume(".", pod_volume=locate_data(pod, "etcd").volume)
+    volume = ReplicaVolume(".", pod_volume=locate_data(pod, "etcd").volume)
     return Situation(
         manifest,
         PlannedRunbook(flag=TARGET.flag),
         members_of(manifest, statuses=statuses),
-        Failure("etcd-1", survivors=TARGET.survivors),
+        ReplacedMember("etcd-1", survivors=TARGET.survivors),
         Resumption(),
         Site(Surroundings(on_node=[pod]), volume, CertificateMounts(), node),
     )
@@ -141,7 +141,7 @@ async def test_pod_leaves_a_failed_node_only_while_it_has_no_member(step, may_mo
     placement, checks = await examined(situation)
     volume = situation.site.volume.pod_volume
     checks += check_failed_node(
-        volume, situation.members, situation.failure, node, placement, is_refused=False
+        volume, situation.members, situation.replaced, node, placement, is_refused=False
     )
     assert (placement.volume_can_move, any_refusal(checks)) == (may_move, not may_move)
 
@@ -198,7 +198,7 @@ def test_failed_pod_that_may_add_itself_is_refused(joins_by_itself, in_template,
     checks = procedure.check_pod_adds_itself(
         situation.manifest,
         situation.members,
-        situation.failure,
+        situation.replaced,
         Resumption(),
         volume=situation.site.volume.pod_volume,
         is_refused=True,

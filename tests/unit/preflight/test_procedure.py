@@ -64,7 +64,7 @@ async def test_only_a_pod_with_the_members_mounts_can_use_certificates_of_a_csi_
     spec = situation.failed_pod["spec"]
     spec["volumes"].append({"name": "tls", "csi": {"driver": "csi.cert-manager.io"}})
     spec["containers"][0]["volumeMounts"].append({"name": "tls", "mountPath": files})
-    arguments = (situation.manifest, situation.members, situation.failure.replica)
+    arguments = (situation.manifest, situation.members, situation.replaced.replica)
     assert find_certificate_volumes(*arguments) is None
     tools = SimpleNamespace(settings=Settings())
     _, (check,) = await find_certificates(tools, *arguments, has_same_mounts=True)
@@ -101,6 +101,6 @@ def test_only_the_runbook_names_an_applier(marks, command):
     manifest.stateful_set["metadata"]["annotations"] = marks
     flag = planning().procedure.flag
     assert [
-        command in check.way_out for check in not_ok(PlannedRunbook(flag=flag).check_managers(manifest))
+        command in check.remedy for check in not_ok(PlannedRunbook(flag=flag).check_managers(manifest))
     ] == [True]
     assert not_ok(PlannedInPlace(flag=flag).check_managers(manifest)) == []

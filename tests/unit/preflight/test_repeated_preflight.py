@@ -14,7 +14,7 @@ from replace_etcd.errors import (
 )
 from replace_etcd.kubernetes.client.responses import command_result
 from replace_etcd.models.plan import Verdict
-from replace_etcd.preflight.attempt import Attempt
+from replace_etcd.preflight.attempt import PreflightAttempt
 
 
 @pytest.mark.parametrize(
@@ -32,8 +32,11 @@ from replace_etcd.preflight.attempt import Attempt
     ids=str,
 )
 def test_temporary_error_is_retried_while_attempts_remain(error: ReplacementError, passes: bool) -> None:
-    assert Attempt(None, None).refusal_for("a check", error).evidence == f"could not be checked: {error}"
-    retried = Attempt(None, None, may_be_retried=True)
+    assert (
+        PreflightAttempt(None, None).refusal_for("a check", error).evidence
+        == f"could not be checked: {error}"
+    )
+    retried = PreflightAttempt(None, None, may_be_retried=True)
     if passes:
         with pytest.raises(type(error)):
             retried.refusal_for("a check", error)

@@ -12,9 +12,9 @@ from replace_etcd.models.etcd_diagnosis import Cause
 from replace_etcd.models.flag import FlagPlace
 from replace_etcd.models.phase import Phase
 from replace_etcd.models.plan import Check, Verdict
+from replace_etcd.models.remedy import Remedy
 from replace_etcd.models.target import Survivor
-from replace_etcd.models.way_out import WayOut
-from replace_etcd.preflight.facts import Failure, Manifest, Product, Resumption
+from replace_etcd.preflight.facts import Manifest, Product, ReplacedMember, Resumption
 from replace_etcd.preflight.procedures.runbook import PlannedRunbook
 from replace_etcd.preflight.stateful_set.rollout import check_rollout
 from tests.support.doubles.planning import resumed
@@ -37,7 +37,7 @@ def pod_template(*args: str, annotations: Any = None, **container: Any) -> Objec
 
 def in_rollout(
     template: Object, strategy: Object, revisions: str = "oOo", policy: str = "Parallel", first: int = 0
-) -> tuple[Manifest, Failure]:
+) -> tuple[Manifest, ReplacedMember]:
     """`revisions` has a letter for each pod: `o` for the old revision, `n` for the new; upper case if it failed."""
     metadata = {
         "namespace": "user-cluster-1",
@@ -59,15 +59,17 @@ def in_rollout(
     (replica,) = [name for name, letter in letters.items() if letter.isupper()]
     survivors = [Survivor(pod=name, pod_uid=name, member_id=name) for name in pods if name != replica]
     stateful_set = StatefulSet({"metadata": metadata, "spec": spec, "status": {"updateRevision": "n"}})
-    return Manifest(stateful_set, "kube-etcd", pods=pods), Failure(replica, survivors=survivors)
+    return Manifest(stateful_set, "kube-etcd", pods=pods), ReplacedMember(replica, survivors=survivors)
 
 
 UPGRADE = pod_template(*ARGS, image="etcd:3.6")
 
 
-def judged(manifest, failure, cause=Cause.DAMAGED_DATA, resumption=None, *, is_reconciled=False) -> Check:
+def judged(manifest, replaced, cause=Cause.DAMAGED_DATA, resumption=None, *, is_reconciled=False) -> Check:
     procedure = PlannedRunbook(Product(is_reconciled=is_reconciled), FLAG)
-    return check_rollout(manifest, procedure, failure, resumption or Resumption(), cause=cause, original=FLAG)
+    return check_rollout(
+        manifest, procedure, replaced, resumption or Resumption(), cause=cause, original=FLAG
+    )
 
 
 def rollout(template: Object, strategy: Object) -> Check:
@@ -115,9 +117,9 @@ def test_damaged_member_is_replaced_if_the_rollout_is_stuck_at_its_pod(
     ],
 )
 def test_progressing_rollout_must_be_stopped_first(revisions: str, strategy: Object, is_ready: bool) -> None:
-    manifest, failure = in_rollout(UPGRADE, strategy, revisions)
-    manifest.pods[failure.replica]["status"] = {"conditions": [{"type": "Ready", "status": str(is_ready)}]}
-    check = judged(manifest, failure)
+    manifest, replaced = in_rollout(UPGRADE, strategy, revisions)
+    manifest.pods[replaced.replica]["status"] = {"conditions": [{"type": "Ready", "status": str(is_ready)}]}
+    check = judged(manifest, replaced)
     assert check.verdict is Verdict.REFUSE
     (command,) = check.commands
     assert '"OnDelete"' in command
@@ -125,7 +127,7 @@ def test_progressing_rollout_must_be_stopped_first(revisions: str, strategy: Obj
 
 def test_a_pod_that_the_rollout_is_restarting_is_waited_for() -> None:
     check = judged(*in_rollout(UPGRADE, ROLLING, "oNn"), Cause.STARTING)
-    assert (check.verdict, check.way_out) == (Verdict.REFUSE, "wait until the rollout has ended")
+    assert (check.verdict, check.remedy) == (Verdict.REFUSE, "wait until the rollout has ended")
 
 
 @pytest.mark.parametrize("strategy", [ROLLING, ON_DELETE, partition(2)])
@@ -133,7 +135,7 @@ def test_a_pod_that_the_rollout_is_restarting_is_waited_for() -> None:
 def test_template_that_may_cause_the_failure_must_be_reverted(strategy: Object, cause: Cause) -> None:
     check = judged(*in_rollout(UPGRADE, strategy, "ooN"), cause)
     assert check.verdict is Verdict.REFUSE
-    assert (check.way_out.endswith("return the template to that of kube-etcd-0"), check.commands) == (
+    assert (check.remedy.endswith("return the template to that of kube-etcd-0"), check.commands) == (
         True,
         [],
     )
@@ -145,10 +147,10 @@ def test_a_template_that_a_survivor_runs_is_not_suspected() -> None:
 
 def test_a_replacement_that_began_in_a_rollout_is_resumed_unless_the_template_has_changed() -> None:
     for is_same, verdict in ((True, Verdict.WARN), (False, Verdict.REFUSE)):
-        manifest, failure = in_rollout(UPGRADE, ON_DELETE, "ooO")
+        manifest, replaced = in_rollout(UPGRADE, ON_DELETE, "ooO")
         digest = template_digest(manifest.stateful_set, FLAG) if is_same else "another"
         resumption = resumed(record=record(target=TARGET.model_copy(update={"template_digest": digest})))
-        assert judged(manifest, failure, resumption=resumption).verdict is verdict
+        assert judged(manifest, replaced, resumption=resumption).verdict is verdict
 
 
 @pytest.mark.parametrize(
@@ -166,10 +168,10 @@ def test_any_other_difference_is_a_rollout(template: Object) -> None:
 
 def test_after_the_removal_no_rollout_of_a_controller_is_waited_for() -> None:
     """The rollout may itself be waiting for the pod without a member. Before the removal, the run is refused."""
-    manifest, failure = in_rollout(pod_template(*ARGS, image="etcd:3.6"), {"type": "RollingUpdate"})
-    assert judged(manifest, failure, is_reconciled=True).verdict is Verdict.REFUSE
+    manifest, replaced = in_rollout(pod_template(*ARGS, image="etcd:3.6"), {"type": "RollingUpdate"})
+    assert judged(manifest, replaced, is_reconciled=True).verdict is Verdict.REFUSE
     assert (
-        judged(manifest, failure, resumption=resumed(Phase.CLEANING), is_reconciled=True).verdict
+        judged(manifest, replaced, resumption=resumed(Phase.CLEANING), is_reconciled=True).verdict
         is Verdict.WARN
     )
 
@@ -201,15 +203,15 @@ def test_partition_counts_from_the_first_ordinal() -> None:
 
 
 def test_a_plan_has_one_return_to_the_earlier_template():
-    manifest, failure = in_rollout(UPGRADE, ROLLING, "ooN")
-    way_back = WayOut.of("roll back", ours("recover"))
+    manifest, replaced = in_rollout(UPGRADE, ROLLING, "ooN")
+    rollback = Remedy.of("roll back", ours("recover"))
     check = check_rollout(
         manifest,
         PlannedRunbook(Product(), FLAG),
-        failure,
+        replaced,
         Resumption(),
         cause=Cause.HANGS,
         original=FLAG,
-        way_back=way_back,
+        rollback=rollback,
     )
     assert (check.verdict, check.commands) == ("refuse", ["replace-etcd recover"])

@@ -6,7 +6,7 @@ import google_crc32c
 
 from replace_etcd.recovery.etcd_files import messages, wal
 from replace_etcd.recovery.etcd_files.database import Database
-from replace_etcd.recovery.etcd_files.ways import Files
+from replace_etcd.recovery.etcd_files.replays import DataFiles
 
 IDLE = "idle"
 """In place of a value: the empty entry with which a leader begins."""
@@ -49,7 +49,7 @@ def log_of(name, content, file=wal.FIRST_FILE):
 
 def volume(name, *records, database=None, cluster=1, original=None):
     """`database` is an index and a term; `original` has the records of the file before etcd cut it."""
-    files = Files(name, log_of(name, content_of(*records, cluster=cluster)))
+    files = DataFiles(name, log_of(name, content_of(*records, cluster=cluster)))
     files.databases = [Database(name, None, None, False, *database, compacted=2)] if database else []
     if original:
         files.originals = [log_of(name, content_of(*original), wal.FIRST_FILE + wal.ORIGINAL)]

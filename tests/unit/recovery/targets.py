@@ -1,6 +1,6 @@
 """Targets and candidates for the tests of this folder."""
 
-from replace_etcd.models.data_volume import Claim
+from replace_etcd.models.data_volume import ClaimedVolume
 from replace_etcd.models.recovery import Candidate, Reading, RecoveryMember, RecoveryTarget
 
 
@@ -10,7 +10,7 @@ def target(**fields):
             pod=f"etcd-{n}",
             name="abc"[n],
             peer_url=f"http://127.0.0.1:3238{n}",
-            volume=Claim(name=f"data-etcd-{n}"),
+            volume=ClaimedVolume(name=f"data-etcd-{n}"),
             data_path="data",
         )
         for n in range(3)

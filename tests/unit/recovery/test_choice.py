@@ -7,7 +7,7 @@ import pytest
 from replace_etcd.etcd.histories import Relation
 from replace_etcd.models.etcd_diagnosis import ActionKind, NextAction
 from replace_etcd.models.recovery import THE_FILE, Candidate, Loss, Reading, RecoveryRequest, VolumeFacts
-from replace_etcd.models.way_out import WayOut
+from replace_etcd.models.remedy import Remedy
 from replace_etcd.recovery.choice import ranking
 from replace_etcd.recovery.choice.examination import Examination
 from replace_etcd.recovery.choice.findings import check_need, differs_from
@@ -215,7 +215,7 @@ def test_nothing_is_restored_only_if_every_quorum_has_the_committed_writes(candi
 
 def test_data_of_a_quorum_is_chosen_by_a_replacement():
     candidates = [copy(0, 5, **SERVING), copy(1, 5, **SERVING), copy(2, 100, history=2)]
-    check = refusal_of(candidates, NextAction(kind=ActionKind.REPLACE, way_out=WayOut(sentence="replace")))
+    check = refusal_of(candidates, NextAction(kind=ActionKind.REPLACE, remedy=Remedy(sentence="replace")))
     assert [(each.split()[1], each.split()[-1]) for each in check.commands] == [
         ("start", "etcd-0"),
         ("recover", "etcd-2"),

@@ -59,7 +59,7 @@ async def test_files_that_may_have_data_refuse(tmp_path, file, words):
     _, target, (volume,) = member_volumes(tmp_path, tmp_path, 1)
     check = judged(new_etcd(), await search(volume, directories_in_use(target.members, volume.member)))
     assert check.verdict == ("refuse" if words else "ok")
-    assert words in check.evidence + check.way_out
+    assert words in check.evidence + check.remedy
 
 
 def test_what_was_not_seen_is_not_absent():
@@ -81,7 +81,7 @@ def test_released_volume_is_a_question():
     observed = replace(new_etcd(), released_volumes=[volume])
     diagnosis = assess(observed)
     assert "PersistentVolume old" in diagnosis.summary
-    assert diagnosis.next.way_out.commands == ["replace-etcd diagnose --user-cluster tenant"]
+    assert diagnosis.next.remedy.commands == ["replace-etcd diagnose --user-cluster tenant"]
     _, (check,) = check_earlier_data(observed, repair_for(new_etcd()), {}, [])
     assert check.verdict == "refuse"
 
@@ -142,17 +142,17 @@ def test_young_claim_is_a_trace_if_volumes_may_not_be_listed(minute, verdict):
     observed.members[0].claims[0]["metadata"]["creationTimestamp"] = f"2025-01-01T00:{minute}:01Z"
     _, (check,) = check_earlier_data(observed, repair_for(new_etcd()), {}, [])
     assert check.verdict == verdict
-    assert (RECOVER in assess(observed).next.way_out.commands) == (verdict == "warn")
+    assert (RECOVER in assess(observed).next.remedy.commands) == (verdict == "warn")
 
 
 def test_first_install_that_fails_in_two_directories_gets_its_own_cure():
     etcd = Installed(securityContext={"runAsUser": 1001}).change(args=["--data-dir=/data/other"])
     start = '{"level":"info","msg":"starting an etcd server","member-initialized":false}\n'
     observed = etcd.observation(crashes(start + ex.line("fatal", "mkdir /data/other: permission denied")))
-    advice, check = assess(observed).next.way_out, judged(observed, Searched())
+    advice, check = assess(observed).next.remedy, judged(observed, Searched())
     assert "only if they have data" in advice.sentence
     assert "fsGroup" in advice.afterwards
-    assert (check.verdict, "fsGroup" in check.way_out, "--data-dir" in check.way_out) == (
+    assert (check.verdict, "fsGroup" in check.remedy, "--data-dir" in check.remedy) == (
         "refuse",
         True,
         False,
@@ -166,5 +166,5 @@ def test_moved_directory_is_named_and_searched_without_the_info_lines():
     assert "The data directory has changed" in assess(observed).summary
     assert may_be_empty(observed)
     assert judged(observed, *[Searched(["etcd/member/wal"])] * 3).verdict == "ok"
-    assert "state to new" in judged(observed, *[Searched()] * 3).way_out
+    assert "state to new" in judged(observed, *[Searched()] * 3).remedy
     assert "directory has changed" not in moved_etcd().diagnosis(quiet, quiet, crashes(ex.DAMAGED)).summary

@@ -9,7 +9,7 @@ import pytest
 
 from replace_etcd.errors import NotYet, PreconditionFailed
 from replace_etcd.recovery.etcd_files import wal
-from replace_etcd.recovery.etcd_files.ways import Part
+from replace_etcd.recovery.etcd_files.replays import Part
 from replace_etcd.recovery.volumes import files as reading
 from replace_etcd.recovery.volumes.files import read_databases, read_log, requests_of
 from replace_etcd.recovery.volumes.volume import MemberVolume

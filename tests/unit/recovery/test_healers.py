@@ -9,7 +9,7 @@ from unittest.mock import AsyncMock, Mock
 import pytest
 
 from activities import repair_restarts, repair_template
-from replace_etcd.diagnosis.owners import must_be_paused, way_to_pause_healers, ways_to_resume
+from replace_etcd.diagnosis.owners import must_be_paused, remedies_to_resume, remedy_to_pause_healers
 from replace_etcd.errors import ClusterError, NotPaused, NotYet
 from replace_etcd.kubernetes.argo_cd import FORMER_POLICY, tracked_by
 from replace_etcd.kubernetes.objects import ArgoApplication, Resource, StatefulSet
@@ -101,7 +101,7 @@ async def test_only_a_lasting_error_makes_an_application_unreadable(status):
     cluster = SimpleNamespace(find=AsyncMock(side_effect=ClusterError(status, "", "")))
     with pytest.raises(ClusterError) if status == 503 else nullcontext():
         healers = await read_healers(SimpleNamespace(cluster=cluster), ETCD)
-        assert "argocd app set own " in way_to_pause_healers(healers).sentence
+        assert "argocd app set own " in remedy_to_pause_healers(healers).sentence
 
 
 @pytest.mark.parametrize(
@@ -122,7 +122,7 @@ def test_name_of_the_application(marks, manager, name):
     [('{"prune":true}', '"prune":true}'), ("{}", '{"enabled":null}'), ("[", ""), ("", "")],
 )
 async def test_only_a_noted_policy_is_resumed(note, resumed):
-    remedies = ways_to_resume(await healers_among(app(annotations={FORMER_POLICY: note})))
+    remedies = remedies_to_resume(await healers_among(app(annotations={FORMER_POLICY: note})))
     last = remedies[0].commands[-1]
     assert (resumed in last, " patch " in last, len(remedies)) == (True, bool(resumed), 1 if resumed else 2)
 
@@ -130,7 +130,7 @@ async def test_only_a_noted_policy_is_resumed(note, resumed):
 @pytest.mark.parametrize("own", [HEALS, None])
 async def test_no_parent_is_resumed_until_the_child_is_in_sync(own):
     healers = await healers_among(app(automated=own, parent="root"), app("root", HEALS))
-    *refreshes, last = ways_to_resume(healers)[0].commands
+    *refreshes, last = remedies_to_resume(healers)[0].commands
     assert [" annotate " in command for command in refreshes] == [True, True]
     assert re.fullmatch(r"kubectl -n argocd wait \S+ own .* && kubectl -n argocd patch \S+ root .*", last)
 

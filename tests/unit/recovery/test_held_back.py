@@ -70,12 +70,12 @@ def refusal_for(*fates):
 
 def test_a_refusal_for_sound_data_has_the_remedy_of_the_diagnosis():
     diagnosis, refusal = refusal_for("healthy", "out of memory", "damaged")
-    assert diagnosis.next.way_out.sentence in refusal.way_out
-    assert "raise the memory limit" in refusal.way_out
-    assert "replace-etcd recover" not in refusal.way_out
+    assert diagnosis.next.remedy.sentence in refusal.remedy
+    assert "raise the memory limit" in refusal.remedy
+    assert "replace-etcd recover" not in refusal.remedy
 
 
 def test_a_refusal_never_points_at_the_recovery_that_the_diagnosis_advises():
     diagnosis, refusal = refusal_for("healthy", "hangs", "damaged")
-    assert "replace-etcd recover" in str(diagnosis.next.way_out)
-    assert ("replace-etcd" in refusal.way_out, "--source etcd-0" in refusal.way_out) == (False, True)
+    assert "replace-etcd recover" in str(diagnosis.next.remedy)
+    assert ("replace-etcd" in refusal.remedy, "--source etcd-0" in refusal.remedy) == (False, True)

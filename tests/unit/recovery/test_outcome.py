@@ -8,12 +8,12 @@ from replace_etcd.etcd.etcdctl import NOBODY
 from replace_etcd.etcd.outcome import missing_after_recovery, missing_after_rollback
 from replace_etcd.kubernetes.objects import Pod, StatefulSet
 from replace_etcd.membership import restarts
-from replace_etcd.models.etcd_diagnosis import Cause, Cure, EtcdDiagnosis, MemberDiagnosis, Problem
+from replace_etcd.models.etcd_diagnosis import Cause, ClusterCause, Cure, EtcdDiagnosis, MemberDiagnosis
 from replace_etcd.models.phase import Phase
 from replace_etcd.models.recovery import Action
 from replace_etcd.models.repair import Repair, Space
 from replace_etcd.models.result import EtcdNow
-from replace_etcd.recovery.procedures.repair_verdict import NO_SPACE, trouble_left, why_writes_fail
+from replace_etcd.recovery.procedures.repair_verdict import NO_SPACE, uncured_cause, why_writes_fail
 from tests.support.scripted.scripted_recovery import PODS, recovery_record
 
 FIRST, SECOND, THIRD = PODS
@@ -77,7 +77,7 @@ async def test_verification_waits_for_a_restarted_member_without_a_leader(monkey
     [
         (SPACE, {}, False, False),
         (SPACE, {}, True, True),
-        (SPACE, {"problem": Problem.DATABASE_FULL}, False, True),
+        (SPACE, {"cluster_cause": ClusterCause.DATABASE_FULL}, False, True),
         (RESTART, failing(FIRST, Cause.OUT_OF_MEMORY), False, True),
         (RESTART, failing(FIRST, Cause.NETWORK, is_symptom=True), False, False),
         (RESTART, failing(FIRST, Cause.DAMAGED_DATA), False, False),
@@ -85,9 +85,11 @@ async def test_verification_waits_for_a_restarted_member_without_a_leader(monkey
         (Repair(sentence="", restarted=[SECOND]), failing(SECOND, Cause.OUT_OF_MEMORY), False, True),
     ],
 )
-def test_the_trouble_of_a_repair_is_what_its_plan_has_named(repair, found, is_full, is_left):
+def test_the_cause_of_a_repair_is_what_its_plan_has_named(repair, found, is_full, is_left):
     diagnosis = EtcdDiagnosis(cure=Cure.REPAIR, summary="", **found)
-    assert (trouble_left(repair, diagnosis, write_error="no space" if is_full else "") is not None) == is_left
+    assert (
+        uncured_cause(repair, diagnosis, write_error="no space" if is_full else "") is not None
+    ) == is_left
 
 
 @pytest.mark.parametrize(

@@ -10,7 +10,7 @@ from temporalio.testing import ActivityEnvironment
 from activities import recovery_departed
 from replace_etcd.errors import PreconditionFailed
 from replace_etcd.etcd.joining import NewMember
-from replace_etcd.models.data_volume import Claim
+from replace_etcd.models.data_volume import ClaimedVolume
 from replace_etcd.models.phase import Phase
 from replace_etcd.models.plan import Member
 from replace_etcd.models.record import Record
@@ -29,7 +29,9 @@ TARGET = RecoveryTarget(
     container="etcd",
     token="token",
     certificates_secret="",
-    members=[RecoveryMember(pod=POD, name=POD, peer_url=URL, volume=Claim(name="data"), data_path="")],
+    members=[
+        RecoveryMember(pod=POD, name=POD, peer_url=URL, volume=ClaimedVolume(name="data"), data_path="")
+    ],
     addition=Addition(cluster_id="c", voters=["etcd-0"], departed=[POD], update_strategy={}, revision="r"),
 )
 FENCE = Fence(workflow_id="w", first_run_id="r", run_id="r", generation=1, phase=Phase.ROLLING_BACK)

@@ -18,7 +18,7 @@ from replace_etcd.observation.value import MemberEvidence, Observation
 from replace_etcd.recovery.procedures.password_change import (
     Logins,
     RootLogin,
-    choose_way,
+    choose_change,
     foreign_peers,
     needs_new_approval,
 )
@@ -39,22 +39,22 @@ BY_PASSWORD = RootLogin("etcd-0", EtcdctlAccess(endpoint=""))
 NOW = datetime(2030, 1, 1, tzinfo=UTC)
 
 
-def way(logins, container=(), *, can_stop_in_place=True, has_hook=False):
+def chosen_change(logins, container=(), *, can_stop_in_place=True, has_hook=False):
     planned = target(password_change=PasswordChange(source="Secret auth"), has_pre_stop_hook=has_hook)
-    return choose_way(
+    return choose_change(
         planned, Container(CONTAINER | dict(container)), logins, can_stop_in_place=can_stop_in_place
     )
 
 
 def test_one_member_stops_only_if_the_others_keep_a_quorum():
-    assert way(Logins(REJECTED, REJECTED)).stopped == ["etcd-2"]
-    assert way(Logins(REJECTED, REJECTED), {"livenessProbe": {"httpGet": {}}}).stopped == ["etcd-2"]
-    assert way(Logins(REJECTED, REJECTED), {"livenessProbe": {"exec": {}}}).stopped == PODS
-    assert way(Logins(REJECTED, REJECTED), can_stop_in_place=False).stopped == PODS
+    assert chosen_change(Logins(REJECTED, REJECTED)).stopped == ["etcd-2"]
+    assert chosen_change(Logins(REJECTED, REJECTED), {"livenessProbe": {"httpGet": {}}}).stopped == ["etcd-2"]
+    assert chosen_change(Logins(REJECTED, REJECTED), {"livenessProbe": {"exec": {}}}).stopped == PODS
+    assert chosen_change(Logins(REJECTED, REJECTED), can_stop_in_place=False).stopped == PODS
 
 
 def test_only_members_that_have_rejected_the_password_run_in_maintenance_pods():
-    change = way(
+    change = chosen_change(
         Logins({"etcd-0": Login.REJECTED}, {}, {"etcd-1": Login.UNANSWERED, "etcd-2": Login.REJECTED})
     )
     assert (change.stopped, change.maintained) == (PODS, ["etcd-0", "etcd-2"])
@@ -62,10 +62,10 @@ def test_only_members_that_have_rejected_the_password_run_in_maintenance_pods():
 
 def test_no_member_stops_while_a_pod_can_log_in():
     logins = Logins(REJECTED, REJECTED | {"etcd-0": Login.ACCEPTED}, root=BY_PASSWORD)
-    change = way(logins, has_hook=True)
+    change = chosen_change(logins, has_hook=True)
     assert (change.stopped, change.through, change.restarted) == ([], "etcd-0", ["etcd-0"])
     hook_is_root = replace(logins, root=replace(BY_PASSWORD, by_certificate=True))
-    assert way(hook_is_root, has_hook=True).restarted == []
+    assert chosen_change(hook_is_root, has_hook=True).restarted == []
 
 
 def test_an_approval_covers_no_further_interruption():
@@ -139,9 +139,9 @@ def test_a_rejected_login_is_evidence_and_so_is_a_recent_probe():
     def answer(words):
         return CommandOutcome(error=CommandFailed("etcdctl", 1, f"etcdserver: {words}"))
 
-    text, way_out = evidence_of(answer=answer(PASSWORD_REJECTED))
-    assert (PASSWORD_REJECTED in text, "from Secret auth" in way_out.sentence) == (True, True)
-    assert " recover " in way_out.commands[0]
-    assert evidence_of(events=[failed_probe(5)]) == (text, way_out)
+    text, remedy = evidence_of(answer=answer(PASSWORD_REJECTED))
+    assert (PASSWORD_REJECTED in text, "from Secret auth" in remedy.sentence) == (True, True)
+    assert " recover " in remedy.commands[0]
+    assert evidence_of(events=[failed_probe(5)]) == (text, remedy)
     assert evidence_of(events=[failed_probe(50)]) is None
     assert evidence_of(answer=answer("user name is empty")) is None

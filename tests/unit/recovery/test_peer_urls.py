@@ -8,7 +8,7 @@ from replace_etcd.etcd.health import ClusterHealth
 from replace_etcd.kubernetes.objects import StatefulSet
 from replace_etcd.models.plan import Member
 from replace_etcd.recovery.peer_urls import (
-    Names,
+    DnsNames,
     changes_of,
     check_advertised,
     check_hooks,
@@ -17,7 +17,7 @@ from replace_etcd.recovery.peer_urls import (
 from tests.unit.diagnosis.observations import observation
 from tests.unit.recovery.targets import target
 
-NAMES = Names("etcd", "tenant")
+NAMES = DnsNames("etcd", "tenant")
 OWN = "http://etcd-0.etcd.tenant.svc.cluster.local:2380"
 
 
@@ -109,7 +109,7 @@ def test_a_template_that_still_has_the_old_names_is_refused():
     assert check_advertised(planned, stateful_set) == []
     planned = planned.with_members([planned.members[0].model_copy(update={"peer_url": OWN})])
     (refusal,) = check_advertised(planned, stateful_set)
-    assert OWN.replace("tenant", "copy") in refusal.way_out
+    assert OWN.replace("tenant", "copy") in refusal.remedy
 
 
 def test_a_hook_is_refused_only_if_a_running_member_cannot_be_blocked():

@@ -10,7 +10,7 @@ from replace_etcd.etcd.command_results import CommandOutcome
 from replace_etcd.etcd.etcdctl import Alarm
 from replace_etcd.kubernetes.shapes.disaster_recovery import VARIABLE
 from replace_etcd.models.data_volume import EmptyDir
-from replace_etcd.models.etcd_diagnosis import Cure, EtcdDiagnosis, Problem, RootCause
+from replace_etcd.models.etcd_diagnosis import ClusterCause, Cure, EtcdDiagnosis, RootCause
 from replace_etcd.models.phase import Phase
 from replace_etcd.models.plan import Check, Member, any_refusal
 from replace_etcd.models.recovery import (
@@ -29,8 +29,8 @@ from replace_etcd.models.repair import Repair, Space
 from replace_etcd.observation.value import MajorityView
 from replace_etcd.recovery.procedures.repair import UNEXAMINED, with_repair
 from replace_etcd.recovery.procedures.selection import (
-    Choice,
     Options,
+    Selection,
     choose,
     may_add_members,
     options_of,
@@ -56,40 +56,40 @@ DENIED_PASSWORD = PasswordChange(source="Secret root", is_denied=True)
 NEED = [Check.refuse("need", "etcd is healthy", "nothing is to be recovered")]
 WHICH_SECRET = [Check.refuse("root's password", "the Secret is not known", "name the Secret")]
 CLIENTS = [Client(kind="Deployment", namespace="tenant", name="api", replicas=1)]
-AS_ROOT = Choice(Procedure.CHANGE_TEMPLATE, repair=UNEXAMINED)
+AS_ROOT = Selection(Procedure.CHANGE_TEMPLATE, repair=UNEXAMINED)
 CHOICES = {
-    "nothing less helps": (Options(), Choice(Procedure.RESTORE, NEED)),
+    "nothing less helps": (Options(), Selection(Procedure.RESTORE, NEED)),
     "a restore with a suspension": (
         Options(suspension=SUSPENSION),
-        Choice(Procedure.RESTORE, NEED, suspension=SUSPENSION),
+        Selection(Procedure.RESTORE, NEED, suspension=SUSPENSION),
     ),
-    "an undo": (Options(Action.UNDO), Choice(Procedure.UNDO, NEED)),
-    "a deletion": (Options(Action.DELETE_OLD_DATA), Choice(Procedure.DELETE_OLD_DATA, NEED)),
-    "a repair": (Options(repair=REPAIR), Choice(Procedure.CHANGE_TEMPLATE, repair=REPAIR)),
-    "a full database": (Options(repair=SPACE), Choice(Procedure.FREE_SPACE, repair=SPACE)),
+    "an undo": (Options(Action.UNDO), Selection(Procedure.UNDO, NEED)),
+    "a deletion": (Options(Action.DELETE_OLD_DATA), Selection(Procedure.DELETE_OLD_DATA, NEED)),
+    "a repair": (Options(repair=REPAIR), Selection(Procedure.CHANGE_TEMPLATE, repair=REPAIR)),
+    "a full database": (Options(repair=SPACE), Selection(Procedure.FREE_SPACE, repair=SPACE)),
     "peer URLs before an addition": (
         Options(renaming=RENAMING, addition=ADDITION, password_change=PASSWORD),
-        Choice(Procedure.UPDATE_PEER_URLS, renaming=RENAMING),
+        Selection(Procedure.UPDATE_PEER_URLS, renaming=RENAMING),
     ),
     "an addition before the password": (
         Options(addition=ADDITION, password_change=PASSWORD),
-        Choice(Procedure.ADD_MEMBERS, NEED, addition=ADDITION),
+        Selection(Procedure.ADD_MEMBERS, NEED, addition=ADDITION),
     ),
     "a hand-over needs no cause": (
         Options(addition=HAND_OVER),
-        Choice(Procedure.ADD_MEMBERS, addition=HAND_OVER),
+        Selection(Procedure.ADD_MEMBERS, addition=HAND_OVER),
     ),
     "a password that may work": (
         Options(password_change=PASSWORD),
-        Choice(Procedure.SET_PASSWORD, postponed=NEED, password_change=PASSWORD),
+        Selection(Procedure.SET_PASSWORD, postponed=NEED, password_change=PASSWORD),
     ),
     "a denied password explains the denials": (
         Options(needs_root=True, password_change=DENIED_PASSWORD),
-        Choice(Procedure.SET_PASSWORD, password_change=DENIED_PASSWORD),
+        Selection(Procedure.SET_PASSWORD, password_change=DENIED_PASSWORD),
     ),
     "an unknown Secret": (
         Options(needs_root=True, password_refusals=WHICH_SECRET),
-        Choice(Procedure.RESTORE, WHICH_SECRET),
+        Selection(Procedure.RESTORE, WHICH_SECRET),
     ),
     "only root can tell": (Options(needs_root=True), AS_ROOT),
     "root before a repair": (Options(needs_root=True, repair=SPACE), AS_ROOT),
@@ -198,9 +198,9 @@ def test_advised_repair_is_examined_as_root_if_members_deny_their_status():
     [
         ("healthy", {}, False, True),
         ("healthy", {}, True, False),
-        ("healthy", {"problem": Problem.MEMBERS_LEFT}, True, True),
+        ("healthy", {"cluster_cause": ClusterCause.MEMBERS_LEFT}, True, True),
         ("healthy", {"root_cause": RootCause.RENAMED}, False, False),
-        ("led from outside", {"problem": Problem.MEMBERS_LEFT}, False, False),
+        ("led from outside", {"cluster_cause": ClusterCause.MEMBERS_LEFT}, False, False),
     ],
 )
 def test_when_members_may_be_added(state, found, is_replacing, may_add):
@@ -228,13 +228,13 @@ def assert_is(chosen, procedure, **fields):
     ],
 )
 def test_the_target_stores_the_choice(procedure, part):
-    chosen = with_choice(target(), Choice(procedure, suspension=SUSPENSION, **part))
+    chosen = with_choice(target(), Selection(procedure, suspension=SUSPENSION, **part))
     assert_is(chosen, procedure, repair=SUSPENSION, **part)
 
 
 def test_members_without_claims_are_restored_and_not_added():
     planned = with_first_member(target(), volume=EmptyDir(name="data"))
-    chosen = with_choice(planned, Choice(Procedure.ADD_MEMBERS, addition=ADDITION))
+    chosen = with_choice(planned, Selection(Procedure.ADD_MEMBERS, addition=ADDITION))
     assert_is(chosen, Procedure.RESTORE, members=planned.members)
 
 

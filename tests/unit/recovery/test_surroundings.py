@@ -107,4 +107,4 @@ def test_tool_that_applies_on_the_client_is_named_with_its_pause():
     observed = Observation(stateful_set, [], datetime.now(UTC), container={"name": "etcd", "env": []})
     planned = target().model_copy(update={"healers": healers_of(stateful_set)})
     (warning,) = _check_healers(observed, planned, is_repair=False)
-    assert "argocd app set shop " in warning.way_out
+    assert "argocd app set shop " in warning.remedy

@@ -6,7 +6,7 @@ import pytest
 
 from replace_etcd.etcd.histories import NoProof
 from replace_etcd.recovery.choice.witness import VolumeWitness
-from replace_etcd.recovery.etcd_files.database import Row, key_of
+from replace_etcd.recovery.etcd_files.database import BucketRow, key_of
 from tests.unit.recovery.logs import IDLE, encoded, volume
 
 DAMAGED_LOG = (1, 1, IDLE), None
@@ -51,7 +51,9 @@ def test_previous_state_speaks_only_if_it_has_more_writes_and_no_known_damage(
 
 
 def row(key, revision):
-    return Row(key_of(revision) + b"_" + bytes(8), encoded("KeyValue", key=key, created=3, version=1), 0)
+    return BucketRow(
+        key_of(revision) + b"_" + bytes(8), encoded("KeyValue", key=key, created=3, version=1), 0
+    )
 
 
 def witness_of(*rows):

@@ -10,7 +10,7 @@ from temporalio import workflow
 import worker
 from replace_etcd.cli.exits import OF_OUTCOME
 from replace_etcd.models import doctor as diagnosis
-from replace_etcd.models.etcd_diagnosis import Cause, Problem, RootCause
+from replace_etcd.models.etcd_diagnosis import Cause, ClusterCause, RootCause
 from replace_etcd.models.janitor import WORKFLOW_TYPE
 from replace_etcd.models.phase import Phase
 from replace_etcd.models.request import Limits, ReplacementRequest
@@ -117,7 +117,7 @@ class TestPages:
             cure = row[0].strip("`") or cure
             causes |= dict.fromkeys(quoted(row[1]), cure)
         assert causes == {cause.value: cause.cure.value for cause in Cause}
-        assert [quoted(row[0])[0] for row in table if len(row) == 2] == list(Problem)
+        assert [quoted(row[0])[0] for row in table if len(row) == 2] == list(ClusterCause)
 
     def test_the_causes_of_the_whole_etcd(self) -> None:
         table = rows(section(page("shapes"), "Causes of the whole etcd"))

@@ -8,7 +8,7 @@ import pytest
 from temporalio.api.history.v1 import HistoryEvent
 
 from tests.support.scripted.declared import DECLARED
-from tests.support.suite.ledger import not_in_ci, steps, ways_out
+from tests.support.suite.ledger import not_in_ci, remedies, steps
 
 REMEDIES = """
 import subprocess, sys
@@ -16,8 +16,8 @@ import pytest
 
 BUILD = '''
 from replace_etcd.models.commands import OtherProgram
-from replace_etcd.models.way_out import WayOut
-def remedy(): return WayOut.of("do this", OtherProgram(words=["echo", "repair", "etcd-1"]))
+from replace_etcd.models.remedy import Remedy
+def remedy(): return Remedy.of("do this", OtherProgram(words=["echo", "repair", "etcd-1"]))
 print(remedy().commands[0])
 '''
 
@@ -40,7 +40,7 @@ def test_a_run_of_passing_tests_fails_for_what_did_not_run(tmp_path):
     run = subprocess.run(
         [sys.executable, "-m", "pytest", "-p", "tests.conftest", "--require-every-step", "test_remedies.py"],
         cwd=tmp_path,
-        env={"PATH": os.environ["PATH"], "PYTHONPATH": str(ways_out.ROOT)},
+        env={"PATH": os.environ["PATH"], "PYTHONPATH": str(remedies.ROOT)},
         capture_output=True,
         text=True,
         timeout=150,
@@ -65,21 +65,21 @@ def test_a_remedy_that_is_only_declared_does_not_count():
 @pytest.mark.parametrize(
     ("remedy", "has_commands"),
     [
-        ('WayOut.of("do this", command)', True),
-        ('WayOut.of("do this", *commands).then_start_again()', True),
-        ('manifest.way_to_edit("do this", command)', True),
-        ('WayOut.of("do this", afterwards="then that")', False),
+        ('Remedy.of("do this", command)', True),
+        ('Remedy.of("do this", *commands).then_start_again()', True),
+        ('manifest.remedy_to_edit("do this", command)', True),
+        ('Remedy.of("do this", afterwards="then that")', False),
     ],
 )
 def test_a_function_is_a_builder_only_if_its_remedy_has_commands(remedy, has_commands):
-    found = ways_out.builders_in("replace_etcd/area/module.py", f"def remedy(): return {remedy}")
+    found = remedies.builders_in("replace_etcd/area/module.py", f"def remedy(): return {remedy}")
     assert found == ({"area.module.remedy"} if has_commands else set())
 
 
 def test_remedies_with_commands_have_public_names():
     """The marks `carries_out` name these functions."""
-    names = ways_out.builders()
-    assert "diagnosis.repairs.way_to_run_repair" in names
+    names = remedies.builders()
+    assert "diagnosis.repairs.remedy_to_run_repair" in names
     assert {name for name in names if "._" in name} == set()
 
 
@@ -115,4 +115,4 @@ def test_every_exempt_step_exists():
     ],
 )
 def test_a_command_may_gain_options_and_values_but_not_differ(executed, is_run):
-    assert ways_out.is_run_by("kubectl -n a exec p -- etcdctl member remove <ID>", executed) == is_run
+    assert remedies.is_run_by("kubectl -n a exec p -- etcdctl member remove <ID>", executed) == is_run

@@ -20,8 +20,8 @@ def commands():
     return sorted({found for block in blocks for found in COMMAND.findall(block.replace("\\\n", ""))})
 
 
-def test_the_manual_has_at_most_16_pages():
-    assert len(MANUAL) <= 16
+def test_the_manual_has_at_most_17_pages():
+    assert len(MANUAL) <= 17
 
 
 def test_the_readme_lists_every_page():

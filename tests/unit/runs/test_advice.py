@@ -5,8 +5,8 @@ import pytest
 from replace_etcd.diagnosis.next_action import assess
 from replace_etcd.models.commands import Kubectl, ours
 from replace_etcd.models.etcd_diagnosis import ActionKind, NextAction
+from replace_etcd.models.remedy import Remedy
 from replace_etcd.models.result import Outcome
-from replace_etcd.models.way_out import WayOut
 from replace_etcd.runs.advice import instead_of_replacement, repair_command
 from tests.support.scripted.script import REFUSING
 from tests.unit.diagnosis.observations import observation
@@ -45,4 +45,4 @@ def test_next_action_leads_unless_only_the_refusals_say_what_to_do(fates, obstac
     ],
 )
 def test_button_stands_only_for_a_whole_repair(kind, commands, has_button):
-    assert bool(repair_command(NextAction(kind=kind, way_out=WayOut.of("do this", *commands)))) is has_button
+    assert bool(repair_command(NextAction(kind=kind, remedy=Remedy.of("do this", *commands)))) is has_button

@@ -5,8 +5,8 @@ from datetime import UTC, datetime
 from replace_etcd.models.commands import ours
 from replace_etcd.models.failure import Failure
 from replace_etcd.models.kept_data import KeptDirectory, kept_line
+from replace_etcd.models.remedy import Remedy
 from replace_etcd.models.situation import Situation
-from replace_etcd.models.way_out import WayOut
 from replace_etcd.runs.situations import RESTART_CLIENTS, with_kept, with_left
 from replace_etcd.shown_values import account_of
 
@@ -28,7 +28,7 @@ def test_a_stored_result_does_not_advise_the_restore():
         ".replace-etcd-old-b1-history on data-etcd-1 may have writes that the cluster never had, so it stays"
     )
     former = "the former data is kept in .replace-etcd-recovery-POD/token/old on each volume"
-    restore = WayOut.of(
+    restore = Remedy.of(
         "to restore that data in place of the present data, or with --dry-run to compare the two",
         ours("recover", user_cluster="a", source="etcd-1/.replace-etcd-old-b1-history"),
     )

@@ -11,7 +11,7 @@ from replace_etcd.cli import app
 from replace_etcd.cli.commands import diagnose
 from replace_etcd.cli.exits import CliError
 from replace_etcd.runtime import waiting
-from replace_etcd.runtime.waiting import Silence, waiting_for, waiting_for_a_person
+from replace_etcd.runtime.waiting import SilenceTimer, waiting_for, waiting_for_a_person
 
 
 class Clock:
@@ -23,7 +23,7 @@ class Clock:
 
 def silent_for(seconds):
     clock = Clock()
-    silence = Silence(clock)
+    silence = SilenceTimer(clock)
     clock.now = seconds
     return silence
 
@@ -73,7 +73,7 @@ async def test_a_wait_is_reported_with_its_detail_or_without_one_that_fails(caps
 
 
 def test_a_command_reports_its_wait_even_while_its_event_loop_is_blocked(monkeypatch):
-    reported, write = threading.Event(), Silence.write
+    reported, write = threading.Event(), SilenceTimer.write
 
     def noted(silence, stream, text):
         written = write(silence, stream, text)
@@ -86,7 +86,7 @@ def test_a_command_reports_its_wait_even_while_its_event_loop_is_blocked(monkeyp
         raise CliError("ended")
 
     monkeypatch.setattr(waiting, "SILENT_SECONDS", 0.01)
-    monkeypatch.setattr(Silence, "write", noted)
+    monkeypatch.setattr(SilenceTimer, "write", noted)
     monkeypatch.setattr(diagnose, "survey_directly", blocked)
     ended = CliRunner().invoke(app, ["diagnose", "--json"])
     assert (ended.stdout, "waiting for the API server" in ended.stderr) == ("", True)

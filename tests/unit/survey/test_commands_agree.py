@@ -27,7 +27,7 @@ from replace_etcd.models.request import ReplacementRequest
 from replace_etcd.models.result import Outcome
 from replace_etcd.models.steps import StepResult
 from replace_etcd.models.survey import Replacement, SurveyedEtcd, SurveyRequest
-from replace_etcd.preflight.attempt import Attempt
+from replace_etcd.preflight.attempt import PreflightAttempt
 from replace_etcd.preflight.stages.objects import examine_objects
 from replace_etcd.preflight.template import describe
 from replace_etcd.step import step
@@ -177,7 +177,7 @@ async def answers_of(cluster: AdminCluster) -> Answers:
     @step(attempt=60)
     async def first_stage() -> StepResult:
         request = ReplacementRequest(user_cluster="tenant", procedure="auto")
-        checks.extend((await examine_objects(Attempt(tools, request))).checks)
+        checks.extend((await examine_objects(PreflightAttempt(tools, request))).checks)
         return StepResult()
 
     await run(first_stage)

@@ -53,7 +53,7 @@ def test_plan_names_the_evicted_pods_and_shows_refusals_first() -> None:
     plan = Plan(
         checks=[
             Check(name="fine", verdict=Verdict.OK, evidence="a|b"),
-            Check(name="bad", verdict=Verdict.REFUSE, evidence="no", way_out="mend it"),
+            Check(name="bad", verdict=Verdict.REFUSE, evidence="no", remedy="mend it"),
         ],
         actions=["cordon node-2"],
         drained=[

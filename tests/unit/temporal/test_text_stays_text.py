@@ -9,10 +9,10 @@ from replace_etcd.models.advice_text import as_markdown
 from replace_etcd.models.failed_replicas import FailedReplica
 from replace_etcd.models.janitor import Restored
 from replace_etcd.models.phase import Phase
+from replace_etcd.models.remedy import Remedy
 from replace_etcd.models.request import ReplacementRequest
 from replace_etcd.models.result import Progress, Step
 from replace_etcd.models.situation import Situation
-from replace_etcd.models.way_out import WayOut
 from replace_etcd.runs import web_ui
 from replace_etcd.temporal import replacements, text_limits
 
@@ -38,7 +38,7 @@ def test_on_every_page(text):
     request = ReplacementRequest(user_cluster="a", reason=text, incident=text, requested_by=text)
     steps = [Step(name="a", summary=text, error=text, started_at=AT, finished_at=AT, attempts=1)]
     record = Restored(user_cluster="a", replica="e-1", phase=Phase.HELD, verdict="running", reason=text)
-    remedy = [WayOut(sentence=text, afterwards=text)]
+    remedy = [Remedy(sentence=text, afterwards=text)]
     told = Situation(state=text, cause=text, stays=[text], remedy=remedy)
     pages = [
         replacements.static_details(request),

@@ -7,7 +7,7 @@ from temporalio.exceptions import ApplicationError, TimeoutError, TimeoutType
 from replace_etcd.models.commands import ours
 from replace_etcd.models.failure import Failure
 from replace_etcd.models.heartbeat import as_metadata
-from replace_etcd.models.way_out import WayOut
+from replace_etcd.models.remedy import Remedy
 from workflows.engine.errors import failure_of
 
 BLOCKED = "0 of 1 pods gone; tenant/api-0 blocked: the disruption budget api needs 1 healthy pods"
@@ -60,7 +60,7 @@ def test_timeout_inside_a_step_has_a_message():
 
 def test_remedy_of_an_earlier_attempt_stays_a_remedy():
     earlier = Failure(
-        cause="no pod", said="quota", findings=["no node"], remedies=[WayOut.of("raise the quota")]
+        cause="no pod", said="quota", findings=["no node"], remedies=[Remedy.of("raise the quota")]
     )
     attempt = ApplicationError(str(earlier), earlier.model_dump(mode="json"))
     assert failure_of(time_out(TimeoutType.SCHEDULE_TO_CLOSE, str(earlier), cause=attempt)) == Failure(
@@ -86,7 +86,7 @@ def test_recovered_member_is_recognised_in_the_message_of_an_earlier_release():
 
 
 def test_remedy_of_the_last_heartbeat_stays_a_remedy():
-    report = Failure(cause="waiting for the pod", remedies=[WayOut.of("see why", ours("diagnose"))])
+    report = Failure(cause="waiting for the pod", remedies=[Remedy.of("see why", ours("diagnose"))])
     error = time_out(TimeoutType.HEARTBEAT, str(report))
     error._failure = TemporalFailure()
     error.failure.timeout_failure_info.last_heartbeat_details.payloads.add(metadata=as_metadata(report))

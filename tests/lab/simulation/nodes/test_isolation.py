@@ -77,7 +77,7 @@ async def test_a_directory_holds_one_lab_and_keeps_only_what_is_not_a_labs(tmp_p
 async def test_where_namespaces_are_not_permitted_one_sentence_says_so(
     tmp_path: Path, monkeypatch: pytest.MonkeyPatch
 ) -> None:
-    """It names what was refused and the way out; there is no traceback to read."""
+    """It names what was refused and the remedy; there is no traceback to read."""
     refusing = tmp_path / "unshare"
     refusing.write_text("#!/bin/sh\necho 'unshare: unshare failed: Operation not permitted' >&2\nexit 1\n")
     refusing.chmod(0o755)

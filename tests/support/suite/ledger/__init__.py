@@ -1,6 +1,6 @@
 """What really ran in a run of the tests: the steps of the workflows, and the commands of the remedies.
 
-All processes of the run append to one file. `steps` and `ways_out` write it, and `plugin` compares it with what the
+All processes of the run append to one file. `steps` and `remedies` write it, and `plugin` compares it with what the
 product has.
 """
 

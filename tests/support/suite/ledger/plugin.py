@@ -15,10 +15,10 @@ from tempfile import NamedTemporaryFile
 
 import pytest
 
-from replace_etcd.models.way_out import WayOut
+from replace_etcd.models.remedy import Remedy
 from tests.support.rights import requests
 from tests.support.suite import ledger
-from tests.support.suite.ledger import not_in_ci, steps, ways_out
+from tests.support.suite.ledger import not_in_ci, remedies, steps
 from tests.support.suite.ledger.on_path import sitecustomize
 
 REQUIRE = "--require-every-step"
@@ -34,11 +34,11 @@ def begin(config):
     os.environ[ledger.LEDGER] = file.name
     folders = (str(Path(sitecustomize.__file__).parent), os.environ.get("PYTHONPATH"))
     os.environ["PYTHONPATH"] = os.pathsep.join(filter(None, folders))
-    sitecustomize.trace(WayOut, file.name)
+    sitecustomize.trace(Remedy, file.name)
 
 
 def pytest_configure(config):
-    config.addinivalue_line("markers", "carries_out(*ways_out): the remedies whose commands the test runs")
+    config.addinivalue_line("markers", "carries_out(*remedies): the remedies whose commands the test runs")
     sys.addaudithook(_note_command)
 
 
@@ -62,9 +62,9 @@ def pytest_runtest_call(item):
     since = ledger.size()
     executed.clear()
     result = yield
-    for way_out in _declared_by(item):
+    for remedy in _declared_by(item):
         built = ledger.read("built", since)
-        ledger.note("carried out", way_out, item.nodeid, ways_out.is_carried_out(way_out, built, executed))
+        ledger.note("carried out", remedy, item.nodeid, remedies.is_carried_out(remedy, built, executed))
     return result
 
 
@@ -78,8 +78,8 @@ def pytest_sessionfinish(session):
     if hasattr(config, "workerinput") or config.option.collectonly:
         return
     tried = ledger.read("carried out")
-    missing = [f"{test} ran no command of {way_out}" for way_out, test, has_run in tried if not has_run]
-    carried_out = {way_out for way_out, _, has_run in tried if has_run}
+    missing = [f"{test} ran no command of {remedy}" for remedy, test, has_run in tried if not has_run]
+    carried_out = {remedy for remedy, _, has_run in tried if has_run}
     counts = [f"Remedies whose commands ran: {len(carried_out)}."] if tried else []
     if (used := requests.used_rights()) and shutil.which("helm"):
         counts.append(f"Permissions that workers used, held against each installation: {len(used)}.")
@@ -87,7 +87,7 @@ def pytest_sessionfinish(session):
     elif used:
         counts.append("The workers' requests were not held against the installations: there is no helm.")
     if config.getoption(REQUIRE):
-        builders = ways_out.builders()
+        builders = remedies.builders()
         required, completed = steps.required(), _all("steps")
         counts += [
             f"Remedies that are left to make test-all: {len(builders - carried_out)} of {len(builders)}.",

@@ -8,31 +8,31 @@ import os
 import sys
 from importlib.machinery import PathFinder
 
-MODULE = "replace_etcd.models.way_out"
+MODULE = "replace_etcd.models.remedy"
 OPEN = open
 """Temporal's sandbox replaces the built-in, and a workflow builds remedies, too."""
 
 
-def trace(way_out, ledger):
+def trace(remedy, ledger):
     import json  # noqa: PLC0415
 
-    construct = way_out.__init__
+    construct = remedy.__init__
 
     def noted(self, **fields):
         construct(self, **fields)
         if self.commands:
             caller = sys._getframe(1)
-            while caller.f_code.co_name in ("of", "way_to_edit"):
+            while caller.f_code.co_name in ("of", "remedy_to_edit"):
                 caller = caller.f_back
             module = caller.f_globals["__name__"].removeprefix("replace_etcd.")
             with OPEN(ledger, "a") as file:
                 file.write(json.dumps(["built", f"{module}.{caller.f_code.co_name}", self.commands]) + "\n")
 
-    way_out.__init__ = noted
+    remedy.__init__ = noted
 
 
 class Finder:
-    """Traces `WayOut` as soon as its module has been executed."""
+    """Traces `Remedy` as soon as its module has been executed."""
 
     def __init__(self, ledger):
         self._ledger = ledger
@@ -44,7 +44,7 @@ class Finder:
 
         def execute_and_trace(module):
             execute(module)
-            trace(module.WayOut, self._ledger)
+            trace(module.Remedy, self._ledger)
 
         spec.loader.exec_module = execute_and_trace
         return spec

@@ -3,19 +3,19 @@
 import pytest
 
 from replace_etcd.recovery.etcd_files import wal
-from replace_etcd.recovery.etcd_files.ways import Files, drop_idle_forks, ways_of, writes_beyond
+from replace_etcd.recovery.etcd_files.replays import DataFiles, drop_idle_forks, replays_of, writes_beyond
 from tests.unit.recovery.logs import IDLE, content_of, encoded, log_of, record_of, volume
 
 
 def best(*volumes):
     drop_idle_forks(volumes)
-    way = ways_of(volumes, volumes)[0]
+    replay = replays_of(volumes, volumes)[0]
     applied = [
         (index, part.entries.term_at(index))
-        for part in way.parts
+        for part in replay.parts
         for index in range(part.first, part.last + 1)
     ]
-    return applied, max(writes_beyond(way, each) for each in volumes)
+    return applied, max(writes_beyond(replay, each) for each in volumes)
 
 
 def test_entries_after_the_damage_follow_a_database_that_has_the_damaged_entry():
@@ -61,7 +61,7 @@ def test_damaged_end_of_a_log_is_not_estimated():
     ids=["a stray byte", "the rest of a record after zeroed sectors", "far behind the end"],
 )
 def test_bytes_after_the_end_of_a_log(offset, is_damage):
-    files = Files("a", log_of("a", content_of((1, 2), 1).ljust(offset, b"\0") + b"\x01"))
+    files = DataFiles("a", log_of("a", content_of((1, 2), 1).ljust(offset, b"\0") + b"\x01"))
     assert (bool(files.log_problem), files.has_whole_log) == (is_damage, not is_damage)
 
 
@@ -69,7 +69,7 @@ def test_bytes_after_the_end_of_a_log(offset, is_damage):
 def test_entry_whose_frame_has_a_wrong_padding_is_applied_although_etcd_cannot_read_it(padding):
     content = bytearray(content_of((1, 2), (2, 2), (3, 2), 3))
     content[len(content_of((1, 2))) + 7] = padding
-    files = Files("a", log_of("a", bytes(content)))
+    files = DataFiles("a", log_of("a", bytes(content)))
     assert best(files) == ([(1, 2), (2, 2), (3, 2)], 0)
     assert ("after entry 1" in files.log_problem, files.has_whole_log) == (True, True)
 
@@ -128,7 +128,7 @@ def test_member_that_has_gone_on_after_a_repair_is_sound():
 def test_leader_without_a_write_does_not_displace_committed_entries(other):
     elected = volume("a", (5, 2), (6, 3, IDLE), 6, database=(6, 3))
     drop_idle_forks([elected, other])
-    assert (ways_of([elected, other], [elected, other])[0].end, elected.has_idle_fork) == ((2, 7), True)
+    assert (replays_of([elected, other], [elected, other])[0].end, elected.has_idle_fork) == ((2, 7), True)
 
 
 @pytest.mark.parametrize(
@@ -156,7 +156,7 @@ def test_leader_without_a_write_does_displace_entries_that_were_never_committed(
 def test_entries_below_the_index_of_the_own_database_were_never_applied():
     files = volume("a", (1, 1), (2, 2), (3, 3, IDLE), (4, 3), 4, database=(9, 2))
     drop_idle_forks([files])
-    assert ways_of([files], [files])[0].end == (2, 9)
+    assert replays_of([files], [files])[0].end == (2, 9)
 
 
 def test_writes_that_only_the_original_has_are_counted_if_clients_have_written_since():
@@ -166,8 +166,8 @@ def test_writes_that_only_the_original_has_are_counted_if_clients_have_written_s
 
 def test_log_alone_needs_the_first_write_of_a_cluster_that_was_not_restored():
     new = volume("a", (1, 1), (2, 2))
-    restored = Files("a", wal.Log("a"))
+    restored = DataFiles("a", wal.Log("a"))
     writer = wal.Writer()
     content = writer.found_cluster() + writer._record(wal.SNAPSHOT, encoded("Snapshot", index=1, term=1))
     restored.log.add(wal.FIRST_FILE, content + writer._record(*record_of((2, 2))))
-    assert [len(ways_of([each], [each])) for each in (new, restored)] == [1, 0]
+    assert [len(replays_of([each], [each])) for each in (new, restored)] == [1, 0]

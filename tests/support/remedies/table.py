@@ -15,7 +15,7 @@ from replace_etcd.models.plan import Verdict
 from tests.support.activity_harness import activities_in_lab
 from tests.support.lab.kubectl import Kubectl
 from tests.support.product import NAMESPACE, nothing_lost
-from tests.support.remedies.way_out import check_of, paste
+from tests.support.remedies.commands import check_of, paste
 from tests.support.suite import ledger
 from tests.support.waiting import until
 
@@ -28,8 +28,8 @@ HELD_BACK = {"type": "RollingUpdate", "rollingUpdate": {"partition": 3}}
 class Row:
     """One situation, and the remedy that the plan gives for it."""
 
-    way_out: str
-    """The function that builds the remedy, named as in `tests.support.remedies.way_out`."""
+    remedy: str
+    """The function that builds the remedy, named as in `tests.support.remedies.commands`."""
     check: str
     produce: Callable[["RowContext"], Awaitable[None]]
     """The template and the strategy are restored after the row; other changes need `context.undo`."""
@@ -151,7 +151,7 @@ async def run_rows(context, rows):
             async with context.undo:
                 await _run_row(context, row)
         except Exception as error:
-            error.add_note(f"in the row of {row.way_out}: {row.produce.__name__}")
+            error.add_note(f"in the row of {row.remedy}: {row.produce.__name__}")
             raise
         await _restore(context, template)
 
@@ -163,7 +163,7 @@ async def _run_row(context, row):
     await context.damage()
     plan, built = await _plan(context, row)
     check = check_of(plan, row.check)
-    assert [row.way_out, check.commands] in built, check
+    assert [row.remedy, check.commands] in built, check
     if row.repair:
         await row.repair(context)
     for command in check.commands:

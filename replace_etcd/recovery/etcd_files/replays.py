@@ -1,4 +1,4 @@
-"""What the files on a volume hold, and in which ways the files of one history give the most of that history. No I/O."""
+"""What the files on a volume hold, and which replays of the files of one history give the most of it. No I/O."""
 
 from collections.abc import Iterable, Sequence
 from dataclasses import dataclass, field
@@ -11,7 +11,7 @@ from replace_etcd.recovery.etcd_files.wal import ORIGINAL, Log, first_index_of
 
 
 @dataclass(eq=False)
-class Files:
+class DataFiles:
     """What the database and the log of one data directory hold."""
 
     name: str
@@ -144,7 +144,7 @@ class Files:
         return any(each.term_at(index) == entries.term_at(index) for each in self.log.stretches)
 
 
-def drop_idle_forks(found: Sequence[Files]) -> None:
+def drop_idle_forks(found: Sequence[DataFiles]) -> None:
     """Leave out what etcd has logged after a start on a log that had lost its end, unless a client wrote there.
 
     Members that have lost committed entries can still elect a leader, whose first entries have a higher term and no
@@ -157,7 +157,7 @@ def drop_idle_forks(found: Sequence[Files]) -> None:
                 _rewind(files, entries, end)
 
 
-def _last_before_fork(files: Files, entries: Entries, found: Sequence[Files]) -> int:
+def _last_before_fork(files: DataFiles, entries: Entries, found: Sequence[DataFiles]) -> int:
     for database in files.databases[:1]:  # etcd applies no entry up to its database's index, and answers none
         if entries.last <= database.index and entries.terms[-1] > database.term > 0:
             return entries.first - 1 + sum(term <= database.term for term in entries.terms)
@@ -174,7 +174,7 @@ def _last_before_fork(files: Files, entries: Entries, found: Sequence[Files]) ->
     return entries.last
 
 
-def _that_may_have(entries: Entries, index: int, found: Sequence[Files]) -> list[Files]:
+def _that_may_have(entries: Entries, index: int, found: Sequence[DataFiles]) -> list[DataFiles]:
     """Return the files whose history may contain this entry, even if they no longer have its index."""
     term = entries.term_at(index)
     differing = [each for files in found for each in files.log.stretches if _differ_at(entries, each, index)]
@@ -208,7 +208,7 @@ def _differ_at(one: Entries, other: Entries, index: int) -> bool:
     return bool(have_it) and one.digest_at(index) != other.digest_at(index)
 
 
-def _rewind(files: Files, entries: Entries, end: int) -> None:
+def _rewind(files: DataFiles, entries: Entries, end: int) -> None:
     for database in files.databases:
         term = entries.term_at(database.index)
         if database.index > end and term and database.term in (0, term):
@@ -230,11 +230,11 @@ class Part(NamedTuple):
 
 
 @dataclass(frozen=True)
-class Way:
+class Replay:
     """A database, or none, and the entries that etcd has to apply to it."""
 
     host: str
-    """The name of the data in whose Pod the way is opened."""
+    """The name of the data in whose Pod the replay is opened."""
     database: Database | None
     parts: tuple[Part, ...]
     end: tuple[int, int]
@@ -254,7 +254,7 @@ class Way:
 
     @property
     def committed(self) -> int:
-        """The last index of this way that is known to be committed."""
+        """The last index of this replay that is known to be committed."""
         committed = (min(each.entries.committed, each.last) for each in self.parts)
         return max([self.database.index if self.database else 0, *committed])
 
@@ -278,22 +278,22 @@ class Way:
         return f"the log of {logs} over {database}" if logs else database
 
 
-def ways_of(hosts: Sequence[Files], with_logs: Sequence[Files]) -> list[Way]:
-    """Return the ways from the databases of `hosts` and the logs of `with_logs`, which have one history; best first.
+def replays_of(hosts: Sequence[DataFiles], with_logs: Sequence[DataFiles]) -> list[Replay]:
+    """Return the replays from the databases of `hosts` and the logs of `with_logs`, which have one history; best first.
 
     Every entry of the newest log is applied, as if its member were elected: the volumes that are lost may have had it.
     """
     stretches = [entries for each in with_logs for entries in each.stretches]
     chains = chains_of(stretches)
-    ways = []
+    replays = []
     for database in (each for files in hosts for each in files.databases):
         parts = next(filter(None, (_after(database, chain) for chain in chains)), ())
         end = parts[-1].entries.end if parts else _end_of(database, stretches)
-        ways.append(Way(database.source, database, parts, end))
+        replays.append(Replay(database.source, database, parts, end))
     if whole := next((chain for chain in chains if chain[0].entries.begins_empty), None):
         host = next((each.name for each in hosts if each.name == whole[-1].entries.source), hosts[0].name)
-        ways.append(Way(host, None, whole, whole[-1].entries.end))
-    return sorted(ways, key=lambda way: way.rank, reverse=True)
+        replays.append(Replay(host, None, whole, whole[-1].entries.end))
+    return sorted(replays, key=lambda replay: replay.rank, reverse=True)
 
 
 def chains_of(stretches: Sequence[Entries]) -> list[tuple[Part, ...]]:
@@ -334,16 +334,18 @@ def _end_of(database: Database, stretches: Iterable[Entries]) -> tuple[int, int]
     return database.term or max(terms, default=0), database.index
 
 
-def writes_beyond(way: Way, files: Files) -> int:
-    """Return the most writes that files of the same history show, and that this way does not apply.
+def writes_beyond(replay: Replay, files: DataFiles) -> int:
+    """Return the most writes that files of the same history show, and that this replay does not apply.
 
     An entry that cannot be read counts as a write if a later entry or the commit index shows that it existed.
     """
-    term, index = way.end
+    term, index = replay.end
     stretches = files.stretches
     ends = [each.end for each in stretches] + [_end_of(each, stretches) for each in files.databases]
-    # After a change of the leader, the way's last entries may have been overwritten.
-    spans = [(index if own == term else way.committed, last) for own, last in ends if (own, last) > way.end]
+    # After a change of the leader, the replay's last entries may have been overwritten.
+    spans = [
+        (index if own == term else replay.committed, last) for own, last in ends if (own, last) > replay.end
+    ]
     counts = [_most_writes(stretches, *span) for span in (*spans, (index, files.committed))]
     return max(counts) + files.overwritten_writes
 

@@ -19,8 +19,8 @@ from tests.support.recoveries.recovery import (
     start_recovery,
     workloads,
 )
+from tests.support.remedies.commands import carries_out, check_of, paste
 from tests.support.remedies.diagnosing import diagnosed_when, has_problem
-from tests.support.remedies.way_out import carries_out, check_of, paste
 from tests.support.replacements.meddling import asked, etcd_35, into_the_window, let_it_start, nothing_left
 from tests.support.temporal.janitor import restore
 
@@ -158,7 +158,7 @@ async def test_survivors_that_differ_are_a_decision_in_every_command(tmp_path):
         assert etcd["diagnosis"]["next"]["kind"] == "decide"
         plan = (await product.result(await product.start(dry_run=True))).plan
         for refusal in (*plan.refusals, *(await recover(product, "kube-etcd")).plan.refusals):
-            assert refusal.way_out.startswith(WHOSE_DATA)
+            assert refusal.remedy.startswith(WHOSE_DATA)
 
         await product.lab.start_traffic()
         result = await recover(product, "kube-etcd", source="kube-etcd-0")

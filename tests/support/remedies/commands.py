@@ -1,4 +1,4 @@
-"""Runs the commands of a remedy (`WayOut`) as a person would paste them, and marks which tests do so.
+"""Runs the commands of a `Remedy` as a person would paste them, and marks which tests do so.
 
 A remedy is named by the module and function that build it, without `replace_etcd.`. Each remedy with commands needs a
 test with the mark `carries_out(...)`. The test must start a process with one of the remedy's commands, by `paste` or in
@@ -45,7 +45,7 @@ async def paste(commands, kubeconfig: Path, home: Path, **environment):
 
     `KUBE_EDITOR` does a person's edit.
     """
-    assert commands, "the way out has no commands"
+    assert commands, "the remedy has no commands"
     folders = [control_plane_folder(), Path(sys.executable).parent, os.environ["PATH"]]
     own = {"HOME": str(home), "KUBECONFIG": str(kubeconfig), "PATH": os.pathsep.join(map(str, folders))}
     for command in commands:

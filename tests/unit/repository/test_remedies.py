@@ -1,4 +1,4 @@
-"""Every remedy (`WayOut`) keeps its commands apart from its sentence."""
+"""Every `Remedy` keeps its commands apart from its sentence."""
 
 import ast
 import re
@@ -46,19 +46,19 @@ def test_no_sentence_has_a_command_in_it():
         if COMMAND.search(text) and not path.startswith(BUILDERS)
         for sentence in sentences_with_commands(text)
     ]
-    assert found == [], "pass the command to WayOut.of"
+    assert found == [], "pass the command to Remedy.of"
 
 
 def test_no_remedy_gets_its_commands_as_strings():
     found = [
         f"{path}:{node.lineno}"
         for path, text in sources(*PRODUCT).items()
-        if "WayOut(" in text and not path.startswith(RELEASED)
+        if "Remedy(" in text and not path.startswith(RELEASED)
         for node in ast.walk(ast.parse(text))
-        if isinstance(node, ast.Call) and ast.unparse(node.func) == "WayOut"
+        if isinstance(node, ast.Call) and ast.unparse(node.func) == "Remedy"
         if any(keyword.arg == "commands" for keyword in node.keywords)
     ]
-    assert found == [], "use WayOut.of with typed commands"
+    assert found == [], "use Remedy.of with typed commands"
 
 
 def test_only_the_builders_change_a_stateful_set():
@@ -75,8 +75,8 @@ def test_only_the_builders_change_a_stateful_set():
 @pytest.mark.parametrize(
     ("source", "is_found"),
     [
-        ('way_out = f"undo it: kubectl -n {namespace} rollout undo"', True),
-        ('way_out = "look first (kubectl describe pod shows why)"', True),
+        ('remedy = f"undo it: kubectl -n {namespace} rollout undo"', True),
+        ('remedy = "look first (kubectl describe pod shows why)"', True),
         ('command = f"kubectl -n {namespace} exec {pod}"', False),
         ('"""Works as kubectl drain does."""', False),
     ],

@@ -9,7 +9,7 @@ PRODUCT = ("replace_etcd", "activities", "workflows")
 NOT_BUILDERS = (
     "compat.",
     "models.stored_",
-    "preflight.facts.way_to_edit",
+    "preflight.facts.remedy_to_edit",
     "membership.planned_stops._refusals",
 )
 """These only pass on the commands that another function, or an earlier release, has built."""
@@ -20,7 +20,7 @@ PLACEHOLDER = re.compile(r"<.*>|\b[A-Z][A-Z_]+\b")
 
 
 def builders_in(path, text):
-    """Return the functions of a source file that build a `WayOut` with commands, each as `module.function`."""
+    """Return the functions of a source file that build a `Remedy` with commands, each as `module.function`."""
     module = path.removeprefix("replace_etcd/").removesuffix(".py").replace("/", ".")
     return {
         f"{module}.{function.name}"
@@ -34,9 +34,9 @@ def _builds_commands(node):
     if not isinstance(node, ast.Call):
         return False
     called = ast.unparse(node.func)
-    if called == "WayOut.of":
+    if called == "Remedy.of":
         return len(node.args) > 1
-    return called.endswith(".way_to_edit")
+    return called.endswith(".remedy_to_edit")
 
 
 def builders():
@@ -45,7 +45,7 @@ def builders():
     found = [
         builders_in(str(path.relative_to(ROOT)), text)
         for path, text in sources.items()
-        if "WayOut" in text or "way_to_edit(" in text
+        if "Remedy" in text or "remedy_to_edit(" in text
     ]
     return {name for name in set().union(*found) if not name.startswith((*NOT_BUILDERS, *ABOUT_THE_SETUP))}
 
@@ -59,7 +59,7 @@ def is_run_by(command, executed):
     return all(word in words for word in WORD.findall(command)[1:] if not PLACEHOLDER.search(word))
 
 
-def is_carried_out(way_out, built, executed):
+def is_carried_out(remedy, built, executed):
     """Whether a command line ran one of the commands that this function has built."""
-    commands = {command for builder, commands in built if builder == way_out for command in commands}
+    commands = {command for builder, commands in built if builder == remedy for command in commands}
     return any(is_run_by(command, line) for command in commands for line in executed)

@@ -8,7 +8,7 @@ import pytest
 from lab import fixture
 from lab.fixture.names import claim_of, node_of
 from lab.options import LabOptions
-from replace_etcd.kubernetes.edits.headless_service import way_to_restore, widen_by_kubectl
+from replace_etcd.kubernetes.edits.headless_service import remedy_to_restore, widen_by_kubectl
 from replace_etcd.kubernetes.edits.patches import added
 from replace_etcd.models.etcd_diagnosis import Cure
 from replace_etcd.models.phase import Phase
@@ -23,9 +23,9 @@ from tests.support.kubernetes.admission import admit_again, deny
 from tests.support.kubernetes.other_objects import named, pod_on
 from tests.support.lab.kubectl import Kubectl, KubectlError
 from tests.support.product import NAMESPACE, nothing_lost, product_in_lab, replaced
+from tests.support.remedies.commands import carries_out, carry_out, check_of, paste
 from tests.support.remedies.diagnosing import APPROVED_RECOVERY
-from tests.support.remedies.way_out import carries_out, carry_out, check_of, paste
-from tests.support.remedies.way_out_table import (
+from tests.support.remedies.table import (
     HELD_BACK,
     ON_DELETE,
     Row,
@@ -209,58 +209,63 @@ async def claim_is_being_deleted(context):
 
 WITH_FLAGS = [
     Row("diagnosis.etcd_start.check_force_new_cluster", "--force-new-cluster", force_new_cluster),
-    Row("diagnosis.etcd_start.way_to_set_once", "etcd options", flag_and_variable),
-    Row("diagnosis.etcd_start.way_to_set_once", "etcd options", flag_and_config_map),
+    Row("diagnosis.etcd_start.remedy_to_set_once", "etcd options", flag_and_variable),
+    Row("diagnosis.etcd_start.remedy_to_set_once", "etcd options", flag_and_config_map),
     Row(
-        "diagnosis.etcd_start.way_to_list_variables",
+        "diagnosis.etcd_start.remedy_to_list_variables",
         "etcd options",
         variables_of_a_secret,
         only_reads=True,
     ),
     Row("diagnosis.etcd_start.check_membership_scripts", "membership", init_container_rejoins),
-    Row("preflight.objects.way_to_set_flag", FLAG, no_flag),
+    Row("preflight.objects.remedy_to_set_flag", FLAG, no_flag),
     Row(
-        "preflight.objects.way_to_set_flag", FLAG, flag_twice, editor="/- --initial-cluster-state=existing/d"
+        "preflight.objects.remedy_to_set_flag",
+        FLAG,
+        flag_twice,
+        editor="/- --initial-cluster-state=existing/d",
     ),
     Row(
-        "preflight.members.membership.way_to_set_initial_cluster",
+        "preflight.members.membership.remedy_to_set_initial_cluster",
         "--initial-cluster",
         initial_cluster_lacks_a_member,
     ),
     Row("preflight.stateful_set.new_member.check_probes", "probes of new pods", impatient_probe),
     Row(
-        "preflight.stateful_set.new_member.way_to_publish_all_pods",
+        "preflight.stateful_set.new_member.remedy_to_publish_all_pods",
         "names of new pods",
         service_names_ready_pods,
     ),
     Row(
-        "preflight.stateful_set.controllers.way_to_remove_ownership",
+        "preflight.stateful_set.controllers.remedy_to_remove_ownership",
         "no other manager",
         controller_applies_the_strategy,
     ),
-    Row("diagnosis.membership.way_to_scale", "StatefulSet", scaled_to_two),
-    Row("preflight.objects.way_to_delete_config_map", "fleet-wide stop", fleet_is_stopped),
-    Row("preflight.objects.way_to_delete_config_map", "StatefulSet", record_of_a_deleted_etcd),
+    Row("diagnosis.membership.remedy_to_scale", "StatefulSet", scaled_to_two),
+    Row("preflight.objects.remedy_to_delete_config_map", "fleet-wide stop", fleet_is_stopped),
+    Row("preflight.objects.remedy_to_delete_config_map", "StatefulSet", record_of_a_deleted_etcd),
     Row("preflight.members.resume.check_record", "no other replacement", record_is_taken_by_hand),
     Row(
-        "diagnosis.remedies.way_to_create",
+        "diagnosis.remedies.remedy_to_create",
         "every replica has a pod",
         pod_is_not_admitted,
         repair=admit_pods,
     ),
     Row("preflight.node.check_cordon", "no cordon", node_is_cordoned),
     Row("preflight.storage.new_volume.or_move", "no cordon", node_is_cordoned),
-    Row("preflight.pods.new_pod.way_onto_node", "scheduling of the new pod", node_is_tainted),
+    Row("preflight.pods.new_pod.remedy_to_fit_node", "scheduling of the new pod", node_is_tainted),
     Row("preflight.pods.new_pod.check_old_pod", "end of the old pod", pod_has_a_finalizer),
     Row("preflight.pods.new_pod.check_scheduler", "scheduler of the new pod", scheduling_gate),
     Row("preflight.node.check_alone_on_claim", "no other pod on the volume", another_pod_on_the_volume),
     Row("preflight.node.check_utility_pod", "utility Pod", name_of_the_utility_pod_is_taken),
 ]
-NEW_CLAIM = Row("preflight.storage.claims.way_to_new_claim", "volume of the new pod", claim_is_being_deleted)
+NEW_CLAIM = Row(
+    "preflight.storage.claims.remedy_with_new_claim", "volume of the new pod", claim_is_being_deleted
+)
 
 
 def carries_out_rows(rows):
-    return carries_out(*(row.way_out for row in rows))
+    return carries_out(*(row.remedy for row in rows))
 
 
 @pytest.mark.timeout(900)
@@ -281,7 +286,7 @@ async def test_repair_of_a_member_brings_a_lost_quorum_back_without_a_restore(tm
         await context.lab.start_traffic()
         await context.lab.destroy("kube-etcd-2", "corrupt-wal")
         await unknown_option(context)
-        (command,) = (await context.harness.plan()).diagnosis.next.way_out.commands
+        (command,) = (await context.harness.plan()).diagnosis.next.remedy.commands
         await paste(
             [command.replace("replace-etcd recover", APPROVED_RECOVERY)], context.lab.kubeconfig, tmp_path
         )
@@ -325,23 +330,23 @@ async def name_of_the_copy_is_taken(context):
 
 WITH_A_CONFIG_MAP = [
     Row(
-        "diagnosis.etcd_start.way_to_remove_flags",
+        "diagnosis.etcd_start.remedy_to_remove_flags",
         "etcd options",
         flag_for_a_variable_in_use,
         editor="/- --data-dir=/d",
     ),
     Row(
-        "diagnosis.etcd_start.way_to_unforce_config_map",
+        "diagnosis.etcd_start.remedy_to_unforce_config_map",
         "--force-new-cluster",
         config_map_forces_a_new_cluster,
     ),
-    Row("preflight.objects.way_to_set_flag", FLAG, config_map_has_no_state, editor="s/unheard-of/new/"),
+    Row("preflight.objects.remedy_to_set_flag", FLAG, config_map_has_no_state, editor="s/unheard-of/new/"),
     Row(
-        "preflight.members.membership.way_to_set_initial_cluster",
+        "preflight.members.membership.remedy_to_set_initial_cluster",
         "--initial-cluster",
         config_map_lacks_a_member,
     ),
-    Row("preflight.objects.way_to_delete_config_map", "copy of the ConfigMap", name_of_the_copy_is_taken),
+    Row("preflight.objects.remedy_to_delete_config_map", "copy of the ConfigMap", name_of_the_copy_is_taken),
 ]
 
 
@@ -363,7 +368,7 @@ async def test_a_pod_whose_volume_can_move_is_kept_on_its_node(tmp_path):
         )
 
 
-@carries_out(NEW_CLAIM.way_out, "preflight.members.failed_member.refuse_without_peer_url")
+@carries_out(NEW_CLAIM.remedy, "preflight.members.failed_member.refuse_without_peer_url")
 async def test_member_is_removed_for_a_new_claim_and_added_with_a_peer_url_by_hand(tmp_path):
     """For the second remedy, the template names no peer URL, and those of the survivors follow no common pattern."""
     options = LabOptions(pod_management="Parallel")
@@ -421,7 +426,7 @@ async def test_a_learner_that_runs_beside_the_failed_member_is_removed(tmp_path)
 
 
 @pytest.mark.tier("all")
-@carries_out("preflight.stateful_set.image_scripts.way_to_set_variable")
+@carries_out("preflight.stateful_set.image_scripts.remedy_to_set_variable")
 async def test_a_start_from_a_snapshot_is_turned_off(tmp_path):
     async with activities_in_lab(LabOptions(shape="bitnami")) as harness:
         kubectl = Kubectl(harness.lab.kubeconfig, NAMESPACE, tmp_path)
@@ -444,7 +449,7 @@ async def test_a_start_from_a_snapshot_is_turned_off(tmp_path):
 @pytest.mark.tier("all")
 @carries_out(
     "preflight.stateful_set.rollout.check_outdated_survivors",
-    "kubernetes.edits.headless_service.way_to_restore",
+    "kubernetes.edits.headless_service.remedy_to_restore",
 )
 async def test_a_moving_rollout_is_stopped_and_a_service_is_restored(tmp_path):
     """The controller is stopped at the moment before it would delete kube-etcd-2."""
@@ -462,7 +467,9 @@ async def test_a_moving_rollout_is_stopped_and_a_service_is_restored(tmp_path):
         assert (await context.stateful_set())["spec"]["updateStrategy"] == ON_DELETE
 
         target = (await context.harness.planned_target()).model_copy(update={"service_to_widen": "kube-etcd"})
-        await paste([str(widen_by_kubectl(target)), *way_to_restore(target).commands], kubeconfig, tmp_path)
+        await paste(
+            [str(widen_by_kubectl(target)), *remedy_to_restore(target).commands], kubeconfig, tmp_path
+        )
         assert (
             "publishNotReadyAddresses"
             not in (await context.kube.get("services", "kube-etcd", NAMESPACE))["spec"]

@@ -25,8 +25,8 @@ class HeldWords(Message):
     typed_afterwards: Internal[Parts] = []
 
 
-class WayOut(Message):
-    """The remedy for a problem: a sentence, the commands in their order, and what remains to be done afterwards.
+class Remedy(Message):
+    """What a person can do: a sentence, the commands in their order, and what remains to be done afterwards.
 
     Each command is one line for a POSIX shell. No command may restart a survivor.
     """
