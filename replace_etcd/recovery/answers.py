@@ -1,4 +1,7 @@
-"""What the members answer during a recovery, and whether some of them have a quorum."""
+"""Asks the members for their status during a recovery, and decides which of them have a quorum.
+
+The steps of a recovery use these fresh reads, because etcd may have changed since the plan was made.
+"""
 
 from collections.abc import Mapping
 
@@ -18,12 +21,12 @@ ANSWER_SECONDS = 3.0
 
 async def read_stateful_set(tools: Toolbox, target: RecoveryTarget) -> StatefulSet:
     """Return etcd's StatefulSet; `PreconditionFailed` if it is not the planned one."""
-    found = await tools.cluster.get(STATEFUL_SET, target.stateful_set, target.user_cluster)
-    if found is None or found.uid != target.stateful_set_uid:
+    stateful_set = await tools.cluster.get(STATEFUL_SET, target.stateful_set, target.user_cluster)
+    if stateful_set is None or stateful_set.uid != target.stateful_set_uid:
         raise PreconditionFailed(
             f"somebody has deleted StatefulSet {target.stateful_set}, or created it again"
         )
-    return found
+    return stateful_set
 
 
 async def ask_running_members(tools: Toolbox, target: RecoveryTarget) -> dict[str, MemberStatus]:
@@ -38,16 +41,20 @@ async def ask_running_members(tools: Toolbox, target: RecoveryTarget) -> dict[st
 def without_outside_leader(
     target: RecoveryTarget, statuses: dict[str, MemberStatus]
 ) -> dict[str, MemberStatus]:
-    """A leader at the old peer URLs is no quorum of these pods, so its followers count as members without a leader."""
+    """Return the statuses, with the leader cleared where that leader may run outside this StatefulSet.
+
+    This applies only while a restore changes the peer URLs. A member that is not restored yet may follow the leader
+    of the original cluster at the old URLs, which proves no quorum of these pods.
+    """
     if not target.renaming or target.renaming.quorum_of:
         return statuses
     restored = identity.cluster_id(target)
     return {
-        pod: each if each.cluster_id == restored else each.model_copy(update={"leader_id": NOBODY})
-        for pod, each in statuses.items()
+        pod: status if status.cluster_id == restored else status.model_copy(update={"leader_id": NOBODY})
+        for pod, status in statuses.items()
     }
 
 
 def with_quorum(statuses: Mapping[str, MemberStatus]) -> dict[str, MemberStatus]:
-    """Return the members that follow a leader. A leader steps down when it loses its quorum."""
+    """Return the largest group of members that follow one leader. A leader steps down when it loses its quorum."""
     return dict(largest_group_with_leader(statuses))

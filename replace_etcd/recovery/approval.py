@@ -1,4 +1,9 @@
-"""An approval is for one plan. These pure functions say in what a later plan differs from the approved plan."""
+"""Lists the differences between the approved plan of a recovery and a fresh plan. No I/O.
+
+An approval is valid for one plan, and the cluster may change while the run waits. So the run plans again after the
+approval, and refuses if there is a difference. Plans are compared as *clauses*, such as "restart all members at
+once".
+"""
 
 from collections.abc import Iterator
 
@@ -20,7 +25,10 @@ PURPOSES = {
 
 
 def differences(approved: RecoveryTarget, now: RecoveryTarget, *, has_begun: bool) -> list[str]:
-    """Return one statement for each difference. A run that `has_begun` has done a part of its plan itself."""
+    """Return one statement for each difference; an empty list if the approval still covers the plan.
+
+    A run that `has_begun` has done a part of its plan, so dropped clauses and newly failed members do not count.
+    """
     if now.stateful_set_uid != approved.stateful_set_uid:
         return [f"somebody has created StatefulSet {now.stateful_set} again"]
     if now.procedure is not approved.procedure:
@@ -33,6 +41,7 @@ def differences(approved: RecoveryTarget, now: RecoveryTarget, *, has_begun: boo
 
 
 def _changed_config_maps(approved: RecoveryTarget, now: RecoveryTarget, *, has_begun: bool) -> list[str]:
+    """Return a statement for each changed ConfigMap with etcd's options, unless the run may have edited it."""
     if not (approved.template and now.template):
         return []
     edits = approved.repair.all_edits if approved.repair and has_begun else []
@@ -45,7 +54,10 @@ def _changed_config_maps(approved: RecoveryTarget, now: RecoveryTarget, *, has_b
 
 
 def _failed_since(approved: Repair | None, now: Repair | None) -> list[str]:
-    """A restart of all members affects each of them anyway, but counts on the return of each."""
+    """Return a statement for each member that has failed since the approval of a restart of all members at once.
+
+    The clauses of such a restart name no member, but the restart relies on the return of every member.
+    """
     if not (approved and now and now.together):
         return []
     known = {*approved.failed, *approved.down}
@@ -55,7 +67,7 @@ def _failed_since(approved: Repair | None, now: Repair | None) -> list[str]:
 
 
 def _clauses_of(target: RecoveryTarget) -> Iterator[str]:
-    """Yield what the objects have decided. Each procedure compares the volumes with its own examination."""
+    """Yield the clauses that follow from the Kubernetes objects. Each procedure compares the volumes' data itself."""
     for member in target.members:
         yield f"expect the data of {member.pod} in {member.data_path} of {member.volume}"
         if member.lost_node:
@@ -69,10 +81,10 @@ def _clauses_of(target: RecoveryTarget) -> Iterator[str]:
     if target.renaming:
         yield from (f"update the peer URL of {change}" for change in target.renaming.changes)
     if target.repair:
-        yield from _of_repair(target.repair)
+        yield from _clauses_of_repair(target.repair)
 
 
-def _of_repair(repair: Repair) -> Iterator[str]:
+def _clauses_of_repair(repair: Repair) -> Iterator[str]:
     yield from (f"change {line}" for line in diff_of(repair.edits))
     yield from (f"suspend {edit.field}" for edit in repair.suspended)
     if repair.is_part_of_restore:

@@ -1,4 +1,8 @@
-"""Finds the workloads that use an etcd: those whose options, variables or ConfigMaps name one of its Services."""
+"""Finds the workloads that use an etcd: those whose options, variables or ConfigMaps name one of its Services.
+
+The plan of a recovery lists these clients. A restore stops them and starts them again, because their caches and
+watches would not match the restored data. The search reads only manifests, so it can miss a client.
+"""
 
 import json
 import re
@@ -28,7 +32,7 @@ SCALABLE: dict[str, Kind[Workload]] = {kind.kind: kind for kind in (DEPLOYMENT, 
 
 @dataclass
 class Clients:
-    """What uses an etcd."""
+    """The result of the search: the clients to stop, the other clients, and the workloads that were not listed."""
 
     to_stop: list[Client] = field(default_factory=list)
     others: list[str] = field(default_factory=list)
@@ -39,36 +43,47 @@ class Clients:
 async def find_clients(
     cluster: AdminCluster, stateful_set: StatefulSet, container: Container, port: int
 ) -> Clients:
-    """Search every namespace; without that permission, etcd's own."""
-    namespace, found = stateful_set.namespace, Clients()
+    """Return etcd's clients in every namespace, or only in etcd's namespace if the others may not be listed.
+
+    Another namespace has to name `SERVICE.NAMESPACE`. In etcd's namespace, `SERVICE:PORT` counts, too, and ConfigMaps
+    are searched. If the shape has well-known clients, their names count there, and so does the port alone.
+    """
+    namespace = stateful_set.namespace
+    clients = Clients()
     services = "|".join(map(re.escape, await _services_of(cluster, stateful_set)))
     from_anywhere = rf"(?<![\w-])(?:{services})\.{re.escape(namespace)}(?![\w-])"
-    known = recognise(stateful_set, container)[0].clients
-    from_inside = rf"{from_anywhere}|{'' if known else f'(?<![a-z0-9-])(?:{services})'}:{port}\b"
+    known_clients = recognise(stateful_set, container)[0].clients
+    host = "" if known_clients else f"(?<![a-z0-9-])(?:{services})"
+    from_inside = rf"{from_anywhere}|{host}:{port}\b"
     config_maps: dict[str, ConfigMap] = {}
     for kind in (*SCALABLE.values(), DAEMON_SET, CRON_JOB):
-        for workload in await _workloads(cluster, kind, namespace, found):
-            is_inside, text = workload.namespace == namespace, _options(workload.template)
+        for workload in await _list_workloads(cluster, kind, namespace, clients):
+            is_inside = workload.namespace == namespace
+            text = _text_of_options(workload.template)
             if is_inside:
-                text += await _config_maps(cluster, namespace, workload.template, config_maps)
+                text += await _text_of_config_maps(cluster, namespace, workload.template, config_maps)
             uses_etcd = re.search(from_inside if is_inside else from_anywhere, text)
             is_etcd = kind is STATEFUL_SET and read_etcd(StatefulSet(workload)) is not None
-            if not is_etcd and (uses_etcd or (is_inside and workload.name in known)):
-                await _add(cluster, kind, workload, found)
-    return found
+            if not is_etcd and (uses_etcd or (is_inside and workload.name in known_clients)):
+                await _add_client(cluster, kind, workload, clients)
+    return clients
 
 
-async def _add(cluster: AdminCluster, kind: Kind[Workload], workload: Workload, found: Clients) -> None:
+async def _add_client(
+    cluster: AdminCluster, kind: Kind[Workload], workload: Workload, clients: Clients
+) -> None:
+    """Add the workload to `others` if the run cannot scale it, or else to `to_stop` if it has replicas."""
     namespace, name = workload.namespace, workload.name
     client = Client(kind=kind.kind, namespace=namespace, name=name, replicas=size_of(workload))
     is_scalable = kind.kind in SCALABLE
     if not (is_scalable and await cluster.permitted("patch", kind.group, kind.plural, namespace, name=name)):
-        found.others.append(str(client))
+        clients.others.append(str(client))
     elif client.replicas:
-        found.to_stop.append(client)
+        clients.to_stop.append(client)
 
 
 async def _services_of(cluster: AdminCluster, stateful_set: StatefulSet) -> list[str]:
+    """Return the names of the Services that select etcd's pods. The StatefulSet's name is the fallback."""
     labels = stateful_set.template.labels
     try:
         services = await cluster.find(SERVICE, stateful_set.namespace)
@@ -79,36 +94,38 @@ async def _services_of(cluster: AdminCluster, stateful_set: StatefulSet) -> list
     return sorted({*(selecting or [stateful_set.name]), stateful_set.service_name or stateful_set.name})
 
 
-async def _workloads(
-    cluster: AdminCluster, kind: Kind[Workload], namespace: str, found: Clients
+async def _list_workloads(
+    cluster: AdminCluster, kind: Kind[Workload], namespace: str, clients: Clients
 ) -> list[Workload]:
+    """Return the workloads of a kind, and note in `clients.not_searched` where listing them is forbidden."""
     try:
         return [workload async for page in cluster.pages(kind) for workload in page]
     except Forbidden:
         try:
             inside = await cluster.find(kind, namespace)
         except Forbidden:
-            found.not_searched.append(f"{kind.kind}s")
+            clients.not_searched.append(f"{kind.kind}s")
             return []
     except ClusterError as error:
         if error.status != HTTPStatus.NOT_FOUND:
             raise
         return []  # the API server does not serve this kind
-    found.not_searched.append(f"{kind.kind}s of other namespaces")
+    clients.not_searched.append(f"{kind.kind}s of other namespaces")
     return inside
 
 
-def _options(template: PodTemplate) -> str:
+def _text_of_options(template: PodTemplate) -> str:
     return json.dumps([container.only("command", "args", "env") for container in template.all_containers])
 
 
-async def _config_maps(
-    cluster: AdminCluster, namespace: str, template: PodTemplate, read: dict[str, ConfigMap]
+async def _text_of_config_maps(
+    cluster: AdminCluster, namespace: str, template: PodTemplate, cache: dict[str, ConfigMap]
 ) -> str:
+    """Return the contents of the ConfigMaps that the template needs; an unreadable ConfigMap counts as empty."""
     names = [name for kind, name in required_keys(template) if kind == CONFIG_MAP.kind]
-    for name in set(names) - set(read):
+    for name in set(names) - set(cache):
         try:
-            read[name] = await cluster.get(CONFIG_MAP, name, namespace) or ConfigMap()
+            cache[name] = await cluster.get(CONFIG_MAP, name, namespace) or ConfigMap()
         except Forbidden:
-            read[name] = ConfigMap()
-    return "\n".join(text for name in names for text in read[name].data.values())
+            cache[name] = ConfigMap()
+    return "\n".join(text for name in names for text in cache[name].data.values())

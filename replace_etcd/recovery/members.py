@@ -1,4 +1,9 @@
-"""Describes each replica for a recovery: its name and URLs from the pod template, and where its volume is."""
+"""Describes each replica for a recovery: its name and URLs from the pod template, and where its volume is.
+
+This is the first part of a recovery's plan. etcd may be down, so the description comes from Kubernetes objects. A
+*lost* node is not Ready or was deleted. An *exclusive* volume can be mounted by a recovery Pod only after the member
+has stopped. A member whose volume is missing, or tied to a lost node, needs a new volume.
+"""
 
 from replace_etcd.cluster import CLAIM, LEASE, STORAGE_CLASS, VOLUME, AdminCluster
 from replace_etcd.etcd.etcdctl import belongs_to, reachable_urls
@@ -25,19 +30,21 @@ WITHOUT_VOLUME: Object = {"needs_volume": True, "node": "", "pod_ip": "", "is_ex
 
 
 async def describe_members(cluster: AdminCluster, observed: Observation) -> list[RecoveryMember]:
-    """Return every replica; `NotFound` with the reason if the data of one cannot be restored where it is."""
+    """Return every replica; `NotFound` with the reason if a replica has no place for the restored data."""
     nodes = await visible_nodes(cluster)
     ready = None if nodes is None else [node for node in nodes if node.is_ready]
     pods = observed.stateful_set.pod_names
-    members = [await _place(cluster, observed, _from_template(observed, pod), ready) for pod in pods]
+    members = [
+        await _with_volume_access(cluster, observed, _from_template(observed, pod), ready) for pod in pods
+    ]
     await must_have_new_volumes(cluster, observed.stateful_set, members)
     return members
 
 
 def advertised_peer_urls(observed: Observation) -> dict[str, str]:
-    """Return, by pod, the peer URLs that the pod template shows; nothing if its data cannot be found either."""
+    """Return, by pod, the peer URLs in the pod template; nothing if the template shows no usable data directory."""
     try:
-        return {each.name: _from_template(observed, each.name).peer_url for each in observed.members}
+        return {member.name: _from_template(observed, member.name).peer_url for member in observed.members}
     except NotFound:
         return {}
 
@@ -56,6 +63,7 @@ def new_claim(stateful_set: StatefulSet, member: RecoveryMember) -> Claim:
 
 
 def _from_template(observed: Observation, name: str) -> RecoveryMember:
+    """Return the member of the pod `name`, with the etcd name, the URLs and the paths from the pod template."""
     pod = new_pod(observed.stateful_set, name)
     pod = spec_as_started(pod, observed.container.name, observed.config_maps, name)
     container = pod.container_spec(observed.container.name)
@@ -64,46 +72,52 @@ def _from_template(observed: Observation, name: str) -> RecoveryMember:
 
     def values(flag: str) -> list[str]:
         text = expand(option(container, flag) or "", container, name, observed.namespace)
-        return [each for each in text.split(",") if each and "$" not in each]
+        return [value for value in text.split(",") if value and "$" not in value]
 
     entries = [entry.partition("=")[::2] for entry in values("initial-cluster")]
-    own = [(key, url) for key, url in entries if belongs_to(Member(id="", name=key, peer_urls=[url]), name)]
-    peer_urls = [url for _, url in own] or values("initial-advertise-peer-urls")
+    own_entries = [
+        (key, url) for key, url in entries if belongs_to(Member(id="", name=key, peer_urls=[url]), name)
+    ]
+    peer_urls = [url for _, url in own_entries] or values("initial-advertise-peer-urls")
     advertised = [url for url in values("advertise-client-urls") if name in url]
     listed = Member(id="", peer_urls=peer_urls, client_urls=advertised or _on_loopback(observed))
-    found = observed.pods.get(name)
+    existing_pod = observed.pods.get(name)
     return RecoveryMember(
         pod=name,
-        name=own[0][0] if own else next(iter(values("name")), name),
+        name=own_entries[0][0] if own_entries else next(iter(values("name")), name),
         peer_url=",".join(peer_urls),
         client_url=next(iter(reachable_urls(listed)), ""),
         volume=location.volume,
         data_path=location.data_path,
         log_path=location.log_path or location.inner_log_path,
-        has_pod=found is not None,
-        node=found.node_name if found else "",
-        pod_ip=found.ip if found else "",
+        has_pod=existing_pod is not None,
+        node=existing_pod.node_name if existing_pod else "",
+        pod_ip=existing_pod.ip if existing_pod else "",
     )
 
 
 def _on_loopback(observed: Observation) -> list[str]:
-    """The scheme and port of the member's own endpoint, which `reachable_urls` combines with the peer's host."""
+    """Return etcdctl's endpoint, whose scheme and port `reachable_urls` combines with the peer's host."""
     return [observed.etcdctl.endpoint.replace("{pod}", "localhost")] if observed.etcdctl else []
 
 
-async def _place(
-    cluster: AdminCluster, observed: Observation, member: RecoveryMember, ready: list[Node] | None
+async def _with_volume_access(
+    cluster: AdminCluster, observed: Observation, member: RecoveryMember, ready_nodes: list[Node] | None
 ) -> RecoveryMember:
-    """Add whether the member's volume can be mounted now, later, or never. Unseen nodes count as Ready."""
-    lost = None
-    sees_nodes = ready is not None
-    ready = ready or []
-    if sees_nodes and member.node and member.node not in [node.name for node in ready]:
-        lost = LostNode(name=member.node)
+    """Return the member with whether its volume can be mounted now, only after the member's stop, or never.
+
+    `ready_nodes` is None if this identity may not list nodes; no node then counts as lost. Raise `NotFound` if the
+    claim is being deleted, or if the storage objects that decide cannot be read.
+    """
+    lost_node = None
+    sees_nodes = ready_nodes is not None
+    ready_nodes = ready_nodes or []
+    if sees_nodes and member.node and member.node not in [node.name for node in ready_nodes]:
+        lost_node = LostNode(name=member.node)
     if isinstance(member.volume, EmptyDir):
-        member = _in_its_pod(observed, member, member.volume)
+        member = _with_empty_dir(observed, member, member.volume)
     if not isinstance(member.volume, ClaimedVolume):
-        return await on_lost_node(cluster, member, lost) if lost else member
+        return await on_lost_node(cluster, member, lost_node) if lost_node else member
     replica = observed.member(member.pod)
     if unread := [fact.why for fact in replica.unread if fact.what == STORAGE]:
         raise NotFound(f"the claim of {member.pod} or its volume cannot be read: {unread[0]}")
@@ -112,24 +126,26 @@ async def _place(
         return member.model_copy(update={"needs_volume": True, "node": ""})
     if claim.is_terminating:
         raise NotFound(f"{claim_problem(claim)}, and stopping {member.pod} would delete its data")
-    name = claim.volume_name
+    volume_name = claim.volume_name
     volume = replica.volumes.get(member.volume.name) if sees_nodes else None
-    if lost and any(fact.what == VOLUMES for fact in replica.unread):
-        raise NotFound(f"{lost.name} is not Ready, and this identity may not read the volume of {member.pod}")
-    places = [node.name for node in ready if volume and volume_fits(volume, node)]
-    if volume and not lost and not places:
-        lost = lost_node_of(volume, claim)
-    if lost and places and volume and can_move(volume):
-        moving = await on_lost_node(cluster, member, lost)
+    if lost_node and any(fact.what == VOLUMES for fact in replica.unread):
+        raise NotFound(
+            f"{lost_node.name} is not Ready, and this identity may not read the volume of {member.pod}"
+        )
+    fitting_nodes = [node.name for node in ready_nodes if volume and volume_fits(volume, node)]
+    if volume and not lost_node and not fitting_nodes:
+        lost_node = lost_node_of(volume, claim)
+    if lost_node and fitting_nodes and volume and can_move(volume):
+        moving = await on_lost_node(cluster, member, lost_node)
         return moving.model_copy(update={"needs_volume": False, "is_exclusive": True})
-    if lost:
-        kept = member.model_copy(update={"claim_uid": claim.uid, "volume_to_keep": name})
-        return await on_lost_node(cluster, kept, lost)
+    if lost_node:
+        kept = member.model_copy(update={"claim_uid": claim.uid, "volume_to_keep": volume_name})
+        return await on_lost_node(cluster, kept, lost_node)
     admits_one_pod = "ReadWriteOncePod" in claim.access_modes
     is_exclusive = bool(member.node) and admits_one_pod
-    is_exclusive |= any(_relabels(node, replica) for node in ready if node.name == member.node)
+    is_exclusive |= any(_relabels(node, replica) for node in ready_nodes if node.name == member.node)
     # A pod may be Pending because the only node of its volume is cordoned. The data is there all the same.
-    node = member.node or (places[0] if len(places) == 1 else "")
+    node = member.node or (fitting_nodes[0] if len(fitting_nodes) == 1 else "")
     return member.model_copy(
         update={"is_exclusive": is_exclusive, "admits_one_pod": admits_one_pod, "node": node}
     )
@@ -141,20 +157,26 @@ def can_move(volume: PersistentVolume) -> bool:
 
 
 def _relabels(node: Node, replica: MemberEvidence) -> bool:
-    """With SELinux and no fixed level, a second Pod relabels the volume, and the running member loses its files."""
+    """Whether a second Pod that mounts the volume would lock the running member out of its files.
+
+    With SELinux and no fixed level, each new Pod relabels the volume.
+    """
     if not (replica.pod and replica.is_running and node.operating_system.startswith(WITH_SELINUX)):
         return False
     container = replica.pod.container_spec(replica.container)
     return not (replica.pod.security_context.se_linux_level or container.security_context.se_linux_level)
 
 
-def _in_its_pod(observed: Observation, member: RecoveryMember, volume: EmptyDir) -> RecoveryMember:
-    """An `emptyDir` counts against its own limit, and on disk also against the pod's limit of ephemeral storage."""
+def _with_empty_dir(observed: Observation, member: RecoveryMember, volume: EmptyDir) -> RecoveryMember:
+    """Return the member with the size limit of its `emptyDir`; it needs a new volume unless a live pod is on a node.
+
+    An `emptyDir` counts against its own limit, and on disk also against the pod's limit of ephemeral storage.
+    """
     pod = observed.pods.get(member.pod) or new_pod(observed.stateful_set, member.pod)
     if is_over(pod):
         return member.model_copy(update=WITHOUT_VOLUME)
-    of_pod = 0 if volume.in_memory else demands(pod, "limits").get("ephemeral-storage", 0)
-    size_limit = min(filter(None, [int(quantity(volume.size_limit or 0)), int(of_pod)]), default=0)
+    pod_limit = 0 if volume.in_memory else demands(pod, "limits").get("ephemeral-storage", 0)
+    size_limit = min(filter(None, [int(quantity(volume.size_limit or 0)), int(pod_limit)]), default=0)
     return member.model_copy(update={"needs_volume": not member.node, "size_limit": size_limit})
 
 
@@ -176,27 +198,31 @@ async def must_have_new_volumes(
     cluster: AdminCluster, stateful_set: StatefulSet, members: list[RecoveryMember]
 ) -> None:
     """Raise `NotFound` with the reason unless each member that needs a new volume would get one."""
-    taken, needy = set[str](), [each for each in members if each.needs_volume]
-    nodes = await visible_nodes(cluster) if needy else None
-    ready = [node for node in nodes or [] if node.is_ready]
-    for member in [] if nodes is None else needy:  # without nodes, only the scheduler can tell
+    taken_volumes = set[str]()
+    without_volume = [member for member in members if member.needs_volume]
+    nodes = await visible_nodes(cluster) if without_volume else None
+    if nodes is None:  # no volume is needed, or only the scheduler can tell
+        return
+    ready = [node for node in nodes if node.is_ready]
+    for member in without_volume:
         pod = new_pod(stateful_set, member.pod)
-        places = [node for node in ready if not obstacles(pod, node, None, set())]
-        if not places:
+        fitting_nodes = [node for node in ready if not obstacles(pod, node, None, set())]
+        if not fitting_nodes:
             raise NotFound(f"{member.pod} needs a new volume, but no Ready node can take its pod")
         if not isinstance(member.volume, ClaimedVolume):
             continue
         if len(pod.claim_names) > 1:
             raise NotFound(f"{member.pod} needs a new volume, but has other claims, too")
-        admitted = claim = new_claim(stateful_set, member)
+        claim = new_claim(stateful_set, member)
+        admitted = claim
         if claim.storage_class is None:  # admission fills in the default class
             trial = claim.with_metadata({"name": f"{member.volume}-trial"})
             created = await cluster.create(CLAIM, trial, claim.namespace, dry_run=True)
             admitted = claim.with_fields({"spec": created.spec})
-        name = admitted.storage_class
-        storage_class = await cluster.get(STORAGE_CLASS, name) if name else None
-        volumes = [volume for volume in await cluster.find(VOLUME) if volume.name not in taken]
-        binding = predict_binding(admitted, storage_class, volumes, places)
+        class_name = admitted.storage_class
+        storage_class = await cluster.get(STORAGE_CLASS, class_name) if class_name else None
+        volumes = [volume for volume in await cluster.find(VOLUME) if volume.name not in taken_volumes]
+        binding = predict_binding(admitted, storage_class, volumes, fitting_nodes)
         if binding.problem:
             raise NotFound(f"{member.pod} needs a new volume, but {binding.problem}")
-        taken.update(binding.volumes[:1])
+        taken_volumes.update(binding.volumes[:1])

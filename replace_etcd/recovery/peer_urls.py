@@ -1,8 +1,12 @@
 """Finds the members that are listed at another peer URL than their pods advertise, as after a rename. No I/O.
 
-Such members dial the old names. If their volumes are copies, the original cluster answers there, under the same member
-IDs: a status cannot tell the two clusters apart, and a request to a copy may change the original. So `member update`
-is used only where the listed URLs show that the quorum is that of these pods. Everywhere else the data is restored.
+Such members dial the old names. If their volumes are copies, the original cluster answers there, under the same
+member IDs: a status cannot tell the two clusters apart, and a request to a copy may change the original. So `member
+update` is used only where the listed URLs show that the quorum is that of these pods. Everywhere else the data is
+restored.
+
+A *listed* URL is in etcd's member list, an *advertised* URL is in the pod template, and a listed URL is *stale* if it
+matches no advertised URL of its pod.
 """
 
 from collections.abc import Mapping
@@ -35,14 +39,17 @@ class DnsNames:
         """Return the names that the pods have now."""
         return cls(stateful_set.service_name, stateful_set.namespace)
 
-    def is_same_host(self, one: str, other: str) -> bool:
+    def is_same_host(self, url: str, other: str) -> bool:
         """Whether two URLs spell one host, as a pod of this namespace resolves them."""
-        return all(a == b for a, b in zip(self._labels(one), self._labels(other), strict=False))
+        return all(a == b for a, b in zip(self._labels(url), self._labels(other), strict=False))
 
     def reaches(self, listed: str, advertised: str) -> bool:
         """Whether one of the listed URLs is one of the advertised URLs."""
         pairs = ((old, new) for old in listed.split(",") for new in advertised.split(","))
-        return any(_listener(old) == _listener(new) and self.is_same_host(old, new) for old, new in pairs)
+        return any(
+            _scheme_and_port(old) == _scheme_and_port(new) and self.is_same_host(old, new)
+            for old, new in pairs
+        )
 
     def is_of_other_pod(self, url: str, pod: str) -> bool:
         """Whether the URL has the full name of a pod, and that is not this pod."""
@@ -56,17 +63,21 @@ class DnsNames:
         return url.replace(".".join(self._labels(url)[:3]), f"{pod}.{self.service}.{self.namespace}", 1)
 
     def _labels(self, url: str) -> list[str]:
+        """Return the DNS labels of the first URL's host; a short name gets this namespace appended."""
         labels = (urlsplit(url.partition(",")[0]).hostname or "").rstrip(".").split(".")
         return labels if len(labels) > 2 else [*labels, self.namespace]
 
 
-def _listener(url: str) -> tuple[str, str]:
+def _scheme_and_port(url: str) -> tuple[str, str]:
     parts = urlsplit(url)
     return parts.scheme, parts.netloc.rpartition(":")[2]
 
 
 def changes_of(advertised: Mapping[str, str], listed: Listed, names: DnsNames) -> list[PeerUrlChange]:
-    """Return the stale peer URLs. If a launcher hides the flags, only the name of another pod shows that."""
+    """Return a change for each member whose listed peer URLs are stale.
+
+    If the template shows no URL, as when a script sets the flags, only a URL that names another pod is stale.
+    """
     changes = []
     for pod, (member_id, old) in listed.items():
         new = advertised[pod] or ",".join(names.moved_to(url, pod) for url in old.split(","))
@@ -76,14 +87,18 @@ def changes_of(advertised: Mapping[str, str], listed: Listed, names: DnsNames) -
 
 
 def update_with_quorum(observed: Observation, advertised: Mapping[str, str]) -> Renaming | None:
-    """Return the changes that `member update` can make: the leader and a quorum of the listed hosts are these pods."""
+    """Return the changes that `member update` can safely make; None if there are none.
+
+    The leader has to run in this StatefulSet, and unless it is the only member, a quorum of the voters has to be
+    listed at the hosts of their own pods. A learner is left out if the update would promote it.
+    """
     names, following = DnsNames.of(observed.stateful_set), observed.following
-    members = {each.id: each for each in observed.majority.members or []}
+    members = {member.id: member for member in observed.majority.members or []}
     if not (following and members and advertised) or observed.is_led_from_outside:
         return None
     cluster_id = next(iter(following.values())).cluster_id
     listed = _listed_by_followers(observed)
-    voters = [member_id for member_id, each in members.items() if not each.learner]
+    voters = [member_id for member_id, member in members.items() if not member.learner]
     at_own_host = [
         pod
         for pod, (member_id, url) in listed.items()
@@ -93,10 +108,10 @@ def update_with_quorum(observed: Observation, advertised: Mapping[str, str]) -> 
     if not is_alone and len(at_own_host) < quorum(len(voters)):
         return None
     changes = [
-        each
-        for each in changes_of(advertised, listed, names)
-        if _runs_at_new_url(each, observed) and (is_alone or _has_left_old_url(each, observed, names))
-        if not (members[each.member_id].learner and any(map(update_promotes, observed.health.versions)))
+        change
+        for change in changes_of(advertised, listed, names)
+        if _runs_at_new_url(change, observed) and (is_alone or _has_left_old_url(change, observed, names))
+        if not (members[change.member_id].learner and any(map(update_promotes, observed.health.versions)))
     ]
     return Renaming(changes=changes, quorum_of=cluster_id) if changes else None
 
@@ -116,8 +131,9 @@ def has_stale_followers(observed: Observation, advertised: Mapping[str, str]) ->
 
 
 def _listed_by_followers(observed: Observation) -> Listed:
+    """Return the entry in the member list for each pod that answers as a member of the cluster with the leader."""
     clusters = {status.cluster_id for status in observed.following.values()}
-    urls = {each.id: ",".join(each.peer_urls) for each in observed.majority.members or []}
+    urls = {member.id: ",".join(member.peer_urls) for member in observed.majority.members or []}
     return {
         pod: (status.member_id, urls[status.member_id])
         for pod, status in observed.statuses.items()
@@ -126,22 +142,27 @@ def _listed_by_followers(observed: Observation) -> Listed:
 
 
 def _runs_at_new_url(change: PeerUrlChange, observed: Observation) -> bool:
-    """The new URL is that of the pod template, which the running pod may not have yet."""
+    """Whether the pod has the template with the new URL, and that URL is neither an IP address nor localhost."""
     is_local = is_address(change.new) or urlsplit(change.new).hostname == "localhost"
     return not is_local and not has_other_revision(observed.pods[change.pod], observed.stateful_set)
 
 
 def _has_left_old_url(change: PeerUrlChange, observed: Observation, names: DnsNames) -> bool:
-    """A member with data ignores the advertised URL, so that flag may be wrong while the listed URL works."""
-    listeners = [*map(_listener, observed.option_of(change.pod, "listen-peer-urls").split(","))]
-    old, new = (_listener(urls.partition(",")[0]) for urls in (change.old, change.new))
+    """Whether the member listens on the new scheme and port, and the old URL no longer leads to this member.
+
+    A member with data ignores the advertised URL, so that flag may be wrong while the listed URL works.
+    """
+    listeners = [*map(_scheme_and_port, observed.option_of(change.pod, "listen-peer-urls").split(","))]
+    old, new = (_scheme_and_port(urls.partition(",")[0]) for urls in (change.old, change.new))
     return new in listeners and (old not in listeners or names.is_of_other_pod(change.old, change.pod))
 
 
 def check_advertised(target: RecoveryTarget, stateful_set: StatefulSet) -> list[Check]:
     """Refuse if the pod template still has the old names: the restored members would dial other pods, too."""
     names = DnsNames.of(stateful_set)
-    member = next((each for each in target.members if names.is_of_other_pod(each.peer_url, each.pod)), None)
+    member = next(
+        (member for member in target.members if names.is_of_other_pod(member.peer_url, member.pod)), None
+    )
     if member is None:
         return []
     evidence = f"the pod template gives {member.pod} the peer URL {member.peer_url}, which names another pod"

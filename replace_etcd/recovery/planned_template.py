@@ -1,4 +1,9 @@
-"""Ties every procedure to one pod template: the plan shows its pending changes, and no step uses another template."""
+"""Keeps a recovery from rolling out a pod template that nobody has approved.
+
+A pod that is created again gets the present template. So the plan warns of *pending* changes, which the template has
+and a pod lacks, and stores digests of the template and of the ConfigMaps with etcd's options. Later steps compare
+these digests.
+"""
 
 import hashlib
 import json
@@ -31,7 +36,7 @@ NOT_APPROVED = Failure(cause=CHANGED, remedies=[Remedy.of("recover again; the ne
 
 
 def with_planned_template(target: RecoveryTarget, observed: Observation) -> Judged[RecoveryTarget]:
-    """Return the target with the observed template, and a warning of what that template changes on the side."""
+    """Return the target with the digests of the template and the ConfigMaps, and a warning of pending changes."""
     edits = target.repair.edits if target.repair else []
     pending = pending_changes(observed, edits)
     planned = PlannedTemplate(
@@ -42,7 +47,7 @@ def with_planned_template(target: RecoveryTarget, observed: Observation) -> Judg
         },
     )
     is_complete = not (target.repair and target.repair.needs_root)
-    checks = [_warning(observed.stateful_set, pending)] if pending and is_complete else []
+    checks = [_warn_of_pending(observed.stateful_set, pending)] if pending and is_complete else []
     if not target.repair or target.repair.is_part_of_restore:
         checks = Impact.STARTS_PODS.concerns(*checks)
     return Judged(target.model_copy(update={"template": planned}), checks)
@@ -78,9 +83,11 @@ async def why_options_differ(tools: Toolbox, target: Target) -> Failure | None:
 async def for_stopped_members(
     tools: Toolbox, stateful_set: StatefulSet, target: RecoveryTarget
 ) -> tuple[StatefulSet, str]:
-    """Return the StatefulSet from which to create their pods, and what the result says about a changed template.
+    """Return the StatefulSet from which to create the stopped members' pods, and a note if its template has changed.
 
-    These members have to start in any case. After a start that has failed, a change may be a person's cure.
+    Stopped members have to start in any case, so a change is not refused. The first start uses the planned template,
+    if a ControllerRevision still has it. A later start uses the present template, because a person may have changed
+    the template to fix a failed start.
     """
     if is_as_planned(stateful_set, target):
         return stateful_set, ""
@@ -94,7 +101,7 @@ async def for_stopped_members(
     return stateful_set, f"{CHANGED}; each pod that was created since has that change"
 
 
-def _warning(stateful_set: StatefulSet, pending: Sequence[PendingChange]) -> Check:
+def _warn_of_pending(stateful_set: StatefulSet, pending: Sequence[PendingChange]) -> Check:
     pods = sorted({pod for change in pending for pod in change.pods})
     evidence = introduced("a pod that is created again also gets", map(str, pending))
     if held := [pod for pod in pods if is_below_partition(pod, stateful_set, former_strategy(stateful_set))]:
@@ -103,25 +110,32 @@ def _warning(stateful_set: StatefulSet, pending: Sequence[PendingChange]) -> Che
 
 
 def _digest(template: PodTemplate, target: RecoveryTarget) -> str:
-    """The edited fields are left out, because the API server adds defaults to them. A third plain value counts.
+    """Return a digest of the template that the run's own edits do not change.
 
-    The guard of a stop judges the option for disaster recovery, and may ask a person to turn that option off.
+    An edited field is left out if it has its value from before or after the edit, or if it is a mapping or a list, to
+    which the API server adds defaults. Any other value is somebody else's change, and counts.
+
+    The variable for disaster recovery is left out, too: the guard of a stop may ask a person to turn it off.
     """
     edits = [edit for edit in (target.repair.all_edits if target.repair else []) if not edit.config_map]
-    known = [(edit.path, value) for edit in edits for value in (edit.before, edit.after)]
+    planned_values = [(edit.path, value) for edit in edits for value in (edit.before, edit.after)]
     for path in (*(edit.path for edit in edits), ["spec", "containers", target.container, "env", VARIABLE]):
         value = value_at(template.json, path)
-        if isinstance(value, dict | list) or (value is not None and (path, value) in known):
+        if isinstance(value, dict | list) or (value is not None and (path, value) in planned_values):
             template = edited_template(template, [Edit(path=path)])
-    return _digest_of(_pruned(template.json))
+    return _digest_of(_without_empty_fields(template.json))
 
 
 def _digest_of(value: object) -> str:
     return hashlib.sha256(json.dumps(value, sort_keys=True).encode()).hexdigest()[:16]
 
 
-def _pruned(value: Any) -> Any:
-    """The API server omits an empty field, or keeps it, depending on its type."""
+def _without_empty_fields(value: Any) -> Any:
+    """Return the JSON value without empty fields, which the API server omits or keeps depending on their type."""
     if isinstance(value, dict):
-        return {key: kept for key, field in value.items() if (kept := _pruned(field)) not in (None, {}, [])}
-    return [*map(_pruned, value)] if isinstance(value, list) else value
+        return {
+            key: kept
+            for key, field in value.items()
+            if (kept := _without_empty_fields(field)) not in (None, {}, [])
+        }
+    return [*map(_without_empty_fields, value)] if isinstance(value, list) else value

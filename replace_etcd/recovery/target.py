@@ -1,4 +1,9 @@
-"""Plans a recovery from the Kubernetes objects and the members' answers. Nothing is created; the data is read later."""
+"""Builds the target of a recovery from the observation, and makes the checks that need no access to the data.
+
+This part of the preflight is common to all procedures, and precedes the examination of the volumes. Pods are created
+only in dry runs. `Impact.X.concerns(...)` marks checks that count only if the chosen procedure has that impact, such
+as stopping all members.
+"""
 
 from contextlib import suppress
 from datetime import UTC, datetime
@@ -64,7 +69,7 @@ NEW_VOLUME_RIGHTS = (
 async def plan_target(
     tools: Toolbox, observed: Observation, request: RecoveryRequest, run_id: str, *, is_repair: bool = False
 ) -> Judged[RecoveryTarget | None]:
-    """Check everything that the objects show, and return the target; None if the members cannot be described."""
+    """Return the target with its checks; no target if the members cannot be described or permissions are missing."""
     try:
         members = await describe_members(tools.cluster, observed)
     except NotFound as error:
@@ -91,7 +96,7 @@ async def plan_target(
         healers=await read_healers(tools, observed.stateful_set),
         tolerations=[toleration.json for toleration in template.tolerations],
         pull_secrets=[secret.json for secret in template.image_pull_secrets],
-        **_credentials(observed, members[0], tools.settings, request.client_secret),
+        **_credential_fields(observed, members[0], tools.settings, request.client_secret),
         **utility_image_fields(
             observed.stateful_set,
             container,
@@ -110,14 +115,14 @@ async def plan_target(
     if request.action is not Action.DELETE_OLD_DATA:
         checks += [*_check_controllers(observed, target), *_check_start(observed, target)]
         checks += _check_healers(observed, target, is_repair=is_repair)
-        target, of_stop = await with_admitted_stop(tools, observed, target)
-        target, of_clients = await _with_clients(tools, observed, target)
-        target, of_service = await _with_service(tools, observed, target)
-        checks += Impact.STARTS_PODS.concerns(*of_stop) + Impact.SWITCHES_DATA.concerns(*of_clients)
-        checks += Impact.STARTS_PODS.concerns(*of_service)
+        target, stop_checks = await with_admitted_stop(tools, observed, target)
+        target, client_checks = await _with_clients(tools, observed, target)
+        target, service_checks = await _with_service(tools, observed, target)
+        checks += Impact.STARTS_PODS.concerns(*stop_checks) + Impact.SWITCHES_DATA.concerns(*client_checks)
+        checks += Impact.STARTS_PODS.concerns(*service_checks)
     source = source_for_repair(members[0], tools.settings) if is_repair else None
-    target, of_pods = await _admitted(tools, observed, target, source)
-    return Judged(target, [*checks, *of_pods])
+    target, pod_checks = await _with_admitted_recovery_pod(tools, observed, target, source)
+    return Judged(target, [*checks, *pod_checks])
 
 
 def new_token(run_id: str) -> str:
@@ -126,18 +131,23 @@ def new_token(run_id: str) -> str:
 
 
 def _keeps_pods(observed: Observation, members: list[RecoveryMember]) -> bool:
-    """A controller that reverts scaling leaves pods alone, but a claim can be renewed only while it has no pod."""
+    """Whether etcd is stopped inside its pods, instead of by scaling the StatefulSet to 0.
+
+    The pods stay if the data would be deleted with them. They also stay under a controller that would revert the
+    scaling, provided that all pods are scheduled, and no volume has to be replaced or released by its pod.
+    """
     if not members[0].volume.outlives_pod:
         return True
     shape, _ = recognise(observed.stateful_set, observed.container)
     scheduled = [pod for pod in observed.pods.values() if pod.node_name]
-    needs_deletion = any(each.needs_volume or each.is_exclusive for each in members)
+    needs_deletion = any(member.needs_volume or member.is_exclusive for member in members)
     return shape.is_reconciled and len(scheduled) == len(members) and not needs_deletion
 
 
-def _credentials(
+def _credential_fields(
     observed: Observation, first: RecoveryMember, settings: Settings, secret: str | None
 ) -> Object:
+    """Return the target's fields with the certificates, the Secret and the endpoint by which our Pods reach etcd."""
     container, access = observed.container, observed.etcdctl
     pod = new_pod(observed.stateful_set, first.pod)
     allowed, default = ({}, "") if credentials_of(container) else client_secrets(observed, settings)
@@ -206,6 +216,7 @@ def _check_controllers(observed: Observation, target: RecoveryTarget) -> list[Ch
 
 
 def _check_healers(observed: Observation, target: RecoveryTarget, *, is_repair: bool) -> list[Check]:
+    """Check that no healer would revert a repair's edits, or the scaling to 0."""
     if is_repair:
         holds = "the run holds before it edits the StatefulSet, until it sees each pause or you state it"
         return [*check_pause(target.healers, holds), *check_upgrades(observed.stateful_set)]
@@ -218,12 +229,13 @@ def _check_healers(observed: Observation, target: RecoveryTarget, *, is_repair: 
 
 def _check_start(observed: Observation, target: RecoveryTarget) -> list[Check]:
     """Check that a member's pod would start on the data that it finds."""
-    found, starts = observed.stateful_set, Impact.STARTS_PODS
+    stateful_set = observed.stateful_set
+    starts = Impact.STARTS_PODS
     checks = []
     if precaution := before_a_start(observed):
         checks += Impact.KEEPS_TEMPLATE.concerns(Check.refuse("start scripts", DELETES, precaution))
     if target.keeps_pods and has_option(observed):
-        pods = ", ".join(each.name for each in pods_with_option(observed))
+        pods = ", ".join(pod.name for pod in pods_with_option(observed))
         evidence = (
             f"{DELETES}, and the recovery would restart etcd inside {pods}, where the variable is still on"
         )
@@ -231,8 +243,8 @@ def _check_start(observed: Observation, target: RecoveryTarget) -> list[Check]:
             "copy the newest member/snap/db out of those pods, delete them, and recover with --from-snapshot"
         )
         checks += Impact.STOPS_ALL.concerns(Check.refuse("start scripts", evidence, remedy))
-    is_rolled_out = found.current_revision == found.update_revision
-    if found.update_strategy.partition and not is_rolled_out:
+    is_rolled_out = stateful_set.current_revision == stateful_set.update_revision
+    if stateful_set.update_strategy.partition and not is_rolled_out:
         evidence = "a rollout stands at a partition, but every member would start with the new template"
         remedy = "set the partition to 0, or put the old template back"
         checks += starts.concerns(Check.refuse("rollout", evidence, remedy))
@@ -241,19 +253,28 @@ def _check_start(observed: Observation, target: RecoveryTarget) -> list[Check]:
     if target.action is Action.RESTORE:
         with_v2 = ["with --enable-v2, etcd"] if is_on(observed.container, "enable-v2") else []
         checks += starts.concerns(check_force_new_cluster(observed))
-        checks += Impact.RESTORES.concerns(*check_advertised(target, found), *check_v2_keys(with_v2))
+        checks += Impact.RESTORES.concerns(*check_advertised(target, stateful_set), *check_v2_keys(with_v2))
     return checks
 
 
 async def with_admitted_stop(
     tools: Toolbox, observed: Observation, target: RecoveryTarget
 ) -> Judged[RecoveryTarget]:
-    """Try etcd's pod in a dry run; one that stays, with each suffix that stops etcd until a suffix is admitted."""
-    found, first, refused = observed.stateful_set, target.members[0], ""
+    """Check in a dry run that etcd's pod is admitted, and return the target with the admitted `stop_suffix`.
+
+    In a pod that stays, etcd is stopped by a suffix that makes its image impossible to pull. If a policy denies the
+    usual suffix (an empty `stop_suffix`), an unknown digest is tried.
+    """
+    stateful_set = observed.stateful_set
+    first = target.members[0]
+    refused = ""
     has_digest = "@" in observed.container.image
-    for suffix in ("", UNKNOWN_DIGEST) if target.keeps_pods and not has_digest else ("",):
+    suffixes = ("", UNKNOWN_DIGEST) if target.keeps_pods and not has_digest else ("",)
+    for suffix in suffixes:
         tried = target.model_copy(update={"stop_suffix": suffix})
-        pod = stopped_pod(found, tried, first) if target.keeps_pods else new_pod(found, first.pod)
+        pod = (
+            stopped_pod(stateful_set, tried, first) if target.keeps_pods else new_pod(stateful_set, first.pod)
+        )
         if not (admission := await try_admission(tools.cluster, pod, list(observed.pods.values()))).refused:
             return Judged(tried, [Check.ok(ADMISSION, "admitted in a dry run")])
         refused = refused or admission.refused
@@ -262,22 +283,22 @@ async def with_admitted_stop(
 
 
 def _quota_of(container: Container) -> int:
-    """Return 0 unless the template names a number: a launcher or a file may raise etcd's default."""
+    """Return `--quota-backend-bytes`; 0 if the template has no number, since a script or a file may set the quota."""
     quota = option(container, "quota-backend-bytes") or ""
     return int(quota) if quota.isdecimal() else 0
 
 
 def check_empty_dirs(observed: Observation, target: RecoveryTarget) -> list[Check]:
     """Warn that the data ends with its pod, and refuse while a rollout could delete a pod."""
-    found = observed.stateful_set
+    stateful_set = observed.stateful_set
     volume = target.members[0].volume
     evidence = f"the data is in {volume}: the pods stay, and the old data is kept only as long as its pod"
     advice = "delete no pod of etcd during the recovery"
     checks = Impact.STOPS_ALL.concerns(Check.warn("volumes", evidence, advice))
-    outdated = [name for name, pod in observed.pods.items() if pod.revision != found.update_revision]
-    if outdated and found.update_strategy.type != "OnDelete":
+    outdated = [name for name, pod in observed.pods.items() if pod.revision != stateful_set.update_revision]
+    if outdated and stateful_set.update_strategy.type != "OnDelete":
         evidence = f"a rollout would delete {', '.join(outdated)} with the data, once the members are Ready"
-        remedy = Remedy.of("stop the rollout", stop_rollouts(found))
+        remedy = Remedy.of("stop the rollout", stop_rollouts(stateful_set))
         checks += Impact.STARTS_PODS.concerns(Check.refuse("rollout", evidence, remedy))
     return checks
 
@@ -285,18 +306,23 @@ def check_empty_dirs(observed: Observation, target: RecoveryTarget) -> list[Chec
 async def _with_clients(
     tools: Toolbox, observed: Observation, target: RecoveryTarget
 ) -> Judged[RecoveryTarget]:
+    """Return the target with the clients to stop, and a warning about the clients that the run cannot stop."""
     port = urlsplit(target.members[0].client_url).port or CLIENT_PORT
-    found = await find_clients(tools.cluster, observed.stateful_set, observed.container, port)
-    unlisted = [f"any among the {each}, which may not be listed" for each in found.not_searched]
-    not_stopped = [*found.others, *unlisted]
+    clients = await find_clients(tools.cluster, observed.stateful_set, observed.container, port)
+    unlisted = [f"any among the {workloads}, which may not be listed" for workloads in clients.not_searched]
+    not_stopped = [*clients.others, *unlisted]
     warning = Check.warn("clients that are not stopped", not_stopped, "stop them yourself")
-    return Judged(target.model_copy(update={"clients": found.to_stop}), [warning] if not_stopped else [])
+    return Judged(target.model_copy(update={"clients": clients.to_stop}), [warning] if not_stopped else [])
 
 
 async def _with_service(
     tools: Toolbox, observed: Observation, target: RecoveryTarget
 ) -> Judged[RecoveryTarget]:
-    """The members find each other by name, and may not be Ready before they have."""
+    """Return the target with the headless Service, if the run has to make that Service publish unready pods.
+
+    The members find each other by DNS name, and may become Ready only afterwards. Warn if this identity may not patch
+    the Service.
+    """
     cluster, name = tools.cluster, observed.stateful_set.service_name
 
     def is_left_by_run(service: Service) -> bool:
@@ -306,8 +332,8 @@ async def _with_service(
         service = await cluster.get(SERVICE, name, observed.namespace) if name else None
     except Forbidden:
         return Judged(target, [])
-    is_open = service is None or (service.publishes_all_pods and not is_left_by_run(service))
-    if is_open or len(target.members) == 1:
+    needs_no_patch = service is None or (service.publishes_all_pods and not is_left_by_run(service))
+    if needs_no_patch or len(target.members) == 1:
         return Judged(target, [])
     if await cluster.permitted("patch", "", "services", observed.namespace, name=name):
         return Judged(target.model_copy(update={"service_to_widen": name}), [])
@@ -315,18 +341,22 @@ async def _with_service(
     return Judged(target, [Check.warn("headless Service", evidence, "set publishNotReadyAddresses on it")])
 
 
-async def _admitted(
+async def _with_admitted_recovery_pod(
     tools: Toolbox, observed: Observation, target: RecoveryTarget, source: Object | None
 ) -> Judged[RecoveryTarget]:
-    """Return the target with the smallest resources that are admitted. The copy keeps etcd's own limits."""
+    """Return the target with the smallest resources with which a dry run admits a recovery Pod, or a refusal.
+
+    Depending on the refusal, a user other than root and etcd's own image are tried, too. The container that opens a
+    copy of the data keeps etcd's limits.
+    """
     template, settings = observed.stateful_set.template, tools.settings
     metadata = {"name": settings.record, "uid": "dry-run"}
     record = ConfigMap({"apiVersion": "v1", "kind": CONFIG_MAP.kind, "metadata": metadata})
-    own_limits = resource_choices(template, observed.container)[0].get("limits", {})
+    etcd_limits = resource_choices(template, observed.container)[0].get("limits", {})
 
     def with_resources(resources: Object) -> RecoveryTarget:
-        of_etcd = resources | {"limits": resources.get("limits", {}) | own_limits}
-        return target.model_copy(update={"resources": resources, "etcd_resources": of_etcd})
+        etcd_resources = resources | {"limits": resources.get("limits", {}) | etcd_limits}
+        return target.model_copy(update={"resources": resources, "etcd_resources": etcd_resources})
 
     async def refusal_of(resources: Object) -> str:
         manifest = recovery_pod(
@@ -337,8 +367,10 @@ async def _admitted(
                 await tools.cluster.create(POD, manifest, observed.namespace, dry_run=True)
         except (Forbidden, Invalid) as error:
             # After an approval, the run's own Pods have used up the quota that they need.
-            own = await tools.cluster.find(POD, observed.namespace, labels=f"{LABEL}={observed.name}")
-            return "" if own and "exceeded quota" in error.message else error.message
+            recovery_pods = await tools.cluster.find(
+                POD, observed.namespace, labels=f"{LABEL}={observed.name}"
+            )
+            return "" if recovery_pods and "exceeded quota" in error.message else error.message
         return ""
 
     resources, refusal = await smallest_admitted(template, observed.container, refusal_of)
@@ -349,7 +381,7 @@ async def _admitted(
     if (
         refusal
         and target.utility_image == PUBLIC_UTILITY_IMAGE
-        and not any(each.is_running for each in observed.members)
+        and not any(member.is_running for member in observed.members)
     ):
         # No member could show whether etcd's image has the tools, and a policy may admit no other.
         target = target.model_copy(update={"utility_image": observed.container.image})

@@ -1,4 +1,9 @@
-"""Decides whether a recovery adds members instead of restoring, and checks that they can be added."""
+"""Decides whether a recovery adds members instead of restoring, and checks that they can be added.
+
+If members have departed and the remaining *voters* have a quorum, an *addition* joins each departed replica as a
+learner in a learner Pod, and promotes it. The *hand-over* then moves the new voter into the replica's own pod. This
+module only plans and checks.
+"""
 
 from dataclasses import replace
 
@@ -40,7 +45,7 @@ from replace_etcd.toolbox import Toolbox
 
 
 def addition_of(target: RecoveryTarget) -> Addition:
-    """Return the addition of a target that has one."""
+    """Return the target's addition; `PreconditionFailed` if the recovery adds no member."""
     if target.addition is None:
         raise PreconditionFailed("this recovery adds no member")
     return target.addition
@@ -75,13 +80,19 @@ async def plan_addition(tools: Toolbox, observed: Observation, request: Recovery
 
 
 def _without_new_clusters(observed: Observation, source: str | None) -> Observation:
-    """Pods without members can form a cluster that outnumbers the voters. Ignore it if it is empty, or is given up."""
+    """Return the observation without the answers of members that have no writes, or whose cluster `source` gives up.
+
+    Pods without members can form a second cluster that outnumbers the real voters. If no answer would be left, the
+    observation is returned unchanged.
+    """
     staying = {pod for pod, status in observed.statuses.items() if status.revision > EMPTY_REVISION}
     if (scale_up := scale_up_of(incident_of(observed))) and source in scale_up.original:
         staying -= scale_up.second.keys()
     if not staying:
         return observed
-    members = [each if each.name in staying else replace(each, answer=None) for each in observed.members]
+    members = [
+        member if member.name in staying else replace(member, answer=None) for member in observed.members
+    ]
     return replace(observed, members=members)
 
 
@@ -103,9 +114,15 @@ def check_data(target: RecoveryTarget) -> Check:
     """Refuse if a volume has data that the voters lack, unless the request has chosen the voters' data."""
     addition = addition_of(target)
     voters = f"etcd has a quorum in {', '.join(addition.voters)}, at revision {target.serving_revision}"
-    lacking = [f"{each.name}: {each.verdict}" for each in target.candidates if each.has_other_history]
+    lacking = [
+        f"{candidate.name}: {candidate.verdict}"
+        for candidate in target.candidates
+        if candidate.has_other_history
+    ]
     unknown = [
-        f"{each.name}: {each.verdict}" for each in target.candidates if each.relation == Relation.UNKNOWN
+        f"{candidate.name}: {candidate.verdict}"
+        for candidate in target.candidates
+        if candidate.relation == Relation.UNKNOWN
     ]
     if lacking and addition.trusts_voters:
         return Check.warn(
@@ -132,9 +149,9 @@ async def check_learners(
     observed = replace(objects.with_answers(health), etcdctl=target.etcdctl)
     checks = _check_voters(health, allows_full=target.repair is not None)
     answering = {status.member_id for status in health.statuses.values()}
-    others = [each for each in health.members or [] if each.id not in answering]
-    if strangers := [each for each in others if not any(belongs_to(each, pod) for pod in addition.departed)]:
-        evidence = f"no pod of {observed.name} runs the member {', '.join(each.id for each in strangers)}"
+    silent = [member for member in health.members or [] if member.id not in answering]
+    if strangers := [peer for peer in silent if not any(belongs_to(peer, pod) for pod in addition.departed)]:
+        evidence = f"no pod of {observed.name} runs the member {', '.join(member.id for member in strangers)}"
         checks.append(
             Check.refuse("every member has a pod", evidence, membership.remedy_to_remove(observed, strangers))
         )
@@ -162,15 +179,19 @@ async def check_learners(
             pod = objects.pods.get(member.pod) or new_pod(objects.stateful_set, member.pod)
             checks += await check_taints(tools, pod, member.node)
     # A preStop hook does no harm here: a learner Pod has none, and the pods that stop have no member.
-    by_us = joining_for(joins_by_itself=False, flag=FlagPlace(pointer="", original="", existing=""))
-    checks += check_etcd_start(observed, by_us, allows_pre_stop=True)
-    has_scripts, of_scripts = await _has_scripts(tools, observed)
+    joining = joining_for(joins_by_itself=False, flag=FlagPlace(pointer="", original="", existing=""))
+    checks += check_etcd_start(observed, joining, allows_pre_stop=True)
+    has_scripts, script_checks = await _has_scripts(tools, observed)
     addition = addition.model_copy(update={"skips_scripts": has_scripts})
-    return Judged(target.model_copy(update={"addition": addition, "clients": []}), [*checks, *of_scripts])
+    return Judged(target.model_copy(update={"addition": addition, "clients": []}), [*checks, *script_checks])
 
 
 async def check_taints(tools: Toolbox, pod: Pod, name: str) -> list[Check]:
-    """The learner Pod bypasses the scheduler, but the own pod does not: a voter would be left without a pod."""
+    """Refuse if the pod does not tolerate the taints of the node `name`. A node that cannot be read passes.
+
+    The learner Pod bypasses the scheduler, but the replica's own pod does not, so the hand-over would leave a voter
+    without a pod.
+    """
     try:
         node = await tools.cluster.get(NODE, name)
     except Forbidden:
@@ -187,8 +208,11 @@ async def check_taints(tools: Toolbox, pod: Pod, name: str) -> list[Check]:
 
 
 def _check_voters(health: ClusterHealth, *, allows_full: bool) -> list[Check]:
-    """A repair ends the alarm NOSPACE only after the restarts."""
-    alarms = [each for each in health.alarms or [] if not (allows_full and each.alarm == NOSPACE)]
+    """Check that the voters have no alarm and no difference in their data, and that their etcd supports learners.
+
+    `allows_full` accepts the alarm NOSPACE, which a repair disarms only after its restarts.
+    """
+    alarms = [alarm for alarm in health.alarms or [] if not (allows_full and alarm.alarm == NOSPACE)]
     problems = [*map(str, alarms), *filter(None, [health.difference])]
     remedy = Remedy.of(["a new member would copy this: fix it first; ", ours("diagnose"), " has the details"])
     evidence = problems or f"no alarm, and {health.comparison}"
@@ -205,6 +229,7 @@ def _check_voters(health: ClusterHealth, *, allows_full: bool) -> list[Check]:
 
 
 async def _has_scripts(tools: Toolbox, observed: Observation) -> Judged[bool]:
+    """Return whether the image has start scripts, which a learner has to skip; refuse if that cannot be read."""
     if not has_start_scripts(observed.container):
         return Judged(False, [])
     try:

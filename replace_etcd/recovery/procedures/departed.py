@@ -1,4 +1,9 @@
-"""What the steps that add members share: asking the voters, and keeping a departed member's pod stopped."""
+"""Shared operations of the steps that add departed members to an etcd that still has a quorum.
+
+They read the member list from the remaining voters, remove members whose join did not finish, and keep a departed
+member's pod stopped while a learner Pod uses its volume. Here a *leftover* is a listed member that is still a
+learner, or has never started.
+"""
 
 from dataclasses import dataclass
 
@@ -29,7 +34,7 @@ from replace_etcd.toolbox import Toolbox
 
 OBSERVED_SECONDS = 60.0
 Learners = dict[str, str] | None
-"""As in `Record.learners`."""
+"""By pod, the ID of the learner that this recovery has added (empty until known); None if the record cannot say."""
 
 
 @dataclass(frozen=True)
@@ -44,10 +49,14 @@ class Voters:
 
     def member_of(self, pod: str) -> Member | None:
         """Return the listed member that belongs to a pod."""
-        own = self.target.member(pod)
-        urls = own.peer_url.split(",")
-        found = (each for each in self.members if belongs_to(each, pod) or same_member(each, own.name, urls))
-        return next(found, None)
+        replica = self.target.member(pod)
+        urls = replica.peer_url.split(",")
+        matching = (
+            member
+            for member in self.members
+            if belongs_to(member, pod) or same_member(member, replica.name, urls)
+        )
+        return next(matching, None)
 
     def votes(self, pod: str) -> bool:
         """Whether the pod's member is a voter that has started, so that nothing may stop it."""
@@ -73,15 +82,19 @@ def is_own(member: Member, pod: str, learners: Learners) -> bool:
 
 
 async def ask_voters(tools: Toolbox, target: RecoveryTarget) -> Voters:
-    """Ask the leader that the remaining members follow; `NotYet` if there is none."""
-    addition, statuses = addition_of(target), await ask_running_members(tools, target)
-    of_voters = [statuses[pod] for pod in addition.voters if pod in statuses]
-    followed = {(each.cluster_id, each.leader_id) for each in of_voters}
-    leaders = (pod for pod, each in statuses.items() if (each.cluster_id, each.member_id) in followed)
+    """Return the status and the member list from the leader of the remaining voters, or else from a follower.
+
+    Raise `NotYet` without a leader, and `PreconditionFailed` if etcd has another cluster ID or a lower revision than
+    in the plan.
+    """
+    addition = addition_of(target)
+    statuses = await ask_running_members(tools, target)
+    voter_statuses = [statuses[pod] for pod in addition.voters if pod in statuses]
+    followed = {(status.cluster_id, status.leader_id) for status in voter_statuses}
+    leaders = (pod for pod, status in statuses.items() if (status.cluster_id, status.member_id) in followed)
     leader = next(leaders, None)
-    if (
-        leader is None and followed
-    ):  # the leader may run in a learner Pod, and a follower forwards its changes
+    if leader is None and followed:
+        # The leader may run in a learner Pod, and a follower forwards changes to the leader.
         following = (pod for pod in addition.voters if pod in statuses and statuses[pod].leader_id != NOBODY)
         leader = next(following, None)
     if leader is None:
@@ -95,15 +108,23 @@ async def ask_voters(tools: Toolbox, target: RecoveryTarget) -> Voters:
 
 
 async def new_member(tools: Toolbox, attempt: Attempt, target: RecoveryTarget, pod: str) -> NewMember:
-    """Return the pod's new member, with the voters of this moment. The leader that answers is asked first."""
-    voters, own = await ask_voters(tools, target), target.member(pod)
-    voting = sorted(filter(voters.votes, target.member_pods), key=lambda each: each != voters.leader)
-    ids = {each: member.id for each in voting if each != pod and (member := voters.member_of(each))}
+    """Return the `NewMember` that joins the pod's member through the present voters, asking the leader first."""
+    voters = await ask_voters(tools, target)
+    replica = target.member(pod)
+    voting = sorted(filter(voters.votes, target.member_pods), key=lambda voter: voter != voters.leader)
+    voter_ids = {voter: member.id for voter in voting if voter != pod and (member := voters.member_of(voter))}
     etcd = EtcdClient(tools, learner_pods=await learner_pods_of(tools, target))
     listed = voters.member_of(pod)
-    urls = own.peer_url.split(",")
+    urls = replica.peer_url.split(",")
     return NewMember(
-        etcd, attempt, target, ids or {voters.leader: ""}, pod, own.name, urls, listed.id if listed else ""
+        etcd,
+        attempt,
+        target,
+        voter_ids or {voters.leader: ""},
+        pod,
+        replica.name,
+        urls,
+        listed.id if listed else "",
     )
 
 
@@ -139,19 +160,20 @@ async def has_claim(tools: Toolbox, target: RecoveryTarget, pod: str) -> bool:
 
 
 async def keep_stopped(tools: Toolbox, attempt: Attempt, target: RecoveryTarget, name: str) -> None:
-    """Hold a pod that has no member, so that no start script adds a voter or forms a cluster.
+    """Keep a pod that has no member stopped, so that no start script adds a voter or forms a cluster.
 
-    With `OrderedReady` the pod may not exist yet. A pod that no scheduler takes then holds its name and gets its claim.
+    With `OrderedReady` the pod may not exist yet. A placeholder that no scheduler takes is then created under the
+    pod's name, together with the claim if that is missing.
     """
     cluster, namespace = tools.cluster, target.user_cluster
     if (pod := await cluster.get(POD, name, namespace)) is None:
-        found = await read_stateful_set(tools, target)
-        pod = new_pod(found, name).with_metadata({"finalizers": [held_pod.FINALIZER]})
+        stateful_set = await read_stateful_set(tools, target)
+        pod = new_pod(stateful_set, name).with_metadata({"finalizers": [held_pod.FINALIZER]})
         pod = pod.with_spec({"schedulerName": "replace-etcd"})
         pod = await lifecycle.create(tools, attempt, pod)
         if not await has_claim(tools, target, name):
             await attempt.check_before_change()
-            await cluster.create(CLAIM, new_claim(found, target.member(name)), namespace)
+            await cluster.create(CLAIM, new_claim(stateful_set, target.member(name)), namespace)
             attempt.settled()
     await held_pod.hold(tools, attempt, pod)
 
@@ -159,15 +181,19 @@ async def keep_stopped(tools: Toolbox, attempt: Attempt, target: RecoveryTarget,
 async def undo_edits_of_release_0_3(
     tools: Toolbox, attempt: Attempt, target: RecoveryTarget
 ) -> list[Failure]:
-    """Restore the command and the update strategy, which that release edited; return what has to stay."""
-    addition, place = addition_of(target), (STATEFUL_SET, target.stateful_set, target.user_cluster)
+    """Restore etcd's command and the update strategy, which a run of release 0.3 edited to add members.
+
+    If the original strategy would restart pods, OnDelete stays, and the returned failure says how to go on.
+    """
+    addition = addition_of(target)
+    place = (STATEFUL_SET, target.stateful_set, target.user_cluster)
 
     def is_edited(pod: PodTemplate) -> bool:
         command = pod.container_spec(target.container).command
         return "replace-etcd-learner" in " ".join(command)
 
-    def with_command(found: StatefulSet | None) -> Patch:
-        if found is None or not is_edited(template := found.template):
+    def with_command(stateful_set: StatefulSet | None) -> Patch:
+        if stateful_set is None or not is_edited(template := stateful_set.template):
             return []
         path = f"/spec/template/spec/containers/{template.container_index(target.container)}/command"
         return [added(path, addition.command) if addition.command else {"op": "remove", "path": path}]
@@ -176,18 +202,25 @@ async def undo_edits_of_release_0_3(
         is_due = pod is not None and is_edited(pod) and pod.revision != addition.revision
         return [added("/metadata/labels/controller-revision-hash", addition.revision)] if is_due else []
 
-    found = await read_stateful_set(tools, target)
+    stateful_set = await read_stateful_set(tools, target)
     strategy = addition.update_strategy
-    if found.update_strategy.json != ON_DELETE:
+    if stateful_set.update_strategy.json != ON_DELETE:
         return []
-    found = await guarded_patch(tools, attempt, *place, change=with_command, found=found) or found
-    found, outdated = await until_observed(tools, found, OBSERVED_SECONDS) or found, []
-    for pod in await pods_of(tools, found):
+    stateful_set = (
+        await guarded_patch(tools, attempt, *place, change=with_command, found=stateful_set) or stateful_set
+    )
+    stateful_set = await until_observed(tools, stateful_set, OBSERVED_SECONDS) or stateful_set
+    outdated = []
+    for pod in await pods_of(tools, stateful_set):
         name = pod.name
-        now = await guarded_patch(
+        patched = await guarded_patch(
             tools, attempt, POD, name, target.user_cluster, change=with_revision, found=pod
         )
-        if now and not now.is_terminating and would_restart(now, found, UpdateStrategy(strategy)):
+        if (
+            patched
+            and not patched.is_terminating
+            and would_restart(patched, stateful_set, UpdateStrategy(strategy))
+        ):
             outdated.append(name)
     if outdated:
         remedy = Remedy.of(

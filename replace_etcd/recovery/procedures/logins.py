@@ -1,4 +1,9 @@
-"""Finds out who can log in as root: the Secret's password, each pod with its own credentials, or nobody."""
+"""Tries to log in to etcd as root, with the Secret's password and with each pod's own credentials.
+
+etcd stores root's password in its data, and a container keeps the password with which it has started, so both can
+differ from the Secret. A login is tried with `etcdctl user list`, which changes nothing. `password_change.py` decides
+from the results whether and how to set the password.
+"""
 
 from collections.abc import Collection, Sequence
 from dataclasses import replace
@@ -36,13 +41,17 @@ class OwnLogins:
         return {pod: login for pod, (login, _) in zip(pods, answers, strict=True)}
 
     async def _try_own(self, pod: str) -> tuple[Login, EtcdctlAccess]:
-        """A password from `envFrom` shows in no manifest, and only a shell can read it."""
-        login = await self._in_pod(pod, self._with_password)
+        """Return the result of a login from the pod, and the access that was used.
+
+        A password from `envFrom` shows in no manifest, and only a shell can read it. So the login with the
+        container's password comes first, and the target's plain access follows if there is no answer.
+        """
+        login = await self._log_in_from_pod(pod, self._with_password)
         if login is Login.UNANSWERED and self._access != self._with_password:
-            return await self._in_pod(pod, self._access), self._access
+            return await self._log_in_from_pod(pod, self._access), self._access
         return login, self._with_password
 
-    async def _in_pod(self, pod: str, access: EtcdctlAccess) -> Login:
+    async def _log_in_from_pod(self, pod: str, access: EtcdctlAccess) -> Login:
         place = ReachedBy(self._target.user_cluster, self._target.container, access)
         run = partial(
             EtcdClient(self._tools).run, place, pod, with_login(USER_LIST, access), seconds=LOGIN_SECONDS
@@ -59,17 +68,21 @@ class RunningMembers(OwnLogins):
     _target: RecoveryTarget
 
     async def try_all(self, recovery_pod: MemberVolume, pods: Sequence[str]) -> Logins:
-        """Try the Secret's password, which `recovery_pod` has, and the pods' own credentials."""
-        of_secret, own = await gather(
+        """Try the Secret's password, which `recovery_pod` has, and the pods' own credentials.
+
+        The result's `root` is a pod that can still log in although its member rejects the Secret's password. A
+        certificate is preferred to an old password.
+        """
+        of_secret, own_logins = await gather(
             gather(*(self.try_secret(recovery_pod, pod) for pod in pods)), gather(*map(self._try_own, pods))
         )
-        of_pods = {pod: login for pod, (login, _) in zip(pods, own, strict=True)}
+        of_pods = {pod: login for pod, (login, _) in zip(pods, own_logins, strict=True)}
         logins = Logins(dict(zip(pods, of_secret, strict=True)), of_pods)
         # A member that accepts the Secret's password, too, may be an empty cluster without authentication.
         rejecting = pods_with(logins.of_secret, Login.REJECTED)
         by_password = [
             RootLogin(pod, access)
-            for pod, (login, access) in zip(pods, own, strict=True)
+            for pod, (login, access) in zip(pods, own_logins, strict=True)
             if pod in rejecting and login is Login.ACCEPTED
         ]
         by_certificate = await self._by_certificate(rejecting[0]) if rejecting else None
@@ -85,21 +98,22 @@ class RunningMembers(OwnLogins):
         )
 
     async def _by_certificate(self, pod: str) -> RootLogin | None:
+        """Return the pod's login if its client certificate alone makes `etcdctl` root."""
         without_password = {"logs_in_as_root": False, "clear": [*self._access.clear, *CREDENTIALS]}
         access = self._access.model_copy(update=without_password)
-        is_root = await self._in_pod(pod, access) is Login.ACCEPTED
+        is_root = await self._log_in_from_pod(pod, access) is Login.ACCEPTED
         return RootLogin(pod, access, by_certificate=True) if is_root else None
 
 
 async def try_on_copy(volume: MemberVolume) -> Login:
     """Try the Secret's password on a copy of a member's data. Data on which etcd does not start gives no answer."""
-    database, log, _ = await volume.inspect()
-    if not (database and log):
+    database_bytes, log_bytes, _ = await volume.inspect()
+    if not (database_bytes and log_bytes):
         return Login.UNANSWERED
     directory = new_directory()
     try:
         await delete_copies(volume)
-        await volume.must_have_room(SCRATCH, database + log + WAL_BYTES)
+        await volume.must_have_room(SCRATCH, database_bytes + log_bytes + WAL_BYTES)
         await volume.copy_to(directory)
         async with opened(volume, directory) as copy:
             return await copy.try_password()

@@ -3,6 +3,8 @@
 etcd takes the common name of a client certificate for the user, and each member decides alone which authority it
 trusts. In a maintenance Pod the member has its own ID, log and peers, but listens for clients only on loopback, and
 trusts only a certificate for root that ends with the Pod. Its changes reach the other members through Raft.
+
+A recovery uses these Pods to set root's password when no pod can log in any more.
 """
 
 import asyncio
@@ -56,15 +58,15 @@ def options_of_member(objects: Observation, member: RecoveryMember) -> dict[str,
     expanded = {name: expand(text, container, member.pod, objects.namespace) for name, text in values.items()}
     options = {name: text for name, text in expanded.items() if text and "$" not in text}
     options |= {name: "true" for name in KEPT_SWITCHES if is_switched_on(container, name)}
-    listens = expanded["listen-peer-urls"] or member.peer_url
-    if not listens and len(objects.members) > 1:
+    listen_urls = expanded["listen-peer-urls"] or member.peer_url
+    if not listen_urls and len(objects.members) > 1:
         raise NotFound("the pod template does not show the members' peer URLs")
-    url = urlsplit(listens.split(",")[0] or "http://")
+    url = urlsplit(listen_urls.split(",")[0] or "http://")
     port = url.netloc.rpartition(":")[2]
     options["listen-peer-urls"] = f"{url.scheme}://0.0.0.0:{port if port.isdecimal() else PEER_PORT}"
-    is_unknown = any(values[name] and name not in options for name in PEER_FILES)
+    has_unresolved_file = any(values[name] and name not in options for name in PEER_FILES)
     has_certificate = "peer-cert-file" in options or "peer-auto-tls" in options
-    if is_unknown or (url.scheme != "http" and not has_certificate):
+    if has_unresolved_file or (url.scheme != "http" and not has_certificate):
         raise NotFound("the pod template does not show the members' peer certificates")
     return options
 
@@ -73,7 +75,7 @@ def peer_volumes(objects: Observation, member: RecoveryMember) -> list[tuple[Vol
     """Return each volume with a file of the peers' TLS, and its mount; `NotFound` if no other Pod can mount it."""
     container = _container_of(objects, member)
     pod = new_pod(objects.stateful_set, member.pod)
-    found = dict[str, tuple[Volume, VolumeMount]]()
+    by_mount_path = dict[str, tuple[Volume, VolumeMount]]()
     for name, file in options_of_member(objects, member).items():
         mount = mount_of_file(container, file) if name in PEER_FILES else None
         if mount is None:  # not a file, or a file of the image
@@ -84,8 +86,11 @@ def peer_volumes(objects: Observation, member: RecoveryMember) -> list[tuple[Vol
         sub_path = expand(mount.sub_path_expression, container, member.pod, objects.namespace)
         place = {"mountPath": mount.path, "subPath": sub_path or mount.sub_path}
         renamed = {"name": f"peer-{volume.name}"[:63].rstrip("-")}
-        found[mount.path] = volume.with_fields(renamed), VolumeMount(place | renamed | {"readOnly": True})
-    return list(found.values())
+        by_mount_path[mount.path] = (
+            volume.with_fields(renamed),
+            VolumeMount(place | renamed | {"readOnly": True}),
+        )
+    return list(by_mount_path.values())
 
 
 def _container_of(objects: Observation, member: RecoveryMember) -> Container:
@@ -102,18 +107,22 @@ def maintenance_pod(
     record: ConfigMap,
 ) -> Pod:
     """Return the member's recovery Pod, with the labels, the DNS name and the peer certificates of the member's pod."""
-    own = new_pod(objects.stateful_set, member.pod)
-    pod = recovery_pod(target, member, own, settings, record)
-    metadata = {"labels": pod.labels | own.labels, "annotations": pod.annotations | own.annotations}
+    member_pod = new_pod(objects.stateful_set, member.pod)
+    pod = recovery_pod(target, member, member_pod, settings, record)
+    metadata = {
+        "labels": pod.labels | member_pod.labels,
+        "annotations": pod.annotations | member_pod.annotations,
+    }
     volumes = peer_volumes(objects, member)
     distinct = {volume.name: volume for volume, _ in volumes}.values()
     spec = {
-        **own.spec_fields("hostname", "subdomain"),
-        "hostAliases": [alias.json for alias in own.host_aliases],
+        **member_pod.spec_fields("hostname", "subdomain"),
+        "hostAliases": [alias.json for alias in member_pod.host_aliases],
         "nodeName": member.node,  # past the scheduler, because the stopped pod may repel these labels
         "volumes": [volume.json for volume in (*pod.volumes, *distinct)],
     }
-    # A copy must not reach its peers, but a member must. A flag would conflict with an image that sets this variable.
+    # This replaces the recovery Pod's variables: an opened copy must not reach its peers, but a member must.
+    # `--data-dir` would conflict with an image that sets ETCD_DATA_DIR.
     directory = EnvVar({"name": "ETCD_DATA_DIR", "value": posixpath.normpath(f"{DATA}/{member.data_path}")})
     etcd = pod.container_spec(ETCD).with_env([directory])
     for _, mount in volumes:
@@ -174,16 +183,16 @@ async def start_maintenance_pod(
 @asynccontextmanager
 async def first_with_quorum(members: Sequence[MaintainedMember]) -> AsyncIterator[MaintainedMember]:
     """Run the members during the block, and yield the first that serves. `NotYet` if none does in time."""
-    seconds = QUORUM_SECONDS + seconds_to_read(max(each.volume.database_bytes for each in members))
-    serving = [asyncio.create_task(each.serve()) for each in members]
-    ready = {asyncio.create_task(each.until_ready()): each for each in members}
+    seconds = QUORUM_SECONDS + seconds_to_read(max(member.volume.database_bytes for member in members))
+    serving = [asyncio.create_task(member.serve()) for member in members]
+    ready = {asyncio.create_task(member.until_ready()): member for member in members}
     try:
         with reporting("waiting until a member in a maintenance Pod has a quorum"):
             done, _ = await asyncio.wait(
                 [*serving, *ready], timeout=seconds, return_when=asyncio.FIRST_COMPLETED
             )
         if not done:
-            pods = ", ".join(each.volume.name for each in members)
+            pods = ", ".join(member.volume.name for member in members)
             raise NotYet(f"{pods} found no quorum in a maintenance Pod within {seconds:.0f} s")
         for task in done:
             task.result()

@@ -1,4 +1,8 @@
-"""Lowers the memory limit of a repair to a value that fits. Only a trial shows what a namespace admits."""
+"""Finds a memory limit that fits, while a repair that raises etcd's limit is planned.
+
+The advised limit may exceed a node's memory, or what the namespace admits, which only a trial shows. A smaller
+increase is then tried.
+"""
 
 import math
 from collections.abc import Awaitable, Callable, Sequence
@@ -24,7 +28,11 @@ async def with_limit_that_fits(
     nodes: Sequence[Node],
     why_refused: Callable[[Sequence[Edit]], Awaitable[str]],
 ) -> Judged[Repair]:
-    """Return the repair with the highest limit that every member can get, or a refusal if no increase fits."""
+    """Return the repair with the highest limit that every member can get, or a refusal if no increase fits.
+
+    `why_refused` tries the pods with the given edits, and returns the refusal or an empty string. A repair that does
+    not raise the limit is returned unchanged.
+    """
     wanted = memory_limit(as_changed(observed, repair).container)
     present = max((memory_limit(member.own_container) for member in observed.members), default=0)
     if wanted == memory_limit(observed.container) or not 0 < present < wanted:
@@ -43,20 +51,24 @@ async def with_limit_that_fits(
         lower = _with_limit(observed, repair, as_quantity(wanted), limit)
         if not await obstacle_to(lower):
             return Judged(lower, [Check.warn("memory limit", f"the run sets {limit}, because {evidence}")])
-    if await why_refused([]):  # the trial of the successors names an obstacle that has another cause
+    if await why_refused([]):  # the pods are refused even without the edits, which another check reports
         return Judged(repair, [])
     remedy = f"let every member have a limit of at least {as_quantity(min(wanted, FACTORS[-1] * present))}"
     return Judged(repair, [Check.refuse("memory limit", evidence, remedy)])
 
 
 def _least_allocatable(observed: Observation, nodes: Sequence[Node]) -> float:
-    """The scheduler ignores limits, but with a higher limit etcd could exhaust its node."""
+    """Return the allocatable memory of the smallest node that has a member; infinity if that is not known.
+
+    The scheduler ignores limits, but with a higher limit etcd could exhaust its node.
+    """
     used = {pod.node_name for pod in observed.pods.values()}
     sizes = [node.allocatable.get("memory") for node in nodes if node.name in used]
     return min((float(quantity(size)) for size in sizes if size), default=math.inf)
 
 
 def _with_limit(observed: Observation, repair: Repair, wanted: str, limit: str) -> Repair:
+    """Return the repair with the memory limit `limit` in place of `wanted`."""
     path = ["spec", "containers", observed.container.name, "resources", "limits", "memory"]
     edited = edited_template(observed, [*repair.edits, Edit(path=path, after=limit)])
     edits = differences(observed.stateful_set.template.json, edited.json)

@@ -1,6 +1,9 @@
-"""Decides whether a recovery gives root the password of the Secret, and in which way. No I/O.
+"""Decides whether a recovery gives root the password of the Secret, and how. No I/O.
 
-There are three ways, and the first that is possible is chosen:
+etcd stores root's password in its data, so a changed Secret locks the pods out. The preflight decides whether to try
+the Secret's password, the examination tries the logins, and `choose_change` picks a method from the results.
+
+There are three methods, and the first that is possible is chosen:
 
 1. A pod can still log in as root, with the old password or with a certificate. No member is stopped for the change.
 2. The quorum can spare a member, which runs in a maintenance Pod for the change.
@@ -67,7 +70,7 @@ def pods_with(logins: Mapping[str, Login], wanted: Login) -> list[str]:
 
 
 def change_of(target: RecoveryTarget) -> PasswordChange:
-    """Return the change of a target that has one."""
+    """Return the target's password change, which has to be set."""
     assert target.password_change is not None  # noqa: S101 - the change selects this procedure
     return target.password_change
 
@@ -75,24 +78,25 @@ def change_of(target: RecoveryTarget) -> PasswordChange:
 def plan_password_change(
     observed: Observation, diagnosis: EtcdDiagnosis, request: RecoveryRequest, settings: Settings
 ) -> Judged[PasswordChange | None]:
-    """Return a change if the password has to be tried, which only a Pod with the Secret can do.
+    """Return a provisional change if the examination has to try the password; refuse if its source is ambiguous.
 
-    Even a healthy etcd may reject the Secret's password, because its pods have started with an earlier password. If the
-    quorum is lost although every pod exists, a restore follows, which sets the password itself.
+    Only a Pod with the Secret can try the password. Even a healthy etcd may reject it, because the pods have started
+    with an earlier password. If the quorum is lost although every pod exists, a restore follows, which sets the
+    password itself.
     """
     is_denied = diagnosis.root_cause is RootCause.WRONG_PASSWORD
-    may_have_quorum = diagnosis.cure is not Cure.RESTORE or any(not each.pod for each in observed.members)
+    may_have_quorum = diagnosis.cure is not Cure.RESTORE or any(not member.pod for member in observed.members)
     asks_for_data = request.action is not Action.RESTORE or request.source or request.from_snapshot
     has_other_cause = diagnosis.root_cause not in (None, RootCause.WRONG_PASSWORD, RootCause.HELD_BACK)
     if asks_for_data or has_other_cause or not (is_denied or may_have_quorum):
         return Judged(None, [])
     allowed, default = client_secrets(observed, settings)
     secret = request.client_secret or default
-    has_own = bool(credentials_of(observed.container))
-    if allowed.get(secret) and not has_own:
+    pods_have_credentials = bool(credentials_of(observed.container))
+    if allowed.get(secret) and not pods_have_credentials:
         return Judged(PasswordChange(source=f"Secret {secret}", is_denied=is_denied), [])
-    with_password = [name for name, key in allowed.items() if key]
-    if request.client_secret and is_denied and has_own:
+    secrets_with_password = [name for name, key in allowed.items() if key]
+    if request.client_secret and is_denied and pods_have_credentials:
         evidence = f"the pods have a password of their own, which may differ from that of Secret {secret}"
         return Judged(None, [Check.refuse(CHECK, evidence, "start again without --client-secret")])
     if may_have_password(observed.container):
@@ -100,10 +104,10 @@ def plan_password_change(
         return Judged(PasswordChange(source=source, is_denied=is_denied), [])
     # Since etcd 3.5.32 and 3.6.12 a member gives its status to the user of any certificate, and only its hash to root.
     wants_root = observed.health.denied or denial_in(observed.majority.why_no_hashes)
-    if is_denied or (with_password and wants_root):
+    if is_denied or (secrets_with_password and wants_root):
         remedy = "set REPLACE_ETCD_CLIENT_SECRET to that Secret, as NAME/KEY"
-        if with_password:
-            remedy = f"name that Secret with --client-secret: {', '.join(with_password)}"
+        if secrets_with_password:
+            remedy = f"name that Secret with --client-secret: {', '.join(secrets_with_password)}"
         return Judged(
             None, [Check.refuse(CHECK, "it is not certain which Secret has root's password", remedy)]
         )
@@ -123,10 +127,10 @@ def choose_change(
     serving = pods_with(logins.of_secret, Login.REJECTED)
     if root := logins.root:
         # A preStop hook with root's certificate could remove the member, and its marker has to be deleted.
-        is_exclusive = any(each.is_exclusive for each in target.members)
-        is_unsafe = target.has_pre_stop_hook and (root.by_certificate or is_exclusive)
+        is_exclusive = any(member.is_exclusive for member in target.members)
+        is_restart_unsafe = target.has_pre_stop_hook and (root.by_certificate or is_exclusive)
         with_old_password = pods_with(logins.of_pods, Login.ACCEPTED) if may_have_password(container) else []
-        restarted = with_old_password if can_stop_in_place and not is_unsafe else []
+        restarted = with_old_password if can_stop_in_place and not is_restart_unsafe else []
         return change.model_copy(update={"through": root.pod, "access": root.access, "restarted": restarted})
     spare = [pod for pod in serving if not target.member(pod).is_exclusive]
     others_keep_quorum = len(serving) > quorum(target.voters) and not may_be_killed(container)
@@ -173,7 +177,7 @@ def refuse_maintenance(target: RecoveryTarget, pod: str, why: str) -> Check:
 
 
 def remedy_to_restore_with_password(target: RecoveryTarget, pod: str) -> Remedy:
-    """A restore sets the password on its copy of the data."""
+    """Return the advice to restore the pod's data, because a restore sets the password on its copy of the data."""
     return Remedy.of(
         "restore the members' own data, which keeps every key but changes the cluster's ID and the revisions",
         ours("recover", user_cluster=target.user_cluster, stateful_set=target.stateful_set, source=pod),
@@ -181,7 +185,7 @@ def remedy_to_restore_with_password(target: RecoveryTarget, pod: str) -> Remedy:
 
 
 def check_change(target: RecoveryTarget, logins: Logins) -> list[Check]:
-    """Say what rejects the password, and what the change interrupts."""
+    """Return the checks that name the members that reject the password, and warn of the effects on clients."""
     change = change_of(target)
     checks = [
         Check.ok(CHECK, f"the password of {change.source} is rejected by {', '.join(change.rejected_by)}")

@@ -1,4 +1,8 @@
-"""The checks and the plan of a repair. `diagnosis/repair.py` has decided what changes, and which pods restart."""
+"""Decides whether a recovery is a repair, checks the repair, and writes its plan for the approval.
+
+`diagnosis/repair.py` has decided which fields change and which pods restart. The `of_…` functions put that into
+clauses that follow the word "will". Nothing here changes the cluster.
+"""
 
 from dataclasses import replace
 
@@ -23,10 +27,11 @@ from replace_etcd.settings import Settings
 from replace_etcd.toolbox import Toolbox
 
 UNEXAMINED = Repair(sentence="", needs_root=True)
+"""Stands for a repair that only the examination can derive, after it has logged in as root."""
 
 
 def repair_in(target: RecoveryTarget) -> Repair:
-    """Return the repair that a step is for."""
+    """Return the target's repair; `PreconditionFailed` if the recovery has none."""
     if target.repair is None:
         raise PreconditionFailed("this recovery repairs nothing")
     return target.repair
@@ -34,7 +39,7 @@ def repair_in(target: RecoveryTarget) -> Repair:
 
 def with_repair(target: RecoveryTarget, repair: Repair) -> RecoveryTarget:
     """Turn the target into a repair. If our Pods use an image that the repair replaces, they use its successor."""
-    images = {each.before: each.after for each in repair.edits if each.path[-1] == "image"}
+    images = {edit.before: edit.after for edit in repair.edits if edit.path[-1] == "image"}
     return target.model_copy(
         update={
             "procedure": procedure_of_repair(repair),
@@ -55,7 +60,7 @@ def with_login_of_root(target: RecoveryTarget, observed: Observation, settings: 
 
 
 def asks_for_the_least(request: RecoveryRequest) -> bool:
-    """Whether the request names no data and no other action."""
+    """Whether the request names no data and no other action, and so leaves the choice of the procedure to the run."""
     return request.action is Action.RESTORE and not (request.source or request.from_snapshot)
 
 
@@ -67,21 +72,22 @@ def only_root_can_tell(observed: Observation, diagnosis: EtcdDiagnosis) -> bool:
 def advised_repair(
     observed: Observation, diagnosis: EtcdDiagnosis, request: RecoveryRequest
 ) -> Repair | None:
-    """Return the repair that `diagnose` advises for this observation."""
+    """Return the repair that `diagnose` advises; None if it advises none, or the request asks for something else."""
     action = diagnosis.next
     is_advised = action and (action.kind is ActionKind.NOTHING or advises_repair(action.remedy))
     is_excluded = request.unless_quorum and observed.has_majority
-    return (
-        repair_of(incident_of(observed))
-        if is_advised and asks_for_the_least(request) and not is_excluded
-        else None
-    )
+    if is_advised and asks_for_the_least(request) and not is_excluded:
+        return repair_of(incident_of(observed))
+    return None
 
 
 async def check_repair(tools: Toolbox, observed: Observation, repair: Repair) -> list[Check]:
-    """Check what only a repair needs. The guard makes its checks right before each restart."""
+    """Check a repair's further permissions, `--force-new-cluster` before restarts, and the place for a snapshot.
+
+    Whether a member may be stopped is checked later, by the guard right before each restart.
+    """
     edits = [*repair.edits, *(repair.space.edits if repair.space else [])]
-    needed = [("patch", "configmaps", each.config_map) for each in edits if each.config_map]
+    needed = [("patch", "configmaps", edit.config_map) for edit in edits if edit.config_map]
     if repair.service:
         service = observed.stateful_set.service_name
         needed.append(
@@ -127,17 +133,17 @@ def _of_data(repair: Repair) -> str:
 
 
 def of_changes(repair: Repair) -> list[str]:
-    """Return the clauses about the fields that change for good, and about those that are set aside."""
+    """Return the clauses about the lasting edits and about the suspensions."""
     return [
-        *(f"change {each}" for each in diff_of(repair.edits)),
-        *(f"until every member serves, change {each}" for each in diff_of(repair.suspended)),
+        *(f"change {change}" for change in diff_of(repair.edits)),
+        *(f"until every member serves, change {change}" for change in diff_of(repair.suspended)),
     ]
 
 
 def of_return(repair: Repair) -> list[str]:
     """Return the clause about the end of the suspensions."""
     fields = (
-        enumerated(dict.fromkeys(each.field for each in repair.to_put_back)) if repair.to_put_back else ""
+        enumerated(dict.fromkeys(edit.field for edit in repair.to_put_back)) if repair.to_put_back else ""
     )
     marker = f"; first remove {RECOVERY_MARKER} if it exists" if VARIABLE in fields else ""
     return [f"put {fields} back once every member serves, with one restart of each{marker}"] if fields else []
@@ -145,7 +151,8 @@ def of_return(repair: Repair) -> list[str]:
 
 def _of_restarts(target: RecoveryTarget, repair: Repair) -> list[str]:
     clauses = ["keep updateStrategy OnDelete until no pod has an earlier template"]
-    clauses += [f"restart {enumerated(repair.failed)} first"] if repair.failed and not repair.together else []
+    if repair.failed and not repair.together:
+        clauses.append(f"restart {enumerated(repair.failed)} first")
     if repair.crashing and repair.rolls_out:
         clauses.append(f"create the pod of {enumerated(repair.crashing)} again, with its data as it is")
     if repair.together:
@@ -159,11 +166,9 @@ def _of_restarts(target: RecoveryTarget, repair: Repair) -> list[str]:
 
 
 def _of_hook(repair: Repair) -> list[str]:
-    return (
-        [f"add each member again that its preStop hook removes (the hook {repair.hook})"]
-        if repair.hook
-        else []
-    )
+    if not repair.hook:
+        return []
+    return [f"add each member again that its preStop hook removes (the hook {repair.hook})"]
 
 
 def _of_defragmentation(target: RecoveryTarget, repair: Repair) -> str:
@@ -180,6 +185,7 @@ def _of_defragmentation(target: RecoveryTarget, repair: Repair) -> str:
 
 
 def _of_space(target: RecoveryTarget, repair: Repair, space: Space) -> list[str]:
+    """Return the clauses about a full database: compaction, defragmentation, the quota and the alarm."""
     clauses = [
         "take a snapshot, then discard etcd's history (no rollback): a client that watches from an older revision has"
         " to read again",
@@ -190,16 +196,17 @@ def _of_space(target: RecoveryTarget, repair: Repair, space: Space) -> list[str]
     if space.higher_quota:
         changes = ", ".join(diff_of(space.edits)) or "the template has it already"
         in_turn = "one at a time, with a pause for each" if target.voters <= 2 else "one at a time"
-        how = "together, with a pause" if space.together else in_turn
+        restart_order = "together, with a pause" if space.together else in_turn
         clauses.append(
             f"raise the quota to {in_mebibytes(space.higher_quota)} if live data fills it or a defragmentation is not"
-            f" safe ({changes}), and restart the members {how}"
+            f" safe ({changes}), and restart the members {restart_order}"
         )
-        clauses += [] if repair.begins_with_restarts and not repair.together else _of_hook(repair)
-        fields = ", ".join(each.field for each in space.suspended)
-        clauses += [
-            f"suspend {fields} for those restarts, and end that with one more restart of each"
-        ] * bool(fields)
+        begins_with_rolling_restart = repair.begins_with_restarts and not repair.together
+        if not begins_with_rolling_restart:
+            clauses += _of_hook(repair)
+        fields = ", ".join(edit.field for edit in space.suspended)
+        if fields:
+            clauses.append(f"suspend {fields} for those restarts, and end that with one more restart of each")
     if space.why_not_raised:
         clauses.append(
             f"leave the quota as it is; if live data fills it, delete keys, or {space.why_not_raised}"

@@ -1,4 +1,4 @@
-"""Decides whether a repair has cured its cause. Only then is the outcome `recovered`."""
+"""Decides at the end of a repair whether its cause is cured. Only then is the run's outcome `recovered`."""
 
 from replace_etcd.etcd.client import EtcdClient
 from replace_etcd.etcd.command_results import denial_in, error_message
@@ -14,9 +14,11 @@ SHORT_LEASE = ["lease", "grant", "1"]
 
 
 async def why_writes_fail(etcd: EtcdClient, target: RecoveryTarget, observed: Observation) -> str:
-    """Return etcd's error, if any. A disarmed etcd shows only at the next write that a member is over its quota.
+    """Try a write at each member that follows the leader, and return etcd's error or an empty string.
 
-    A lease passes the same check as a write, but changes no key and no revision, and expires by itself.
+    After the alarm is disarmed, only the next write shows that a member is still over its quota. A lease passes the
+    same check as a write, but changes no key and no revision, and expires by itself. Any other error counts only if
+    every member fails, and a denied login does not count.
     """
     answers = await gather(*(etcd.run(target, pod, SHORT_LEASE) for pod in observed.following))
     if any(NO_SPACE in answer.stderr for answer in answers):
@@ -26,7 +28,10 @@ async def why_writes_fail(etcd: EtcdClient, target: RecoveryTarget, observed: Ob
 
 
 def uncured_cause(repair: Repair, diagnosis: EtcdDiagnosis, *, write_error: str) -> Failure | None:
-    """Return what the repair was to cure, and has not cured. Damaged data is left to a replacement."""
+    """Return a failure if etcd still refuses writes after space was freed, or a repaired member still needs a repair.
+
+    A member that fails for another reason does not count: damaged data, for example, is left to a replacement.
+    """
     if repair.space and (write_error or diagnosis.cluster_cause is ClusterCause.DATABASE_FULL):
         return Failure(cause="etcd still refuses writes", said=write_error or NO_SPACE)
     uncured = [

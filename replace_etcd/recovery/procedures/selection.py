@@ -1,7 +1,7 @@
-"""Chooses the procedure of a recovery: the least that helps. The functions are pure, and the target stores the choice.
+"""Chooses the least invasive procedure that helps, in the preflight of a recovery. No I/O.
 
-Each procedure says what it could do for an observation (`Options`), and `choose` decides between them. An examination
-may change that choice, through the functions at the end.
+`Options` has what each procedure could do for an observation, `choose` decides between the options, and the target
+stores the choice. The examination may still change that choice, through the functions at the end.
 """
 
 from collections.abc import Sequence
@@ -47,7 +47,7 @@ class Options:
     action: Action = Action.RESTORE
     repair: Repair | None = None
     needs_root: bool = False
-    """Whether the request asks for the least, and only root can find out what etcd needs."""
+    """Whether the request leaves the choice to the run, and only root can find out what etcd needs."""
     renaming: Renaming | None = None
     addition: Addition | None = None
     password_change: PasswordChange | None = None
@@ -95,7 +95,7 @@ def options_of(
 
 
 def may_add_members(own_pods: Observation, diagnosis: EtcdDiagnosis, *, is_replacing: bool) -> bool:
-    """Whether an addition is an option."""
+    """Whether the recovery may add members. `own_pods` is the observation without the learner Pods."""
     # `member add` would go to the cluster of a leader outside this StatefulSet.
     if own_pods.is_led_from_outside or diagnosis.root_cause is RootCause.RENAMED:
         return False
@@ -104,7 +104,7 @@ def may_add_members(own_pods: Observation, diagnosis: EtcdDiagnosis, *, is_repla
 
 
 def choose(options: Options) -> Selection:
-    """Return a repair, or else new peer URLs, an addition, root's password, and last the requested action."""
+    """Select the first option that applies: repair, new peer URLs, addition, root's password, the requested action."""
     if repair := _repair_among(options):
         return Selection(procedure_of_repair(repair), repair=repair)
     choice = _choose_without_repair(options)
@@ -113,6 +113,10 @@ def choose(options: Options) -> Selection:
 
 
 def _repair_among(options: Options) -> Repair | None:
+    """Return the advised repair, if any; if only root can tell, a placeholder that the examination completes.
+
+    There is no placeholder if root's password has to be tried first, or its source is ambiguous.
+    """
     if not options.needs_root:
         return options.repair
     # The advised repair counts the members that deny their status as down, so the examination derives it again.
@@ -134,7 +138,7 @@ def _choose_without_repair(options: Options) -> Selection:
 
 
 def with_choice(target: RecoveryTarget, choice: Selection) -> RecoveryTarget:
-    """Return the target with a choice that is no repair. Only members with claims can be added."""
+    """Return the target with a choice that is no repair. If a volume is no claim, an addition becomes a restore."""
     chosen = target.model_copy(
         update={
             "procedure": choice.procedure,

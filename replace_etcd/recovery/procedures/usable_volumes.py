@@ -1,4 +1,8 @@
-"""Finds the volumes that cannot be mounted, read or written. Their members get new volumes; the old ones stay."""
+"""Finds the volumes that cannot be mounted, read or written. Their members get new volumes; the old ones stay.
+
+This is a part of the examination for a restore, which has to write to every member's volume. The new volumes are only
+planned here.
+"""
 
 from collections.abc import Mapping, Sequence
 
@@ -21,10 +25,10 @@ from replace_etcd.toolbox import Toolbox
 async def mount_usable(
     tools: Toolbox, attempt: Attempt, target: RecoveryTarget, pods: Sequence[str], *, before_stop: bool
 ) -> tuple[RecoveryTarget, list[MemberVolume]]:
-    """Return the volumes that can be mounted, and the target with the problem of each other volume."""
+    """Mount the pods' volumes in recovery Pods. Return the target with each failure noted, and the mounted volumes."""
     problems = dict[str, str]()
 
-    async def try_one(pod: str) -> MemberVolume | None:
+    async def try_mount(pod: str) -> MemberVolume | None:
         try:
             return await mount(tools, attempt, target, pod, before_stop=before_stop)
         except CannotMount as error:
@@ -33,9 +37,9 @@ async def mount_usable(
 
     # The volume of a lost node can be attached elsewhere only once its pod is deleted.
     pods = [pod for pod in pods if not (before_stop and target.member(pod).lost_node)]
-    volumes = [*filter(None, await gather(*map(try_one, pods)))]
+    volumes = [*filter(None, await gather(*map(try_mount, pods)))]
     failed = [target.member(pod).model_copy(update={"volume_problem": why}) for pod, why in problems.items()]
-    return target.with_members([*(each.member for each in volumes), *failed]), volumes
+    return target.with_members([*(volume.member for volume in volumes), *failed]), volumes
 
 
 async def with_usable_volumes(
@@ -44,21 +48,28 @@ async def with_usable_volumes(
     volumes: Sequence[MemberVolume],
     unreadable: Mapping[str, str],
 ) -> Judged[RecoveryTarget]:
-    """Return the target in which each member with an unusable volume needs a new volume; refuse if it can get none."""
-    problems = {each.pod: each.volume_problem for each in target.members if not each.needs_volume}
+    """Return the target in which each member with an unusable volume needs a new volume; refuse if it can get none.
+
+    `unreadable` has, by pod, why a volume could not be read. A read-only volume is unusable, too. Any other obstacle
+    to writing is refused, so that a person fixes the volume's permissions.
+    """
+    problems = {member.pod: member.volume_problem for member in target.members if not member.needs_volume}
     problems.update(unreadable)
     checks = []
-    mounted = [each for each in volumes if each.has_data and not problems[each.member.pod]]
-    for volume, obstacle in zip(
-        mounted, await gather(*(each.why_not_writable() for each in mounted)), strict=True
-    ):
+    mounted = [volume for volume in volumes if volume.has_data and not problems[volume.member.pod]]
+    obstacles = await gather(*(volume.why_not_writable() for volume in mounted))
+    for volume, obstacle in zip(mounted, obstacles, strict=True):
         if obstacle and obstacle.is_read_only:
             problems[volume.member.pod] = str(obstacle)
         elif obstacle:
             remedy = "give the volume to etcd's user, or set fsGroup in the pod template"
             checks.append(Check.refuse("volumes", f"{volume.member.volume}: {obstacle}", remedy))
-    for member, why in ((target.member(pod), why) for pod, why in problems.items() if why):
-        evidence, claim = f"{member.volume} of {member.pod} is unusable: {why}", None
+    for pod, why in problems.items():
+        if not why:
+            continue
+        member = target.member(pod)
+        evidence = f"{member.volume} of {member.pod} is unusable: {why}"
+        claim = None
         if isinstance(member.volume, ClaimedVolume):
             claim = await tools.cluster.get(CLAIM, member.volume.name, target.user_cluster)
         if claim is None:
