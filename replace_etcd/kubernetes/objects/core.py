@@ -19,7 +19,6 @@ class Service(Resource):
     """Usually the headless Service that gives the members their DNS names."""
 
     selector = mapping("spec.selector")
-    cluster_ip = text("spec.clusterIP")
     publishes_all_pods = flag("spec.publishNotReadyAddresses")
 
 

@@ -61,7 +61,6 @@ class Affinity(View):
     """Only the required rules are interpreted, as by the scheduler's filters."""
 
     node_affinity = raw("nodeAffinity")
-    pod_anti_affinity = raw("podAntiAffinity")
     required_nodes = optional(NodeSelector, "nodeAffinity.requiredDuringSchedulingIgnoredDuringExecution")
     required_pods = many(AffinityTerm, "podAffinity.requiredDuringSchedulingIgnoredDuringExecution")
     excluded_pods = many(AffinityTerm, "podAntiAffinity.requiredDuringSchedulingIgnoredDuringExecution")

@@ -42,7 +42,6 @@ class PersistentVolume(Storage):
     is_csi = exists("spec.csi")
     is_local = exists("spec.local")
     is_host_path = exists("spec.hostPath")
-    is_nfs = exists("spec.nfs")
     message = text("status.message")
 
 
