@@ -1,7 +1,8 @@
-"""What the steps of `RecoverEtcd` share (docs/restore.md).
+"""The logic behind the steps of `RecoverEtcd`, the workflow that restores or repairs an etcd (docs/restore.md).
 
-`target` plans from the objects, `clients` finds what uses etcd, `pod` and `volume` give access to a member's volume,
-and `identity` predicts the new IDs. docs/architecture.md lists the modules that choose the data.
+`procedures` has the kinds of recovery, `target` plans from the Kubernetes objects, and `clients` finds the workloads
+that use etcd. `volumes` gives access to the members' volumes, `etcd_files` parses the databases and logs on them, and
+`choice` decides which data is restored.
 """
 
 from dataclasses import replace

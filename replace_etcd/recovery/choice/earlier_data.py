@@ -1,4 +1,9 @@
-"""Decides whether members that have found no data may start: as an empty cluster, or in their earlier directory."""
+"""Decides whether members that have found no data may start: as an empty cluster, or in their earlier directory.
+
+Members also find no data if `--data-dir`, a mount or a claim was changed by mistake. A repair that lets them start
+would then give the clients an empty etcd. So the repair's examination searches the volumes, and this module judges
+the result, without I/O. A *trace* is a path at which the search has found etcd's files.
+"""
 
 import posixpath
 from collections.abc import Mapping, Sequence
@@ -55,27 +60,34 @@ def directories_in_use(members: Sequence[RecoveryMember], own: RecoveryMember) -
 def check_earlier_data(
     observed: Observation, repair: Repair, volumes: Mapping[str, Searched], claims: Sequence[Claim] | None
 ) -> Judged[Repair]:
-    """Judge the search. `claims` are all claims of the namespace; None if they may not be listed."""
+    """Check that the repair forms no empty cluster while earlier data may exist.
+
+    The returned repair has `has_no_data` if it would form an empty cluster. `claims` are all claims of the namespace;
+    None if they may not be listed.
+    """
     if not repair.has_no_data:
         moved = moved_directory(observed)
         if moved and (move_that_hides_data(observed) or repair.edits == [*moved.change.edits]):
-            return Judged(repair, [_check_return(observed, moved, volumes, claims or [])])
+            return Judged(repair, [_check_earlier_directory(observed, moved, volumes, claims or [])])
         if with_log := _with_log(observed, edited_template(observed, repair.edits), volumes):
             return Judged(repair, [Check.ok(NAME, f"there is a write-ahead log for {enumerated(with_log)}")])
         if unsearched := _unsearched(volumes):
             doubt = "if the members find no data, they form an empty cluster"
             return Judged(repair, [Check.warn(NAME, [doubt, *unsearched])])
-    checks = _check_formation(observed, repair, volumes, claims)
+    checks = _check_empty_cluster(observed, repair, volumes, claims)
     return Judged(repair.model_copy(update={"has_no_data": True}), checks)
 
 
-def _check_formation(
+def _check_empty_cluster(
     observed: Observation, repair: Repair, volumes: Mapping[str, Searched], claims: Sequence[Claim] | None
 ) -> list[Check]:
+    """Refuse an empty cluster if a volume has traces or was not searched, or if another volume may have the data."""
     on_volumes = [*_traces(volumes), *_unsearched(volumes)]
     elsewhere = [*earlier_volumes(observed), *_unused_claims(observed, claims or [])]
     if on_volumes or elsewhere:
-        question = question_about(_to_data_on(volumes) if on_volumes else TO_EARLIER_VOLUMES, repair.sentence)
+        question = question_about(
+            _advice_to_recover(volumes) if on_volumes else TO_EARLIER_VOLUMES, repair.sentence
+        )
         evidence = ["the members would form an empty cluster", *on_volumes, *elsewhere]
         return [Check.refuse(NAME, evidence, question)]
     unread = [fact.what for fact in observed.unread if fact.what in (RELEASED_VOLUMES, NO_TEMPLATES.what)]
@@ -88,14 +100,18 @@ def _check_formation(
     return [Check.ok(NAME, "the volumes, the claims and the earlier templates are those of a new cluster")]
 
 
-def _check_return(
+def _check_earlier_directory(
     observed: Observation, moved: Moved, volumes: Mapping[str, Searched], claims: Sequence[Claim]
 ) -> Check:
-    """The earlier template may say `new`, with which a quorum of members without a log forms an empty cluster."""
+    """Allow the return to the earlier data directory if enough members have a log there, and no further data.
+
+    The earlier template may have `--initial-cluster-state=new`, with which a quorum of members without a log forms an
+    empty cluster.
+    """
     with_log = _with_log(observed, moved.template, volumes)
-    others = [member.name for member in observed.members if member.name not in with_log]
-    if len(others) >= quorum(len(observed.members)):
-        why = f"no log of {enumerated(others)} was found in the earlier directory, so an empty cluster could form"
+    without_log = [member.name for member in observed.members if member.name not in with_log]
+    if len(without_log) >= quorum(len(observed.members)):
+        why = f"no log of {enumerated(without_log)} was found in the earlier directory, so an empty cluster could form"
     elif any(_has_further_data(volumes[pod], place) for pod, place in with_log.items()):
         why = "the volumes have further data, which may be newer than that in the earlier directory"
     else:
@@ -106,7 +122,7 @@ def _check_return(
     if not (on_volumes or elsewhere):
         evidence = "the members' volumes have no data in any directory, so no rollback helps"
         return Check.refuse(NAME, evidence, f"for an empty cluster, {BY_HAND}: {cure}")
-    question = question_about(_to_data_on(volumes) if on_volumes else TO_EARLIER_VOLUMES, cure)
+    question = question_about(_advice_to_recover(volumes) if on_volumes else TO_EARLIER_VOLUMES, cure)
     return Check.refuse(NAME, [why, *on_volumes, *elsewhere], question)
 
 
@@ -122,26 +138,31 @@ def _with_log(
     }
 
 
-def _has_further_data(found: Searched, place: DataPaths) -> bool:
-    """Snapshots and the data that runs have kept are older than a data directory that was in use."""
-    own = posixpath.normpath(f"{place.data}/member")
+def _has_further_data(searched: Searched, place: DataPaths) -> bool:
+    """Whether the volume has a database or a log outside this data directory.
+
+    Snapshots and kept data do not count: they are older than a data directory that was in use.
+    """
+    member_directory = posixpath.normpath(f"{place.data}/member")
     return any(
-        trace.endswith("member/snap/db") or f"{trace}/wal" in found.logs
-        for trace in found.traces
-        if is_outside(trace, own) and not fnmatch(trace, f"*{ANY_KEPT}")
+        trace.endswith("member/snap/db") or f"{trace}/wal" in searched.logs
+        for trace in searched.traces
+        if is_outside(trace, member_directory) and not fnmatch(trace, f"*{ANY_KEPT}")
     )
 
 
-def _to_data_on(volumes: Mapping[str, Searched]) -> str:
-    """A database in the present directory may be newer than any other directory, so that database comes first.
+def _advice_to_recover(volumes: Mapping[str, Searched]) -> str:
+    """Return how a person can recover the data that the search has found.
+
+    A database in the present directory may be newer than any other directory, so that database comes first.
 
     No member may run in a directory that a run has kept, because `--delete-old-data` deletes that directory.
     """
-    traces = (trace for found in volumes.values() for trace in found.traces)
+    traces = (trace for searched in volumes.values() for trace in searched.traces)
     if database := next((trace for trace in traces if trace.endswith("member/snap/db")), ""):
         return f"copy the newest {database} from the volumes, and recover with --from-snapshot FILE"
-    for pod, found in volumes.items():
-        for trace in found.traces:
+    for pod, searched in volumes.items():
+        for trace in searched.traces:
             *parts, last = trace.split("/")
             kept = [*dropwhile(lambda part: not fnmatch(part, ANY_KEPT), parts)]
             if kept and last == "member":
@@ -151,23 +172,26 @@ def _to_data_on(volumes: Mapping[str, Searched]) -> str:
 
 def _traces(volumes: Mapping[str, Searched]) -> list[str]:
     return [
-        f"the volume of {pod} has {', '.join([*found.traces][:MOST_PATHS])}"
-        + (", and more" if len(found.traces) > MOST_PATHS else "")
-        for pod, found in volumes.items()
-        if found.traces
+        f"the volume of {pod} has {', '.join([*searched.traces][:MOST_PATHS])}"
+        + (", and more" if len(searched.traces) > MOST_PATHS else "")
+        for pod, searched in volumes.items()
+        if searched.traces
     ]
 
 
 def _unsearched(volumes: Mapping[str, Searched]) -> list[str]:
     return [
-        f"the volume of {pod} was not searched: {found.why_not}"
-        for pod, found in volumes.items()
-        if found.why_not
+        f"the volume of {pod} was not searched: {searched.why_not}"
+        for pod, searched in volumes.items()
+        if searched.why_not
     ]
 
 
 def _unused_claims(observed: Observation, claims: Sequence[Claim]) -> list[str]:
-    """A claim has its pod's name at the end, and the labels of the selector, also after its template is renamed."""
+    """Describe the bound claims that were made for this StatefulSet, and that no member mounts.
+
+    A claim has its pod's name at the end, and the labels of the selector, also after its template is renamed.
+    """
     selector = observed.stateful_set.selector.labels
     in_use = {name for member in observed.members for name in observed.stateful_set.claim_names(member.name)}
     return [

@@ -1,5 +1,13 @@
 """Examines the data on the volumes: which histories there are, how much of each can be restored, and what is lost.
 
+A recovery does this for its plan, before it replaces any data. `Examination.read` reads the files, starts etcd on
+copies, groups the volumes by history, and checks each group's databases for damage. The result is `candidates`, from
+which `source`, `question` and `loss` are derived.
+
+The first pass is cheap: it skips the log entries that every database has applied, and if it is *lazy*, it opens only
+the best data and a second copy that confirms that data. If a loss or a doubt remains, a second pass reads everything.
+A member is *serving* if it is part of a quorum. Data is *offered* by making it a candidate.
+
 Nothing here knows of Kubernetes, so that the power-cut explorer runs the same code on directories.
 """
 
@@ -34,7 +42,7 @@ class Group:
 
     files: list[DataFiles]
     comparison: Comparison | None = None
-    """With the groups before."""
+    """The evidence that sets this group apart from the earlier groups."""
 
 
 @dataclass
@@ -46,7 +54,7 @@ class Examination:
     """Every member, also those whose volumes cannot be read."""
     wanted: str | None = None
     has_served: bool = False
-    """Whether the wanted member was part of a quorum. It stands for what it has served, with every write since."""
+    """Whether the wanted member was part of a quorum. If so, its database is used, with the logs of its group."""
     unsound: Collection[str] = ()
     """The pods whose own log shows that they cannot run on their data."""
     candidates: dict[str, Candidate] = field(default_factory=dict)
@@ -55,20 +63,26 @@ class Examination:
     _has_quorum_with_keys: bool = False
 
     async def read(self, volumes: Sequence[MemberVolume], statuses: Mapping[str, MemberStatus]) -> None:
-        """Open the data. Older entries are read, and every volume is opened, only if less leaves a loss or a doubt.
+        """Fill `candidates` from the volumes, and from the `statuses` of the members that answer.
 
-        One member stands for those that have a quorum, unless the request names a member.
+        Unless the request names a member, at most one serving member is read, and represents its quorum.
         """
-        serving = self.reader.serving = with_quorum(statuses)
-        self._has_quorum_with_keys = any(each.revision > EMPTY_REVISION for each in serving.values())
+        serving = with_quorum(statuses)
+        self.reader.serving = serving
+        self._has_quorum_with_keys = any(status.revision > EMPTY_REVISION for status in serving.values())
         self.reader.wanted = self.wanted
-        idle = [each for each in volumes if each.name not in serving]
-        count = len(volumes) if self.wanted in self.pods else int(bool(idle or self.wanted))
-        running = [each for each in volumes if each not in idle][:count]
-        volumes = [*idle, *running, *await self._kept_with_wanted(volumes)]
+        not_serving = [volume for volume in volumes if volume.name not in serving]
+        if self.wanted in self.pods:
+            count = len(volumes)
+        elif not_serving or self.wanted:
+            count = 1
+        else:
+            count = 0
+        serving_to_read = [volume for volume in volumes if volume not in not_serving][:count]
+        volumes = [*not_serving, *serving_to_read, *await self._kept_with_wanted(volumes)]
         spared = {} if self.wanted or serving else _with_large_database(volumes, statuses)
         asked = {pod: status for pod, status in statuses.items() if pod not in spared}
-        if not await self._settle_with_less(await self.reader.read_files(volumes, asked), spared):
+        if not await self._try_cheap_pass(await self.reader.read_files(volumes, asked), spared):
             await self.reader.close_copies()
             await self._examine(await self.reader.read_files(volumes, statuses, whole=True))
         history = next((self.candidates[pod].history for pod in serving if pod in self.candidates), 0)
@@ -79,106 +93,125 @@ class Examination:
             self.candidates.setdefault(pod, unread)
             self._change(pod, reading=Reading.SERVING)
         question = ranking.question_of([*self.candidates.values()], with_one=self.wanted == THE_FILE)
-        read = self.reader.files.keys() | self.reader.used.keys()
+        names_read = self.reader.files.keys() | self.reader.used.keys()
         shown = question.shown if question else []
-        await gather(*(self._describe(each) for each in shown if each.name in read))
+        await gather(*(self._describe(candidate) for candidate in shown if candidate.name in names_read))
 
-    async def _settle_with_less(self, found: Sequence[DataFiles], spared: Mapping[str, MemberStatus]) -> bool:
-        """Examine the newest entries, and the fewest databases; return False if that is not enough.
+    async def _try_cheap_pass(
+        self, all_files: Sequence[DataFiles], spared: Mapping[str, MemberStatus]
+    ) -> bool:
+        """Examine only the newest entries and the fewest databases. Return False if the full pass has to follow.
 
-        The `spared` members run, but have sent no snapshot. So their files have to show all that they report.
+        The `spared` members run, but were not asked for a snapshot. So their files have to confirm their status.
         """
-        skips_entries = any(each.skips_entries for each in found)
-        databases = sum(any(one.revision and not one.damage for one in each.databases) for each in found)
-        needs_whole_log = skips_entries and self._needs_proof and databases < 2
-        if needs_whole_log and not (databases and await self._plan_replay_in_pod(found)):
+        skips_entries = any(files.skips_entries for files in all_files)
+        sound_databases = sum(
+            any(database.revision and not database.damage for database in files.databases)
+            for files in all_files
+        )
+        needs_whole_log = skips_entries and self._needs_proof and sound_databases < 2
+        if needs_whole_log and not (sound_databases and await self._plan_replay_in_pod(all_files)):
             return False
-        may_vote = [each for each in found if not (problems_of(each) or each.name in self.unsound)]
+        may_vote = [files for files in all_files if not (problems_of(files) or files.name in self.unsound)]
         is_lazy = (
             not (self.wanted or self.reader.serving)
-            and (databases > 1 or needs_whole_log)
+            and (sound_databases > 1 or needs_whole_log)
             and len(may_vote) < quorum(len(self.pods))
-            and max(each.size for each in found) >= SLOW_TO_OPEN
+            and max(files.size for files in all_files) >= SLOW_TO_OPEN
         )
-        if spared and not (is_lazy and all(_bear_out(self.reader.files[pod], spared[pod]) for pod in spared)):
+        if spared and not (
+            is_lazy and all(_files_confirm_status(self.reader.files[pod], spared[pod]) for pod in spared)
+        ):
             return False
-        await self._examine(found, is_lazy=is_lazy)
-        if (source := self.source) and any(each.revision > source.revision for each in spared.values()):
+        await self._examine(all_files, is_lazy=is_lazy)
+        if (source := self.source) and any(status.revision > source.revision for status in spared.values()):
             return False
         return self._is_complete or not (skips_entries or is_lazy)
 
-    async def _plan_replay_in_pod(self, found: Sequence[DataFiles]) -> bool:
+    async def _plan_replay_in_pod(self, all_files: Sequence[DataFiles]) -> bool:
         """Mark the logs that can confirm the only database without a transfer, and return whether there is one.
 
         That replay has a member's ID, so it never runs beside a quorum that has something to lose.
         """
-        partly_read = [each for each in found if each.skips_entries]
-        if self._has_quorum_with_keys or not all(each.has_data for each in partly_read):
+        partly_read = [files for files in all_files if files.skips_entries]
+        if self._has_quorum_with_keys or not all(files.has_data for files in partly_read):
             return False
         for files in partly_read:
             files.replays_in_pod = await is_replayable(files, self.reader.volumes[files.name])
-        return any(each.replays_in_pod for each in partly_read)
+        return any(files.replays_in_pod for files in partly_read)
 
-    async def _examine(self, found: Sequence[DataFiles], *, is_lazy: bool = False) -> None:
-        await self._count_users(found)
+    async def _examine(self, all_files: Sequence[DataFiles], *, is_lazy: bool = False) -> None:
+        """Make a candidate of each volume, group the volumes, and find the best data of each history."""
+        await self._treat_users_as_data(all_files)
         read = self.reader.leave_unopened if is_lazy else self.reader.open_alone
-        self.candidates = {each.name: each for each in await gather(*map(read, found))}
+        self.candidates = {candidate.name: candidate for candidate in await gather(*map(read, all_files))}
         await self._group()
         if is_lazy and len(self._groups) == 1:
             await Soundness(self.reader, self._groups[0].files).open_best_and_witness()
         if not is_lazy or len(self._groups) == 1:
             await self._combine()
 
-    async def _count_users(self, found: Sequence[DataFiles]) -> None:
-        """Users are data, too. But a start script gives a wiped member its root again, so keys anywhere come first."""
-        may_have_keys = len(found) < len(self.pods) and not self.wanted
-        if self.reader.serving or may_have_keys or any(files.has_data for files in found):
+    async def _treat_users_as_data(self, all_files: Sequence[DataFiles]) -> None:
+        """If no volume has a key, mark the files with users or roles as having data.
+
+        A start script creates the root user again on a wiped member, so keys on any volume take precedence.
+        """
+        may_have_keys = len(all_files) < len(self.pods) and not self.wanted
+        if self.reader.serving or may_have_keys or any(files.has_data for files in all_files):
             return
-        with_users = [files.name for files in found if await has_users(files)]
-        for files in found if with_users else ():
+        with_users = [files.name for files in all_files if await has_users(files)]
+        if not with_users:
+            return
+        for files in all_files:
             files.has_only_users = files.name in with_users or any(
                 entries.writes for entries in files.stretches
             )
 
-    def _mark_newer(self) -> None:
+    def _mark_unopened_writes(self) -> None:
         """Mark the volumes that are known to be newer than any data that etcd has opened, whatever the obstacle was."""
-        best = ranking.newest_of([each for each in self.candidates.values() if each.name in self.reader.used])
+        best = ranking.newest_of(
+            [candidate for candidate in self.candidates.values() if candidate.name in self.reader.used]
+        )
         if best is None:
             return
         for name, files in self.reader.files.items():
             is_opened = self._can_be_source(files) and not files.database_problem
             if files.has_data and name != best.pod and not is_opened:
-                has_later_revision = any(each.revision > best.revision for each in files.databases)
+                has_later_revision = any(database.revision > best.revision for database in files.databases)
                 has_later_entries = writes_beyond(self.reader.used[best.name].replay, files) > 0
                 self._change(name, has_unopened_writes=has_later_revision or has_later_entries)
 
     async def _withdraw_unrestorable(self, names: Collection[str]) -> None:
-        """Offer damaged data only if a restore of that data works."""
-        for each in [self.candidates[name] for name in names]:
+        """Withdraw the damaged candidates among `names` whose trial restore fails."""
+        for candidate in [self.candidates[name] for name in names]:
             is_offered = (
-                each.is_damaged and each.reading is not Reading.SERVING and each.name in self.reader.copies
+                candidate.is_damaged
+                and candidate.reading is not Reading.SERVING
+                and candidate.name in self.reader.copies
             )
-            if is_offered and (why := await self.reader.why_not_restorable(each.name)):
-                self._change(each.name, reading=Reading.NONE, problem=as_line(each.problem, why))
+            if is_offered and (why := await self.reader.why_not_restorable(candidate.name)):
+                self._change(candidate.name, reading=Reading.NONE, problem=as_line(candidate.problem, why))
 
     async def _kept_with_wanted(self, volumes: Sequence[MemberVolume]) -> list[MemberVolume]:
         """Return the wanted data that a run has kept, and what the same run has kept on the other volumes."""
         if not ranking.is_kept(self.wanted or ""):
             return []
-        found = await gather(*(each.kept_directories() for each in volumes if each.has_data))
+        kept_by_volume = await gather(*(volume.kept_directories() for volume in volumes if volume.has_data))
         return [
-            each
-            for kept in found
-            for each in kept
-            if ranking.run_of(each.name) == ranking.run_of(self.wanted)
+            directory
+            for kept in kept_by_volume
+            for directory in kept
+            if ranking.run_of(directory.name) == ranking.run_of(self.wanted)
         ]
 
     @property
     def _needs_proof(self) -> bool:
+        """Whether the members' data has to be confirmed: not if a file is wanted, or a quorum keeps its keys."""
         return not (self.wanted == THE_FILE or (self._has_quorum_with_keys and not self.wanted))
 
     @property
     def _is_complete(self) -> bool:
+        """Whether no proof is needed, or the source is confirmed, is sound, and lacks no known write."""
         source = self.source
         if not self._needs_proof:
             return True
@@ -198,27 +231,33 @@ class Examination:
     @property
     def peer_urls(self) -> list[str]:
         """The peer URLs that the volumes list, those of the source first."""
-        files = sorted(
-            self.reader.files.values(), key=lambda each: not self.source or each.name != self.source.name
+        all_files = sorted(
+            self.reader.files.values(), key=lambda files: not self.source or files.name != self.source.name
         )
         of_databases = [
-            url for each in files for database in each.databases[:1] for url in database.peer_urls
+            url for files in all_files for database in files.databases[:1] for url in database.peer_urls
         ]
-        return [*of_databases, *(url for each in files for url in each.log.peer_urls.values())]
+        return [*of_databases, *(url for files in all_files for url in files.log.peer_urls.values())]
 
     def loss(self, source: Candidate) -> Loss:
         """Return what the volumes have, or may have, beyond this source."""
         files, used = self.reader.files, self.reader.used.get(source.name)
         group = next(
-            (each.files for each in self._groups if used and files[used.replay.host] in each.files), []
+            (group.files for group in self._groups if used and files[used.replay.host] in group.files), []
         )
-        others = [name for name, each in self.candidates.items() if each.history not in (0, source.history)]
+        of_other_histories = [
+            name
+            for name, candidate in self.candidates.items()
+            if candidate.history not in (0, source.history)
+        ]
         # Every acknowledged write is in a majority of the logs, and so in one log of any majority.
-        whole = {each.name.partition("/")[0] for each in group if self._has_whole_log(each)}
-        is_enough = used is None or len(whole) >= quorum(len(self.pods))
+        with_whole_log = {data.name.partition("/")[0] for data in group if self._has_whole_log(data)}
+        is_enough = used is None or len(with_whole_log) >= quorum(len(self.pods))
         newer = [files[name] for name in self._without_history if self.candidates[name].has_unopened_writes]
-        beyond = {each.name: writes_beyond(used.replay, each) for each in (*group, *newer) if used}
-        unknown = [pod for pod in self.pods if not is_enough and pod not in (*whole, *others)]
+        beyond = {data.name: writes_beyond(used.replay, data) for data in (*group, *newer) if used}
+        unknown = [
+            pod for pod in self.pods if not is_enough and pod not in (*with_whole_log, *of_other_histories)
+        ]
         # Whatever the other logs have, files that could not be compared may have a history of their own.
         unknown += [name for name in self._without_history if used and name not in unknown]
         emptied = [pod for pod in unknown if self._is_emptied(pod)]
@@ -227,8 +266,8 @@ class Examination:
             only_in=[_place_of_newer(files[name]) for name, count in beyond.items() if count],
             unread=[pod for pod in unknown if pod not in emptied],
             emptied=emptied,
-            set_aside=others,
-            has_v2_keys=any(each.log.has_v2_keys for each in files.values()),
+            set_aside=of_other_histories,
+            has_v2_keys=any(data.log.has_v2_keys for data in files.values()),
             damaged=source.name if source.is_damaged else "",
         )
 
@@ -237,10 +276,11 @@ class Examination:
 
     @property
     def _without_history(self) -> list[str]:
+        """The names of the files that have data, but were assigned to no history."""
         return [
             name
-            for name, each in self.reader.files.items()
-            if each.has_data and not self.candidates[name].history
+            for name, files in self.reader.files.items()
+            if files.has_data and not self.candidates[name].history
         ]
 
     def _is_emptied(self, pod: str) -> bool:
@@ -255,35 +295,40 @@ class Examination:
 
         Files that can neither be compared nor restored form no history; the loss names them as unread.
         """
-        with_data = [each for each in self.reader.files.values() if each.has_data]
+        with_data = [files for files in self.reader.files.values() if files.has_data]
         groups = list[Group]()
         self._comparisons.clear()
-        for files in sorted(with_data, key=lambda each: (each.name in self.reader.serving, each.committed))[
-            ::-1
-        ]:
-            await self._add_to(groups, files)
-        usable = [group for group in groups if any(self._can_be_source(each) for each in group.files)]
+        with_data.sort(key=lambda files: (files.name in self.reader.serving, files.committed))
+        for files in reversed(with_data):
+            await self._add_to_group(groups, files)
+        usable = [group for group in groups if any(self._can_be_source(files) for files in group.files)]
         self._groups = [
             group for group in groups if group in usable or await self._contradicts_all(group, usable)
         ]
         for count, group in enumerate(self._groups[1:], start=1):
-            group.comparison = _weightiest(await self._compare_groups(group, *self._groups[:count]))
+            group.comparison = _strongest_difference(await self._compare_groups(group, *self._groups[:count]))
 
-    async def _add_to(self, groups: list[Group], files: DataFiles) -> None:
+    async def _add_to_group(self, groups: list[Group], files: DataFiles) -> None:
+        """Add the files to the first group whose history they share, or else to a new group."""
         for group in groups:
-            found = [await self._compare(files, each) for each in group.files]
-            another = any(each.relation is Relation.ANOTHER for each in found)
+            comparisons = [await self._compare(files, other) for other in group.files]
+            contradicts = any(comparison.relation is Relation.ANOTHER for comparison in comparisons)
             # To be ahead of a member that lags says nothing about the rest of that member's history.
-            is_within = any(each.is_one_history and not each.has_more(files.name) for each in found)
-            if not another and (is_within or found[0].is_one_history):
+            is_within = any(
+                comparison.is_one_history and not comparison.has_more(files.name)
+                for comparison in comparisons
+            )
+            if not contradicts and (is_within or comparisons[0].is_one_history):
                 group.files.append(files)
                 return
         groups.append(Group([files]))
 
     async def _contradicts_all(self, group: Group, others: Sequence[Group]) -> bool:
+        """Whether the group is proved to have another history than each of the other groups."""
         for other in others:
             if not any(
-                each.relation is Relation.ANOTHER for each in await self._compare_groups(group, other)
+                comparison.relation is Relation.ANOTHER
+                for comparison in await self._compare_groups(group, other)
             ):
                 return False
         return True
@@ -292,20 +337,20 @@ class Examination:
         pairs = product(group.files, (files for other in others for files in other.files))
         return [await self._compare(*pair) for pair in pairs]
 
-    async def _compare(self, one: DataFiles, other: DataFiles) -> Comparison:
+    async def _compare(self, first: DataFiles, second: DataFiles) -> Comparison:
         serving, volumes = self.reader.serving, self.reader.volumes
-        if one.name in serving and other.name in serving:
+        if first.name in serving and second.name in serving:
             return Comparison(Relation.SAME, "they follow one leader")
-        if (names := (one.name, other.name)) not in self._comparisons:
+        if (names := (first.name, second.name)) not in self._comparisons:
             self._comparisons[names] = await compare(
                 *(
                     VolumeWitness(
-                        each,
-                        volumes[each.name],
-                        serves=each.name in serving,
+                        files,
+                        volumes[files.name],
+                        serves=files.name in serving,
                         directory=self.reader.settings.snapshot_dir,
                     )
-                    for each in (one, other)
+                    for files in (first, second)
                 )
             )
         return self._comparisons[names]
@@ -314,32 +359,38 @@ class Examination:
         return ranking.can_be_source(self.candidates[files.name])
 
     async def _combine(self) -> None:
-        """Number the histories, and give one candidate of each history every entry that its members have."""
+        """Number the histories, and give one candidate of each history every entry that its members have.
+
+        Within a group, databases that differ without a proof of damage are numbered as further histories.
+        """
         checks = [Soundness(self.reader, group.files) for group in self._groups]
         for group, soundness in zip(self._groups, checks, strict=True):
             hosts, comparison = group.files, group.comparison
             while hosts:
-                began_otherwise = comparison is not None and comparison.relation is Relation.ANOTHER
-                logs = hosts if began_otherwise else group.files
+                is_other_history = comparison is not None and comparison.relation is Relation.ANOTHER
+                logs = hosts if is_other_history else group.files
                 unsettled = await self._offer_best(soundness, hosts, logs)
-                self._number([each for each in hosts if each.name not in unsettled], comparison)
-                hosts = [each for each in hosts if each.name in unsettled]
+                self._number_history([files for files in hosts if files.name not in unsettled], comparison)
+                hosts = [files for files in hosts if files.name in unsettled]
                 comparison = next(iter(unsettled.values()), None)
         await self._withdraw_unrestorable(self.candidates)
-        self._mark_newer()
+        self._mark_unopened_writes()
         for group, soundness in zip(self._groups, checks, strict=True):
-            if named := [each for each in group.files if each.name == self.wanted]:
+            if named := [files for files in group.files if files.name == self.wanted]:
                 await self._offer_wanted(soundness, named, group.files)
 
     async def _offer_best(
         self, soundness: Soundness, hosts: list[DataFiles], logs: list[DataFiles]
     ) -> dict[str, Comparison]:
-        """Return the hosts whose databases differ from the best data, without a proof for either side."""
+        """Offer the best data that the databases of `hosts` and the logs of `logs` give.
+
+        Return the hosts whose databases differ from that data, without a proof for either side.
+        """
         is_alone_and_serves = len(hosts) == 1 and hosts[0].name in self.reader.serving and not self.wanted
         if self.wanted == THE_FILE or is_alone_and_serves:  # nothing of this history is restored
             return {}
         best, unsettled = await soundness.best(hosts, logs)
-        for name in (each.name for each in hosts if each.name in self.reader.used):
+        for name in (files.name for files in hosts if files.name in self.reader.used):
             self._use(soundness, self.reader.used[name])  # with what has been proved about it
         if best.damaged:
             self._use(soundness, best.damaged)
@@ -351,36 +402,42 @@ class Examination:
     async def _offer_wanted(
         self, soundness: Soundness, named: list[DataFiles], group: list[DataFiles]
     ) -> None:
-        """A choice of a question stays as it was offered. Any other source gets its own database."""
+        """Offer the best data that the volume named by the request can host.
+
+        If the request answers a question, the candidate stays as the question has shown it.
+        """
         question = ranking.question_of([*self.candidates.values()])
-        if question and self.wanted in [each.name for each in question.choices] and not self.has_served:
+        if question and self.wanted in [choice.name for choice in question.choices] and not self.has_served:
             return
         if ranking.is_kept(named[0].name):
-            logs = [each for each in group if ranking.is_kept(each.name)]
+            logs = [files for files in group if ranking.is_kept(files.name)]
+        elif self.has_served or len(ranking.histories([*self.candidates.values()])) > 1:
+            logs = group
         else:
-            logs = (
-                group if self.has_served or len(ranking.histories([*self.candidates.values()])) > 1 else named
-            )
+            logs = named
         best, _ = await soundness.best(named, logs, keeps_database=self.has_served)
         if best.newest:
             self._use(soundness, best.newest)
             await self._withdraw_unrestorable([best.newest.replay.host])
 
-    def _use(self, soundness: Soundness, found: OpenedReplay, name: str = "") -> None:
-        candidate = self.reader.use(found, name)
-        known = self.candidates[found.replay.host].model_dump(include={"history", "relation", "difference"})
-        confirmed_by = soundness.confirmation_of(found)
+    def _use(self, soundness: Soundness, opened: OpenedReplay, name: str = "") -> None:
+        """Make an opened replay a candidate, in the history of its host."""
+        candidate = self.reader.use(opened, name)
+        known = self.candidates[opened.replay.host].model_dump(include={"history", "relation", "difference"})
+        confirmed_by = soundness.confirmation_of(opened)
         self.candidates[candidate.name] = candidate.model_copy(update=known | {"confirmed_by": confirmed_by})
 
-    def _number(self, hosts: Sequence[DataFiles], comparison: Comparison | None) -> None:
-        number = 1 + max(each.history for each in self.candidates.values())
-        names = {name for each in hosts for name in (each.name, f"{each.name}/{SOUND}")}
+    def _number_history(self, hosts: Sequence[DataFiles], comparison: Comparison | None) -> None:
+        """Give the hosts' candidates the next history number, and the evidence that sets this history apart."""
+        number = 1 + max(candidate.history for candidate in self.candidates.values())
+        names = {name for files in hosts for name in (files.name, f"{files.name}/{SOUND}")}
         for name in names & self.candidates.keys():
             self._change(name, history=number)
             if comparison:
                 self._change(name, relation=comparison.relation.value, difference=comparison.why)
 
     async def _describe(self, candidate: Candidate) -> None:
+        """Add to a candidate what a person needs for the choice: its contents, and what its restore would lose."""
         name, used = candidate.name, self.reader.used.get(candidate.name)
         files = self.reader.files[used.replay.host if used else name]
         members = files.databases[0].names if files.databases else []
@@ -408,18 +465,21 @@ class Examination:
                 )
 
     def _is_as_restored(self, pod: str) -> bool:
-        """Every restored log begins alike. Only a write shows at which revision a member continues that log."""
+        """Whether the member's log has no write since an earlier restore.
+
+        Every restored log begins alike. Only a write shows at which revision a member continues that log.
+        """
         return self.reader.files[pod].has_no_write_until(self.candidates[pod].raft_index)
 
     def _change(self, name: str, **fields: object) -> None:
         self.candidates[name] = self.candidates[name].model_copy(update=fields)
 
 
-def _weightiest(found: Sequence[Comparison]) -> Comparison:
+def _strongest_difference(comparisons: Sequence[Comparison]) -> Comparison:
     """Return what keeps groups apart: a proof; or else each key whose value is in doubt; or else a lack of evidence."""
-    apart = [each for each in found if not each.is_one_history]
-    proofs = [each for each in apart if each.relation is Relation.ANOTHER]
-    doubts = dict.fromkeys(each.why for each in apart if each.doubts_value)
+    apart = [comparison for comparison in comparisons if not comparison.is_one_history]
+    proofs = [comparison for comparison in apart if comparison.relation is Relation.ANOTHER]
+    doubts = dict.fromkeys(comparison.why for comparison in apart if comparison.doubts_value)
     if doubts and not proofs:
         return Comparison(Relation.UNKNOWN, "; ".join(doubts))
     return (proofs or apart)[0]
@@ -429,15 +489,17 @@ def _with_large_database(
     volumes: Sequence[MemberVolume], statuses: Mapping[str, MemberStatus]
 ) -> dict[str, MemberStatus]:
     """Return the running members whose snapshot would take long, and whose files can be read instead."""
-    mounted = {each.name for each in volumes if each.has_data}
-    return {pod: each for pod, each in statuses.items() if pod in mounted and each.db_size >= SLOW_TO_OPEN}
+    mounted = {volume.name for volume in volumes if volume.has_data}
+    return {
+        pod: status for pod, status in statuses.items() if pod in mounted and status.db_size >= SLOW_TO_OPEN
+    }
 
 
-def _bear_out(files: DataFiles, status: MemberStatus) -> bool:
+def _files_confirm_status(files: DataFiles, status: MemberStatus) -> bool:
     """Whether the files are sound, and are those of the running member, which may have lost its files."""
     log = files.log
-    is_own = (log.cluster_id, log.member_id) == (status.cluster_id, status.member_id)
-    return is_own and not problems_of(files) and files.has_whole_log and log.last >= status.raft_index
+    is_same_member = (log.cluster_id, log.member_id) == (status.cluster_id, status.member_id)
+    return is_same_member and not problems_of(files) and files.has_whole_log and log.last >= status.raft_index
 
 
 def last_written(files: DataFiles) -> str:

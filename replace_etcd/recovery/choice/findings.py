@@ -1,4 +1,9 @@
-"""Decides from the examined data whether a restore is the least that helps, and what it may lose. No I/O."""
+"""The checks of a recovery's plan: whether a restore is needed, and what it may lose. No I/O.
+
+A restore stops etcd and replaces every member's data, so it is refused whenever a milder action helps.
+`check_next_action` judges the diagnosis, before any volume is read. `check_need` judges the candidates that the
+examination has found. If a person has to choose the source, the refusal gives one command for each choice.
+"""
 
 from collections.abc import Collection, Mapping
 
@@ -45,7 +50,10 @@ UNDO_LOSES = "everything written since the recovery is set aside, and the quorum
 def check_next_action(
     request: RecoveryRequest, observed: Observation, diagnosis: EtcdDiagnosis
 ) -> list[Check]:
-    """Refuse what needs no look at the volumes. While a quorum serves, only they show whether it was wiped."""
+    """Check the request against the diagnosis, before any volume is read.
+
+    A serving quorum is not always a reason to refuse here: only the volumes show whether its members were wiped.
+    """
     if observed.claims_without_replica and not observed.has_majority:
         return [Check.refuse(NEEDED, *remedy_to_scale_back(observed))]
     if request.action is Action.DELETE_OLD_DATA:
@@ -59,8 +67,9 @@ def check_next_action(
 def _check_before_restore(
     request: RecoveryRequest, observed: Observation, diagnosis: EtcdDiagnosis
 ) -> list[Check]:
+    """Refuse a restore that is not known to be needed, or after which too few members could start."""
     advice = action.remedy if (action := action_instead(diagnosis)) else ""
-    lasting = [member for member in diagnosis.failed if member.cause.has(Trait.OUTLASTS_RESTORE)]
+    still_failing = [member for member in diagnosis.failed if member.cause.has(Trait.OUTLASTS_RESTORE)]
     names_other_data = bool(request.from_snapshot) or ranking.is_kept(request.source or "")
     is_decision = diagnosis.next is not None and diagnosis.next.kind is ActionKind.DECIDE
     is_part_of_other_cluster = (
@@ -90,22 +99,22 @@ def _check_before_restore(
         or (diagnosis.cluster_cause is ClusterCause.NEVER_FORMED and not names_other_data)
     ):
         return [Check.refuse("full database" if needs_space else NEEDED, diagnosis.summary, advice)]
-    if not lasting:
+    if not still_failing:
         return []
-    if len(observed.members) - len(lasting) < observed.quorum:
-        return [Check.refuse("start of the members", [*map(str, lasting)], advice)]
-    warning = Check.warn("start of the members", [*map(str, lasting)], lasting[0].remedy or "")
+    if len(observed.members) - len(still_failing) < observed.quorum:
+        return [Check.refuse("start of the members", [*map(str, still_failing)], advice)]
+    warning = Check.warn("start of the members", [*map(str, still_failing)], still_failing[0].remedy or "")
     return Impact.STARTS_PODS.concerns(warning)
 
 
 def action_instead(diagnosis: EtcdDiagnosis) -> NextAction | None:
-    """Return what a recovery that refuses advises: the diagnosis's next action, without that very recovery."""
+    """Return the advice for a refusal: the diagnosis's next action, without the command that was just refused."""
     if (action := diagnosis.postponed or diagnosis.next) is None:
         return None
     advised = action.remedy
     if any(map(_runs_recover, advised.typed_commands)):
-        remedies = [each.remedy for each in diagnosis.failed if each.remedy]
-        repairs = [each for each in remedies if not any(map(_runs_recover, each.typed_commands))]
+        remedies = [member.remedy for member in diagnosis.failed if member.remedy]
+        repairs = [remedy for remedy in remedies if not any(map(_runs_recover, remedy.typed_commands))]
         return NextAction(kind=action.kind, remedy=joined(repairs)) if repairs else None
     if quoted := next((at for at, part in enumerate(advised.afterwards_parts) if _runs_recover(part)), 0):
         advised = advised.with_afterwards(advised.afterwards_parts[: quoted - 1])  # and its introduction
@@ -113,7 +122,7 @@ def action_instead(diagnosis: EtcdDiagnosis) -> NextAction | None:
 
 
 def _runs_recover(command: Command | str) -> bool:
-    """With a source, the command is another request."""
+    """Whether the command is `recover` without `--source`. With a source, the command is another request."""
     return (
         isinstance(command, OurCommand)
         and command.name == RECOVERY.command
@@ -149,45 +158,51 @@ def check_need(
     unsound: Collection[str],
     action: NextAction | None = None,
 ) -> list[Check]:
-    """Refuse if there is nothing to restore, or if less than a restore helps. `action` is from `action_instead`."""
-    source, found = target.source, ranking.histories(target.candidates)
-    serving = [each.name for each in target.candidates if each.reading is Reading.SERVING]
+    """Decide whether the restore may proceed, and if so, warn of its losses.
+
+    Refuse if a person has to choose the source, if a quorum serves and keeps its data, if a majority has sound data,
+    or if no data can be restored. The `unsound` pods do not count toward that majority. `action` is from
+    `action_instead`.
+    """
+    source = target.source
+    histories = ranking.histories(target.candidates)
+    serving = [candidate.name for candidate in target.candidates if candidate.reading is Reading.SERVING]
     is_named = bool(request.source or request.from_snapshot)
     sound = (
         [] if serving or is_named else ranking.sound_majority(target.candidates, unsound, len(target.members))
     )
     question = None if is_named else ranking.question_of(target.candidates)
-    seen = [*map(ranking.describe, target.candidates)]
-    differ = len(found) > 1 or (action is not None and action.kind is ActionKind.DECIDE)
+    descriptions = [*map(ranking.describe, target.candidates)]
+    differ = len(histories) > 1 or (action is not None and action.kind is ActionKind.DECIDE)
     # A majority that can run needs no answer about data that is only old or damaged, and which stays as it is.
     if question and (
         question.kind is ReasonToAsk.HISTORIES or not (sound or serving) or _all_serve(question)
     ):
-        return [_ask(target, question, action)]
+        return [_refuse_with_choices(target, question, action)]
     if serving and not _replaces_serving(
         target, is_named=is_named and not request.unless_quorum, differ=differ
     ):
         evidence = f"{target.stateful_set} still has a quorum, in {', '.join(serving)}"
         return [
             Check.refuse(
-                NEEDED, _with_doubts(evidence, target), action.remedy if action else "restore nothing"
+                NEEDED, _with_differences(evidence, target), action.remedy if action else "restore nothing"
             )
         ]
     if sound:
-        newest = ranking.newest_of([each for each in target.candidates if each.name in sound])
+        newest = ranking.newest_of([candidate for candidate in target.candidates if candidate.name in sound])
         evidence = (
             f"the data of {', '.join(sound)} is sound, and these members are a majority: restore nothing"
         )
         cure = _cure_of_sound_members(action, newest.name if newest else sound[0])
-        return [Check.refuse(NEEDED, _with_doubts(evidence, target), cure)]
+        return [Check.refuse(NEEDED, _with_differences(evidence, target), cure)]
     if source is None:
         advice = "bring a lost node or volume back, or name a snapshot with --from-snapshot FILE"
-        exclusive = [each.pod for each in target.members if each.is_exclusive]
+        exclusive = [member.pod for member in target.members if member.is_exclusive]
         if moving := [pod for pod in exclusive if target.member(pod).lost_node]:
             advice = f"once its machine is off, delete pod {moving[0]} by force, so that its volume moves; start again"
         remedy = remedy_to_stop_members(target, exclusive) or advice
-        return [Check.refuse("source", introduced("no data can be restored", seen), remedy)]
-    return [Check.ok(NEEDED, seen), *_warn_of_losses(target, source, serving)]
+        return [Check.refuse("source", introduced("no data can be restored", descriptions), remedy)]
+    return [Check.ok(NEEDED, descriptions), *_warn_of_losses(target, source, serving)]
 
 
 def _cure_of_sound_members(action: NextAction | None, newest: str) -> Remedy:
@@ -200,16 +215,24 @@ def _cure_of_sound_members(action: NextAction | None, newest: str) -> Remedy:
 
 
 def _all_serve(question: ranking.SourceChoice) -> bool:
-    return len(question.shown) > 1 and all(each.reading is Reading.SERVING for each in question.shown)
+    return len(question.shown) > 1 and all(
+        candidate.reading is Reading.SERVING for candidate in question.shown
+    )
 
 
-def _with_doubts(evidence: str, target: RecoveryTarget) -> list[str]:
-    doubts = {f"{each.name}: {each.difference}" for each in target.candidates if each.difference}
+def _with_differences(evidence: str, target: RecoveryTarget) -> list[str]:
+    doubts = {
+        f"{candidate.name}: {candidate.difference}" for candidate in target.candidates if candidate.difference
+    }
     return [evidence, *sorted(doubts)]
 
 
 def _replaces_serving(target: RecoveryTarget, *, is_named: bool, differ: bool) -> bool:
-    """Members with a quorum give way to a named source, unless that is their own data; and if they have no data."""
+    """Whether the restore may replace the data of a serving quorum.
+
+    It may if the request names other data, or if the quorum has no keys. The quorum's own data is restored only if
+    the request names it, and the members' data `differ`.
+    """
     if (source := target.source) is None:
         return is_named
     if source.reading is Reading.SERVING:
@@ -217,29 +240,36 @@ def _replaces_serving(target: RecoveryTarget, *, is_named: bool, differ: bool) -
     return is_named or target.serving_revision <= EMPTY_REVISION
 
 
-def _ask(target: RecoveryTarget, question: ranking.SourceChoice, action: NextAction | None) -> Check:
-    """Show each choice with what it would lose, and give one command for each."""
-    found = ranking.histories(target.candidates)
-    reasons = "; ".join(dict.fromkeys(each.difference for each in target.candidates if each.difference))
+def _refuse_with_choices(
+    target: RecoveryTarget, question: ranking.SourceChoice, action: NextAction | None
+) -> Check:
+    """Return the refusal that asks a person to choose: it describes each choice, and gives its command."""
+    histories = ranking.histories(target.candidates)
+    reasons = "; ".join(
+        dict.fromkeys(candidate.difference for candidate in target.candidates if candidate.difference)
+    )
     evidence = {
-        ReasonToAsk.HISTORIES: f"the volumes have {len(found)} histories, and nothing orders them",
+        ReasonToAsk.HISTORIES: f"the volumes have {len(histories)} histories, and nothing orders them",
         ReasonToAsk.INCOMPARABLE: "the volumes cannot be compared, so it is not known which has the newest data",
         ReasonToAsk.DAMAGE: "the newest data is damaged, and the sound data is older",
         ReasonToAsk.UNOPENED: "the newest data cannot be opened, and the other data is older",
     }[question.kind]
-    if question.kind is ReasonToAsk.DAMAGE and len(found) > 1:
+    if question.kind is ReasonToAsk.DAMAGE and len(histories) > 1:
         evidence = "a database is damaged, and nothing shows which"
     sentences = [f"{evidence} ({reasons})" if reasons else evidence]
-    if serving := [each.name for each in target.candidates if each.reading is Reading.SERVING]:
+    if serving := [candidate.name for candidate in target.candidates if candidate.reading is Reading.SERVING]:
         sentences[0] += f"; {', '.join(serving)} serve clients now"
     sentences += [
-        f"{each.name} is newer, but {each.problem}" for each in target.candidates if each.has_unopened_writes
+        f"{candidate.name} is newer, but {candidate.problem}"
+        for candidate in target.candidates
+        if candidate.has_unopened_writes
     ]
     is_one_history = question.kind in (ReasonToAsk.DAMAGE, ReasonToAsk.UNOPENED)
     for number, shown in enumerate(question.shown, start=1):
-        history = next(each for each in found if shown in each)
+        history = next(history for history in histories if shown in history)
         is_split = (
-            sum(each in history for each in question.shown) > 1 or question.kind is ReasonToAsk.UNOPENED
+            sum(candidate in history for candidate in question.shown) > 1
+            or question.kind is ReasonToAsk.UNOPENED
         )
         loss = f", with which {shown.loss}" if shown.loss and is_one_history else ""
         sentences.append(f"{number}: {ranking.describe_history(history, shown if is_split else None)}{loss}")
@@ -250,15 +280,20 @@ def _ask(target: RecoveryTarget, question: ranking.SourceChoice, action: NextAct
 def remedy_to_choose(
     target: RecoveryTarget, question: ranking.SourceChoice, action: NextAction | None
 ) -> Remedy:
-    """For the data of a quorum, a replacement of the other member is the least that helps."""
+    """Return one command for each choice.
+
+    To keep the data of a serving quorum, replacing the other member may be enough; that command is then `start`.
+    """
     if not question.choices:
         return Remedy.of("name a snapshot with --from-snapshot FILE")
     can_replace = (
         action and action.kind in (ActionKind.REPLACE, ActionKind.DECIDE) and not _all_serve(question)
     )
     commands = [
-        _command("start" if can_replace and each.reading is Reading.SERVING else "recover", target, each.name)
-        for each in question.choices
+        _command(
+            "start" if can_replace and choice.reading is Reading.SERVING else "recover", target, choice.name
+        )
+        for choice in question.choices
     ]
     sentence = "decide whose data is right, and run only the command that names it"
     if question.kind is ReasonToAsk.UNOPENED:
@@ -276,18 +311,18 @@ def _command(verb: str, target: RecoveryTarget, source: str) -> OurCommand:
 
 def check_kept_source(target: RecoveryTarget, wanted: str | None, kept: list[str]) -> list[Check]:
     """For a plan without a source, name the data that runs have kept, which is read only on request."""
-    found = f"runs have kept the data in {', '.join(kept)}" if kept else "no run has kept any data"
+    evidence = f"runs have kept the data in {', '.join(kept)}" if kept else "no run has kept any data"
     if ranking.is_kept(wanted or "") and wanted not in kept:
         return [
-            Check.refuse("source", f"no volume has {wanted}; {found}", remedy_for_kept_data(target, kept))
+            Check.refuse("source", f"no volume has {wanted}; {evidence}", remedy_for_kept_data(target, kept))
         ]
     if kept and not ranking.question_of(target.candidates):
-        return [Check.warn("kept data", found, remedy_for_kept_data(target, kept))]
+        return [Check.warn("kept data", evidence, remedy_for_kept_data(target, kept))]
     return []
 
 
 def remedy_for_kept_data(target: RecoveryTarget, kept: list[str]) -> Remedy:
-    """Each directory gets a command, because the volumes of one recovery may have had different histories."""
+    """Return a command for each kept directory: the volumes of one recovery may have had different histories."""
     if not kept:
         return Remedy.of("name a pod with --source, or a snapshot with --from-snapshot FILE")
     return Remedy.of(
@@ -309,7 +344,7 @@ def check_v2_keys(places: list[str]) -> list[Check]:
 def remedy_to_stop_members(target: RecoveryTarget, pods: list[str]) -> Remedy | None:
     """Return how to stop the members, unless their data would end with the pods, or a preStop hook would mark it."""
     is_unsafe = (
-        target.has_start_scripts or target.keeps_pods or any(each.lost_node for each in target.members)
+        target.has_start_scripts or target.keeps_pods or any(member.lost_node for member in target.members)
     )
     if not pods or is_unsafe:
         return None
@@ -325,32 +360,37 @@ def remedy_to_stop_members(target: RecoveryTarget, pods: list[str]) -> Remedy | 
 def _warn_of_losses(target: RecoveryTarget, source: Candidate, serving: list[str]) -> list[Check]:
     checks = []
     if loss := target.loss:
-        checks.append((Check.ok if loss == Loss() else Check.warn)("lost writes", loss.statements))
+        verdict = Check.ok if loss == Loss() else Check.warn
+        checks.append(verdict("lost writes", loss.statements))
     checks += _check_values(target, source)
-    for each in ranking.histories(target.candidates):
-        if loss and each[0].name in loss.set_aside:
+    for history in ranking.histories(target.candidates):
+        if loss and history[0].name in loss.set_aside:
             checks.append(
-                Check.warn("data that is given up", ranking.describe_history(each), "--undo returns to it")
+                Check.warn("data that is given up", ranking.describe_history(history), "--undo returns to it")
             )
     if serving:
         evidence = f"the quorum in {', '.join(serving)} is stopped; a snapshot of its data is saved first"
         checks.append(Check.warn("running cluster", evidence))
-    if unread := [each.pod for each in target.members if each.lost_node and each.needs_volume]:
+    if unread := [member.pod for member in target.members if member.lost_node and member.needs_volume]:
         evidence = f"the data of {', '.join(unread)} is on a lost node, and may be newer"
         checks.append(Check.warn("data that was not examined", evidence, "bring the node back if you can"))
     return checks
 
 
 def _check_values(target: RecoveryTarget, source: Candidate) -> list[Check]:
-    """Say what speaks for the source's values, or against them. Known damage is a part of the loss."""
-    disputes = [each.difference for each in target.candidates if each.relation == Relation.SAME]
+    """Report whether independent data confirms the source's values. Known damage is reported with the loss."""
+    disputes = [
+        candidate.difference for candidate in target.candidates if candidate.relation == Relation.SAME
+    ]
     if source.reading is Reading.FILE or source.is_damaged:
         return []
     if source.confirmed_by:
         return [Check.ok("values", f"the data of {source.name} is confirmed by {source.confirmed_by}")]
     if disputes:
         return [Check.warn("values", f"{source.name} or another database has a wrong value: {disputes[0]}")]
-    if doubts := [each.difference for each in target.candidates if each.relation == Relation.UNKNOWN]:
+    if doubts := [
+        candidate.difference for candidate in target.candidates if candidate.relation == Relation.UNKNOWN
+    ]:
         evidence = (
             f"no second copy confirms the values of {source.name}, because the volumes cannot be compared"
         )

@@ -1,4 +1,9 @@
-"""Decides whether the restore waits for a copy of the source's snapshot, and describes the copy that can wait."""
+"""Decides whether the source's snapshot may be copied to the worker later, so that the restore need not wait.
+
+The examination saves the snapshot in a recovery Pod. The transfer to the worker's snapshot directory takes time,
+during which etcd would stay down. The transfer is not postponed if the restore gives data up, or if the Pod with the
+snapshot is about to be replaced.
+"""
 
 import asyncio
 import hashlib
@@ -18,16 +23,17 @@ from replace_etcd.snapshot.on_worker import host
 async def plan_copy(
     settings: Settings, target: RecoveryTarget, request: RecoveryRequest, holder: MemberVolume
 ) -> dict[str, Snapshot | SnapshotToCopy]:
-    """Return the fields of the examination's result that stand for the copy; none if the restore has to wait for it.
+    """Return fields for the examination's result; no field if no copy is postponed.
 
-    The `holder` has the snapshot. If it lacks its volume so far, its Pod is replaced after the stop.
+    `to_copy` describes the postponed copy. `given` describes the file of `--from-snapshot`, which needs no copy. The
+    Pod of `holder` has the snapshot. If that Pod lacks its volume so far, it is replaced after the members stop.
     """
     loses_snapshot = not (holder.has_data or target.is_provisional)
     if request.dry_run or target.source is None or target.gives_data_up or loses_snapshot:
         return {}
     if request.from_snapshot:
         path, _ = await asyncio.to_thread(file_of, settings, request.from_snapshot)
-        return {"given": await asyncio.to_thread(_described, path, target.source.revision)}
+        return {"given": await asyncio.to_thread(_describe_file, path, target.source.revision)}
     size = await holder.size_of(SOURCE)
     name = name_of_copy(target, "recovery")
     to_copy = SnapshotToCopy(
@@ -41,8 +47,11 @@ async def plan_copy(
     return {"to_copy": to_copy}
 
 
-def _described(path: Path, revision: int) -> Snapshot:
-    """Local mode links the person's file into the snapshot directory, and removes that link after the run."""
+def _describe_file(path: Path, revision: int) -> Snapshot:
+    """Describe a snapshot file by its checksum and its resolved path.
+
+    Local mode links the person's file into the snapshot directory, and removes that link after the run.
+    """
     with path.open("rb") as file:
         sha256 = hashlib.file_digest(file, "sha256").hexdigest()
         return Snapshot(

@@ -1,5 +1,8 @@
 """Finds the values of a database that a log proves wrong, where the log does not reach back far enough to be replayed.
 
+etcd's database has no checksums over its values, but its write-ahead log has. A recovery's examination uses that to
+detect a damaged value, and to correct the value in a copy.
+
 A put in a log is only a request. So the only proof is a put that cannot have failed, and that no other put follows.
 """
 
@@ -28,7 +31,11 @@ class WrongValue(NamedTuple):
 async def wrong_values(
     local: LocalDatabase, chain: Sequence[Part], volumes: Mapping[str, MemberVolume]
 ) -> list[WrongValue]:
-    """Check the present value of each key. The chain has no gap, and ends with the database's last entry."""
+    """Return the keys that the database lacks, or has with another value than the log has written.
+
+    The `chain` has no gap, and ends with the database's last entry. It is read first for checksums, and again only
+    for the values of the suspect keys.
+    """
     if not await _admits_every_put(local.database):
         return []
     digests = await _digests_of_certain_values(_requests(chain, volumes))
@@ -53,6 +60,7 @@ async def wrong_values(
 
 
 async def _digests_of_certain_values(requests: AsyncIterator[bytes]) -> dict[bytes, int]:
+    """Return, by key, the checksum of the last value that was put, if that put cannot have failed."""
     digests = dict[bytes, int]()
     async for request in requests:
         if changes_admission(request):
@@ -66,12 +74,16 @@ async def _digests_of_certain_values(requests: AsyncIterator[bytes]) -> dict[byt
 
 
 def _offset_for(value: bytes, row: BucketRow) -> int:
-    """Only the lease follows the value in a row."""
+    """Return the file offset of the row's value; 0 if `value` has another length.
+
+    The search runs backwards, because only the lease follows the value in a row.
+    """
     stored = row.write.value or b""
     return row.offset + row.value.rfind(stored) if len(stored) == len(value) else 0
 
 
 async def _admits_every_put(database: Database) -> bool:
+    """Whether authentication is off and no alarm is set. Either can make etcd reject a put that it has logged."""
     has_authentication = (await database.bucket(b"auth")).get(b"authEnabled") == b"\x01"
     return not (has_authentication or await database.bucket(b"alarm"))
 

@@ -44,7 +44,8 @@ async def compare_with_survivors(tools: Toolbox, target: ReplacementTarget, pod:
         files = await _read(volume)
     except UNREADABLE as error:
         return JudgedVolume(Comparison(Relation.UNKNOWN, str(error)), [])
-    etcd, names = Survivors(tools), " and ".join(pods_of_survivors(target))
+    etcd = Survivors(tools)
+    names = " and ".join(pods_of_survivors(target))
     status = await etcd.status_by_any(target)
     survivors = await RunningMember.of(names, status, partial(etcd.run_in_any, target), serves=True)
     comparison = await compare(VolumeWitness(files, volume, directory=tools.settings.snapshot_dir), survivors)
@@ -55,9 +56,12 @@ async def compare_with_survivors(tools: Toolbox, target: ReplacementTarget, pod:
 
 
 async def _read(volume: MemberVolume) -> DataFiles:
-    """etcd has no spare member meanwhile, so only the end of the log is read, from the database's last entry on."""
+    """Read the last rows of the database, and the log from the database's last entry on.
+
+    etcd has no spare member meanwhile, so the whole log is read only if its end shows no data.
+    """
     files, names = await read_databases(volume, leaves=LAST_LEAVES)
-    await read_log(volume, files, names, min((each.index for each in files.databases), default=2**63))
+    await read_log(volume, files, names, min((database.index for database in files.databases), default=2**63))
     if files.skips_entries and not files.has_data:  # the last file may just have been begun
         files, names = await read_databases(volume, leaves=LAST_LEAVES)
         await read_log(volume, files, names, 0)
@@ -66,7 +70,7 @@ async def _read(volume: MemberVolume) -> DataFiles:
 
 
 async def _describe(tools: Toolbox, volume: MemberVolume, files: DataFiles) -> str:
-    database = next((each for each in files.databases if each.revision), None)
+    database = next((state for state in files.databases if state.revision), None)
     if database is None:
         facts = [f"its log has entries up to {files.log.last}, and no database"]
     else:

@@ -1,4 +1,4 @@
-"""Chooses the data to restore, and says why. No I/O.
+"""Chooses the source of a restore among the examined candidates, and says why. No I/O.
 
 Raft orders the members of one history. Nothing orders two histories: a chatty client of an empty cluster, or the bump
 of an earlier restore, raises the revision above that of real data. So only a person chooses between them,
@@ -68,44 +68,54 @@ def can_be_source(candidate: Candidate) -> bool:
 
 def histories(candidates: Sequence[Candidate]) -> list[list[Candidate]]:
     """Return the candidates of each history that has data."""
-    numbers = sorted({each.history for each in candidates} - {0})
-    return [[each for each in candidates if each.history == number] for number in numbers]
+    numbers = sorted({candidate.history for candidate in candidates} - {0})
+    return [[candidate for candidate in candidates if candidate.history == number] for number in numbers]
 
 
 def newest_of(candidates: Sequence[Candidate]) -> Candidate | None:
-    """Return the candidate of one history that has the most of it; of equal data, that which is not damaged."""
+    """Return the restorable candidate with the highest term and Raft index; in a tie, prefer sound data."""
     return max(
         filter(can_be_source, candidates),
-        key=lambda each: (
-            each.term,
-            each.raft_index,
-            not each.is_damaged,
-            not is_kept(each.name),
-            bool(each.confirmed_by),
-            not each.problem,
-            -_PREFERENCE.index(each.reading),
+        key=lambda candidate: (
+            candidate.term,
+            candidate.raft_index,
+            not candidate.is_damaged,
+            not is_kept(candidate.name),
+            bool(candidate.confirmed_by),
+            not candidate.problem,
+            -_PREFERENCE.index(candidate.reading),
         ),
         default=None,
     )
 
 
 def _offers_of(history: Sequence[Candidate]) -> list[Candidate]:
-    """Return the newest sound data of a history; before it the newest data, if that is damaged and has more."""
+    """Return the newest sound candidate of a history, preceded by a damaged candidate with a higher revision.
+
+    Without sound data, return only the newest damaged candidate.
+    """
     newest = newest_of(history)
-    sound = newest_of([each for each in history if not each.is_damaged])
+    sound = newest_of([candidate for candidate in history if not candidate.is_damaged])
     if newest and sound and newest.revision > sound.revision:
         return [newest, sound]
     return [*filter(None, [sound or newest])]
 
 
 def question_of(candidates: Sequence[Candidate], *, with_one: bool = False) -> SourceChoice | None:
-    """Return the question that the data poses; None if it has one answer, unless that is wanted `with_one`."""
-    shown = [each for history in histories(candidates) for each in _offers_of(history) or history[:1]]
-    unopened = [each for each in candidates if each.has_unopened_writes and each not in shown]
+    """Return the choice that a person has to make; None if the data leaves no choice.
+
+    With `with_one`, return a choice even if fewer than two candidates are shown.
+    """
+    shown = [
+        candidate for history in histories(candidates) for candidate in _offers_of(history) or history[:1]
+    ]
+    unopened = [
+        candidate for candidate in candidates if candidate.has_unopened_writes and candidate not in shown
+    ]
     if len(shown) < 2 and not with_one:
         return SourceChoice(ReasonToAsk.UNOPENED, shown) if unopened else None
-    shown.sort(key=lambda each: each.is_damaged and len(histories(candidates)) > 1)
-    relations = {each.relation for each in candidates if each.history > 1}
+    shown.sort(key=lambda candidate: candidate.is_damaged and len(histories(candidates)) > 1)
+    relations = {candidate.relation for candidate in candidates if candidate.history > 1}
     if relations - {Relation.SAME, Relation.UNKNOWN}:
         return SourceChoice(ReasonToAsk.HISTORIES, shown)
     return SourceChoice(
@@ -116,16 +126,18 @@ def question_of(candidates: Sequence[Candidate], *, with_one: bool = False) -> S
 def choose(candidates: Sequence[Candidate], wanted: str | None = None) -> Candidate | None:
     """Return the `wanted` candidate, or else the newest data; None if there is none, or a person has to choose.
 
-    A wanted member whose own files give nothing stands for its history.
+    If there are several histories and the wanted member cannot be restored, return the newest data of its history.
     """
-    found = histories(candidates)
+    all_histories = histories(candidates)
     if wanted is None:
-        offers = _offers_of(found[0]) if len(found) == 1 else []
+        offers = _offers_of(all_histories[0]) if len(all_histories) == 1 else []
         return offers[0] if offers and not question_of(candidates) else None
-    named = next((each for each in candidates if each.name == wanted), None)
+    named = next((candidate for candidate in candidates if candidate.name == wanted), None)
     if named is None or can_be_source(named):
         return named
-    return newest_of(next((each for each in found if named in each and len(found) > 1), []))
+    return newest_of(
+        next((history for history in all_histories if named in history and len(all_histories) > 1), [])
+    )
 
 
 def certain_revision(candidate: Candidate) -> int:
@@ -135,12 +147,14 @@ def certain_revision(candidate: Candidate) -> int:
 
 def is_newer(candidate: Candidate, source: Candidate, before: Candidate) -> bool:
     """Whether a member has got writes that the plan did not know, since it was examined as `before`."""
-    is_of_source = before.history == source.history != 0
+    is_of_source = source.history != 0 and before.history == source.history
+    source_index = source.raft_index if is_of_source else 0
+    source_revision = source.revision if is_of_source else 0
     if candidate.reading is Reading.NONE and candidate.facts and before.facts:  # its log is all that it has
-        return candidate.facts.last_index > max(before.facts.last_index, source.raft_index * is_of_source)
+        return candidate.facts.last_index > max(before.facts.last_index, source_index)
     if before.cluster_id not in ("", candidate.cluster_id):
         return can_be_source(candidate)
-    known = max(EMPTY_REVISION, before.revision, source.revision * is_of_source)
+    known = max(EMPTY_REVISION, before.revision, source_revision)
     return candidate.raft_index > before.raft_index and candidate.revision > known
 
 
@@ -149,17 +163,17 @@ def sound_members(candidates: Sequence[Candidate], newest: Candidate, unsound: C
 
     While two databases differ and nothing shows which is right, only a confirmed database is known to be sound.
     """
-    is_disputed = any(each.relation == Relation.SAME for each in candidates)
+    is_disputed = any(candidate.relation == Relation.SAME for candidate in candidates)
     return [
-        each.name
-        for each in candidates
-        if each.reading in (Reading.SNAPSHOT, Reading.COPY)
-        and can_be_source(each)
-        and each.name == each.pod
-        and each.name not in unsound
-        and not (each.problem or each.is_damaged)
-        and each.history == newest.history
-        and (each.confirmed_by or not is_disputed)
+        candidate.name
+        for candidate in candidates
+        if candidate.reading in (Reading.SNAPSHOT, Reading.COPY)
+        and can_be_source(candidate)
+        and candidate.name == candidate.pod
+        and candidate.name not in unsound
+        and not (candidate.problem or candidate.is_damaged)
+        and candidate.history == newest.history
+        and (candidate.confirmed_by or not is_disputed)
     ]
 
 
@@ -181,32 +195,31 @@ def _every_quorum_has_committed(
     Raft ensures that, unless a volume was emptied, has come back from a backup, or has lost the end of its log. A
     member on such a volume still votes.
     """
-    clusters = {"", *(each.cluster_id for each in history)}
+    clusters = {"", *(candidate.cluster_id for candidate in history)}
     logs = {
-        each.name: each.facts
-        for each in candidates
-        if each.facts and each.name == each.pod and each.cluster_id in clusters
+        candidate.name: candidate.facts
+        for candidate in candidates
+        if candidate.facts and candidate.name == candidate.pod and candidate.cluster_id in clusters
     }
-    newest = max(
-        logs.values(), key=lambda each: (each.last_committed_write, -each.term), default=VolumeFacts()
-    )
+    newest = max(logs.values(), key=lambda log: (log.last_committed_write, -log.term), default=VolumeFacts())
     index = newest.last_committed_write
     lacking = {
         pod
-        for pod, each in logs.items()
-        if each.committed < index and (each.last_index < index or each.term < newest.term)
+        for pod, log in logs.items()
+        if log.committed < index and (log.last_index < index or log.term < newest.term)
     }
     return len(lacking) < quorum(size) and any(
-        each.raft_index >= index for each in history if each.name in sound
+        candidate.raft_index >= index for candidate in history if candidate.name in sound
     )
 
 
 def revision_bump(candidates: Sequence[Candidate], in_snapshot: int) -> int:
-    """Return the bump that also passes the highest revision on any volume, as after an earlier restore.
+    """Return the `--bump-revision` that puts the restored etcd `BUMP` above the highest revision of any candidate.
 
-    The bump starts from the last change `in_snapshot`, which is below its revision if deletions were compacted.
+    The bump starts from the last change `in_snapshot`, which is below the snapshot's revision if deletions were
+    compacted.
     """
-    return BUMP + max(each.revision for each in candidates) - in_snapshot
+    return BUMP + max(candidate.revision for candidate in candidates) - in_snapshot
 
 
 def with_verdict(candidate: Candidate, source: Candidate | None, *, is_wanted: bool) -> Candidate:
@@ -218,12 +231,12 @@ def with_verdict(candidate: Candidate, source: Candidate | None, *, is_wanted: b
     elif candidate.revision <= EMPTY_REVISION and not candidate.has_only_users:
         verdict = "it is an empty cluster's"
     else:
-        verdict = _compared(candidate, source) if source else "it was not requested"
+        verdict = _difference_from_source(candidate, source) if source else "it was not requested"
     return candidate.model_copy(update={"verdict": verdict})
 
 
-def _compared(candidate: Candidate, source: Candidate) -> str:
-    """Revisions are compared only within one history."""
+def _difference_from_source(candidate: Candidate, source: Candidate) -> str:
+    """Say how a candidate differs from the source. Revisions are compared only within one history."""
     if source.cluster_id and candidate.cluster_id not in ("", source.cluster_id):
         return f"it belongs to another cluster, {candidate.cluster_id}"
     if not source.history or candidate.history != source.history:
@@ -252,7 +265,7 @@ def describe(candidate: Candidate) -> str:
 
 def describe_history(candidates: Sequence[Candidate], shown: Candidate | None = None) -> str:
     """Return a history for a person who has to choose; with `shown`, only that data of the history."""
-    names = [shown.name] if shown else [each.name for each in candidates]
+    names = [shown.name] if shown else [candidate.name for candidate in candidates]
     shown = shown or next(iter(_offers_of(candidates)), candidates[0])
     state = (
         f"revision {shown.revision}" if can_be_source(shown) else f"it cannot be restored: {shown.problem}"

@@ -1,4 +1,9 @@
-"""Reads the member list for the examination, and decides whether a restore has to give the members new peer URLs."""
+"""Reads the member list for the examination, and decides whether a restore has to give the members new peer URLs.
+
+etcd dials the peer URLs that are stored in its data. They are *stale* if the pods have other addresses now, as after
+the volumes were copied to another namespace. Without a quorum the list cannot be updated, so even sound data needs a
+restore. A *renaming* lists the old and the new URL of each such member.
+"""
 
 from collections.abc import Collection, Mapping, Sequence
 from functools import partial
@@ -25,21 +30,24 @@ async def renaming_of_followers(
     statuses: Mapping[str, MemberStatus],
     volumes: Sequence[MemberVolume],
 ) -> Renaming | None:
-    """Return the renaming if members follow a leader at stale peer URLs, which may be another cluster's."""
+    """Return the renaming if members with stale peer URLs follow a leader, which may belong to another cluster.
+
+    Return None if the members have a leader and a quorum of their own.
+    """
     following = with_quorum(statuses)
     if not following:
         return None
     first = next(iter(following))
     answer = await answer_of(partial(etcd.members_by, target, first, seconds=ANSWER_SECONDS))
     if answer.value is not None:
-        urls = {each.id: ",".join(each.peer_urls) for each in answer.value}
+        urls = {member.id: ",".join(member.peer_urls) for member in answer.value}
         ids = {pod: status.member_id for pod, status in statuses.items()}
         listed = _listed(urls, ids)
     else:
-        listed = _listed_in(await gather(*(_identity_of(each) for each in volumes if each.has_data)))
+        listed = _listed_in(await gather(*(_identity_of(volume) for volume in volumes if volume.has_data)))
     changes = changes_of(_advertised(target), listed, names)
     has_own_leader = any(status.leader_id == status.member_id for status in following.values())
-    at_other_pods = [each for each in changes if names.is_of_other_pod(each.old, each.pod)]
+    at_other_pods = [change for change in changes if names.is_of_other_pod(change.old, change.pod)]
     is_own_quorum = has_own_leader and len(at_other_pods) < quorum(target.voters) <= len(following)
     return Renaming(changes=changes) if changes and not is_own_quorum else None
 
@@ -51,18 +59,18 @@ def renaming_of_volumes(
 
     A renaming that the running members have shown stays, and gets the changes of the members that do not run.
     """
-    files = [each for name, each in found.reader.files.items() if name in target.member_pods]
+    files = [data for name, data in found.reader.files.items() if name in target.member_pods]
     changes = changes_of(_advertised(target), _listed_in(files), names)
     if target.renaming:
-        by_pod = {each.pod: each for each in (*changes, *target.renaming.changes)}
+        by_pod = {change.pod: change for change in (*changes, *target.renaming.changes)}
         return Renaming(changes=[by_pod[pod] for pod in target.member_pods if pod in by_pod])
-    unreachable = [*unsound, *(each.pod for each in changes)]
+    unreachable = [*unsound, *(change.pod for change in changes)]
     can_run = ranking.sound_majority([*found.candidates.values()], unreachable, len(target.members))
     return Renaming(changes=changes) if changes and not (can_run or found.reader.serving) else None
 
 
 def _advertised(target: RecoveryTarget) -> dict[str, str]:
-    return {each.pod: each.peer_url for each in target.members}
+    return {member.pod: member.peer_url for member in target.members}
 
 
 async def _identity_of(volume: MemberVolume) -> DataFiles:
@@ -71,9 +79,12 @@ async def _identity_of(volume: MemberVolume) -> DataFiles:
     return files
 
 
-def _listed_in(found: Sequence[DataFiles]) -> Listed:
-    """The newest files decide, and their log comes last: etcd 3.5.1 to 3.5.19 never update a member in the database."""
-    newest = max(found, key=lambda each: (each.has_data, each.committed), default=None)
+def _listed_in(all_files: Sequence[DataFiles]) -> Listed:
+    """Return each pod's member ID and peer URLs, as the newest files list them.
+
+    The log overrides the database: etcd 3.5.1 to 3.5.19 never update a member in the database.
+    """
+    newest = max(all_files, key=lambda files: (files.has_data, files.committed), default=None)
     if newest is None:
         return {}
     of_database = {
@@ -86,11 +97,11 @@ def _listed_in(found: Sequence[DataFiles]) -> Listed:
         for member_id, urls in newest.log.peer_urls.items()
         if member_id not in newest.log.removals.values()
     }
-    return _listed(of_database | of_log, {each.name: each.log.member_id for each in found})
+    return _listed(of_database | of_log, {files.name: files.log.member_id for files in all_files})
 
 
 def _listed(urls: Mapping[str, str], ids: Mapping[str, str]) -> Listed:
-    """The only member of a cluster dials nobody, and runs at any URL."""
+    """Return each pod's member ID and peer URLs; nothing for a single member, which dials nobody."""
     if len(urls) < 2:
         return {}
     return {pod: (member_id, urls[member_id]) for pod, member_id in ids.items() if member_id in urls}

@@ -1,4 +1,9 @@
-"""Opens the data of a member, or of a file, as a candidate for the restore. No member's files are changed."""
+"""Opens the data of a member, or of a file, as a candidate for the restore. No member's files are changed.
+
+To *open* data is to build a scratch data directory in a recovery Pod, and to start etcd on that directory. So etcd
+itself replays the log, and shows whether the data is usable and which revision it reaches. The examination decides
+which data to open and to restore; `Reader` does the I/O, and remembers the results.
+"""
 
 import asyncio
 import time
@@ -111,18 +116,23 @@ class Reader:
     async def read_files(
         self, volumes: Sequence[MemberVolume], statuses: Mapping[str, MemberStatus], *, whole: bool = False
     ) -> list[DataFiles]:
-        """Read what the files of all volumes say, at the same time, and open nothing.
+        """Parse the databases and logs of all volumes concurrently, without starting etcd.
 
-        The logs are read from the oldest index of any database with a key on, unless they are wanted `whole`.
+        A member in `statuses` is asked for a snapshot first. Unless the logs are wanted `whole`, they are read from
+        the lowest database index of the volumes with data.
         """
-        self.volumes |= {each.name: each for each in volumes}
-        answering = [each for each in volumes if each.name in statuses.keys() - self.snapshots.keys()]
-        await gather(*(self._save_snapshot(each, statuses[each.name]) for each in answering))
-        listed = await gather(*(read_databases(each, self.snapshots.get(each.name)) for each in volumes))
-        found = [files for files, _ in listed]
-        with_keys = [files for files in found if files.has_data]
+        self.volumes |= {volume.name: volume for volume in volumes}
+        answering = [volume for volume in volumes if volume.name in statuses.keys() - self.snapshots.keys()]
+        await gather(*(self._save_snapshot(volume, statuses[volume.name]) for volume in answering))
+        listed = await gather(
+            *(read_databases(volume, self.snapshots.get(volume.name)) for volume in volumes)
+        )
+        all_files = [files for files, _ in listed]
+        with_keys = [files for files in all_files if files.has_data]
         since = (
-            0 if whole else min((each.index for files in with_keys for each in files.databases), default=0)
+            0
+            if whole
+            else min((database.index for files in with_keys for database in files.databases), default=0)
         )
         await gather(
             *(
@@ -130,12 +140,12 @@ class Reader:
                 for files, sizes in listed
             )
         )
-        for files in (each for each in found if each.name in statuses):
+        for files in (files for files in all_files if files.name in statuses):
             files.log.cluster_id = statuses[files.name].cluster_id
             files.log.member_id = statuses[files.name].member_id
-        drop_idle_forks(found)
-        self.files |= {each.name: each for each in found}
-        return found
+        drop_idle_forks(all_files)
+        self.files |= {files.name: files for files in all_files}
+        return all_files
 
     def _new_file(self) -> IO[bytes]:
         return self._logs.enter_context(TemporaryFile(dir=self.settings.snapshot_dir))
@@ -143,15 +153,15 @@ class Reader:
     async def close_copies(self) -> None:
         """End every copy and free its room, so that the volumes can be read again. The snapshots stay."""
         await self._stack.aclose()
-        copies = [each.copy for each in self._opened.values() if each]
+        copies = [started.copy for started in self._opened.values() if started]
         await gather(
             *(
-                each.volume.shell("deleting a copy", 'rm -rf "$1" "$1.saved"', each.directory)
-                for each in copies
+                copy.volume.shell("deleting a copy", 'rm -rf "$1" "$1.saved"', copy.directory)
+                for copy in copies
             )
         )
-        for known in (self.copies, self.used, self._opened, self._rows):
-            known.clear()
+        for cache in (self.copies, self.used, self._opened, self._rows):
+            cache.clear()
 
     async def open_alone(self, files: DataFiles) -> Candidate:
         """Start etcd on a copy of a volume, with that volume's own log and database."""
@@ -168,19 +178,19 @@ class Reader:
         if not files.has_data:
             return await self.open_alone(files)
         await self._must_have_room(files)
-        last = max(files.applied, *(each.last for each in files.logs))
+        last = max(files.applied, *(log.last for log in files.logs))
         return _candidate(files, problem=problems_of(files) or NOT_NEEDED, raft_index=last)
 
     async def _must_have_room(self, files: DataFiles) -> None:
         await self.volumes[files.name].must_have_room(SCRATCH, room_to_open(files.size))
 
     async def open_best(self, replays: Sequence[Replay]) -> Best:
-        """Open the first replay that is not known to be damaged; and the first of the others, if that has more data."""
+        """Open the first sound replay that starts, and a damaged replay if it has more data."""
         sound = None
         for replay in replays:
-            found = None if replay.damage else await self.open(replay)
-            if found and not replay.damage:
-                sound = found
+            started = None if replay.damage else await self.open(replay)
+            if started and not replay.damage:
+                sound = started
                 break
         for replay in (
             replay for replay in replays if replay.damage and not (sound and sound.replay.end >= replay.end)
@@ -199,6 +209,11 @@ class Reader:
         return self._opened.get(key)
 
     async def _start(self, replay: Replay) -> OpenedReplay | None:
+        """Build the replay's data directory, and start etcd on it; None if etcd fails on that data.
+
+        A lack of space or memory raises, and so does a slow start of sound data that may be the source. Otherwise
+        older data would be chosen for a reason that says nothing about the data.
+        """
         files, volume, directory = self.files[replay.host], self.volumes[replay.host], new_directory()
         try:
             has_requests = await build(replay, directory, self.volumes)
@@ -211,7 +226,8 @@ class Reader:
                 raise PreconditionFailed(
                     error.failure.prefixed(f"the data of {replay.host} could not be opened")
                 ) from error
-            self._unusable.update(filter(None, [replay.database]))
+            if replay.database:
+                self._unusable.add(replay.database)
             files.database_problem = files.database_problem or str(error)
             await volume.shell("deleting a copy", 'rm -rf "$1"', directory)
             return None
@@ -232,7 +248,7 @@ class Reader:
         return self._rows[copy]
 
     def use(self, found: OpenedReplay, name: str = "") -> Candidate:
-        """Make this copy the candidate of the volume in whose Pod it runs, or a candidate with a name of its own."""
+        """Register an opened replay under `name`, by default the name of its host, and return its candidate."""
         replay, files = found.replay, self.files[found.replay.host]
         name = name or replay.host
         self.used[name] = found
@@ -242,9 +258,11 @@ class Reader:
             reading = Reading.DATABASE
         if name in self.serving:
             reading = Reading.SERVING
-        is_own = all(part.entries.source == replay.host for part in replay.parts)
+        has_only_own_log = all(part.entries.source == replay.host for part in replay.parts)
         is_usual = (
-            is_own and replay.database is not None and not (replay.database.is_previous or replay.mended)
+            has_only_own_log
+            and replay.database is not None
+            and not (replay.database.is_previous or replay.mended)
         )
         return _candidate(
             files,
@@ -271,7 +289,10 @@ class Reader:
             return False
 
     async def why_not_restorable(self, name: str) -> str:
-        """Restore a snapshot of a copy on trial. etcd serves some damaged databases on which `etcdutl` panics."""
+        """Restore a snapshot of a copy on trial, and return the error; empty if the restore works.
+
+        etcd serves some damaged databases on which `etcdutl` panics.
+        """
         copy, directory = self.copies[name], new_directory()
         # The bump reads every row, which a plain restore does not.
         _, can_bump = await copy.volume.restore_tool()
@@ -305,7 +326,8 @@ class Reader:
             if damage := await volume.damage_of(f"{directory}.db"):
                 return Candidate(name=THE_FILE, problem=f"{path} is damaged ({damage})")
             await continue_log(volume, directory, (), {}, is_restored=True)
-            self.copies[THE_FILE] = copy = await self._stack.enter_async_context(opened(volume, directory))
+            copy = await self._stack.enter_async_context(opened(volume, directory))
+            self.copies[THE_FILE] = copy
         except (CommandFailed, SnapshotDamaged) as error:
             return Candidate(name=THE_FILE, problem=f"{path} cannot be restored: {error}")
         copy.unchanged_snapshot = f"{directory}.db" if has_checksum else ""
@@ -327,9 +349,9 @@ def _candidate(files: DataFiles, **fields: object) -> Candidate:
     facts = VolumeFacts(
         member_id=log.member_id,
         members=database.names if database else [],
-        first_index=min((each.first for each in files.stretches), default=0),
-        last_index=max((each.last for each in files.logs), default=0),
-        term=max((each.end[0] for each in files.stretches), default=0),
+        first_index=min((entries.first for entries in files.stretches), default=0),
+        last_index=max((log.last for log in files.logs), default=0),
+        term=max((entries.end[0] for entries in files.stretches), default=0),
         commit_index=log.committed,
         database_index=database.index if database else 0,
         idle_entries=files.idle_entries,
@@ -348,7 +370,7 @@ def _candidate(files: DataFiles, **fields: object) -> Candidate:
 
 def problems_of(files: DataFiles) -> str:
     """Return why a member could not simply run on these files; empty if nothing says so."""
-    damage = next((each.damage for each in files.databases[:1]), "")
+    damage = next((database.damage for database in files.databases[:1]), "")
     of_database = f"its database is damaged: {damage}" if damage else ""
     if files.database_problem:
         of_database = f"its database: {files.database_problem}"

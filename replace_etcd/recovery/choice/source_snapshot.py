@@ -1,4 +1,8 @@
-"""Saves the chosen copy as the snapshot that every member is restored from, and checks that it has room there."""
+"""Saves the chosen copy as the snapshot that every member is restored from, and checks that it has room there.
+
+This follows the choice of the source, and precedes the switch. Only the opened copy is changed, never a member's
+data.
+"""
 
 from collections.abc import Collection, Sequence
 from contextlib import suppress
@@ -24,9 +28,10 @@ WORTH_DEFRAGMENTING = 2**24
 async def save_source(
     target: RecoveryTarget, copy: OpenedCopy, others: Sequence[MemberVolume] = ()
 ) -> Judged[RecoveryTarget]:
-    """Repair on the copy what a restore would carry over, save the copy, and add what it shows to the target.
+    """Prepare the opened copy and save its snapshot. Return the target with the revision bump and the source's pod.
 
-    The Pods of the `others` take the same snapshot at once. A Pod that cannot reach the copy gets the worker's file.
+    A restore would carry over alarms, unused space and an outdated root password, so these are corrected first. The
+    Pods of the `others` take the same snapshot at once. A Pod that cannot reach the copy gets the worker's file.
     """
 
     async def share(other: MemberVolume) -> None:
@@ -63,7 +68,8 @@ async def save_source(
         copy.unchanged_snapshot = ""  # the file may be of an older release, which the copy has upgraded
     with reporting("saving a snapshot of the source"):
         await gather(copy.save(SOURCE), *map(share, others))
-    if (await volume.restore_tool())[1]:
+    _, can_bump = await volume.restore_tool()
+    if can_bump:
         file = volume.database_file(SOURCE, await volume.size_of(SOURCE))
         states, _ = await states_of(volume.member.pod, file)
         last = states[0].last_change if states else 0
@@ -77,26 +83,29 @@ async def save_source(
 
 
 async def _set_password(copy: OpenedCopy) -> Check:
-    other = "the source has another password for root"
+    mismatch = "the source has another password for root"
     if objection := await objection_to_password(copy.volume):
-        evidence = f"{other}, which stays, because the pod template {objection.value}"
+        evidence = f"{mismatch}, which stays, because the pod template {objection.value}"
         return Check.warn("authentication", evidence, "correct that, and run recover again afterwards")
     await copy.set_password()
-    return Check.warn("authentication", f"{other}; it gets the password of etcd's pods")
+    return Check.warn("authentication", f"{mismatch}; it gets the password of etcd's pods")
 
 
 async def with_peer_urls(target: RecoveryTarget, copy: OpenedCopy, listed: Collection[str]) -> RecoveryTarget:
-    """If a launcher hides the flags, a URL that is `listed` in the data is the pattern for all members."""
+    """Return the target with a peer URL for every member.
+
+    If a launcher hides the flags, a URL that is `listed` in the data is the pattern for all members.
+    """
     if all(member.peer_url for member in target.members):
         return target
-    named = ((each.pod, url) for url in listed for each in target.members if f"//{each.pod}." in url)
-    own = next(named, None)
-    if own is None and len(target.members) > 1:
+    named = ((member.pod, url) for url in listed for member in target.members if f"//{member.pod}." in url)
+    pattern = next(named, None)
+    if pattern is None and len(target.members) > 1:
         raise PreconditionFailed("neither the pod template nor the data shows the members' peer URLs")
-    pod, url = own or ("", next(iter(listed), "") or await copy.peer_url())
-    urls = {each.pod: url.replace(f"//{pod}.", f"//{each.pod}.") for each in target.members}
+    pod, url = pattern or ("", next(iter(listed), "") or await copy.peer_url())
+    urls = {member.pod: url.replace(f"//{pod}.", f"//{member.pod}.") for member in target.members}
     return target.with_members(
-        [each.model_copy(update={"peer_url": urls[each.pod]}) for each in target.members]
+        [member.model_copy(update={"peer_url": urls[member.pod]}) for member in target.members]
     )
 
 

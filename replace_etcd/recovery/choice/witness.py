@@ -1,4 +1,9 @@
-"""The files on a volume as a witness of their history. Only the pages and entries that a question needs are fetched."""
+"""Lets the files on a volume answer questions about their history, without starting etcd.
+
+`etcd.histories.compare` asks two witnesses in order to decide whether they have one history: in a recovery's
+examination, and before a replacement wipes a volume. Only the pages and entries that a question needs are fetched.
+Files that cannot answer raise `NoProof`, so that damage is not mistaken for another history.
+"""
 
 from collections.abc import AsyncIterator, Collection, Sequence
 from contextlib import AsyncExitStack
@@ -37,11 +42,11 @@ class VolumeWitness:
 
     @cached_property
     def past(self) -> Past:
-        """The facts that the files have shown already."""
+        """The identity, Raft position and membership that are known without another read of the volume."""
         files, database = self._files, self._database
         index = files.committed
-        terms = [each.term for each in files.databases if each.index == index]
-        terms += [each.term_at(index) for each in files.stretches if index <= each.committed]
+        terms = [state.term for state in files.databases if state.index == index]
+        terms += [entries.term_at(index) for entries in files.stretches if index <= entries.committed]
         members = database.members if database else {}
         removed = {member for log in files.logs for at, member in log.removals.items() if at <= index}
         return Past(
@@ -70,13 +75,19 @@ class VolumeWitness:
         return self._last_writes_at(self.past.revision)
 
     async def logged_until(self, index: int, /) -> Logged:
-        """Return the requests between the database and an index."""
+        """Return the puts that the log has after the database's index and up to `index`.
+
+        If it can be known, add the highest revision that those entries can have reached.
+        """
         past = self.past
-        stretches = sorted(self._files.stretches, key=lambda each: each.end)
-        parts = [Part(each, max(each.first, past.applied + 1), min(each.last, index)) for each in stretches]
+        stretches = sorted(self._files.stretches, key=lambda entries: entries.end)
+        parts = [
+            Part(entries, max(entries.first, past.applied + 1), min(entries.last, index))
+            for entries in stretches
+        ]
         parts = [part for part in parts if part.first <= part.last]
         try:
-            logged = await _logged_in(parts, self._volume)
+            logged = await _logged_puts(parts, self._volume)
         except UNREADABLE as error:
             raise NoProof(f"the log of {past.name} cannot be read: {error}") from error
         if not (parts and (past.revision or parts[0].entries.begins_empty)):
@@ -121,21 +132,25 @@ class VolumeWitness:
         return int.from_bytes(facts.get(b"authRevision", b"")) or None
 
     async def _last_writes_at(self, revision: int) -> AsyncIterator[Write]:
-        database, seen, size = self._readable_database, set[bytes](), 0
+        """Yield the last write of every key up to a revision, the newest first, and without values."""
+        database = self._readable_database
+        yielded_keys = set[bytes]()
+        size = 0
         try:
             async for row in database.rows_back_from(revision):
-                if (write := row.write).key not in seen:
-                    seen.add(write.key)
+                if (write := row.write).key not in yielded_keys:
+                    yielded_keys.add(write.key)
                     yield replace(write, value=None)
-                if (size := size + len(row.value)) > BYTES_BY_PAGE:
-                    for write in await self._from_copy(revision):
-                        if write.key not in seen:
+                size += len(row.value)
+                if size > BYTES_BY_PAGE:
+                    for write in await self._last_writes_from_copy(revision):
+                        if write.key not in yielded_keys:
                             yield write
                     return
         except UNREADABLE as error:
             raise self._unreadable(error) from error
 
-    async def _from_copy(self, revision: int) -> list[Write]:
+    async def _last_writes_from_copy(self, revision: int) -> list[Write]:
         if revision not in self._all_writes:
             database, writes = self._readable_database, dict[bytes, Write]()
             async with AsyncExitStack() as stack:
@@ -158,13 +173,16 @@ class VolumeWitness:
 
 def _with_most_writes(databases: Sequence[Database]) -> Database | None:
     """Return the newest state that can be read, unless the disk has lost a page with rows that an older state has."""
-    states = [each for each in databases if each.revision]
-    candidates = [*states[:1], *(each for each in states[1:] if not each.damage)]
-    return max(candidates, key=lambda each: each.revision, default=None)
+    states = [state for state in databases if state.revision]
+    candidates = [*states[:1], *(state for state in states[1:] if not state.damage)]
+    return max(candidates, key=lambda state: state.revision, default=None)
 
 
 def _has_data(files: DataFiles) -> bool | None:
-    """That no key was written is shown by a database that has applied entries, or by a log of the whole history."""
+    """Whether a key was ever written; None if unreadable files leave that open.
+
+    That no key was written is shown by a database that has applied entries, or by a log of the whole history.
+    """
     if files.has_data or not files.is_unreadable:
         return files.has_data
     has_sound_database = bool(files.databases) and not (files.database_problem or files.problem)
@@ -172,7 +190,8 @@ def _has_data(files: DataFiles) -> bool | None:
     return False if has_sound_database or (is_log_unbroken and files.stretches[0].begins_empty) else None
 
 
-async def _logged_in(parts: Sequence[Part], volume: MemberVolume) -> Logged:
+async def _logged_puts(parts: Sequence[Part], volume: MemberVolume) -> Logged:
+    """Return the last put of each key that these entries do not delete afterwards, the newest first."""
     puts, ends_with_other_write = dict[bytes, Put](), False
     for part in parts:
         async for request in requests_of(part, volume):
@@ -189,10 +208,10 @@ async def _logged_in(parts: Sequence[Part], volume: MemberVolume) -> Logged:
 
 
 async def last_puts(files: DataFiles, volume: MemberVolume, until: int) -> Sequence[Put]:
-    """Return the last put that the last entries up to an index have for each key, the newest first."""
-    stretches = [each for each in files.stretches if each.first <= until]
+    """Return each key's last put, the newest first, looking `LAST_ENTRIES` entries back from the index `until`."""
+    stretches = [stretch for stretch in files.stretches if stretch.first <= until]
     if not stretches:
         return []
-    entries = max(stretches, key=lambda each: each.end)
+    entries = max(stretches, key=lambda stretch: stretch.end)
     last = min(entries.last, until)
-    return (await _logged_in([Part(entries, max(entries.first, last - LAST_ENTRIES), last)], volume)).puts
+    return (await _logged_puts([Part(entries, max(entries.first, last - LAST_ENTRIES), last)], volume)).puts
