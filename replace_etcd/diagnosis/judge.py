@@ -1,7 +1,18 @@
-"""Derives a diagnosis from evidence, without I/O: which members have failed, why, and whether a replacement helps.
+"""Derives a diagnosis from an observation: which members have failed, why, and whether a replacement helps. No I/O.
 
-Only a majority that follows one leader is authoritative. A member outside the majority, or with different data, counts
-as failed even if it reports itself as healthy.
+The command `diagnose`, the survey, the preflight and the recovery all use this diagnosis. The table of causes
+supplies a finding for each failed member, and `diagnosis_of` combines the findings in three steps:
+
+1. The findings alone give a cure and a remedy, by different rules with and without a majority.
+2. A cause of the whole etcd, such as an alarm or a scale-up, may explain the findings and revise that diagnosis.
+3. If a pod that starts could delete its own data, the step that prevents this replaces every other remedy.
+
+Only a majority that follows one leader is authoritative. A member outside the majority, or with different data,
+counts as failed even if it reports itself as healthy.
+
+An *account* is the text of a diagnosis: the causes, and then the state of the cluster. *Clues* are further evidence,
+which is shown if the cause is not known. A member *waits for peers* (`Finding.is_waiting`) if nothing is known
+against the member itself.
 """
 
 from collections.abc import Iterable, Mapping
@@ -42,10 +53,12 @@ CONCLUSIONS = {
     Cure.WAIT: "It is too early to tell whether a replacement is needed.",
     Cure.UNKNOWN: "It is not known whether a replacement is needed.",
 }
+"""The last sentence of an account, by cure. If the members need different cures, the cure listed last prevails."""
 IF_NOT_KNOWN = {
     Cure.REPLACE: "A replacement may cure this.",
     Cure.REPAIR: "A new member may fail in the same way.",
 }
+"""Replaces `CONCLUSIONS` if only a symptom of the failure is known."""
 
 
 def diagnose(observed: Observation) -> EtcdDiagnosis:
@@ -54,48 +67,74 @@ def diagnose(observed: Observation) -> EtcdDiagnosis:
 
 
 def diagnosis_of(incident: ObservedIncident) -> EtcdDiagnosis:
-    """Return the same for an etcd whose findings the caller needs, too."""
-    of_etcd = [each for each in table.TABLE if isinstance(each, EtcdEntry)]
-    found = _by_members(incident)
-    found = _explained([each for each in of_etcd if each.explains is Explains.STATE], incident, found)
-    found = _explained([each for each in of_etcd if each.explains is not Explains.STATE], incident, found)
-    if found.clues or any(Mark.OF_INPUT in finding.marks for finding in incident.findings.values()):
-        found = found.model_copy(update={"changes": what_has_changed(incident.observed)})
-    if not (first := first_step(incident, found)):
-        return found
-    failed = [each.model_copy(update={"remedy": each.remedy and first}) for each in found.failed]
-    return found.model_copy(update={"remedy": first, "failed": failed})
+    """Return the diagnosis of an incident, for a caller that also needs the findings of that incident.
+
+    States of the cluster, such as an alarm, are applied first, because another cause may lie behind such a state.
+    Recent changes are listed if the cause is not known, or may lie in a Secret or a ConfigMap.
+    """
+    etcd_entries = [entry for entry in table.TABLE if isinstance(entry, EtcdEntry)]
+    states = [entry for entry in etcd_entries if entry.explains is Explains.STATE]
+    other_causes = [entry for entry in etcd_entries if entry.explains is not Explains.STATE]
+    diagnosis = _diagnose_from_findings(incident)
+    diagnosis = _revised_by_first_match(states, incident, diagnosis)
+    diagnosis = _revised_by_first_match(other_causes, incident, diagnosis)
+    if diagnosis.clues or any(Mark.OF_INPUT in finding.marks for finding in incident.findings.values()):
+        diagnosis = diagnosis.model_copy(update={"changes": what_has_changed(incident.observed)})
+    if not (safety_step := first_step(incident, diagnosis)):
+        return diagnosis
+    failed = [
+        member.model_copy(update={"remedy": safety_step if member.remedy else None})
+        for member in diagnosis.failed
+    ]
+    return diagnosis.model_copy(update={"remedy": safety_step, "failed": failed})
 
 
-def _explained(
-    entries: Iterable[EtcdEntry], incident: ObservedIncident, found: EtcdDiagnosis
+def _revised_by_first_match(
+    entries: Iterable[EtcdEntry], incident: ObservedIncident, diagnosis: EtcdDiagnosis
 ) -> EtcdDiagnosis:
-    return next(filter(None, (each.diagnosis(incident, found) for each in entries)), found)
+    """Return the diagnosis as revised by the first entry whose evidence is present; unchanged if there is none."""
+    for entry in entries:
+        if revised := entry.diagnosis(incident, diagnosis):
+            return revised
+    return diagnosis
 
 
-def _accounted(
+def _account_fields(
     observed: Observation, findings: Mapping[str, Finding], *state: str, is_unknown: bool = False
 ) -> Object:
-    """Return the fields that describe the failed members. If none has a cause of its own, the cause is not known."""
+    """Return the text fields of a diagnosis: the findings, the doubts, and then the sentences of `state`.
+
+    The account says that the cause is not known, and has clues, if the caller sets `is_unknown`, or if the findings
+    show symptoms but no cause.
+    """
     has_cause = any(
-        not each.is_symptom and not each.is_waiting and each.cause.cure is not Cure.WAIT
-        for each in findings.values()
+        not finding.is_symptom and not finding.is_waiting and finding.cause.cure is not Cure.WAIT
+        for finding in findings.values()
     )
-    is_unknown |= not has_cause and any(each.is_symptom for each in findings.values())
-    suspicions, slowness = (
-        {pod: found for pod, found in by_pod.items() if pod not in findings and observed.has_majority}
-        for by_pod in (suspicions_about(observed), unexplained_slowness(observed))
-    )
-    account = account_of(*[NOT_KNOWN] * is_unknown, {**findings, **suspicions}, slowness, state=state)
+    if not has_cause and any(finding.is_symptom for finding in findings.values()):
+        is_unknown = True
+
+    def is_serving(pod: str) -> bool:
+        return pod not in findings and observed.has_majority
+
+    suspicions = {pod: suspicion for pod, suspicion in suspicions_about(observed).items() if is_serving(pod)}
+    slow = {pod: slowness for pod, slowness in unexplained_slowness(observed).items() if is_serving(pod)}
+    introduction = [NOT_KNOWN] if is_unknown else []
+    account = account_of(*introduction, {**findings, **suspicions}, slow, state=state)
     return account | {"clues": clues_about(observed) if is_unknown else None}
 
 
-def _by_members(incident: ObservedIncident) -> EtcdDiagnosis:
-    """Return what the members' findings say, without a cause of the whole etcd."""
-    observed, findings = incident.observed, incident.findings
+def _diagnose_from_findings(incident: ObservedIncident) -> EtcdDiagnosis:
+    """Return the diagnosis that the findings give before any cause of the whole etcd is considered.
+
+    With a majority, the remedies of the failed members are combined, unless a person has to decide something first or
+    a replacement is under way.
+    """
+    observed = incident.observed
+    findings = incident.findings
     if not observed.has_majority:
-        return _without_majority(incident)
-    diagnosis = _with_majority(observed, findings, _diagnoses(incident))
+        return _diagnose_without_majority(incident)
+    diagnosis = _diagnose_with_majority(observed, findings, _diagnose_failed_members(incident))
     if incident.decisions or observed.unfinished_replacement or observed.held:
         return diagnosis
     remedy = remedy_to_repair(incident, incident.to_repair) or diagnosis.remedy
@@ -104,10 +143,11 @@ def _by_members(incident: ObservedIncident) -> EtcdDiagnosis:
 
 def diagnose_member(finding: Finding, member: MemberEvidence, stateful_set: StatefulSet) -> MemberDiagnosis:
     """Return the diagnosis of one member of a cluster that has a quorum: the finding, with the remedy for its cause."""
-    return _of_member(member.name, finding, remedy_for_finding(finding, member, stateful_set))
+    return _member_diagnosis(member.name, finding, remedy_for_finding(finding, member, stateful_set))
 
 
-def _of_member(pod: str, finding: Finding, remedy: Remedy | None) -> MemberDiagnosis:
+def _member_diagnosis(pod: str, finding: Finding, remedy: Remedy | None) -> MemberDiagnosis:
+    """Return a finding and its remedy as the diagnosis of a member, without the passwords in its log."""
     log = [without_passwords(line) for line in finding.log]
     return MemberDiagnosis(
         pod=pod,
@@ -119,128 +159,178 @@ def _of_member(pod: str, finding: Finding, remedy: Remedy | None) -> MemberDiagn
     )
 
 
-def _diagnoses(incident: ObservedIncident) -> list[MemberDiagnosis]:
+def _diagnose_failed_members(incident: ObservedIncident) -> list[MemberDiagnosis]:
+    """Return the diagnosis of each failed member."""
     return [
-        _of_member(pod, each, _remedy_in(incident, each, incident.observed.member(pod)))
-        for pod, each in incident.findings.items()
+        _member_diagnosis(pod, finding, _remedy_for_member(incident, finding, incident.observed.member(pod)))
+        for pod, finding in incident.findings.items()
     ]
 
 
-def _remedy_in(incident: ObservedIncident, finding: Finding, member: MemberEvidence) -> Remedy | None:
-    """The usual remedy does not apply to a pod that a replacement has stopped, holds back, or has just started."""
-    observed, record = incident.observed, incident.observed.unfinished_replacement
+def _remedy_for_member(incident: ObservedIncident, finding: Finding, member: MemberEvidence) -> Remedy | None:
+    """Return the remedy for one failed member, or the question that a person has to answer about the member.
+
+    An unfinished replacement may override the usual remedy: a member that the run has stopped needs the run to
+    continue, and a pod that the run keeps stopped or has just started may fail because of stale DNS records.
+    """
+    observed = incident.observed
+    record = observed.unfinished_replacement
     if decision := incident.decisions.get(member.name):
         return decision
     remedy = remedy_to_repair(incident, {member.name: finding})
     if remedy and unfinished.has_stopped(observed, member):
         return unfinished.continuation(observed)
-    if member.is_held or (record and record.replica == member.name and record.new_member_id):
+    is_new_member = record and record.replica == member.name and record.new_member_id
+    if member.is_held or is_new_member:
         return unfinished.remedy_for_stale_dns(finding.cause) or remedy
     return remedy
 
 
-def _with_majority(
+def _diagnose_with_majority(
     observed: Observation, findings: Mapping[str, Finding], failed: list[MemberDiagnosis]
 ) -> EtcdDiagnosis:
-    healthy = len(observed.members) - len(failed)
-    doubts = [each for each in doubts_about(observed) if each.pod not in {member.pod for member in failed}]
+    """Diagnose a cluster in which a majority follows one leader.
+
+    Without a failed member no cure is needed, even if members are doubted or slow. Otherwise the failed member whose
+    cure comes last in `CONCLUSIONS` decides, so the cure is a replacement only if that cures every failed member.
+    """
+    healthy_count = len(observed.members) - len(failed)
+    failed_pods = {member.pod for member in failed}
+    doubts = [doubt for doubt in doubts_about(observed) if doubt.pod not in failed_pods]
     slow = [Doubt(pod=pod, finding=slowness.text) for pod, slowness in slow_members(observed).items()]
-    sampled = ""
-    if (sample := observed.majority.sample) and not sample.difference and healthy > 1:
-        sampled = f" Their data is {sample.agreement}."
+    about_data = ""
+    if (sample := observed.majority.sample) and not sample.difference and healthy_count > 1:
+        about_data = f" Their data is {sample.agreement}."
     if not failed:
-        unknown = observed.majority.why_no_hashes
-        caveat = f" Their data could not be compared ({quoted(unknown)})." if unknown else sampled
+        why_no_hashes = observed.majority.why_no_hashes
+        caveat = (
+            f" Their data could not be compared ({quoted(why_no_hashes)})." if why_no_hashes else about_data
+        )
         if doubts or slow:
             no_cure = "" if observed.learner_pods else ", and a replacement does not cure this"
-            account = _accounted(observed, {}, f"Every member answers{no_cure}.{caveat}")
+            account = _account_fields(observed, {}, f"Every member answers{no_cure}.{caveat}")
             return EtcdDiagnosis(cure=Cure.NONE_NEEDED, doubts=doubts, slow=slow, **account)
-        who = "The only member is" if healthy == 1 else f"All {_number(healthy)} members are"
-        return EtcdDiagnosis(cure=Cure.NONE_NEEDED, summary=f"{who} healthy.{caveat}")
+        subject = (
+            "The only member is" if healthy_count == 1 else f"All {_in_words(healthy_count)} members are"
+        )
+        return EtcdDiagnosis(cure=Cure.NONE_NEEDED, summary=f"{subject} healthy.{caveat}")
     worst = max(failed, key=lambda member: list(CONCLUSIONS).index(member.cause.cure))
     cure = worst.cause.cure
-    conclusion = findings[worst.pod].conclusion or (IF_NOT_KNOWN if worst.is_symptom else CONCLUSIONS)[cure]
+    conclusions = IF_NOT_KNOWN if worst.is_symptom else CONCLUSIONS
+    conclusion = findings[worst.pod].conclusion or conclusions[cure]
     if len(failed) > 1 and cure is Cure.REPLACE:
         conclusion = "They form a quorum, so new members cure this."
-    one, several = ("answers", "answer") if doubts or slow else ("is healthy", "are healthy")
-    others = f"The other {_number(healthy)} {one if healthy == 1 else several}.{sampled}"
-    account = _accounted(observed, findings, others, conclusion)
+    if doubts or slow:
+        condition = "answers" if healthy_count == 1 else "answer"
+    else:
+        condition = "is healthy" if healthy_count == 1 else "are healthy"
+    others = f"The other {_in_words(healthy_count)} {condition}.{about_data}"
+    account = _account_fields(observed, findings, others, conclusion)
     return EtcdDiagnosis(cure=cure, failed=failed, remedy=worst.remedy, doubts=doubts, slow=slow, **account)
 
 
-def _without_majority(incident: ObservedIncident) -> EtcdDiagnosis:
+def _diagnose_without_majority(incident: ObservedIncident) -> EtcdDiagnosis:
     """Diagnose a cluster in which no majority was seen to follow one leader.
 
     The quorum counts as lost only if the members that could not be queried are too few to complete a majority.
+    Otherwise, or if members follow a leader without a status, the cure is unknown. After a lost quorum the cure is a
+    restore, but the remedy is to bring the failed members back if enough members may have intact data.
     """
-    observed, findings = incident.observed, incident.findings
-    failed, explaining = _diagnoses(incident), _explaining(incident)
-    not_asked = sum(_may_serve(member, findings.get(member.name)) for member in observed.members)
-    if len(observed.following) + not_asked >= observed.quorum or observed.is_led_from_outside:
-        account = _accounted(observed, explaining, "It is not known whether a majority follows one leader.")
-        known = {pod: each for pod, each in explaining.items() if each.is_own_cause}
-        return EtcdDiagnosis(
-            cure=Cure.UNKNOWN, failed=failed, remedy=remedy_to_repair(incident, known), **account
+    observed = incident.observed
+    findings = incident.findings
+    failed = _diagnose_failed_members(incident)
+    outage_findings = _findings_about_outage(incident)
+    possibly_serving = sum(_may_serve(member, findings.get(member.name)) for member in observed.members)
+    if len(observed.following) + possibly_serving >= observed.quorum or observed.is_led_from_outside:
+        account = _account_fields(
+            observed, outage_findings, "It is not known whether a majority follows one leader."
         )
-    lost = f"No majority of the {_number(observed.voters)} members follows one leader: the quorum is lost."
+        own_causes = {pod: finding for pod, finding in outage_findings.items() if finding.is_own_cause}
+        return EtcdDiagnosis(
+            cure=Cure.UNKNOWN, failed=failed, remedy=remedy_to_repair(incident, own_causes), **account
+        )
+    lost = f"No majority of the {_in_words(observed.voters)} members follows one leader: the quorum is lost."
     if observed.voters == 1:
         lost = "The only member does not serve: the quorum is lost."
-    only_wait = all(each.is_waiting for each in explaining.values()) and not _seconds_to_form(observed)
-    account = _accounted(observed, explaining, lost, is_unknown=only_wait)
+    account = _account_fields(
+        observed, outage_findings, lost, is_unknown=_all_wait_too_long(observed, outage_findings)
+    )
     remedy = recover_instead(observed.stateful_set)
     if may_regain_quorum(observed, findings):
-        remedy = remedy_to_regain_quorum(incident, explaining)
+        remedy = remedy_to_regain_quorum(incident, outage_findings)
     return EtcdDiagnosis(cure=Cure.RESTORE, failed=failed, remedy=remedy, **account)
 
 
-def _explaining(incident: ObservedIncident) -> dict[str, Finding]:
-    """Return the findings, the causes first. A member that answers counts if it has a cause, or no other has."""
-    observed, findings = incident.observed, incident.findings
-    only_wait = all(each.is_waiting for each in findings.values()) and not _seconds_to_form(observed)
+def _findings_about_outage(incident: ObservedIncident) -> dict[str, Finding]:
+    """Return the findings that explain why there is no majority; members with a cause of their own come first.
+
+    A member that answers but follows no leader is included if its finding is more than a symptom, or if the failed
+    members explain nothing.
+    """
+    observed = incident.observed
+    findings = incident.findings
+    lacks_cause = _all_wait_too_long(observed, findings)
     answering = {
-        pod: each for pod, each in incident.without_leader.items() if only_wait or not each.is_symptom
+        pod: finding
+        for pod, finding in incident.without_leader.items()
+        if lacks_cause or not finding.is_symptom
     }
-    return dict(
-        sorted((answering | dict(findings)).items(), key=lambda each: (not each[1].is_own_cause, each[0]))
-    )
+    by_pod = answering | findings
+    pods = sorted(by_pod, key=lambda pod: (not by_pod[pod].is_own_cause, pod))
+    return {pod: by_pod[pod] for pod in pods}
 
 
-def _seconds_to_form(observed: Observation) -> float:
-    youngest = min(
-        (seconds_running(each, observed.now) for each in observed.members), default=FORMING_SECONDS
+def _all_wait_too_long(observed: Observation, findings: Mapping[str, Finding]) -> bool:
+    """Whether all these members only wait for peers, although they have had the time to find each other."""
+    return all(finding.is_waiting for finding in findings.values()) and not _seconds_left_to_form(observed)
+
+
+def _seconds_left_to_form(observed: Observation) -> float:
+    """Return how much longer the members may need to find each other, counted from the most recent start."""
+    shortest_uptime = min(
+        (seconds_running(member, observed.now) for member in observed.members), default=FORMING_SECONDS
     )
-    return max(0.0, FORMING_SECONDS - youngest)
+    return max(0.0, FORMING_SECONDS - shortest_uptime)
 
 
 def _may_serve(member: MemberEvidence, finding: Finding | None) -> bool:
-    """Whether a member without a status may be healthy. A crash loop also shows in a failed exec, but has its cause."""
+    """Whether a member whose status could not be read may be healthy nevertheless.
+
+    A query also fails if the container has just crashed. Such a member does not count if its cause is known.
+    """
     is_crashing = finding is not None and finding.is_own_cause and member.may_have_just_crashed
     return member.is_only_ready or (member.could_not_be_asked and not is_crashing)
 
 
 def remedy_to_regain_quorum(incident: ObservedIncident, findings: Mapping[str, Finding]) -> Remedy:
-    """Return the remedies of the failed members. The recovery is only quoted, because a repair loses less."""
+    """Return how to bring the failed members back with their data, which loses less than a restore.
+
+    If all members only wait for peers, the remedy is to wait shortly after a start, and later to read the logs.
+    Otherwise the remedies of the findings are combined. `recover` is appended as the last resort, unless the remedy
+    has that command already, or a recovery would not help.
+    """
     observed = incident.observed
-    only_wait = all(each.is_waiting for each in findings.values())
-    if only_wait and (seconds := _seconds_to_form(observed)):
+    all_wait_for_peers = all(finding.is_waiting for finding in findings.values())
+    if all_wait_for_peers and (seconds := _seconds_left_to_form(observed)):
         deadline = observed.now + timedelta(seconds=seconds)
         return Remedy.of(
             f"wait until the members have found each other, at most until {deadline:%H:%M:%S} UTC"
         )
-    repair = (not only_wait and remedy_to_repair(incident, findings)) or Remedy.of(
-        "read the members' logs, and compare them with what has changed"
+    remedy = None if all_wait_for_peers else remedy_to_repair(incident, findings)
+    if remedy is None:
+        remedy = Remedy.of("read the members' logs, and compare them with what has changed")
+    needs_only_time = not all_wait_for_peers and all(
+        finding.cause.cure is Cure.WAIT or finding.is_waiting for finding in findings.values()
     )
-    is_waiting = not only_wait and all(
-        each.cause.cure is Cure.WAIT or each.is_waiting for each in findings.values()
-    )
-    repair = repair if is_waiting else repair.introduced("the data may be intact, so restore nothing yet: ")
-    if advises_repair(repair) or not (only_wait or may_need_recovery(observed, findings)):
-        return repair
-    before = [*repair.afterwards_parts, ". "] if repair.afterwards else []
-    return repair.with_afterwards(
-        [*before, f"{RECOVER}: ", *recover_instead(observed.stateful_set).typed_commands]
+    if not needs_only_time:
+        remedy = remedy.introduced("the data may be intact, so restore nothing yet: ")
+    if advises_repair(remedy) or not (all_wait_for_peers or may_need_recovery(observed, findings)):
+        return remedy
+    earlier_steps = [*remedy.afterwards_parts, ". "] if remedy.afterwards else []
+    return remedy.with_afterwards(
+        [*earlier_steps, f"{RECOVER}: ", *recover_instead(observed.stateful_set).typed_commands]
     )
 
 
-def _number(count: int) -> str:
+def _in_words(count: int) -> str:
     return NUMBERS[count] if count < len(NUMBERS) else str(count)

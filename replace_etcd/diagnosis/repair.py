@@ -1,6 +1,22 @@
-"""Derives the one repair of an etcd: what `diagnose` advises is what `recover` plans. No I/O.
+"""Decides how a run repairs an etcd without a restore: what is edited, which pods restart, and how. No I/O.
 
-Each cause contributes its changes and its pods. The precautions follow from their sum.
+`diagnose` advises a repair and `recover` plans it. Both call `repair_of`, so advice and plan agree:
+
+1. Each function in `NEEDS` returns a partial repair for one kind of cause, and the parts are merged.
+2. Precautions are added: the settings to suspend, and whether the members have to restart at once.
+3. If an *obstacle* makes the repair unsafe, there is no repair, and `why_not_repaired` returns the obstacle.
+
+A `Repair` lists pods: `failed` pods do not serve and are cured by the repair, `down` pods do not serve for other
+reasons, and `restarted` pods restart even if they have the newest template. Its `space` is the plan for a full
+database. Further terms:
+
+- The *option* is the disaster recovery setting (`VARIABLE`) of a chart's start script. With the option, a pod that
+  starts without enough healthy peers may delete its data.
+- A *harmful hook* is a preStop hook that may remove the member from the cluster.
+- The *alarm* is NOSPACE. Some probes fail during the alarm, so that the kubelet kills the members.
+- A *working* member serves, if only between such kills.
+- A *pending change* is in the pod template, but not yet in the pods. Any new pod gets that change.
+- A *halted* rollout is a StatefulSet whose updateStrategy a run has set to OnDelete.
 """
 
 from collections.abc import Callable, Iterator, Mapping, Sequence
@@ -58,61 +74,67 @@ NOTHING = Repair(sentence="")
 ONLY_THE_OPTION = (
     f"start and delete no pod yet: {DELETES}. First turn that variable off until etcd is healthy"
 )
+"""Describes a repair that has no cause to cure, and only turns the option off."""
 RESTART_SECONDS = 90
 """What the restart of one member may take, with its guard."""
 
 
 def templates_of(observed: Observation) -> Templates:
     """Return the StatefulSet with its earlier templates, and the pods that serve."""
-    serving = [each for each in observed.members if each.name in observed.following or each.is_only_ready]
+    serving = [
+        member for member in observed.members if member.name in observed.following or member.is_only_ready
+    ]
     return Templates(observed.stateful_set, observed.revisions, serving)
 
 
 def repair_of(incident: ObservedIncident) -> Repair | None:
-    """Return what a run can do for this etcd; None if there is nothing, or if that is not safe."""
-    repair, obstacle = _judged(incident)
+    """Return the repair that this etcd needs; None if no repair applies, or if the repair has an obstacle."""
+    repair, obstacle = _repair_and_obstacle(incident)
     return None if obstacle else repair
 
 
 def why_not_repaired(incident: ObservedIncident) -> Remedy | None:
-    """Return why no run makes the change that the etcd needs; None if nothing stands against that."""
-    return _judged(incident)[1]
+    """Return the obstacle to the repair that this etcd needs, as a remedy; None if there is no obstacle."""
+    _, obstacle = _repair_and_obstacle(incident)
+    return obstacle
 
 
 def suspension_of_option(incident: ObservedIncident) -> Repair:
     """Return the repair that keeps the pods of a restore from deleting the restored data when they start.
 
-    The cause that has made the pods restart may lie in the template, too, and would stop the restored members.
+    The cause that has made the pods restart may lie in the template, too, and would stop the restored members. So the
+    repair includes the edits that each failed member's own evidence calls for.
     """
-    observed, findings = incident.observed, incident.findings
+    observed = incident.observed
+    findings = incident.findings
     templates = templates_of(observed)
-    alone = {pod: incident.alone(observed.member(pod)) for pod in findings}
-    found = [
-        change_for(each, observed.member(pod), templates)
-        for pod, each in alone.items()
-        if not each.is_symptom
+    own_findings = {pod: incident.alone(observed.member(pod)) for pod in findings}
+    proposed = [
+        change_for(finding, observed.member(pod), templates)
+        for pod, finding in own_findings.items()
+        if not finding.is_symptom
     ]
-    changes = _by_changes([each for each in found if each and not each.is_by_hand])
+    of_template = _repair_from_changes([change for change in proposed if change and not change.is_by_hand])
     repair = _with_precautions(
-        observed, _sum_of(observed, [changes]), findings, may_restart=_keeps_data(observed)
+        observed, _merged(observed, [of_template]), findings, may_restart=_data_outlives_pods(observed)
     )
     return repair.model_copy(update={"down": [], "crashing": [], "restarted": [], "is_part_of_restore": True})
 
 
-def _judged(incident: ObservedIncident) -> tuple[Repair | None, Remedy | None]:
-    observed, findings = incident.observed, incident.findings
+def _repair_and_obstacle(incident: ObservedIncident) -> tuple[Repair | None, Remedy | None]:
+    """Return the repair, if any applies, and its first obstacle, if any. No repair applies during a replacement."""
+    observed = incident.observed
+    findings = incident.findings
     if observed.unfinished_replacement or observed.held or not observed.container:
         return None, None
-    formation = repair_to_form(observed)
-    parts = [formation] if formation else [each for need in NEEDS if (each := need(observed, findings))]
-    parts = parts or [*filter(None, [repair_of_unproved_template(observed, findings)])]
-    needed = _sum_of(observed, parts)
+    needed = _merged(observed, _partial_repairs(observed, findings))
     working = working_members(observed, killed_for_alarm(observed))
-    why_kept = _why_pods_are_kept(observed, needed, working)
-    repair = _with_precautions(observed, needed, findings, may_restart=_keeps_data(observed) and not why_kept)
+    why_kept = _why_working_pods_must_stay(observed, needed, working)
+    may_restart = _data_outlives_pods(observed) and not why_kept
+    repair = _with_precautions(observed, needed, findings, may_restart=may_restart)
     if not repair.sentence:
         return None, None
-    if why_kept and _has_to_restart(repair, working):
+    if why_kept and _needs_restart_of_working(repair, working):
         return repair, remedy_to_undo(observed, working).introduced(f"{why_kept}. First ")
     obstacles = chain(
         _dangers_of_defragmentation(observed, repair),
@@ -122,29 +144,57 @@ def _judged(incident: ObservedIncident) -> tuple[Repair | None, Remedy | None]:
     return repair, next(obstacles, None)
 
 
-def _keeps_data(observed: Observation) -> bool:
+def _partial_repairs(observed: Observation, findings: Findings) -> list[Repair]:
+    """Return a partial repair for each cause.
+
+    The repair of a cluster that has never formed excludes all others. A template that no member has proved to work is
+    rolled back only if nothing else is needed.
+    """
+    if formation := repair_to_form(observed):
+        return [formation]
+    if parts := [part for need in NEEDS if (part := need(observed, findings))]:
+        return parts
+    rollback = repair_of_unproved_template(observed, findings)
+    return [rollback] if rollback else []
+
+
+def _data_outlives_pods(observed: Observation) -> bool:
+    """Whether every member that answers would keep its data if its pod were deleted."""
     return not any(why_not_deleted(member) for member in observed.members if member.status)
 
 
-def _why_pods_are_kept(observed: Observation, repair: Repair, working: Sequence[MemberEvidence]) -> str:
-    """Return why no working member may get the template. A pending change may be what the repair is for."""
-    found = observed.stateful_set
-    only_finishes = is_halted(found) and not (repair.begins_with_restarts or repair.space)
-    resumes_rollout = only_finishes and not former_strategy(found).partition
+def _why_working_pods_must_stay(
+    observed: Observation, repair: Repair, working: Sequence[MemberEvidence]
+) -> str:
+    """Return why the working members must not restart with the pod template; empty if they may.
+
+    A new pod could get another release of etcd, or a template, a ConfigMap or a certificate authority with which no
+    member has started yet. An untried change is accepted if the failed members try it first, or if the change is the
+    purpose of the repair, as when a halted rollout is resumed.
+    """
+    stateful_set = observed.stateful_set
+    only_finishes = is_halted(stateful_set) and not (repair.begins_with_restarts or repair.space)
+    resumes_rollout = only_finishes and not former_strategy(stateful_set).partition
     if why := other_release(observed, working, repair.edits, upgrades=resumes_rollout):
         return why
     is_tried_by_failed = repair.failed and not (repair.restarted or repair.space)
     if is_tried_by_failed or repair_of_listener(observed):
         return ""
     if resumes_rollout:
-        has_restarts = suspended_in(found) or any(is_outdated(pod, found) for pod in observed.pods.values())
+        has_restarts = suspended_in(stateful_set) or any(
+            is_outdated(pod, stateful_set) for pod in observed.pods.values()
+        )
         return untried_input(observed, working) if has_restarts else ""
-    of_template = untried_change(observed, working, repair.edits, others=started_members(observed))
-    return of_template or ("" if repair.together else untried_input(observed, working))
+    if why := untried_change(observed, working, repair.edits, others=started_members(observed)):
+        return why
+    return "" if repair.together else untried_input(observed, working)
 
 
 def _harms_of_pending_change(observed: Observation, repair: Repair, findings: Findings) -> Iterator[str]:
-    """Yield the changes with which a member would start and serve, so that no trial shows their harm."""
+    """Yield an obstacle for each pending change that is harmful although a member would start with the change.
+
+    No trial reveals such a change: another data directory, or a quota below the size of the database.
+    """
     for pod in repair.failed:
         has_run_with_data = pod in findings and findings[pod].cause in (Cause.OUT_OF_MEMORY, Cause.PROBE)
         if has_run_with_data and would_leave_data(observed, observed.member(pod), repair.edits):
@@ -153,151 +203,191 @@ def _harms_of_pending_change(observed: Observation, repair: Repair, findings: Fi
         yield "first revert the pod template's quota, which is below the database's size"
 
 
-def _has_to_restart(repair: Repair, working: Sequence[MemberEvidence]) -> bool:
-    """Whether the repair achieves nothing while these members keep their pods."""
+def _needs_restart_of_working(repair: Repair, working: Sequence[MemberEvidence]) -> bool:
+    """Whether the repair achieves nothing unless working members restart."""
     if any(member.name in (*repair.failed, *repair.restarted) for member in working):
         return True
     return not (repair.begins_with_restarts or repair.space)
 
 
-def _of_failed_members(observed: Observation, findings: Findings) -> Repair | None:
-    """A member that only waits for the others restarts with them, so that no pod is left with the earlier template."""
-    templates, killed = templates_of(observed), killed_for_alarm(observed)
-    symptoms = [Cause.PROBE] if killed or service.why_unresolved(observed, findings) else []
-    symptoms += [Cause.CERTIFICATE] if repair_of_authority(observed, findings) else []
-    own = {pod: each for pod, each in findings.items() if each.cause not in symptoms}
-    found = {pod: change_for(each, observed.member(pod), templates) for pod, each in own.items()}
-    changes = {pod: each for pod, each in found.items() if each and not each.is_by_hand}
-    waiting = [pod for pod, each in own.items() if each.is_waiting]
+def _repair_of_failed_members(observed: Observation, findings: Findings) -> Repair | None:
+    """Return the changes that cure the failed members; None if a run can make no such change.
+
+    Findings that another function of `NEEDS` cures are left out. *Idle* members need no change themselves, but
+    restart too, so that no pod keeps the earlier template. They wait for peers in a back-off or without a pod, are
+    stuck in their start script, or are still starting while there is no majority.
+    """
+    templates = templates_of(observed)
+    killed = killed_for_alarm(observed)
+    cured_elsewhere = []
+    if killed or service.why_unresolved(observed, findings):
+        cured_elsewhere.append(Cause.PROBE)
+    if repair_of_authority(observed, findings):
+        cured_elsewhere.append(Cause.CERTIFICATE)
+    to_cure = {pod: finding for pod, finding in findings.items() if finding.cause not in cured_elsewhere}
+    proposed = {pod: change_for(finding, observed.member(pod), templates) for pod, finding in to_cure.items()}
+    changes = {pod: change for pod, change in proposed.items() if change and not change.is_by_hand}
+    waiting = [pod for pod, finding in to_cure.items() if finding.is_waiting]
     idle = [pod for pod in waiting if observed.member(pod).is_in_back_off or not observed.member(pod).pod]
     idle += [
-        pod for pod in own if pod not in (*changes, *idle) and _is_in_script(observed.member(pod), observed)
+        pod
+        for pod in to_cure
+        if pod not in (*changes, *idle) and _is_stuck_in_start_script(observed.member(pod), observed)
     ]
-    if any(each.edits for each in changes.values()) and not observed.has_majority:
-        silent = [pod for pod, each in own.items() if each.cause is Cause.STARTING and pod not in idle]
-        idle += [pod for pod in silent if not why_not_deleted(observed.member(pod))]
-    return _by_changes([*changes.values()], failed=[*changes, *idle]) if changes else None
+    if any(change.edits for change in changes.values()) and not observed.has_majority:
+        starting = [
+            pod for pod, finding in to_cure.items() if finding.cause is Cause.STARTING and pod not in idle
+        ]
+        idle += [pod for pod in starting if not why_not_deleted(observed.member(pod))]
+    return _repair_from_changes([*changes.values()], failed=[*changes, *idle]) if changes else None
 
 
-def _is_in_script(member: MemberEvidence, observed: Observation) -> bool:
-    """Whether the container has failed before, and its start script has not come as far as etcd since."""
+def _is_stuck_in_start_script(member: MemberEvidence, observed: Observation) -> bool:
+    """Whether a restarted container's start script has not reached etcd yet, and the pod may be deleted."""
     case = Case(member, observed.now)
     has_failed = member.container_status.restarts and not why_not_deleted(member)
     return bool(has_failed and case.stage is PodStage.SILENT and case.has_only_script_log)
 
 
-def _of_restarting_members(observed: Observation, _: Findings) -> Repair | None:
-    """A member that serves may still be killed again and again for lack of memory."""
-    doubted = [observed.member(each.pod) for each in doubts_about(observed)]
+def _repair_of_oom_kills(observed: Observation, _: Findings) -> Repair | None:
+    """Return the repair that gives more memory to members that serve, but were OOM-killed; None without a need."""
+    doubted = [observed.member(doubt.pod) for doubt in doubts_about(observed)]
     killed = [member for member in doubted if member.container_status.last_termination.reason == "OOMKilled"]
-    change = more_memory(None, killed[0], templates_of(observed)) if killed else None
-    return _by_changes([change], restarted=[each.name for each in killed]) if change else None
+    if not killed:
+        return None
+    change = more_memory(None, killed[0], templates_of(observed))
+    return _repair_from_changes([change], restarted=[member.name for member in killed]) if change else None
 
 
-def _by_changes(changes: Sequence[Change], **pods: list[str]) -> Repair:
-    sentence = "; ".join(dict.fromkeys(each.sentence for each in changes))
+def _repair_from_changes(changes: Sequence[Change], **pods: list[str]) -> Repair:
+    """Return a repair that makes these changes. `pods` sets its lists of pods, such as `failed`."""
+    sentence = "; ".join(dict.fromkeys(change.sentence for change in changes))
     return Repair.model_validate(
-        {"sentence": sentence, "edits": [edit for each in changes for edit in each.edits], **pods}
+        {"sentence": sentence, "edits": [edit for change in changes for edit in change.edits], **pods}
     )
 
 
-def _of_full_database(observed: Observation, findings: Findings) -> Repair | None:
-    """The probe that kills members during the alarm may also have killed one whose data has been damaged since.
+def _repair_of_full_database(observed: Observation, findings: Findings) -> Repair | None:
+    """Return the repair that makes room in a full database; None if there is no such repair.
 
-    A killed member that serves again needs no new pod, if that pod would lack the data.
+    Members that a probe kills during the alarm get new pods, with two exceptions: a member with damaged data, which a
+    new pod does not cure, and a member that serves again and would lose its data with its pod.
     """
     repair = repair_of_space(observed)
-    damaged = [pod for pod, each in findings.items() if each.cause is Cause.DAMAGED_DATA]
+    damaged = [pod for pod, finding in findings.items() if finding.cause is Cause.DAMAGED_DATA]
     staying = [pod for pod in observed.following if why_not_deleted(observed.member(pod))]
-    return repair and repair.model_copy(
-        update={"failed": [pod for pod in repair.failed if pod not in (*damaged, *staying)]}
-    )
+    if repair is None:
+        return None
+    failed = [pod for pod in repair.failed if pod not in (*damaged, *staying)]
+    return repair.model_copy(update={"failed": failed})
 
 
-def _of_unfinished_rollout(observed: Observation, findings: Findings) -> Repair | None:
-    found = observed.stateful_set
-    fields = ", ".join(each.field for each in suspended_in(found))
+def _repair_of_unfinished_rollout(observed: Observation, findings: Findings) -> Repair | None:
+    """Return the repair that ends an earlier run's suspensions and halted rollout, once every member serves."""
+    stateful_set = observed.stateful_set
+    fields = ", ".join(edit.field for edit in suspended_in(stateful_set))
     clauses = [f"put back what a run has suspended ({fields})"] if fields else []
-    clauses += ["finish the rollout that a run has halted, and restore updateStrategy"] * is_halted(found)
+    if is_halted(stateful_set):
+        clauses.append("finish the rollout that a run has halted, and restore updateStrategy")
     is_due = clauses and observed.has_majority and not findings
     return Repair(sentence="; ".join(clauses)) if is_due else None
 
 
 NEEDS: Sequence[Callable[[Observation, Findings], Repair | None]] = (
     service.repair_of_names,
-    _of_failed_members,
-    _of_restarting_members,
+    _repair_of_failed_members,
+    _repair_of_oom_kills,
     repair_of_authority,
     lambda observed, _: repair_of_listener(observed),
-    _of_full_database,
-    _of_unfinished_rollout,
+    _repair_of_full_database,
+    _repair_of_unfinished_rollout,
 )
+"""Each function returns the partial repair for one kind of cause, or None. Edits are applied in this order."""
 
 
-def _sum_of(observed: Observation, parts: Sequence[Repair]) -> Repair:
+def _merged(observed: Observation, parts: Sequence[Repair]) -> Repair:
+    """Merge partial repairs into one repair, whose edits of the pod template are the net effect of all parts."""
     template = observed.stateful_set.template.json
-    edits = [edit for each in parts for edit in each.edits]
-    changed = applied(template, [each for each in edits if not each.config_map])
+    edits = [edit for part in parts for edit in part.edits]
+    changed = applied(template, [edit for edit in edits if not edit.config_map])
     return Repair(
-        sentence="; ".join(each.sentence for each in parts),
-        edits=[*differences(template, changed), *(each for each in edits if each.config_map)],
-        suspended=[edit for each in parts for edit in each.suspended],
-        service=next((each.service for each in parts if each.service), {}),
-        space=next((each.space for each in parts if each.space), None),
-        failed=[*dict.fromkeys(pod for each in parts for pod in each.failed)],
-        restarted=[*dict.fromkeys(pod for each in parts for pod in each.restarted)],
-        together=any(each.together for each in parts),
+        sentence="; ".join(part.sentence for part in parts),
+        edits=[*differences(template, changed), *(edit for edit in edits if edit.config_map)],
+        suspended=[edit for part in parts for edit in part.suspended],
+        service=next((part.service for part in parts if part.service), {}),
+        space=next((part.space for part in parts if part.space), None),
+        failed=[*dict.fromkeys(pod for part in parts for pod in part.failed)],
+        restarted=[*dict.fromkeys(pod for part in parts for pod in part.restarted)],
+        together=any(part.together for part in parts),
     )
 
 
 def _with_precautions(
     observed: Observation, repair: Repair, findings: Findings, *, may_restart: bool
 ) -> Repair:
-    """Add what has to be suspended, and how the members restart. `may_restart` concerns the members that serve."""
-    found, space = observed.stateful_set, repair.space
-    hook = "" if has_never_formed(observed) else harm_of_hook(observed)
+    """Return the repair with the settings to suspend, the pods to restart, and whether they restart at once.
+
+    `may_restart` says whether members that serve may be restarted to give them the new template.
+    """
+    stateful_set = observed.stateful_set
+    space = repair.space
+    hook_harm = "" if has_never_formed(observed) else harm_of_hook(observed)
     down = [pod for pod in findings if pod not in repair.failed]
-    crashing = [pod for pod in down if _crashes_for_its_data(observed.member(pod), findings[pod])]
-    of_probes = _probes_that_kill(observed, repair) if space and may_restart else []
+    crashing = [pod for pod in down if _crashes_on_damaged_data(observed.member(pod), findings[pod])]
+
+    # A probe that may kill members before the space is freed has to be suspended first, which takes restarts.
+    probe_removals = _removals_of_killing_probes(observed, repair) if space and may_restart else []
     is_killed = bool(killed_for_alarm(observed))
-    may_be_killed = bool(of_probes) and (is_killed or observed.health.database_size > QUICKLY_FREED)
+    may_be_killed = bool(probe_removals) and (is_killed or observed.health.database_size > QUICKLY_FREED)
     begins_with_restarts = repair.begins_with_restarts or may_be_killed or not space
-    cannot_overlap = not has_spare_voter(observed.voters, down) or bool(
-        space and _probe_is_faster(observed, hook)
+
+    # Members restart at once if the change has to reach them all, and a rolling restart is impossible.
+    cannot_roll = not has_spare_voter(observed.voters, down) or bool(
+        space and _probe_outruns_restarts(observed, hook_harm)
     )
-    must_reach_all = bool(repair.restarted or is_killed or (of_probes and begins_with_restarts))
-    together = repair.together or (must_reach_all and cannot_overlap)
-    is_exposed = together or not has_healthy_peers(observed)
-    suspended = _suspensions(observed, repair, of_probes, hook=hook, is_exposed=is_exposed)
-    renewed = pods_to_renew(observed) if is_exposed and begins_with_restarts and has_option(observed) else []
+    must_reach_all = bool(repair.restarted or is_killed or (probe_removals and begins_with_restarts))
+    together = repair.together or (must_reach_all and cannot_roll)
+
+    # A pod that may start without healthy peers must not have the option, so failed pods that have it are renewed.
+    may_lack_peers = together or not has_healthy_peers(observed)
+    suspended = _suspensions(observed, repair, probe_removals, hook=hook_harm, is_exposed=may_lack_peers)
+    renewed = (
+        pods_to_renew(observed) if may_lack_peers and begins_with_restarts and has_option(observed) else []
+    )
     if space:
-        later = [] if begins_with_restarts else suspended
-        space = space.model_copy(update={"suspended": later, "together": cannot_overlap})
+        # If space is freed without restarts, only the restarts for a higher quota need the suspensions.
+        for_higher_quota = [] if begins_with_restarts else suspended
+        space = space.model_copy(update={"suspended": for_higher_quota, "together": cannot_roll})
+
+    sentence = repair.sentence
+    if not sentence and (suspended or renewed):
+        sentence = ONLY_THE_OPTION
     update = {
-        "sentence": repair.sentence or (ONLY_THE_OPTION if suspended or renewed else ""),
+        "sentence": sentence,
         "suspended": suspended if begins_with_restarts else [],
-        "suspended_earlier": suspended_in(found),
+        "suspended_earlier": suspended_in(stateful_set),
         "space": space,
         "service": repair.service or service.correction_before_a_restart(observed),
         "down": down,
-        "crashing": [] if hook else crashing,
+        "crashing": [] if hook_harm else crashing,
         "restarted": [*dict.fromkeys([*repair.restarted, *renewed])],
         "pod_uids": {name: pod.uid for name, pod in observed.pods.items()},
         "rolls_out": may_restart
-        and bool(repair.edits or suspended or suspended_in(found) or former_strategy(found)),
+        and bool(repair.edits or suspended or suspended_in(stateful_set) or former_strategy(stateful_set)),
         "together": together,
-        "hook": hook,
+        "hook": hook_harm,
         "has_no_data": has_never_formed(observed),
     }
     return for_the_owner(observed, repair.model_copy(update=update))
 
 
-def _probe_is_faster(observed: Observation, hook: str) -> bool:
-    """Whether the alarm makes the kubelet stop members faster than they can restart one at a time.
+def _probe_outruns_restarts(observed: Observation, hook_harm: str) -> bool:
+    """Whether a probe that fails during the alarm would kill members before a rolling restart has finished.
 
-    With a harmful hook, no pod is deleted for a stop that may not come.
+    With a harmful hook, or without a majority, only kills that were observed count: no pod is then deleted because of
+    a prediction.
     """
-    if hook or not observed.has_majority:
+    if hook_harm or not observed.has_majority:
         return bool(killed_for_alarm(observed))
     for member in observed.members:
         container = member.own_container
@@ -310,76 +400,100 @@ def _probe_is_faster(observed: Observation, hook: str) -> bool:
     return False
 
 
-def _crashes_for_its_data(member: MemberEvidence, finding: Finding) -> bool:
-    """Whether a new pod would end at the same data, which stays on its volume."""
+def _crashes_on_damaged_data(member: MemberEvidence, finding: Finding) -> bool:
+    """Whether the member crashes on damaged data that outlives its pod, so that a new pod would crash, too."""
     has_crashed = member.container_status.restarts and not member.status
     return bool(has_crashed and finding.cause is Cause.DAMAGED_DATA and not why_not_deleted(member))
 
 
 def _suspensions(
-    observed: Observation, repair: Repair, of_probes: list[Edit], *, hook: str, is_exposed: bool
+    observed: Observation, repair: Repair, probe_removals: list[Edit], *, hook: str, is_exposed: bool
 ) -> list[Edit]:
-    """`is_exposed` means that a pod may start without enough healthy peers."""
+    """Return the edits that turn settings off during the repair: probes, the option, and a harmful hook.
+
+    `is_exposed` means that a pod may start without enough healthy peers. `hook` describes the harmful hook, if any.
+    That hook is suspended only along with another setting, because the restarts that end the suspension would run the
+    hook again.
+    """
     changed = as_changed(observed, repair)
-    template, name = changed.stateful_set.template, observed.container.name
-    suspended = [*repair.suspended, *of_probes]
-    sets_variables = any({"env", "envFrom"} & {*each.path} for each in repair.edits)  # as a rollback may
+    template = changed.stateful_set.template
+    name = observed.container.name
+    suspended = [*repair.suspended, *probe_removals]
+    # An edit of the environment, such as a rollback of the template, may turn the option on.
+    sets_variables = any("env" in edit.path or "envFrom" in edit.path for edit in repair.edits)
     if is_exposed and (has_option(observed) or (sets_variables and has_option(changed))):
         suspended += turning_off(template, observed.container)
-    if suspended and hook and observed.has_majority:  # or the restarts that end the suspension run it again
+    if suspended and hook and observed.has_majority:
         suspended += setting(template.json, ["spec", "containers", name, "lifecycle", "preStop"], None)
     return suspended
 
 
 def for_the_owner(observed: Observation, repair: Repair) -> Repair:
-    """Return the repair with what makes its edits last."""
-    found, etcd, space = observed.stateful_set, observed.container, repair.space
-    clauses = [what_makes_it_last(found, etcd, repair.edits, "the change")]
-    of_service = service_to_commit(found, repair.service)
+    """Return the repair with advice on what to change in the StatefulSet's source, such as Helm values or Git.
+
+    Otherwise the tool that applies the StatefulSet would revert the repair's edits.
+    """
+    stateful_set = observed.stateful_set
+    container = observed.container
+    space = repair.space
+    clauses = [what_makes_it_last(stateful_set, container, repair.edits, "the change")]
+    of_service = service_to_commit(stateful_set, repair.service)
     if space:
-        clauses.append(what_makes_it_last(found, etcd, space.edits, "a higher quota"))
+        clauses.append(what_makes_it_last(stateful_set, container, space.edits, "a higher quota"))
         space = space.model_copy(
-            update={"to_commit": what_to_commit(found, etcd, [*repair.edits, *space.edits]) + of_service}
+            update={
+                "to_commit": what_to_commit(stateful_set, container, [*repair.edits, *space.edits])
+                + of_service
+            }
         )
-    to_commit = what_to_commit(found, etcd, repair.edits) + of_service
+    to_commit = what_to_commit(stateful_set, container, repair.edits) + of_service
     return repair.model_copy(
         update={"owner": [*filter(None, clauses)], "to_commit": to_commit, "space": space}
     )
 
 
 def has_spare_voter(voters: int, down: Sequence[str]) -> bool:
-    """Whether the guard lets one more member stop. It accepts the pause that one or two members cannot avoid."""
+    """Whether one more voter may stop while the voters in `down` do not serve.
+
+    The quorum has to remain, except in a cluster of one or two voters, where every restart interrupts the service.
+    """
     return voters <= 2 or voters - len(down) > quorum(voters)
 
 
-def _probes_that_kill(observed: Observation, repair: Repair) -> list[Edit]:
+def _removals_of_killing_probes(observed: Observation, repair: Repair) -> list[Edit]:
+    """Return the edits that remove the liveness and startup probes that fail during the alarm."""
     container = as_changed(observed, repair).container
     path = ["spec", "containers", container.name]
     killing = [
-        each for each in (probes.LIVENESS, probes.STARTUP) if probes.fails_during_alarm(container, each)
+        probe for probe in (probes.LIVENESS, probes.STARTUP) if probes.fails_during_alarm(container, probe)
     ]
     return [Edit(path=[*path, probe], before=container.probe(probe).json) for probe in killing]
 
 
 def _obstacles_to(observed: Observation, repair: Repair) -> Iterator[str]:
-    """Yield what stands against the repair. Freeing space needs neither edits nor restarts."""
+    """Yield each reason why the repair's edits or restarts are unsafe. Only freeing space needs neither."""
     if repair.space and not (repair.begins_with_restarts or repair.suspended_earlier):
         return
-    found = observed.stateful_set
-    shape, _ = recognise(found, observed.container)
+    stateful_set = observed.stateful_set
+    shape, _ = recognise(stateful_set, observed.container)
     if shape.own_remedy and (repair.edits or repair.suspended):
         yield f"{shape.name} manages the StatefulSet, and would undo an edit: make the change there"
-    if Change("", [*repair.suspended, *(repair.space.suspended if repair.space else [])]).is_by_hand:
+    for_higher_quota = repair.space.suspended if repair.space else []
+    if Change("", [*repair.suspended, *for_higher_quota]).is_by_hand:
         yield "a field that would be suspended contains a password, which a run must not store"
-    if wrong_password(observed) and any(VARIABLE in each.field for each in repair.to_put_back):
+    if wrong_password(observed) and any(VARIABLE in edit.field for edit in repair.to_put_back):
         yield f"with a wrong password no peer counts as healthy, and {DELETES}"
     outdated = [
-        name for name, pod in observed.pods.items() if is_outdated(pod, found) and name not in repair.down
+        name
+        for name, pod in observed.pods.items()
+        if is_outdated(pod, stateful_set) and name not in repair.down
     ]
-    needed = [*repair.failed, *repair.restarted] or outdated
+    to_restart = [*repair.failed, *repair.restarted] or outdated
     for member in observed.members:
-        is_due = member.pod and member.name in needed and not (member.is_only_ready or repair.has_no_data)
-        if is_due and (why := why_not_deleted(member)):
+        would_be_deleted = (
+            member.pod and member.name in to_restart and not (member.is_only_ready or repair.has_no_data)
+        )
+        if would_be_deleted and (why := why_not_deleted(member)):
             yield f"do not delete {member.name}, because {why}"
     if why := why_members_would_not_return(observed, repair):
         yield why
@@ -388,21 +502,25 @@ def _obstacles_to(observed: Observation, repair: Repair) -> Iterator[str]:
 
 
 def _dangers_of_defragmentation(observed: Observation, repair: Repair) -> Iterator[Remedy]:
-    """A member that restarts first is defragmented with the changed template."""
+    """Yield an obstacle for each member that has to be defragmented, and that the defragmentation would endanger.
+
+    A member that restarts first is judged by the changed template, and any other member by its present container.
+    """
     if not (space := repair.space):
         return
-    at_first = repair.model_copy(update={"edits": [*repair.edits, *repair.suspended]})
+    with_suspensions = repair.model_copy(update={"edits": [*repair.edits, *repair.suspended]})
     restarts_first = repair.begins_with_restarts and repair.rolls_out
     for pod, status in observed.following.items():
         member = observed.member(pod)
-        container = as_changed(observed, at_first).container if restarts_first else member.own_container
-        if is_only_cure(status, space) and (
-            danger := danger_to(container, bytes_to_copy(*observed.following.values()))
-        ):
-            words = compaction(*observed.following.values())
-            remedy = remedy_for_danger(
-                space, in_pod(observed, pod, words) if works_in_pod(observed) else None
-            )
+        container = (
+            as_changed(observed, with_suspensions).container if restarts_first else member.own_container
+        )
+        if not is_only_cure(status, space):
+            continue
+        if danger := danger_to(container, bytes_to_copy(*observed.following.values())):
+            arguments = compaction(*observed.following.values())
+            command = in_pod(observed, pod, arguments) if works_in_pod(observed) else None
+            remedy = remedy_for_danger(space, command)
             yield remedy.introduced(f"do not defragment {pod}, because {danger}. First ")
 
 

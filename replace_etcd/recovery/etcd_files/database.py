@@ -1,7 +1,11 @@
-"""Reads etcd's database file (bbolt): from a few pages how far it has applied the log, and on demand its rows.
+"""Reads etcd's database file (bbolt) without starting etcd, and detects damage in the pages that are read.
 
-The file has two meta pages, each with the root of one state: that of the last transaction, and that of the one before.
-No other page has a checksum, so a wrong value shows only in comparison with other data.
+A recovery compares the databases on the volumes before it chooses a source. `states_of` is the entry point: it reads
+only the few pages that show the applied index, the revision and the members. Other rows are read on demand.
+
+The file has two meta pages, each with the root of a B+tree. Each tree is a *state*: the data after the last
+transaction, or after the previous transaction. No other page has a checksum, so a wrong value shows only in
+comparison with other data.
 """
 
 import asyncio
@@ -22,17 +26,20 @@ Read = Callable[[int, int], Awaitable[bytes]]
 PAGE_SIZES = (4096, 8192, 16384, 32768, 65536)
 BLOCK_BYTES = 2**18
 MOST_LEVELS = 64
-"""No file has room for a deeper tree, so its pages form a cycle."""
-SAMPLE_LEAVES, SAMPLE_BYTES = 32, 2**22
+"""No file has room for a deeper tree: more levels mean that damaged pages form a cycle."""
+SAMPLE_LEAVES = 32
+SAMPLE_BYTES = 2**22
 KEYS = b"key"
 _META = struct.Struct("<16xI4xI4xQ16xQQQ")
-_MAGIC, _BRANCH, _LEAF = 0xED0CDAED, 1, 2
+_MAGIC = 0xED0CDAED
+_BRANCH = 1
+_LEAF = 2
 _REVISION_BYTES = 17
 """The length of a key in the bucket `key`; that of a deletion is longer."""
 
 
 class Damaged(Exception):
-    """A page is not what its parent says."""
+    """The file is truncated, or a page or a row is inconsistent with the rest of the database."""
 
 
 @dataclass(frozen=True, order=True)
@@ -94,6 +101,7 @@ def metas_in(beginning: bytes) -> list[Meta]:
 
 
 def _fnv(data: bytes) -> int:
+    """Return the 64-bit FNV-1a hash, which is bbolt's checksum of a meta page."""
     value = 0xCBF29CE484222325
     for byte in data:
         value = (value ^ byte) * 0x100000001B3 % 2**64
@@ -170,16 +178,19 @@ class Database:
         return self.last_rows[0].revision if self.last_rows else 0
 
     async def read(self, leaves: int) -> None:
-        """Fill in the fields; `Damaged` if a page on the way is not sound."""
+        """Fill in the fields from the file, and `last_rows` from about this many leaves of the bucket `key`.
+
+        Raises `Damaged` if a page cannot be read. A gap in the last revisions only sets `damage`.
+        """
         if (size := self.meta.pages * self.meta.page_size) > self.file.size:
             raise Damaged(f"it is truncated: it has {self.file.size} of {size} bytes")
-        facts = await self.bucket(b"meta")
-        self.index = int.from_bytes(facts.get(b"consistent_index", b""))
-        self.term = int.from_bytes(facts.get(b"term", b""))
-        self.compacted = revision_of(facts.get(b"scheduledCompactRev", b""))
+        metadata = await self.bucket(b"meta")
+        self.index = int.from_bytes(metadata.get(b"consistent_index", b""))
+        self.term = int.from_bytes(metadata.get(b"term", b""))
+        self.compacted = revision_of(metadata.get(b"scheduledCompactRev", b""))
         await self._read_members()
         # A power cut damages the pages that were written last, and those are the last leaves.
-        self.last_rows = await self._rows_of_last(leaves)
+        self.last_rows = await self._rows_of_last_leaves(leaves)
         revisions = [row.write.revision for row in self.last_rows if row.revision > self.compacted]
         if missing := [later - 1 for later, earlier in pairwise(revisions) if later - earlier > 1]:
             self.damage = f"it lacks revision {missing[0]}"
@@ -187,9 +198,9 @@ class Database:
     async def _read_members(self) -> None:
         try:
             members = [json.loads(value) for value in (await self.bucket(b"members")).values()]
-            self.names = sorted(each.get("name") or f"{each['id']:x}" for each in members)
-            self.members = {f"{each['id']:x}": _has_served(each, members) for each in members}
-            self.peer_urls = [",".join(each["peerURLs"]) for each in members]
+            self.names = sorted(member.get("name") or f"{member['id']:x}" for member in members)
+            self.members = {f"{member['id']:x}": _has_served(member, members) for member in members}
+            self.peer_urls = [",".join(member["peerURLs"]) for member in members]
             self.removed = frozenset(key.decode() for key in await self.bucket(b"members_removed"))
         except (ValueError, KeyError, AttributeError, TypeError) as error:
             raise Damaged(f"a member cannot be decoded: {error}") from error
@@ -198,8 +209,10 @@ class Database:
         """Return the whole of a small bucket."""
         return {row.key: row.value async for leaf in self.leaves(name) for row in leaf}
 
-    async def _rows_of_last(self, leaves: int) -> list[BucketRow]:
-        rows, size = list[BucketRow](), 0
+    async def _rows_of_last_leaves(self, leaves: int) -> list[BucketRow]:
+        """Return the rows of the last leaves of the bucket `key`, the newest first; stop after `SAMPLE_BYTES`."""
+        rows = list[BucketRow]()
+        size = 0
         async for leaf in self.leaves(KEYS, b"\xff", backwards=True):
             rows += leaf
             size += sum(len(row.value) for row in leaf)
@@ -223,43 +236,45 @@ class Database:
     async def leaves(
         self, name: bytes, start: bytes = b"", *, backwards: bool = False
     ) -> AsyncIterator[list[BucketRow]]:
-        """Yield the leaves of a bucket in order, from the leaf that has this key, or would have it."""
-        buckets = {row.key: row async for leaf in self._below(self.meta.root) for row in leaf}
+        """Yield the leaves of a bucket in order, from the leaf in which the key `start` belongs."""
+        buckets = {row.key: row async for leaf in self._leaves_below(self.meta.root) for row in leaf}
         if (bucket := buckets.get(name)) is None:
             return
-        if not (
-            root := int.from_bytes(bucket.value[:8], "little")
-        ):  # a small bucket lies in its parent's row
+        root = int.from_bytes(bucket.value[:8], "little")
+        if not root:  # a small bucket lies in its parent's row
             rows = _rows(bucket.value[16:], bucket.offset + 16)
             yield rows[::-1] if backwards else rows
             return
-        edge = list[BucketRow]()
-        async for leaf in self._below(root, start, backwards=backwards):
-            if not all(a.key > b.key if backwards else a.key < b.key for a, b in pairwise([*edge, *leaf])):
+        previous_row = list[BucketRow]()
+        async for leaf in self._leaves_below(root, start, backwards=backwards):
+            if not all(
+                a.key > b.key if backwards else a.key < b.key for a, b in pairwise([*previous_row, *leaf])
+            ):
                 raise Damaged(f"the rows of the bucket {name.decode()} are out of order")
-            edge = leaf[-1:] or edge
+            previous_row = leaf[-1:] or previous_row
             yield leaf
 
-    async def _below(
+    async def _leaves_below(
         self, number: int, start: bytes = b"", *, backwards: bool = False, level: int = 0
     ) -> AsyncIterator[list[BucketRow]]:
+        """Yield the leaves of the subtree at page `number`, from the key `start` on; `Damaged` at an invalid page."""
         size = self.meta.page_size
-        own, kind, count, overflow = struct.unpack("<QHHI", await self.file.at(number * size, 16))
-        is_inside = number + overflow < self.meta.pages
-        if own != number or kind not in (_BRANCH, _LEAF) or level > MOST_LEVELS or not is_inside:
+        stated_number, kind, count, overflow = struct.unpack("<QHHI", await self.file.at(number * size, 16))
+        is_in_file = number + overflow < self.meta.pages
+        if stated_number != number or kind not in (_BRANCH, _LEAF) or level > MOST_LEVELS or not is_in_file:
             raise Damaged(f"page {number} is damaged")
         length = (overflow + 1) * size
         if overflow and count:  # the end of the last row bounds the read, too, in case `overflow` is damaged
-            last = struct.unpack("<4I", await self.file.at(number * size + 16 * count, 16))
-            length = min(length, 16 * count + sum(last[1:] if kind == _LEAF else last[:2]))
+            last_element = struct.unpack("<4I", await self.file.at(number * size + 16 * count, 16))
+            length = min(length, 16 * count + sum(last_element[1:] if kind == _LEAF else last_element[:2]))
         rows = _rows(await self.file.at(number * size, length), number * size)
         if kind == _LEAF:
             yield rows[::-1] if backwards else rows
             return
-        first = max(0, sum(row.key <= start for row in rows) - 1)
-        for row in rows[first::-1] if backwards else rows[first:]:
+        first_child = max(0, sum(row.key <= start for row in rows) - 1)
+        for row in rows[first_child::-1] if backwards else rows[first_child:]:
             child = int.from_bytes(row.value, "little")
-            async for leaf in self._below(child, start, backwards=backwards, level=level + 1):
+            async for leaf in self._leaves_below(child, start, backwards=backwards, level=level + 1):
                 yield leaf
 
 
@@ -294,22 +309,28 @@ def key_of(revision: int) -> bytes:
 async def states_of(source: str, file: File, leaves: int = 1) -> tuple[list[Database], str]:
     """Return the states of a file that can be read, the newer state first; and why the newest cannot be read."""
     metas = metas_in(await file.at(0, min(file.size, BLOCK_BYTES)))
-    states, problem = [], "" if metas else "both meta pages are damaged"
+    states = []
+    problem = "" if metas else "both meta pages are damaged"
     for meta in metas:
         state = Database(source, file, meta, is_previous=meta is not metas[0])
         try:
             await state.read(leaves)
             states.append(state)
         except Damaged as error:
-            problem = problem if state.is_previous else str(error)
+            if not state.is_previous:
+                problem = str(error)
     return states, problem
 
 
 def _has_served(member: dict[str, object], members: list[dict[str, object]]) -> bool | None:
-    """A member publishes its client URLs when it serves, but etcd 3.5.1 to 3.5.19 never update a member in this file.
+    """Return whether a member has ever served; None if the database cannot show that.
+
+    A member publishes its client URLs when it serves, but etcd 3.5.1 to 3.5.19 never update a member in this file.
 
     So missing URLs count only for a member that was named from the beginning, beside a member that has its URLs.
     """
     if member.get("clientURLs"):
         return True
-    return False if member.get("name") and any(each.get("clientURLs") for each in members) else None
+    if member.get("name") and any(peer.get("clientURLs") for peer in members):
+        return False
+    return None

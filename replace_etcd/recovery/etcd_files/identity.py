@@ -1,4 +1,8 @@
-"""The IDs that `snapshot restore` derives from the peer URLs and the token. No I/O."""
+"""The IDs that `snapshot restore` derives from the peer URLs and the token. No I/O.
+
+The derivation is deterministic, so a recovery knows the IDs of the restored cluster in advance, and can tell restored
+members and data from those of the old cluster.
+"""
 
 from replace_etcd.etcd.first_ids import first_cluster_id, first_member_id
 from replace_etcd.models.recovery import RecoveryMember, RecoveryTarget
@@ -16,4 +20,4 @@ def cluster_id(target: RecoveryTarget) -> str:
 
 def initial_cluster(target: RecoveryTarget) -> str:
     """The value of `--initial-cluster`."""
-    return ",".join(f"{each.name}={url}" for each in target.members for url in each.peer_url.split(","))
+    return ",".join(f"{member.name}={url}" for member in target.members for url in member.peer_url.split(","))

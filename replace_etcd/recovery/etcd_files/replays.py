@@ -1,4 +1,14 @@
-"""What the files on a volume hold, and which replays of the files of one history give the most of it. No I/O."""
+"""Combines the databases and logs on the volumes into replays, so that a restore keeps the most writes. No I/O.
+
+After a crash, the newest sound database and the newest log entries may lie on different volumes. A recovery reads
+each data directory into `DataFiles`. To choose the source, it calls `drop_idle_forks`, ranks the combinations with
+`replays_of`, and estimates with `writes_beyond` how many writes a replay would lose.
+
+- An *original* is the `.broken` copy that etcd keeps when it cuts a log file at a torn record.
+- An *idle* entry is not a write; the empty first entry of a new leader is an example.
+- An *idle fork* consists of idle entries that etcd has appended to a log that had lost its end.
+- A *chain* is a log without gaps, joined from parts of stretches that may lie on different volumes.
+"""
 
 from collections.abc import Iterable, Sequence
 from dataclasses import dataclass, field
@@ -41,7 +51,9 @@ class DataFiles:
     @property
     def has_data(self) -> bool:
         """Whether the files show that a key was written, or have the users of an etcd without keys."""
-        has_keys = any(log.has_writes for log in self.logs) or any(each.revision for each in self.databases)
+        has_keys = any(log.has_writes for log in self.logs) or any(
+            database.revision for database in self.databases
+        )
         return has_keys or self.has_only_users
 
     @property
@@ -52,7 +64,7 @@ class DataFiles:
     @property
     def logs(self) -> list[Log]:
         """The log, and the originals of its files, unless etcd has committed other entries in place of theirs."""
-        return [self.log, *(each for each in self.originals if not self._is_overwritten(each))]
+        return [self.log, *(original for original in self.originals if not self._is_overwritten(original))]
 
     @property
     def stretches(self) -> list[Entries]:
@@ -62,7 +74,7 @@ class DataFiles:
     @property
     def applied(self) -> int:
         """The index of the newest database."""
-        return max((each.index for each in self.databases), default=0)
+        return max((database.index for database in self.databases), default=0)
 
     @property
     def committed(self) -> int:
@@ -73,15 +85,20 @@ class DataFiles:
     def idle_entries(self) -> int:
         """How many of the last committed entries are known to be no writes."""
         index = self.committed
-        for entries in (each for each in self.stretches if each.first <= index <= each.committed):
-            return index - next((at for at in reversed(entries.writes) if at <= index), entries.first - 1)
+        for entries in self.stretches:
+            if entries.first <= index <= entries.committed:
+                last_write = next((at for at in reversed(entries.writes) if at <= index), entries.first - 1)
+                return index - last_write
         return 0
 
     @property
     def overwritten_writes(self) -> int:
-        """The most writes that only the original of a file has, because etcd has gone on without them."""
+        """An upper bound of the writes that only an original has, because etcd has continued without them."""
         lost = [
-            entries for each in self.originals if self._is_overwritten(each) for entries in each.stretches
+            entries
+            for original in self.originals
+            if self._is_overwritten(original)
+            for entries in original.stretches
         ]
         return sum(not self._has_entry(entries, index) for entries in lost for index in entries.writes)
 
@@ -94,7 +111,9 @@ class DataFiles:
             return "" if self.has_snapshot else "it has no log"
         if log.damage:
             return f"its log is damaged from {log.damage}"
-        if self.has_idle_fork or any(max(each.last, each.committed) > reached for each in self.originals):
+        if self.has_idle_fork or any(
+            max(original.last, original.committed) > reached for original in self.originals
+        ):
             return "etcd has started on its log without the end of that log"
         if reached < max(self.applied, log.committed):
             return f"its log ends at entry {reached}, although entry {self.committed} was committed"
@@ -105,8 +124,10 @@ class DataFiles:
     def has_no_write_until(self, index: int) -> bool:
         """Whether the log shows that the data at this index is still as a restore has left it."""
         return any(
-            each.first == 1 and each.last >= index and each.writes_after(0) == each.writes_after(index)
-            for each in self.stretches
+            stretch.first == 1
+            and stretch.last >= index
+            and stretch.writes_after(0) == stretch.writes_after(index)
+            for stretch in self.stretches
         )
 
     @property
@@ -116,80 +137,104 @@ class DataFiles:
         etcd's repair hides a damaged end, so the original of the last file counts until the member has written again.
         """
         original = self._last_original
-        last = original if original and not self._has_written_since(original) else self.log
-        is_short = last.is_truncated and not (original and last is self.log)
-        reaches = max(last.last, self.log.snapshot_index) >= max(self.committed, 1)
-        has_lost_end = is_short or last.has_damaged_end or last.lacks_last_file
-        return reaches and not (has_lost_end or self.problem or (self.has_idle_fork and not original))
+        last_written = original if original and not self._has_written_since(original) else self.log
+        is_short = last_written.is_truncated and not (original and last_written is self.log)
+        reaches_commit = max(last_written.last, self.log.snapshot_index) >= max(self.committed, 1)
+        has_lost_end = is_short or last_written.has_damaged_end or last_written.lacks_last_file
+        return reaches_commit and not (has_lost_end or self.problem or (self.has_idle_fork and not original))
 
     def has_writes_after(self, term: int, index: int) -> bool:
         """Whether the files may have a write that follows this entry."""
-        writes = ((each.term_at(at), at) for each in self.stretches for at in each.writes[-1:])
+        writes = ((stretch.term_at(at), at) for stretch in self.stretches for at in stretch.writes[-1:])
         return self.applied > index or self.committed > index or max(writes, default=(0, 0)) > (term, index)
 
     @property
     def _last_original(self) -> Log | None:
+        """The original of the log's last file, if etcd has cut that file."""
         names = [name + ORIGINAL for name in self.log.files[-1:]]
-        return next((each for each in self.originals if each.files == names), None)
+        return next((original for original in self.originals if original.files == names), None)
 
     def _has_written_since(self, original: Log) -> bool:
-        writes = ((each.term_at(index), index) for each in self.log.stretches for index in each.writes[-1:])
+        """Whether the log has a write that is newer than the original's last entry."""
+        writes = (
+            (stretch.term_at(index), index) for stretch in self.log.stretches for index in stretch.writes[-1:]
+        )
         term, index = max(writes, default=(0, 0))
         return (term, index) > original.end and index >= first_index_of(original.files[0])
 
     def _is_overwritten(self, original: Log) -> bool:
-        return any(a.agrees_with(b) is False for a in original.stretches for b in self.log.stretches)
+        """Whether the log contradicts entries of the original."""
+        return any(
+            earlier.agrees_with(current) is False
+            for earlier in original.stretches
+            for current in self.log.stretches
+        )
 
     def _has_entry(self, entries: Entries, index: int) -> bool:
-        return any(each.term_at(index) == entries.term_at(index) for each in self.log.stretches)
+        """Whether the log has an entry with the same term at this index as `entries`."""
+        return any(stretch.term_at(index) == entries.term_at(index) for stretch in self.log.stretches)
 
 
 def drop_idle_forks(found: Sequence[DataFiles]) -> None:
-    """Leave out what etcd has logged after a start on a log that had lost its end, unless a client wrote there.
+    """Remove each idle fork from these `DataFiles`, in memory only.
 
     Members that have lost committed entries can still elect a leader, whose first entries have a higher term and no
     data. By Raft's order those would displace the lost entries, which another file still has.
     """
     for files in found:
         for entries in files.log.stretches[-1:]:
-            end = _last_before_fork(files, entries, [each for each in found if each.has_data])
+            end = _last_before_fork(files, entries, [other for other in found if other.has_data])
             if end < entries.last:
                 _rewind(files, entries, end)
 
 
-def _last_before_fork(files: DataFiles, entries: Entries, found: Sequence[DataFiles]) -> int:
-    for database in files.databases[:1]:  # etcd applies no entry up to its database's index, and answers none
+def _last_before_fork(files: DataFiles, entries: Entries, all_files: Sequence[DataFiles]) -> int:
+    # etcd skips the entries up to its database's index, so it has acknowledged no write of a later term there.
+    """Return the index of the last entry before an idle fork; the end of `entries` if no fork is evident.
+
+    A fork is evident if a database or a log of the same cluster has committed other entries at the same indexes.
+    """
+    for database in files.databases[:1]:
         if entries.last <= database.index and entries.terms[-1] > database.term > 0:
             return entries.first - 1 + sum(term <= database.term for term in entries.terms)
     last_write = entries.writes[-1] if entries.writes else entries.first - 1
-    same_cluster = [each for each in found if each.log.cluster_id in ("", files.log.cluster_id)]
-    for other in _that_may_have(entries, last_write, same_cluster):
+    same_cluster = [other for other in all_files if other.log.cluster_id in ("", files.log.cluster_id)]
+    for other in _files_that_may_share_entry(entries, last_write, same_cluster):
         for database in other.databases[:1]:
             index = min(entries.last, database.index)
             if index > last_write and entries.term_at(index) > database.term > 0:
                 return last_write
-        for theirs in (each for log in (other.log, *other.originals) for each in log.stretches):
+        for theirs in (stretch for log in (other.log, *other.originals) for stretch in log.stretches):
             if _displaces_committed(entries, theirs, last_write):
                 return last_write
     return entries.last
 
 
-def _that_may_have(entries: Entries, index: int, found: Sequence[DataFiles]) -> list[DataFiles]:
-    """Return the files whose history may contain this entry, even if they no longer have its index."""
+def _files_that_may_share_entry(
+    entries: Entries, index: int, all_files: Sequence[DataFiles]
+) -> list[DataFiles]:
+    """Return the files whose history may contain the entry at `index`, even if their log no longer has that index."""
     term = entries.term_at(index)
-    differing = [each for files in found for each in files.log.stretches if _differ_at(entries, each, index)]
+    differing = [
+        stretch
+        for files in all_files
+        for stretch in files.log.stretches
+        if _differ_at(entries, stretch, index)
+    ]
 
     def excludes_entry(theirs: Entries) -> bool:
         if theirs.last < index:
             return False
         has_earlier_term = theirs.committed >= index and 0 < theirs.term_at(theirs.committed) < term
-        return has_earlier_term or any(theirs is each or theirs.agrees_with(each) for each in differing)
+        return has_earlier_term or any(
+            theirs is stretch or theirs.agrees_with(stretch) for stretch in differing
+        )
 
     return [
         files
-        for files in found
+        for files in all_files
         if not any(map(excludes_entry, files.log.stretches))
-        and not any(each.index >= index and 0 < each.term < term for each in files.databases[:1])
+        and not any(database.index >= index and 0 < database.term < term for database in files.databases[:1])
     ]
 
 
@@ -203,12 +248,14 @@ def _displaces_committed(entries: Entries, theirs: Entries, last_write: int) -> 
     return term > their_term > 0 or (term == their_term and _differ_at(entries, theirs, index))
 
 
-def _differ_at(one: Entries, other: Entries, index: int) -> bool:
-    have_it = one.term_at(index) and other.term_at(index)
-    return bool(have_it) and one.digest_at(index) != other.digest_at(index)
+def _differ_at(stretch: Entries, other: Entries, index: int) -> bool:
+    """Whether both stretches have an entry at this index, with different requests."""
+    both_have_entry = stretch.term_at(index) and other.term_at(index)
+    return bool(both_have_entry) and stretch.digest_at(index) != other.digest_at(index)
 
 
 def _rewind(files: DataFiles, entries: Entries, end: int) -> None:
+    """Forget the entries after `end`, and treat each database that has applied them as if it had stopped at `end`."""
     for database in files.databases:
         term = entries.term_at(database.index)
         if database.index > end and term and database.term in (0, term):
@@ -255,14 +302,16 @@ class Replay:
     @property
     def committed(self) -> int:
         """The last index of this replay that is known to be committed."""
-        committed = (min(each.entries.committed, each.last) for each in self.parts)
+        committed = (min(part.entries.committed, part.last) for part in self.parts)
         return max([self.database.index if self.database else 0, *committed])
 
     @property
     def rank(self) -> tuple[tuple[int, int], bool, bool, bool, int]:
-        """The most entries first, whatever their state.
+        """The sort key of replays; the best replay has the highest rank.
 
-        A later transaction may have reused the pages of a previous state. A database is opened faster than a whole log.
+        The newest last entry decides, even with a damaged database. Among equals, a sound database is preferred; then
+        a current state, because a later transaction may have reused the pages of the previous state; then the newest
+        database, which opens faster than a whole log.
         """
         database = self.database
         is_current = not (database and database.is_previous)
@@ -272,89 +321,113 @@ class Replay:
         logs = " and ".join(sorted({part.entries.source for part in self.parts}))
         if self.database is None:
             return f"the log of {logs}, from the first write"
-        database = f"the {'previous state of the ' * self.database.is_previous}database of {self.host}"
+        database = f"the database of {self.host}"
+        if self.database.is_previous:
+            database = f"the previous state of {database}"
         if self.mended:
             return f"{database}, with {counted(self.mended, 'value')} from the log"
         return f"the log of {logs} over {database}" if logs else database
 
 
 def replays_of(hosts: Sequence[DataFiles], with_logs: Sequence[DataFiles]) -> list[Replay]:
-    """Return the replays from the databases of `hosts` and the logs of `with_logs`, which have one history; best first.
+    """Return the replays of the databases of `hosts` with the logs of `with_logs`, the best replay first.
 
-    Every entry of the newest log is applied, as if its member were elected: the volumes that are lost may have had it.
+    All these files must have one history. Each database gets the newest chain that continues it. A chain that begins
+    with an empty cluster also gives a replay without a database.
+
+    Uncommitted entries are applied too, as if their member were elected leader: together with the lost volumes, a
+    majority may have had those entries.
     """
-    stretches = [entries for each in with_logs for entries in each.stretches]
+    stretches = [entries for files in with_logs for entries in files.stretches]
     chains = chains_of(stretches)
     replays = []
-    for database in (each for files in hosts for each in files.databases):
-        parts = next(filter(None, (_after(database, chain) for chain in chains)), ())
+    for database in (state for files in hosts for state in files.databases):
+        parts = next(filter(None, (_parts_after(database, chain) for chain in chains)), ())
         end = parts[-1].entries.end if parts else _end_of(database, stretches)
         replays.append(Replay(database.source, database, parts, end))
-    if whole := next((chain for chain in chains if chain[0].entries.begins_empty), None):
-        host = next((each.name for each in hosts if each.name == whole[-1].entries.source), hosts[0].name)
-        replays.append(Replay(host, None, whole, whole[-1].entries.end))
+    if whole_log := next((chain for chain in chains if chain[0].entries.begins_empty), None):
+        host = next(
+            (files.name for files in hosts if files.name == whole_log[-1].entries.source), hosts[0].name
+        )
+        replays.append(Replay(host, None, whole_log, whole_log[-1].entries.end))
     return sorted(replays, key=lambda replay: replay.rank, reverse=True)
 
 
 def chains_of(stretches: Sequence[Entries]) -> list[tuple[Part, ...]]:
-    """Return the longest log that ends with each stretch, the newest first."""
-    return [_chain_to(top, stretches) for top in sorted(stretches, key=lambda each: each.end, reverse=True)]
+    """Return for each stretch the longest chain that ends with that stretch, the newest chain first."""
+    return [
+        _chain_to(top, stretches) for top in sorted(stretches, key=lambda stretch: stretch.end, reverse=True)
+    ]
 
 
 def _chain_to(top: Entries, stretches: Sequence[Entries]) -> tuple[Part, ...]:
-    """Raft: logs with the same term at an index agree up to there."""
+    """Return the chain that ends with `top`, extended backwards for as long as a stretch has the preceding entry.
+
+    In Raft, logs with the same term at an index agree up to that index. So a stretch fits if it has the term of the
+    chain's first entry at that entry or just before, or if its preceding entry is committed.
+    """
     parts = [Part(top, top.first, top.last)]
     while True:
-        index, term = parts[0].first, parts[0].entries.terms[0]
+        index = parts[0].first
+        term = parts[0].entries.terms[0]
         earlier = [
-            each
-            for each in stretches
-            if 0 < each.term_at(index - 1) <= term
-            and (term in (each.term_at(index), each.term_at(index - 1)) or index - 1 <= each.committed)
+            stretch
+            for stretch in stretches
+            if 0 < stretch.term_at(index - 1) <= term
+            and (
+                term in (stretch.term_at(index), stretch.term_at(index - 1)) or index - 1 <= stretch.committed
+            )
         ]
         if not earlier:
             return tuple(parts)
-        longest = min(earlier, key=lambda each: (each.first, not each.begins_empty))
+        longest = min(earlier, key=lambda stretch: (stretch.first, not stretch.begins_empty))
         parts.insert(0, Part(longest, longest.first, index - 1))
 
 
-def _after(database: Database, chain: tuple[Part, ...]) -> tuple[Part, ...]:
+def _parts_after(database: Database, chain: tuple[Part, ...]) -> tuple[Part, ...]:
     """Return the entries that follow a database; none after a gap, or if a later leader has overwritten them."""
     index = database.index
     if not index or not chain[0].first <= index + 1 <= chain[-1].last:
         return ()
-    parts = tuple(each._replace(first=max(each.first, index + 1)) for each in chain if each.last > index)
-    at_index = next((each.entries.term_at(index) for each in chain if each.first <= index <= each.last), 0)
-    is_stale = parts[0].entries.term_at(index + 1) < database.term or 0 != at_index != database.term != 0
+    parts = tuple(part._replace(first=max(part.first, index + 1)) for part in chain if part.last > index)
+    logged_term = next((part.entries.term_at(index) for part in chain if part.first <= index <= part.last), 0)
+    has_other_term = logged_term != 0 and database.term not in (0, logged_term)
+    is_stale = parts[0].entries.term_at(index + 1) < database.term or has_other_term
     return () if is_stale else parts
 
 
 def _end_of(database: Database, stretches: Iterable[Entries]) -> tuple[int, int]:
-    terms = (each.term_at(min(database.index, each.last)) for each in stretches)
+    """Return the term and index of a database's last entry. For etcd 3.4, the term is taken from the logs."""
+    terms = (stretch.term_at(min(database.index, stretch.last)) for stretch in stretches)
     return database.term or max(terms, default=0), database.index
 
 
 def writes_beyond(replay: Replay, files: DataFiles) -> int:
-    """Return the most writes that files of the same history show, and that this replay does not apply.
+    """Return an upper bound of the writes that files of the same history show, and that the replay lacks.
 
     An entry that cannot be read counts as a write if a later entry or the commit index shows that it existed.
     """
     term, index = replay.end
     stretches = files.stretches
-    ends = [each.end for each in stretches] + [_end_of(each, stretches) for each in files.databases]
+    ends = [stretch.end for stretch in stretches] + [
+        _end_of(database, stretches) for database in files.databases
+    ]
     # After a change of the leader, the replay's last entries may have been overwritten.
     spans = [
-        (index if own == term else replay.committed, last) for own, last in ends if (own, last) > replay.end
+        (index if last_term == term else replay.committed, last)
+        for last_term, last in ends
+        if (last_term, last) > replay.end
     ]
     counts = [_most_writes(stretches, *span) for span in (*spans, (index, files.committed))]
     return max(counts) + files.overwritten_writes
 
 
 def _most_writes(stretches: Sequence[Entries], after: int, last: int) -> int:
-    """Count the entries of a span, without those that one stretch shows to be no writes."""
-    idle = [0]
-    for each in stretches:
-        first, end = max(after, each.first - 1), min(last, each.last, each.committed)
+    """Count the entries after `after` up to `last`, less the most entries that one stretch proves to be idle."""
+    idle_counts = [0]
+    for stretch in stretches:
+        first = max(after, stretch.first - 1)
+        end = min(last, stretch.last, stretch.committed)
         if first < end:
-            idle.append(end - first - (each.writes_after(first) - each.writes_after(end)))
-    return max(0, last - after - max(idle))
+            idle_counts.append(end - first - (stretch.writes_after(first) - stretch.writes_after(end)))
+    return max(0, last - after - max(idle_counts))

@@ -1,5 +1,8 @@
 """Reads and writes the requests in etcd's log (`InternalRaftRequest`). No I/O.
 
+A recovery reads requests to decide which entries are writes, which entries etcd has to replay, and whether a log
+agrees with a database. It writes requests only to keep leases from expiring in an opened copy.
+
 A log has requests, not their effects: only one branch of a transaction runs, and any request may fail.
 """
 
@@ -14,6 +17,7 @@ _WITHOUT_DATA = {"range", "compaction", "alarm", "lease_checkpoint", "authentica
 _BEGINNING_OF_PUT, _BEGINNING_OF_TRANSACTION, _BEGINNING_OF_GRANT = (
     messages.Request(**{part: b""}).SerializeToString()[:1] for part in ("put", "transaction", "lease_grant")
 )
+"""The first byte of a request is the tag of its first field, and shows these kinds without any decoding."""
 _BEGINNINGS_OF_PUTS = (_BEGINNING_OF_PUT, _BEGINNING_OF_TRANSACTION)
 YEAR_SECONDS = 365 * 24 * 3600
 VERSION_WITHOUT_STORED_CHECKPOINTS = b"3.5.0"
@@ -25,7 +29,10 @@ def may_put(request: bytes) -> bool:
 
 
 def is_replayed(request: bytes) -> bool:
-    """Whether a request is of the v3 API, where each has a header. Others change the members, or v2 keys."""
+    """Whether a replay includes the request: a v3 request that is not about the cluster's version or members.
+
+    Every v3 request has a header. Requests without a header change the members, or v2 keys.
+    """
     if may_put(request):
         return True
     parts = _parts_of(request)
@@ -45,6 +52,7 @@ def changes_admission(request: bytes) -> bool:
 
 
 def _parts_of(request: bytes) -> dict[str, bytes]:
+    """Return the fields that are set in a request, by name and still encoded."""
     return {field.name: part for field, part in messages.Request.FromString(request).ListFields()}
 
 
@@ -57,7 +65,7 @@ def puts_in(request: bytes) -> Iterator[Put]:
 
 
 class DeleteRange(NamedTuple):
-    """A deletion that a request asks for. Without `end` it is of one key, and a zero byte is no upper limit."""
+    """The keys that a request deletes: only `key` if `end` is empty, and all from `key` on if `end` is a zero byte."""
 
     key: bytes
     end: bytes
@@ -77,7 +85,7 @@ def deletions_in(request: bytes) -> Iterator[DeleteRange]:
 
 
 def _operations(message: Any, kind: str) -> Iterator[bytes]:
-    """The message is a request, or an operation in a transaction."""
+    """Yield the encoded operations of one kind in a request or an operation, also from nested transactions."""
     if message.HasField(kind):
         yield getattr(message, kind)
     elif message.HasField("transaction"):
@@ -94,24 +102,24 @@ def granted_leases(request: bytes) -> list[int]:
 
 
 def suspending_leases(leases: Collection[int], cluster_version: bytes) -> list[bytes]:
-    """Return requests after which these leases do not expire in this process, and which leave nothing in the data.
+    """Return requests that keep these leases from expiring in the etcd that applies them, and leave no trace.
 
-    A checkpoint sets the time that a lease has left. etcd stores that time only in a cluster of version 3.6 or later,
-    so such a cluster has version 3.5 for the one request.
+    A checkpoint sets the time that a lease has left, here to a year. A cluster of version 3.6 or later would store
+    that time, so its version is lowered to 3.5 before the checkpoint, and restored afterwards.
     """
     if not leases:
         return []
-    each = [
+    checkpoints = [
         messages.LeaseCheckpoint(id=lease, seconds_left=YEAR_SECONDS).SerializeToString() for lease in leases
     ]
-    suspension = _request("lease_checkpoint", messages.LeaseCheckpoints(checkpoints=each))
+    suspension = _request("lease_checkpoint", messages.LeaseCheckpoints(checkpoints=checkpoints))
     if not cluster_version or cluster_version.startswith((b"3.4.", b"3.5.")):
         return [suspension]
-    lower, as_before = (
+    lower_version, restore_version = (
         _request("cluster_version", messages.ClusterVersion(version=version))
         for version in (VERSION_WITHOUT_STORED_CHECKPOINTS, cluster_version)
     )
-    return [lower, suspension, as_before]
+    return [lower_version, suspension, restore_version]
 
 
 def _request(kind: str, body: Any) -> bytes:

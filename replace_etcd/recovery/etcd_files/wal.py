@@ -1,7 +1,11 @@
 """Reads and writes etcd's write-ahead log (`server/storage/wal`), whose format is the same from 3.4 to 3.7. No I/O.
 
-etcd stops at the first damaged record. But each record has a checksum that continues the checksum of the record before,
-so the records after the damage can be verified, too.
+A recovery uses `Log` to learn which entries a volume still has and where its log is damaged, and `Writer` to build
+the log that etcd applies in a replay.
+
+A file is a sequence of *frames*: 8 bytes with the length, a record, and padding to a multiple of 8 bytes. etcd stops
+at the first damaged record. But each record has a checksum that continues the checksum of the record before, so the
+records after the damage can be verified, too.
 """
 
 import json
@@ -48,7 +52,7 @@ class WalRecord(NamedTuple):
 
 @dataclass
 class Log:
-    """What the files of one log hold. `add` takes the files in their order."""
+    """The stretches, the membership changes and the damage in one log. Call `add` for each file, in order."""
 
     source: str
     files: list[str] = field(default_factory=list)
@@ -68,11 +72,15 @@ class Log:
     is_truncated: bool = False
     """Whether the last file is shorter than etcd made it."""
     lacks_last_file: bool = False
+    """Whether the last file is full, so that etcd would have begun another file."""
     has_writes: bool = False
     has_v2_keys: bool = False
     _current: Entries | None = None
+    """The stretch that the next entry may continue."""
     _checksum: int | None = None
+    """The checksum that the next record has to continue; None if damage hides it."""
     _offset: int = 0
+    """Where the records of the last file end."""
     _is_restored: bool = False
 
     @property
@@ -82,34 +90,42 @@ class Log:
 
     @property
     def end(self) -> tuple[int, int]:
-        """The term and the index of that entry."""
+        """The term and the index of the last readable entry."""
         return self.stretches[-1].end if self.stretches else (0, 0)
 
     def add(self, name: str, content: bytes, start: int = 0) -> None:
-        """Read the next file. The first file may be read from a `start` on; its bytes before that are ignored."""
+        """Read the next file. The first file may be read from a `start` on; its bytes before that are ignored.
+
+        A damaged record ends the current stretch, and reading continues at the next recognisable record.
+        """
         used = used_length(content)
         offset = _next_record(content, start, used) if start else 0
         if not self.files:
             first = record_at(content, offset)
             self._checksum = first.checksum if first else None
-            offset = first.end if first and start else offset  # nothing verifies that record
+            if first and start:
+                offset = first.end  # skip the record, which no earlier checksum verifies
         self.files.append(name)
         while offset < used:
             record = record_at(content, offset)
-            is_verified = record is not None and _follows(record, self._checksum)
+            is_verified = record is not None and _has_valid_checksum(record, self._checksum)
             if record and is_verified and not record.has_padding:
                 self._note_damage(name, offset)
-            if not (record and is_verified and self._take(record, offset)):
-                end = _next_record(content, offset + 8, used)
-                if end == used and _is_unused(content, offset, used):
+            if not (record and is_verified and self._accept(record, offset)):
+                next_offset = _next_record(content, offset + 8, used)
+                if next_offset == used and _is_unused(content, offset, used):
                     break
                 self._note_damage(name, offset)
                 self._current = None
                 self.has_damaged_end = True
-                if record is None or end < min(record.end, used):  # the length may be the damaged part
-                    self._checksum, offset = None, end
+                if record is None or next_offset < min(
+                    record.end, used
+                ):  # the length may be the damaged part
+                    self._checksum = None
+                    offset = next_offset
                     continue
-            self._checksum, offset = record.checksum, record.end
+            self._checksum = record.checksum
+            offset = record.end
         self.is_truncated = len(content) < SEGMENT_BYTES or not used
         self.lacks_last_file = offset >= SEGMENT_BYTES
         self._offset = offset
@@ -121,7 +137,8 @@ class Log:
         """
         term, index = self.end
         state = messages.HardState(term=term, vote=0, commit=index).SerializeToString()
-        checksum, records = self._checksum or 0, b""
+        checksum = self._checksum or 0
+        records = b""
         for kind, data in ((STATE, state), (SNAPSHOT, _EMPTY_SNAPSHOT)):
             checksum = google_crc32c.extend(checksum, data)
             records += _framed(kind, checksum, data)
@@ -130,17 +147,21 @@ class Log:
     def _note_damage(self, name: str, offset: int) -> None:
         self.damage = self.damage or f"byte {offset} of {name}, after entry {self.last}"
 
-    def _take(self, record: WalRecord, offset: int) -> bool:
-        """Return False if the record cannot be of its type, which no checksum covers."""
-        if (record.kind == CHECKSUM) != (offset == 0) or (record.kind == METADATA) != (
-            offset in _SECOND_RECORD
-        ):
+    def _accept(self, record: WalRecord, offset: int) -> bool:
+        """Add a verified record to the log. Return False if its type contradicts its position or its content.
+
+        The checksum covers only a record's data, so the type may be damaged.
+        """
+        if (record.kind == CHECKSUM) != (offset == 0):
+            return False
+        if (record.kind == METADATA) != (offset in _SECOND_RECORD):
             return False
         entries = self._current
         if record.kind in (ENTRY, STATE):
             # A state has no request, and has its term, which is never 0, where an entry has its type.
             entry = messages.Entry.FromString(record.data)
-            if (record.kind == STATE) != bool(entry.changes_members and not entry.request):
+            looks_like_state = bool(entry.changes_members and not entry.request)
+            if (record.kind == STATE) != looks_like_state:
                 return False
         if record.kind == ENTRY:
             self._append(entry, offset)
@@ -161,12 +182,12 @@ class Log:
                 and snapshot.index >= entries.first
                 and entries.term_at(snapshot.index) != snapshot.term
             ):
-                self._current = (
-                    None  # the leader's snapshot takes the place of these entries, and commits none
-                )
+                # The leader's snapshot replaces these entries, and does not commit them.
+                self._current = None
         return True
 
     def _append(self, entry: Any, offset: int) -> None:
+        """Add an entry to its stretch, and note whether the entry is a write or changes the members."""
         index = entry.index
         term = entry.term
         request = entry.request
@@ -179,7 +200,7 @@ class Log:
         entries.begins_empty = entries.first == 1 and term > 1 and not self._is_restored
         self.has_damaged_end = False
         if entry.changes_members:
-            self._change_members(index, request)
+            self._note_member_change(index, request)
         elif requests.may_put(request):
             entries.writes.append(index)
             self.has_writes = True
@@ -198,12 +219,12 @@ class Log:
         self.stretches.append(self._current)
         return self._current
 
-    def _change_members(self, index: int, request: bytes) -> None:
+    def _note_member_change(self, index: int, request: bytes) -> None:
         change = messages.ConfChange.FromString(request)
         if change.kind == _REMOVE_NODE:
             self.removals[index] = f"{change.member_id:x}"
-        elif found := _PEER_URLS.match(request):
-            self.peer_urls[f"{change.member_id:x}"] = found[1].decode(errors="replace").replace('"', "")
+        elif urls := _PEER_URLS.match(request):
+            self.peer_urls[f"{change.member_id:x}"] = urls[1].decode(errors="replace").replace('"', "")
 
     def end_at(self, index: int) -> None:
         """Forget the entries of the last stretch after this index, and that they were committed."""
@@ -246,7 +267,8 @@ def record_at(content: bytes, offset: int) -> WalRecord | None:
 
 def used_length(content: bytes) -> int:
     """Return the length without the preallocated zeros. `rstrip` alone would take a third of a second."""
-    end, zeros = len(content), bytes(2**16)
+    end = len(content)
+    zeros = bytes(2**16)
     while content.endswith(zeros, 0, end):
         end -= len(zeros)
     start = max(0, end - len(zeros))
@@ -263,15 +285,17 @@ def _is_unused(content: bytes, offset: int, used: int) -> bool:
     return zeros == LONGEST_HOLE or (zeros >= 8 and (offset + zeros) % SECTOR >= 8)
 
 
-def _follows(record: WalRecord, previous: int | None) -> bool:
+def _has_valid_checksum(record: WalRecord, previous: int | None) -> bool:
+    """Whether the record's checksum continues the checksum of the previous record."""
     return previous is not None and google_crc32c.extend(previous, record.data) == record.checksum
 
 
 def _next_record(content: bytes, start: int, used: int) -> int:
-    for found in _NEXT_RECORD.finditer(content, start + 8, used):
-        record = None if found.start() % 8 else record_at(content, found.start() - 8)
+    """Return the offset of the first well-formed frame from `start` on; `used` if there is none."""
+    for match in _NEXT_RECORD.finditer(content, start + 8, used):
+        record = None if match.start() % 8 else record_at(content, match.start() - 8)
         if record and record.has_padding:
-            return found.start() - 8
+            return match.start() - 8
     return used
 
 
@@ -279,10 +303,14 @@ class Writer:
     """Continues the log of a cluster of one member with committed entries, all in term 1."""
 
     def __init__(self, beginning: bytes = b"") -> None:
-        self.size = self._checksum = self._index = 0
+        self.size = 0
+        self._checksum = 0
+        self._index = 0
         while record := record_at(beginning, self.size):
-            self.size, self._checksum = record.end, record.checksum
-            self._index += record.kind == ENTRY
+            self.size = record.end
+            self._checksum = record.checksum
+            if record.kind == ENTRY:
+                self._index += 1
 
     def begin(self, member_id: int, cluster_id: int) -> bytes:
         """Return the records that etcd itself writes first."""
@@ -291,7 +319,7 @@ class Writer:
         return b"".join(self._record(kind, data) for kind, data in records.items())
 
     def found_cluster(self) -> bytes:
-        """Return the log of a new cluster."""
+        """Return the first records of a new cluster, up to the entry that adds its only member."""
         member = json.dumps({"id": 1, "peerURLs": ["http://localhost:2380"], "name": "default"}).encode()
         addition = messages.ConfChange(id=0, kind=0, member_id=1, context=member).SerializeToString()
         return self.begin(1, 1) + self.entry(addition, changes_members=True)
@@ -319,5 +347,7 @@ def _framed(kind: int, checksum: int, data: bytes) -> bytes:
 
 
 def _frame(size: int) -> int:
+    """Return the first 8 bytes of a frame as a number: the record's size, with the padding in the top byte."""
     padding = -size % 8
-    return size | (padding and 0x80 | padding) << 56
+    top_byte = (0x80 | padding) if padding else 0
+    return size | (top_byte << 56)
