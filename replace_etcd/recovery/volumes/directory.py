@@ -1,8 +1,11 @@
-"""Builds the data directory of a replay in a recovery Pod.
+"""Builds the data directory of a replay in a recovery Pod, so that the directory can be opened as a copy.
 
-The directory is a restored snapshot whose log continues with the replay's entries. So etcd itself applies them,
-whichever volumes they come from, and the copy has no peers. The log ends with requests that keep every lease from
-expiring: the copy becomes a leader, and would otherwise delete the keys of clients that cannot reach it.
+A member's newest writes may be only in a write-ahead log. So `snapshot restore` turns the replay's database into a
+cluster without peers, and the replay's entries are appended to that cluster's log. At its start etcd itself applies
+those entries, whichever volumes they come from.
+
+The log ends with requests that keep every lease from expiring: the copy becomes a leader, and would otherwise delete
+the keys of clients that cannot reach it.
 """
 
 import posixpath
@@ -38,8 +41,15 @@ def database_in(directory: str) -> str:
 
 
 async def restore_database(volume: MemberVolume, state: Database, directory: str) -> int:
-    """Restore a database, and return its index. A member that crashes again and again writes to it at each start."""
-    path, meta, copy = state.file.path, state.meta, f"{directory}.file"
+    """Restore one state of a database file into a directory, and return the index of the last applied entry.
+
+    A bbolt file has two meta pages, and so a newest and a previous state. A member in a crash loop writes to the file
+    at each start. The newest state is restored directly if the meta pages stay unchanged meanwhile. Otherwise, and
+    for the previous state, a consistent copy of the file is restored. Raise `NotYet` if no usable copy could be made.
+    """
+    path = state.file.path
+    meta = state.meta
+    copy = f"{directory}.file"
     metas = await state.file.at(0, 2 * meta.page_size)
 
     async def is_unchanged() -> bool:
@@ -55,11 +65,15 @@ async def restore_database(volume: MemberVolume, state: Database, directory: str
             if "permission denied" not in str(error) and await is_unchanged():
                 raise
         await volume.shell("deleting a copy", 'rm -rf "$1"', directory)
-    options = [str(meta.page_size), *([str(1 - meta.number)] if state.is_previous else [])]
-    found = list[Database]()
+    options = [str(meta.page_size)]
+    if state.is_previous:
+        options.append(str(1 - meta.number))  # without the newer meta page, bbolt uses the previous state
+    copied_states = list[Database]()
     if await volume.shell("copying the database", COPY_DATABASE, path, copy, *options):
-        found, _ = await states_of(state.source, volume.database_file(copy, await volume.size_of(copy)))
-    applied_since = found[0].index - state.index - state.idle_entries if found else -1
+        copied_states, _ = await states_of(
+            state.source, volume.database_file(copy, await volume.size_of(copy))
+        )
+    applied_since = copied_states[0].index - state.index - state.idle_entries if copied_states else -1
     if applied_since < 0 or (applied_since and state.idle_entries):
         raise NotYet(f"etcd has written to the database of {state.source} while it was copied")
     await volume.restore(copy, directory, "--skip-hash-check")
@@ -79,7 +93,7 @@ async def build(replay: Replay, directory: str, volumes: Mapping[str, MemberVolu
         return await continue_log(volume, directory, replay.parts, volumes, is_restored=False)
     applied = await restore_database(volume, replay.database, directory)
     replay.database.damage = replay.database.damage or await volume.damage_of(database_in(directory))
-    parts = [each._replace(first=max(each.first, applied + 1)) for each in replay.parts]
+    parts = [part._replace(first=max(part.first, applied + 1)) for part in replay.parts]
     return await continue_log(volume, directory, parts, volumes, is_restored=True)
 
 
@@ -91,7 +105,11 @@ async def continue_log(
     *,
     is_restored: bool,
 ) -> bool:
-    """Append the requests of these entries, and suspend the leases. Return whether there was any request."""
+    """Append the requests of `parts` to the directory's log, and then the requests that keep leases from expiring.
+
+    Return whether the parts had any request. Unless the directory `is_restored`, it has no log yet, and the new log
+    begins by founding a cluster.
+    """
     file = posixpath.join(directory, "member/wal", wal.FIRST_FILE)
     writer = wal.Writer(await volume.read(file, 0, 4096) if is_restored else b"")
     offset = writer.size

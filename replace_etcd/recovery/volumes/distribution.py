@@ -1,7 +1,10 @@
-"""Brings the source's snapshot into each recovery Pod that lacks it: from Pod to Pod, unless a policy forbids that.
+"""Brings the source's snapshot into each recovery Pod that lacks it, before a restore prepares the volumes.
 
-Only etcd can send data between Pods whose images may have no other network tool. So the Pod that has the snapshot
-opens it as a copy, and the other Pods take their snapshots of that copy.
+The snapshot goes from Pod to Pod if possible. The images may have no network tool but etcd, so a Pod that has the
+snapshot opens it as a copy, and the other Pods take their snapshots of that copy. If that fails, as under a
+NetworkPolicy, the worker uploads its own file through the API server.
+
+The *state* of a snapshot is its `DataIdentity`, which shows whether a Pod has the right data.
 """
 
 import asyncio
@@ -51,8 +54,9 @@ async def state_on_worker(path: Path) -> DataIdentity | None:
 
 
 async def _state_of(file: File) -> DataIdentity | None:
+    """Return the identity of the newest data in a database file; None if that data cannot be read."""
     states, _ = await states_of(file.path, file)
-    if newest := next((each for each in states if not each.is_previous), None):
+    if newest := next((state for state in states if not state.is_previous), None):
         with suppress(Damaged):
             return DataIdentity(
                 newest.last_rows[:1], [await newest.bucket(name) for name in WITHOUT_REVISION]
@@ -66,25 +70,32 @@ async def distribute(
     receivers: Sequence[MemberVolume],
     on_worker: Callable[[], Awaitable[Path]],
 ) -> None:
-    """Give each of the receivers a snapshot with this state. Any of the `volumes` may have one already."""
+    """Give each of the receivers a snapshot with the `wanted` state.
+
+    If none of the `volumes` has that snapshot, the first receiver gets the worker's file, whose path `on_worker`
+    returns. One Pod then serves the others, and each receiver that still lacks the state gets the worker's file too.
+    """
     states = await gather(*map(state_in, volumes))
     having = [volume for volume, state in zip(volumes, states, strict=True) if state == wanted]
-    lacking = [each for each in receivers if each not in having]
-    await gather(*(delete_copies(each, SOURCE) for each in lacking))
+    lacking = [receiver for receiver in receivers if receiver not in having]
+    await gather(*(delete_copies(receiver, SOURCE) for receiver in lacking))
     if lacking and not having:
         having.append(lacking.pop(0))
         await _upload(await on_worker(), having[0])
     if lacking:
-        await _share(having[0], lacking)
+        await _send_between_pods(having[0], lacking)
         states = await gather(*map(state_in, lacking))
-        lacking = [each for each, state in zip(lacking, states, strict=True) if state != wanted]
+        lacking = [receiver for receiver, state in zip(lacking, states, strict=True) if state != wanted]
     if lacking:
         path = await on_worker()
-        await gather(*(_upload(path, each) for each in lacking))
+        await gather(*(_upload(path, receiver) for receiver in lacking))
 
 
-async def _share(giver: MemberVolume, receivers: Sequence[MemberVolume]) -> None:
-    """Whatever fails here only leaves receivers without the snapshot, which then get the worker's file."""
+async def _send_between_pods(giver: MemberVolume, receivers: Sequence[MemberVolume]) -> None:
+    """Open the giver's snapshot as a copy, and let each receiver take a snapshot of that copy.
+
+    Failures are ignored, because the caller checks each receiver afterwards, and falls back to the worker's file.
+    """
     size = await giver.size_of(SOURCE)
     directory = new_directory()
 
@@ -98,18 +109,22 @@ async def _share(giver: MemberVolume, receivers: Sequence[MemberVolume]) -> None
         await giver.must_have_room(SCRATCH, size + WAL_BYTES)
         await giver.restore(SOURCE, directory)
         await continue_log(giver, directory, (), {}, is_restored=True)
-        async with opened(giver, directory, port_for_pods=_open_port(giver)) as copy:
-            await gather(*(receive(copy, each) for each in receivers))
+        async with opened(giver, directory, port_for_pods=_port_for_pods(giver)) as copy:
+            await gather(*(receive(copy, receiver) for receiver in receivers))
     await delete_copies(giver)
 
 
-def _open_port(volume: MemberVolume) -> int:
-    """Return the peer port, which a NetworkPolicy for etcd allows; 0 if the member itself may listen there."""
+def _port_for_pods(volume: MemberVolume) -> int:
+    """Return the port on which the copy serves other Pods: the peer port, which a NetworkPolicy for etcd allows.
+
+    On the host's network the member itself may listen there, so return 0, which stands for a random port.
+    """
     port = urlsplit(volume.member.peer_url.partition(",")[0]).port or PEER_PORT
     return 0 if volume.has_host_network else port
 
 
 async def _upload(path: Path, volume: MemberVolume) -> None:
+    """Replace the Pod's snapshot with a file of the worker."""
     await volume.shell("deleting a snapshot", 'rm -f "$1" "$1.part"', SOURCE)
     await volume.must_have_room(SCRATCH, (await asyncio.to_thread(path.stat)).st_size)
     await volume.send(path, SOURCE)

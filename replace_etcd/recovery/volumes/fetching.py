@@ -1,4 +1,7 @@
-"""Copies a snapshot from a recovery Pod to the worker's snapshot directory."""
+"""Copies a snapshot from a recovery Pod to the worker's snapshot directory.
+
+A Pod's temporary space ends with the Pod. The worker's copy stays as a backup, and can be sent to a new Pod.
+"""
 
 import asyncio
 import secrets
@@ -22,7 +25,11 @@ def name_of_copy(target: RecoveryTarget, kind: str) -> str:
 async def fetch_snapshot(
     tools: Toolbox, target: RecoveryTarget, volume: MemberVolume, path: str, revision: int
 ) -> Snapshot:
-    """Return the copy, whose checksum is verified. Each call writes its own file."""
+    """Copy the snapshot at `path` in the Pod to the worker, verify its size and checksum, and describe the copy.
+
+    Each call writes its own file. Raise `NoProgress` if the Pod has lost the snapshot, and `SnapshotRefused` if the
+    worker has no usable directory.
+    """
     settings = tools.settings
     if not (size := await volume.size_of(path)):
         raise NoProgress(

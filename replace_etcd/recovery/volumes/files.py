@@ -1,4 +1,12 @@
-"""Fetches from a volume what its database and its log say about themselves, and on demand the requests of that log."""
+"""Reads a volume's databases and write-ahead log into `DataFiles`, from which the examination chooses the source.
+
+No etcd is started, and nothing on the volume changes. Every byte travels through an exec in the recovery Pod, so the
+reading has three stages: `read_databases` fetches a few pages, `read_log` indexes the entries that matter, and
+`requests_of` gets their requests once a replay is built. A member in a crash loop may write to the files meanwhile.
+
+A *state* of a database is the data under one of bbolt's two meta pages: the newest, or the previous. An *original* is
+a `.wal.broken` file, which etcd keeps when it cuts a torn record off its log.
+"""
 
 import asyncio
 import posixpath
@@ -22,7 +30,8 @@ LARGEST_LOG_FILE = 2**30
 FIRST_WINDOW = 2**20
 """How much of the end of a file is read first, where only the entries after a database matter."""
 BATCH_BYTES = 2**23
-READINGS, META_BYTES = 3, 2 * 4096
+READINGS = 3
+META_BYTES = 2 * 4096
 START_SECONDS = 1.0
 DISK_ERRORS = (
     "input/output error",
@@ -31,13 +40,14 @@ DISK_ERRORS = (
     "stale file handle",
     "bad message",
 )
+# Prints each file's size, time and name, and a line for `v2` if a snapshot has keys of the v2 API.
 LIST = r"""
 for file in "$data"/member/snap/db "$data"/member/snap/*.snap.db "$log"/*.wal "$log"/*.wal.broken; do
   [ ! -f "$file" ] || echo "$(stat -L -c '%s %Y' "$file") ${file##*/}"
 done
 ! grep -qs '"Path":"/1/' "$data"/member/snap/*.snap || echo 0 0 v2
 """
-# Only the log shows such a write until etcd's next snapshot. Alpine's grep would take each zero for a line.
+# Until etcd's next snapshot, only the log shows a write of the v2 API. Alpine's grep would take each zero for a line.
 MAY_HAVE_V2_WRITE = r"""
 export LC_ALL=C
 may_have_v2_write() { tr -d '\0' <"$1" | grep -aF /1/ | grep -aqE '(PUT|POST).{2,3}/1/|^/1/'; }
@@ -67,36 +77,44 @@ done
 async def read_databases(
     volume: MemberVolume, snapshot: str | None = None, leaves: int = database.SAMPLE_LEAVES
 ) -> tuple[DataFiles, dict[str, int]]:
-    """Return the files with an empty log, and the sizes of the log's files. A `snapshot` stands for the database."""
-    files, lines = DataFiles(volume.name, wal.Log(volume.name), has_snapshot=bool(snapshot)), []
+    """Read the states of a volume's databases. Return `DataFiles` with an empty log, and the log files' sizes by name.
+
+    `snapshot` is the path of a file to read instead of the volume's databases. An error of the disk is noted in the
+    result, not raised.
+    """
+    files = DataFiles(volume.name, wal.Log(volume.name), has_snapshot=bool(snapshot))
+    lines = []
     try:
         lines = [line.split(" ", 2) for line in (await volume.shell("listing the files", LIST)).splitlines()]
         files.fingerprint = await volume.fingerprint()
     except CommandFailed as error:
-        files.problem = _of_the_disk(error)
+        files.problem = _disk_error_or_raise(error)
     files.written_at = max((int(time) for _, time, _ in lines), default=0)
     files.log.has_v2_keys = any(name == "v2" for *_, name in lines)
     sizes = {f"{volume.data}/member/snap/{name}": int(size) for size, _, name in lines if name.endswith("db")}
     if snapshot:
         sizes = {snapshot: await volume.size_of(snapshot)}
-    files.size, files.database_problem = max(sizes.values(), default=0), "it is missing or empty"
+    files.size = max(sizes.values(), default=0)
+    files.database_problem = "it is missing or empty"
     for path in filter(sizes.get, sizes):
         try:
-            states, problem = await _states_at_rest(volume, path, sizes[path], leaves)
+            states, problem = await _read_stable_states(volume, path, sizes[path], leaves)
         except CommandFailed as error:
-            states, problem = [], _of_the_disk(error)
+            states, problem = [], _disk_error_or_raise(error)
             files.problem = problem
         # A restore resets the index, so the state from before the restore does not belong to this log.
-        states = [each for each in states if each.index <= states[0].index]
+        states = [state for state in states if state.index <= states[0].index]
         # etcd creates an empty database at each start at which it finds none.
-        files.databases += [each for each in states[: 1 if snapshot else 2] if each.index or each.revision]
+        files.databases += [
+            state for state in states[: 1 if snapshot else 2] if state.index or state.revision
+        ]
         files.database_problem = problem
-    files.databases.sort(key=lambda each: (each.is_previous, -each.index))
+    files.databases.sort(key=lambda state: (state.is_previous, -state.index))
     return files, dict(sorted((name, int(size)) for size, _, name in lines if wal.FILE_NAME.match(name)))
 
 
 async def has_users(files: DataFiles) -> bool:
-    """Whether the newest database has users or roles, which do not raise its revision. A damaged page may have some."""
+    """Whether the newest database has users or roles, which do not raise its revision; True if damage hides that."""
     if not files.databases:
         return False
     newest = files.databases[0]
@@ -106,18 +124,21 @@ async def has_users(files: DataFiles) -> bool:
         return True
 
 
-async def _states_at_rest(
+async def _read_stable_states(
     volume: MemberVolume, path: str, size: int, leaves: int
 ) -> tuple[list[database.Database], str]:
-    """Read again if etcd has written meanwhile, because a reused page looks like damage."""
+    """Return the readable states of a database file, and why the newest state cannot be read, if it cannot.
+
+    The file is read up to `READINGS` times while etcd writes to it, because a reused page looks like damage.
+    """
     for _ in range(READINGS):
         file = volume.database_file(path, size)
-        found = await database.states_of(volume.name, file, leaves)
+        states_and_problem = await database.states_of(volume.name, file, leaves)
         metas = await file.at(0, min(size, META_BYTES))
         if await volume.read(path, 0, len(metas)) == metas:
             break
         size = await volume.size_of(path)
-    return found
+    return states_and_problem
 
 
 async def read_log(
@@ -127,9 +148,10 @@ async def read_log(
     since: int,
     new_file: NewFile | None = None,
 ) -> None:
-    """Read the part of the log that may have this index or a later one. Each file takes 64 MB of memory meanwhile.
+    """Read into `files` the log files that may have entries from the index `since` on.
 
-    With `new_file`, the worker keeps each file that it has fetched whole.
+    Of the first such file, only the end is read if that suffices. A file takes 64 MB of memory while it is parsed.
+    With `new_file`, the worker keeps each file that it has fetched whole, for `requests_of`.
     """
 
     async def add(log: wal.Log, name: str) -> None:
@@ -139,12 +161,14 @@ async def read_log(
         await asyncio.to_thread(log.add, name, content)
         if new_file:
             with suppress(OSError):  # without room on the worker, the requests are fetched again
-                volume.fetched[path] = await asyncio.to_thread(_filled, new_file(), content)
+                volume.fetched[path] = await asyncio.to_thread(_write_sparse, new_file(), content)
 
     current = [name for name in sizes if wal.FILE_NAME.fullmatch(name)]
     ends_before = [name for name, following in pairwise(current) if wal.first_index_of(following) <= since]
     files.skips_entries = bool(ends_before)
-    for name in (name for name in sizes if not ends_before or name[:33] > ends_before[-1][:33]):
+    # The first 33 characters are the sequence number and the first index, which an original shares with its file.
+    needed = (name for name in sizes if not ends_before or name[:33] > ends_before[-1][:33])
+    for name in needed:
         if (size := sizes[name]) > LARGEST_LOG_FILE:
             raise PreconditionFailed(
                 f"the log of {files.name} was not read: {name} has {size} bytes, and replace-etcd reads at most"
@@ -158,11 +182,11 @@ async def read_log(
             elif files.log.files or not await _read_end(volume, files, name, size, since):
                 await add(files.log, name)
         except CommandFailed as error:
-            files.problem = _of_the_disk(error)
+            files.problem = _disk_error_or_raise(error)
 
 
-def _filled(file: IO[bytes], content: bytes) -> IO[bytes]:
-    """The zeros at the end of a log take no room in a sparse file."""
+def _write_sparse(file: IO[bytes], content: bytes) -> IO[bytes]:
+    """Write a log file's content into a file of the worker, and return that file. The final zeros take no room."""
     try:
         file.write(content[: wal.used_length(content)])
         file.truncate(len(content))
@@ -173,6 +197,7 @@ def _filled(file: IO[bytes], content: bytes) -> IO[bytes]:
 
 
 async def _read_part(volume: MemberVolume, path: str, offset: int, size: int) -> bytes:
+    """Return bytes of a log file: from the worker's copy if there is a copy, otherwise from the volume."""
     if file := volume.fetched.get(path):
         file.seek(offset)
         return file.read(size)
@@ -180,9 +205,10 @@ async def _read_part(volume: MemberVolume, path: str, offset: int, size: int) ->
 
 
 async def _read_end(volume: MemberVolume, files: DataFiles, name: str, size: int, since: int) -> bool:
-    """Begin the log with the end of a file, if that end has the entries from this index on, and a write.
+    """Try to begin `files.log` with only the end of a log file, and return whether that has succeeded.
 
-    Return False if the whole file is needed, as it is to judge any damage or overwritten entries in that end.
+    The window grows until it has a write, and the entries from the index `since` on. The whole file is needed if the
+    window would exceed a quarter of the used bytes, or has damage or overwritten entries.
     """
     if since <= wal.first_index_of(name):
         return False
@@ -208,8 +234,9 @@ async def _fetch(volume: MemberVolume, name: str, start: int, size: int) -> byte
 
     A member in a crash loop shortens its last file for a moment at each start (`fileutil.ZeroToEnd`).
     """
-    path, pieces = posixpath.join(volume.log, name), [bytes(start)]
-    if size >= wal.SEGMENT_BYTES and (content := await _before_zeros(volume, path, start)):
+    path = posixpath.join(volume.log, name)
+    pieces = [bytes(start)]
+    if size >= wal.SEGMENT_BYTES and (content := await _fetch_until_zeros(volume, path, start)):
         return (bytes(start) + content).ljust(size, b"\0")
 
     async def keep(piece: bytes) -> None:
@@ -226,19 +253,21 @@ async def _fetch(volume: MemberVolume, name: str, start: int, size: int) -> byte
     raise NotYet(f"the log of {volume.name} has changed while it was read", said=said)
 
 
-async def _before_zeros(volume: MemberVolume, path: str, start: int) -> bytes:
-    """Return the rest of a file if little precedes its preallocated zeros, whose compression would take seconds."""
+async def _fetch_until_zeros(volume: MemberVolume, path: str, start: int) -> bytes:
+    """Return a log file from `start` up to its preallocated zeros; empty unless those zeros begin within 2 MiB.
+
+    A normal transfer would spend seconds on compressing the zeros.
+    """
     zeros = await volume.shell(f"looking for the end of {posixpath.basename(path)}", ZEROS, path, str(start))
     if not zeros.strip():
         return b""
     content = await volume.read(path, start, int(zeros) - start + wal.SECTOR)
-    return (
-        content if content[int(zeros) - start :] == bytes(wal.SECTOR) else b""
-    )  # unless etcd has written since
+    ends_with_zeros = content[int(zeros) - start :] == bytes(wal.SECTOR)  # unless etcd has written since
+    return content if ends_with_zeros else b""
 
 
 async def read_identity(volume: MemberVolume, files: DataFiles, names: Mapping[str, int]) -> None:
-    """Read only the IDs of the member and of its cluster, with which every file of the log begins."""
+    """Set the member ID and the cluster ID of `files.log` from the header of the last log file among `names`."""
     for name in [name for name in names if wal.FILE_NAME.fullmatch(name)][-1:]:
         beginning = wal.Log(files.name)
         beginning.add(name, await volume.read(posixpath.join(volume.log, name), 0, wal.SECTOR))
@@ -246,22 +275,28 @@ async def read_identity(volume: MemberVolume, files: DataFiles, names: Mapping[s
         files.log.cluster_id = beginning.cluster_id
 
 
-def _of_the_disk(error: CommandFailed) -> str:
-    """Return an error of the disk. Any other error is raised: a volume is never given up on a guess."""
+def _disk_error_or_raise(error: CommandFailed) -> str:
+    """Return the error's text if the disk has failed. Raise any other error: a volume is never given up on a guess."""
     if not any(words in str(error).lower() for words in DISK_ERRORS):
         raise error
     return str(error)
 
 
 async def requests_of(part: Part, volume: MemberVolume) -> AsyncIterator[bytes]:
-    """Yield the requests of these entries that concern keys, leases, users or alarms."""
-    entries, content, start = part.entries, b"", 0
+    """Yield the requests in a part of a log that concern keys, leases, users or alarms.
+
+    Raise `NotYet` if an entry no longer has the checksum that it had when the log was indexed.
+    """
+    entries = part.entries
+    content = b""
+    start = 0
     for number in range(part.first - entries.first, part.last - entries.first + 1):
-        place = entries.places[number]
+        place = entries.places[number]  # the file's number, and in the low 32 bits the offset
         if not (record := wal.record_at(content, place - start)):
             path = posixpath.join(volume.log, entries.files[place >> 32])
             rest = entries.places[part.last - entries.first] - place + 2**16
-            content, start = await _read_part(volume, path, place % 2**32, min(rest, BATCH_BYTES)), place
+            content = await _read_part(volume, path, place % 2**32, min(rest, BATCH_BYTES))
+            start = place
             if len(content) < (size := wal.frame_size(content)) <= LARGEST_LOG_FILE:
                 content = await _read_part(volume, path, place % 2**32, size)
             record = wal.record_at(content, 0)

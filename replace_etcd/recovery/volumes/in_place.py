@@ -1,7 +1,8 @@
-"""Stops and starts members inside their pods: for data in an `emptyDir`, and under a controller that reverts scaling.
+"""Stops etcd for a recovery, and starts it again, while the members' pods stay.
 
-The image is the only field of a container that may change. With an invalid name for the image, the kubelet stops the
-container, contacts no registry, and keeps the pod's volumes.
+A recovery normally scales the StatefulSet to zero. That would destroy data in an `emptyDir`, and some controllers
+revert the scaling. Here a suffix makes the name of etcd's image invalid instead, since the image is the only field of
+a container that may change. The kubelet then stops the container, contacts no registry, and keeps the pod's volumes.
 """
 
 from contextlib import suppress
@@ -24,9 +25,9 @@ from replace_etcd.runtime.gather import gather
 from replace_etcd.toolbox import Toolbox
 
 STOPPED = "@stopped-by-replace-etcd"
-"""Follows the name of the image, so that a policy for registries still admits the pod."""
+"""The usual stop suffix. It follows the name of the image, so that a policy for registries still admits the pod."""
 UNKNOWN_DIGEST = f"@sha256:{0:064}"
-"""For a policy that denies a name which does not parse. The kubelet asks the registry for this image in vain."""
+"""The stop suffix if a policy denies invalid names. The kubelet asks the registry for this image in vain."""
 WAITING = ("InvalidImageName", "CrashLoopBackOff", *NOT_PULLED)
 
 
@@ -34,9 +35,10 @@ async def stop(
     tools: Toolbox, attempt: Attempt, target: RecoveryTarget, members: list[RecoveryMember]
 ) -> None:
     """Stop etcd in the members' pods. A member without a usable pod gets a new pod, in which etcd is stopped."""
-    stateful_set, namespace = await read_stateful_set(tools, target), target.user_cluster
+    stateful_set = await read_stateful_set(tools, target)
+    namespace = target.user_cluster
 
-    async def stop_one(member: RecoveryMember) -> None:
+    async def stop_member(member: RecoveryMember) -> None:
         pod = await tools.cluster.get(POD, member.pod, namespace)
         is_on_lost_node = pod and member.lost_node and pod.node_name == member.lost_node.name
         if pod and member.needs_volume and (is_on_lost_node or is_over(pod)):
@@ -51,13 +53,14 @@ async def stop(
         with suppress(NotYet):
             until = f"etcd has stopped in pod {member.pod}"
             await wait_for(tools, (POD, member.pod, namespace), has_stopped, until, GONE_SECONDS)
-        if not has_stopped(pod := await tools.cluster.get(POD, member.pod, namespace)):
+        pod = await tools.cluster.get(POD, member.pod, namespace)
+        if not has_stopped(pod):
             raise NotYet(
                 f"etcd is not stopped in pod {member.pod}",
                 said=str(lifecycle.obstacle_of(pod)) or "it still runs",
             )
 
-    await gather(*map(stop_one, members))
+    await gather(*map(stop_member, members))
 
 
 async def start(tools: Toolbox, attempt: Attempt, target: RecoveryTarget) -> None:
@@ -86,6 +89,7 @@ def stopped_pod(stateful_set: StatefulSet, target: RecoveryTarget, member: Recov
 
 
 def _image_patch(container: str, suffix: str, pod: Pod | None) -> Patch:
+    """Return the patch that gives the image this stop suffix, or no suffix for ""; empty if nothing would change."""
     if pod is None:
         return []
     index = pod.container_index(container)
@@ -95,7 +99,10 @@ def _image_patch(container: str, suffix: str, pod: Pod | None) -> Patch:
 
 
 def _has_stopped(container: str, pod: Pod | None) -> bool:
-    """The kubelet alternates between its complaint about the name and its back-off."""
+    """Whether the container is waiting, and its image has a stop suffix.
+
+    Several reasons count, because the kubelet alternates between its complaint about the image and its back-off.
+    """
     return bool(
         pod and pod.container(container).waiting.reason in WAITING and _image_patch(container, "", pod)
     )

@@ -1,7 +1,10 @@
 """Starts etcd on a copy of a member's data, as a cluster of one member, inside a recovery Pod.
 
-Only etcd itself can apply the write-ahead log, where the newest writes are. The copy trusts only a certificate that is
-made for this purpose and names root, so it can be administered even if nobody has root's password.
+Only etcd itself can apply the write-ahead log, where the newest writes are. The copy trusts only a certificate that
+is made for this purpose and names root, so it can be administered even if nobody has root's password.
+
+A recovery opens copies, through `opened`, to compare the candidates by revision and hash, and to make the snapshot
+from which it restores.
 """
 
 import asyncio
@@ -63,21 +66,24 @@ class CopyKilled(PreconditionFailed, released_as="PreconditionFailed"):
 
 
 class OpenedCopy:
-    """A running copy."""
+    """An etcd process on a copy of data, and the `etcdctl` commands against that process."""
 
     status: MemberStatus
 
     def __init__(self, volume: MemberVolume, directory: str, port_for_pods: int = 0) -> None:
-        self.volume, self.directory = volume, directory
+        self.volume = volume
+        self.directory = directory
         self._port = 10000 + 3 * secrets.randbelow(4000)  # the copy of an earlier attempt may still listen
         self._url = f"https://127.0.0.1:{self._port}"
-        self._certificate, self._key = f"{directory}.crt", f"{directory}.key"
-        self._identity = _identity_of_root(volume.address)
+        self._certificate = f"{directory}.crt"
+        self._key = f"{directory}.key"
+        self._identity = _new_root_certificate(volume.address)
         host = f"[{volume.address}]" if ":" in volume.address else volume.address
         self._url_for_pods = (
             f"https://{host}:{port_for_pods or self._port}" if host not in ("", "127.0.0.1") else ""
         )
-        self._log, self._is_ready = b"", asyncio.Event()
+        self._log = b""
+        self._is_ready = asyncio.Event()
         self.unchanged_snapshot = ""
         """A snapshot in this Pod that has the data of the copy, until the copy is changed."""
 
@@ -88,8 +94,8 @@ class OpenedCopy:
     async def hash_at(self, revision: int) -> HashKv | None:
         """Return the hash at a revision; None if that revision is compacted, or not reached."""
         with suppress(CommandFailed):
-            found = parse_hash(await self.etcdctl("endpoint", "hashkv", f"--rev={revision}", "-w", "json"))
-            return found if found.compact_revision < revision else None
+            hash_kv = parse_hash(await self.etcdctl("endpoint", "hashkv", f"--rev={revision}", "-w", "json"))
+            return hash_kv if hash_kv.compact_revision < revision else None
         return None
 
     async def newest_hash(self) -> HashKv:
@@ -101,8 +107,11 @@ class OpenedCopy:
         return ",".join(parse_members(await self.etcdctl(*MEMBER_LIST))[0].peer_urls)
 
     async def disarm_alarms(self) -> set[str]:
-        """Disarm the alarms, which would survive the restore; return their names. A full database is shrunk first."""
-        alarms = {each.alarm for each in parse_alarms(await self.etcdctl(*ALARM_LIST))}
+        """Disarm the alarms, which would survive the restore, and return their names.
+
+        After NOSPACE, the database is also compacted and defragmented.
+        """
+        alarms = {raised.alarm for raised in parse_alarms(await self.etcdctl(*ALARM_LIST))}
         if alarms:
             self.unchanged_snapshot = ""
             await self.etcdctl("alarm", "disarm")
@@ -137,7 +146,7 @@ class OpenedCopy:
         await set_password(self.volume, self._command(*PASSWD))
 
     async def save(self, file: str) -> None:
-        """Leave a snapshot of the copy in this file."""
+        """Put a snapshot of the copy into this file: `unchanged_snapshot` if that exists, otherwise a new snapshot."""
         if self.unchanged_snapshot:
             await self.volume.shell("keeping the snapshot", 'mv "$1" "$2"', self.unchanged_snapshot, file)
         else:
@@ -192,7 +201,11 @@ class OpenedCopy:
         return etcdctl(list(words), access, endpoint=url or self._url, seconds=seconds)
 
     async def serve(self) -> None:
-        """Run etcd until this task is cancelled. If etcd exits, raise with its last error."""
+        """Run etcd until this task is cancelled. If etcd exits, raise an error that says whether the data is at fault.
+
+        Only `SnapshotDamaged` blames the data. A taken port, a kill, and a logged cause that new data would not cure
+        raise other errors.
+        """
         configuration = {  # only with a file does etcd ignore the variables that its image sets
             "data-dir": self.directory,
             "force-new-cluster": True,
@@ -228,10 +241,12 @@ class OpenedCopy:
 
     @property
     def _only_root(self) -> dict[str, object]:
+        """The TLS settings under which etcd accepts only the copy's own certificate."""
         files = {"cert-file": self._certificate, "key-file": self._key, "trusted-ca-file": self._certificate}
         return {**files, "client-cert-auth": True}
 
     async def _trust(self, volume: MemberVolume) -> None:
+        """Write the copy's certificate and key into the Pod of a volume, so that this Pod can act as root."""
         files = zip((self._certificate, self._key), self._identity, strict=True)
         await gather(*(volume.write(path, 0, pem) for path, pem in files))
 
@@ -241,6 +256,7 @@ class OpenedCopy:
         self.status = parse_status(await self.etcdctl(*ENDPOINT_STATUS))
 
     async def _read_log(self, chunk: bytes) -> None:
+        """Keep the end of etcd's output, and notice the line which says that etcd serves."""
         self._log += chunk
         if READY in self._log:
             self._is_ready.set()
@@ -289,11 +305,12 @@ async def opened(
                 await task
 
 
-def _identity_of_root(address: str) -> tuple[bytes, bytes]:
-    """Return a certificate that is the authority's, the server's and root's, and its key."""
-    key, now = ec.generate_private_key(ec.SECP256R1()), datetime.now(UTC)
+def _new_root_certificate(address: str) -> tuple[bytes, bytes]:
+    """Return a new self-signed certificate and its key, which serve as CA, for the server, and for the user root."""
+    key = ec.generate_private_key(ec.SECP256R1())
+    now = datetime.now(UTC)
     name = x509.Name([x509.NameAttribute(x509.NameOID.COMMON_NAME, "root")])
-    addresses = [x509.IPAddress(ip_address(each)) for each in ("127.0.0.1", address) if each]
+    addresses = [x509.IPAddress(ip_address(ip)) for ip in ("127.0.0.1", address) if ip]
     certificate = (
         x509.CertificateBuilder(name, name, key.public_key(), x509.random_serial_number())
         .not_valid_before(now - timedelta(days=1))

@@ -47,13 +47,17 @@ def volume_source(member: RecoveryMember, settings: Settings) -> Object:
     """Return the source with which another Pod mounts the member's volume; an `emptyDir` is a directory of the node."""
     if not isinstance(member.volume, EmptyDir):
         return member.volume.source
-    of_pod = f"{settings.kubelet_directory.rstrip('/')}/pods/{member.pod_uid or 'UID'}"
-    path = f"{of_pod}/volumes/kubernetes.io~empty-dir/{member.volume.name}"
+    pod_directory = f"{settings.kubelet_directory.rstrip('/')}/pods/{member.pod_uid or 'UID'}"
+    path = f"{pod_directory}/volumes/kubernetes.io~empty-dir/{member.volume.name}"
     return HostPath(path=path, type="Directory").source
 
 
 def source_for_repair(member: RecoveryMember, settings: Settings) -> Object:
-    """Return the source for a Pod that reads none of the member's files, and so needs no directory of the kubelet."""
+    """Return the volume source for the Pod of a repair, which reads none of the member's files.
+
+    The Pod gets an empty directory if only one pod may mount the member's volume, or if that volume is an `emptyDir`,
+    which could be reached only through the kubelet's directory.
+    """
     is_out_of_reach = member.is_exclusive or isinstance(member.volume, EmptyDir)
     return {"emptyDir": {}} if is_out_of_reach else volume_source(member, settings)
 
@@ -85,12 +89,12 @@ def recovery_pod(
     has_root_certificate = target.client_secret and not target.client_password_key
     login = [] if has_root_certificate else [*login_variables(etcd), *credentials_of_client(target)]
     architecture = variables_named(etcd, "ETCD_UNSUPPORTED_ARCH")  # 3.4 needs it on arm64
-    shell = common | {
+    shell_container = common | {
         "name": SHELL,
         "env": [variable.json for variable in login],
         "volumeMounts": [*mounts, *certificate_mounts(target, settings)],
     }
-    own_image = common | {
+    etcd_container = common | {
         "name": ETCD,
         "image": _image_after_repair(target, etcd.image),
         "imagePullPolicy": etcd.image_pull_policy or "IfNotPresent",
@@ -100,25 +104,33 @@ def recovery_pod(
         "volumeMounts": mounts,
         "resources": target.etcd_resources,
     }
-    del own_image["readinessProbe"]  # etcd's image may have no shell
+    del etcd_container["readinessProbe"]  # etcd's image may have no shell
     data = {"name": "data", **(source or volume_source(member, settings))}
     volumes = [data, {"name": "snapshot", "emptyDir": {}}]
-    volumes += [_optional_if_of_root(Volume(volume)).json for volume in certificate_sources(target)]
+    volumes += [_optional_if_root_secret(Volume(volume)).json for volume in certificate_sources(target)]
     spec = {
-        "containers": [shell, own_image],
+        "containers": [shell_container, etcd_container],
         "volumes": volumes,
         "hostAliases": _host_aliases(target),
         "tolerations": tolerations_of(target),
         "enableServiceLinks": False,  # a Service called etcd would set variables that etcd reads
-        **({"affinity": node_affinity(member.node)} if member.node else _like_etcd(target, template)),
+        **(
+            {"affinity": node_affinity(member.node)}
+            if member.node
+            else _scheduling_like_etcd(target, template)
+        ),
         **common_pod_fields(target),
     }
-    name, labels = recovery_pod_name(member, settings), {LABEL: target.stateful_set}
+    name = recovery_pod_name(member, settings)
+    labels = {LABEL: target.stateful_set}
     return pod_manifest(name, target, settings, spec, labels=labels, ownerReferences=[owner_of(record)])
 
 
 def _image_after_repair(target: RecoveryTarget, image: str) -> str:
-    """The search for earlier data comes before the repair of an image that cannot be pulled."""
+    """Return the image for the Pod's etcd: the repaired image if the repair searches the volumes, otherwise `image`.
+
+    The search for earlier data comes before the repair of an image that cannot be pulled.
+    """
     edits = target.repair.edits if target.repair and target.repair.needs_search else []
     return next((edit.after for edit in edits if edit.path[-1] == "image" and edit.before == image), image)
 
@@ -132,34 +144,44 @@ def member_pod(stateful_set: StatefulSet, member: RecoveryMember, record: Config
     return pod.with_spec({"nodeName": member.node}) if member.node else pod
 
 
-def _optional_if_of_root(volume: Volume) -> Volume:
-    """Root's Secret need not exist: whether authentication is on shows only in the data."""
+def _optional_if_root_secret(volume: Volume) -> Volume:
+    """Return the volume, marked as optional if it is the Secret with root's credentials.
+
+    Root's Secret need not exist: whether authentication is on shows only in the data.
+    """
     if volume.name != CLIENT_VOLUME:
         return volume
     return volume.with_fields({"secret": volume.secret.json | {"optional": True}})
 
 
 def _host_aliases(target: RecoveryTarget) -> list[Object]:
-    """DNS may not list a member that is not Ready. A snapshot needs its name, and so does an older `restore`."""
+    """Return the `hostAliases` that resolve the names in each member's URLs to its pod's address, or to loopback.
+
+    DNS may not list a member that is not Ready. `snapshot save` has to resolve the member's name, and so does
+    `snapshot restore` of older releases.
+    """
     aliases = []
     for member in target.members:
-        own = (*member.peer_url.split(","), member.client_url)
-        urls = [url for url in own if url and not is_address(url)]
+        member_urls = (*member.peer_url.split(","), member.client_url)
+        urls = [url for url in member_urls if url and not is_address(url)]
         if hosts := sorted({urlsplit(url).hostname or "" for url in urls} - {"", "localhost"}):
             aliases.append({"ip": member.pod_ip or "127.0.0.1", "hostnames": hosts})
     return aliases
 
 
-def _like_etcd(target: RecoveryTarget, template: PodTemplate) -> Object:
-    """Return the scheduling fields for a volume without a node. The member will start where this Pod runs."""
+def _scheduling_like_etcd(target: RecoveryTarget, template: PodTemplate) -> Object:
+    """Return the fields that schedule the Pod like a pod of etcd, for a volume that has no node yet.
+
+    The member will start where this Pod runs, so the recovery Pods avoid each other as etcd's pods do.
+    """
     affinity = template.affinity
-    others = {"labelSelector": {"matchLabels": {LABEL: target.stateful_set}}}
-    apart = {
-        REQUIRED: [others | {"topologyKey": term.topology_key} for term in affinity.excluded_pods],
-        PREFERRED: [{"weight": 100, "podAffinityTerm": others | {"topologyKey": HOSTNAME}}],
+    recovery_pods = {"labelSelector": {"matchLabels": {LABEL: target.stateful_set}}}
+    anti_affinity = {
+        REQUIRED: [recovery_pods | {"topologyKey": term.topology_key} for term in affinity.excluded_pods],
+        PREFERRED: [{"weight": 100, "podAffinityTerm": recovery_pods | {"topologyKey": HOSTNAME}}],
     }
     return {
         "nodeSelector": template.node_selector,
-        "affinity": affinity.only("nodeAffinity") | {"podAntiAffinity": apart},
+        "affinity": affinity.only("nodeAffinity") | {"podAntiAffinity": anti_affinity},
         "tolerations": target.tolerations,
     }

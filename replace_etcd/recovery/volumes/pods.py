@@ -1,4 +1,8 @@
-"""Starts the recovery Pods, and limits the attempts at their commands."""
+"""Starts the recovery Pods, and limits the attempts at their commands.
+
+A step that needs a member's files calls `mount`, which reuses the recovery Pod of an earlier step or creates a Pod.
+So a run survives the loss of a Pod. If a Pod does not start, the error quotes the reason that Kubernetes gives.
+"""
 
 from collections.abc import AsyncIterator, Awaitable, Callable
 from contextlib import asynccontextmanager, suppress
@@ -43,6 +47,8 @@ class CannotMount(NoProgress, released_as="NoProgress"):
 
 
 class _NotPulled(NoProgress, released_as="NoProgress"):
+    """An image of the Pod cannot be pulled."""
+
     def __init__(self, failure: Failure, pod: Pod) -> None:
         super().__init__(failure)
         self.pod = pod
@@ -57,27 +63,31 @@ async def mount(
     before_stop: bool = False,
     source: Object | None = None,
 ) -> MemberVolume:
-    """Return a member's volume, after starting its recovery Pod if that does not run. The result knows its node.
+    """Return a member's volume, after starting its recovery Pod if necessary. The result's member has the Pod's node.
 
-    `before_stop`, an exclusive volume is in use: the Pod gets an empty directory, and can only open snapshots. `source`
-    takes the place of the member's volume.
+    An existing Pod is replaced if it is on a lost node or cannot be used; a foreign pod of that name is never
+    deleted. `before_stop` says that the members have not been stopped yet. An exclusive volume, which only one pod
+    may mount, is then in use: the Pod gets an empty directory, and can only open snapshots. `source` is a Kubernetes
+    volume source to mount instead of the member's volume.
     """
-    member, cluster = target.member(pod), tools.cluster
-    name, namespace = recovery_pod_name(member, tools.settings), target.user_cluster
+    member = target.member(pod)
+    cluster = tools.cluster
+    name = recovery_pod_name(member, tools.settings)
+    namespace = target.user_cluster
     if not member.volume.outlives_pod:
         member = await with_its_pod(cluster, member, namespace)
-    found = await cluster.get(POD, name, namespace)
-    source = source or (
-        {"emptyDir": {}} if before_stop and member.is_exclusive else volume_source(member, tools.settings)
-    )
-    is_stranded = bool(found and member.lost_node and found.node_name == member.lost_node.name)
-    if found is not None and (is_stranded or not _can_be_used(found, source)):
-        if LABEL not in found.labels:
+    our_pod = await cluster.get(POD, name, namespace)
+    if not source:
+        is_in_use = before_stop and member.is_exclusive
+        source = {"emptyDir": {}} if is_in_use else volume_source(member, tools.settings)
+    is_stranded = bool(our_pod and member.lost_node and our_pod.node_name == member.lost_node.name)
+    if our_pod is not None and (is_stranded or not _can_be_used(our_pod, source)):
+        if LABEL not in our_pod.labels:
             raise NoProgress(
                 f"there is a pod {name} that replace-etcd did not create", remedies=[Remedy.of("delete it")]
             )
-        await lifecycle.delete(tools, attempt, found, grace=0 if is_stranded else None)
-        found = None
+        await lifecycle.delete(tools, attempt, our_pod, grace=0 if is_stranded else None)
+        our_pod = None
 
     async def create(image: str = target.utility_image) -> Pod:
         template = (await read_stateful_set(tools, target)).template
@@ -88,31 +98,37 @@ async def mount(
         manifest = recovery_pod(wanted, member, template, tools.settings, record, source=source)
         return await lifecycle.create(tools, attempt, manifest)
 
-    found = found or await create()
-    if not has_started(found):
+    our_pod = our_pod or await create()
+    if not has_started(our_pod):
         try:
-            found = await until_ready(tools, found, member)
+            our_pod = await until_ready(tools, our_pod, member)
         except _NotPulled as error:
-            found = await _with_image_of_etcd(tools, attempt, member, error.pod, create)
-            if found is None:
+            our_pod = await _with_image_of_etcd(tools, attempt, member, error.pod, create)
+            if our_pod is None:
                 raise NoProgress(_with_successor(error)) from error
-    member = member.model_copy(update={"node": found.node_name})
-    return MemberVolume(tools, target, member, found, has_data="emptyDir" not in source)
+    member = member.model_copy(update={"node": our_pod.node_name})
+    return MemberVolume(tools, target, member, our_pod, has_data="emptyDir" not in source)
 
 
 def _with_successor(error: _NotPulled) -> Failure:
-    """No member's pod has met the missing image yet, so no diagnosis offers the repair."""
+    """Return the failure of a pull, with a remedy if etcd's image is known to have moved to another name.
+
+    No member's pod has met the missing image yet, so no diagnosis offers the repair.
+    """
     successor = successor_of(error.pod.container_spec(ETCD).image, str(error))
     sentence = f"{MOVED}: under updateStrategy OnDelete, set the image to {successor}; then diagnose again"
     return error.failure.with_remedies(Remedy.of(sentence)) if successor else error.failure
 
 
 async def _with_present_addresses(cluster: AdminCluster, target: RecoveryTarget) -> RecoveryTarget:
-    """The Pod reaches the running members by their addresses, and a restarted pod has a new address."""
-    pods = await gather(*(cluster.get(POD, each.pod, target.user_cluster) for each in target.members))
+    """Return the target with the IP address that each member's pod has now.
+
+    The Pod reaches the running members by their addresses, and a restarted pod has a new address.
+    """
+    pods = await gather(*(cluster.get(POD, member.pod, target.user_cluster) for member in target.members))
     addresses = [pod.ip if pod else "" for pod in pods]
     members = zip(target.members, addresses, strict=True)
-    return target.with_members([each.model_copy(update={"pod_ip": address}) for each, address in members])
+    return target.with_members([member.model_copy(update={"pod_ip": address}) for member, address in members])
 
 
 async def _with_image_of_etcd(
@@ -122,7 +138,11 @@ async def _with_image_of_etcd(
     failed: Pod,
     create: Callable[[str], Awaitable[Pod]],
 ) -> Pod | None:
-    """While no member runs, the plan cannot know whether etcd's image has the tools. None if that image lacks any."""
+    """Replace a Pod that has failed to pull an image with a Pod whose shell runs in etcd's image; return the new Pod.
+
+    Return None if the utility image is not the public default, or if the new Pod does not start or lacks a tool. This
+    is a trial, because while no member runs, the plan cannot know whether etcd's image has the tools.
+    """
     if failed.container_spec(SHELL).image != PUBLIC_UTILITY_IMAGE:
         return None
     await lifecycle.delete(tools, attempt, failed, grace=0)
@@ -136,7 +156,7 @@ async def _with_image_of_etcd(
 
 
 async def with_its_pod(cluster: AdminCluster, member: RecoveryMember, namespace: str) -> RecoveryMember:
-    """An `emptyDir` is that of the pod that exists now."""
+    """Return the member with the UID and the node of its present pod, which together locate its `emptyDir`."""
     pod = await cluster.get(POD, member.pod, namespace)
     if pod is None or not pod.node_name:
         raise NoProgress(f"pod {member.pod} is on no node, so there is no {member.volume}")
@@ -144,6 +164,7 @@ async def with_its_pod(cluster: AdminCluster, member: RecoveryMember, namespace:
 
 
 def _can_be_used(pod: Pod, volume: Object) -> bool:
+    """Whether an existing Pod is ours, mounts this volume source, has a node, and is neither terminating nor ended."""
     ((kind, source),) = volume.items()
     mounted = pod.volume("data").json.get(kind)  # by name, because a webhook may put its own volumes first
     has_volume = mounted is not None and all(mounted.get(key, "") == value for key, value in source.items())
@@ -153,7 +174,9 @@ def _can_be_used(pod: Pod, volume: Object) -> bool:
 
 async def until_ready(tools: Toolbox, pod: Pod, member: RecoveryMember) -> Pod:
     """Return a Pod of ours once it has mounted the member's volume and runs; otherwise raise with the reason."""
-    name, goal, why = pod.name, f"has mounted {member.volume}", Failure(cause="")
+    name = pod.name
+    goal = f"has mounted {member.volume}"
+    why = Failure(cause="")
     # Kubernetes detaches a volume from a lost node after six minutes.
     for seconds, reasons in (
         (MOUNT_SECONDS, ("FailedMount",)),
@@ -166,7 +189,8 @@ async def until_ready(tools: Toolbox, pod: Pod, member: RecoveryMember) -> Pod:
                 raise
             if said := await _why_not_mounted(tools, pod, member, reasons):
                 raise CannotMount(f"pod {name} cannot mount it ({quoted(said)})") from error
-            why = error.failure.with_remedies(*([] if member.volume.outlives_pod else [NO_EMPTY_DIR]))
+            remedies = [] if member.volume.outlives_pod else [NO_EMPTY_DIR]
+            why = error.failure.with_remedies(*remedies)
             continue
         if (failure := lifecycle.failure_of(pod)) is None:
             return pod
@@ -178,9 +202,10 @@ async def until_ready(tools: Toolbox, pod: Pod, member: RecoveryMember) -> Pod:
 
 
 async def _why_not_mounted(tools: Toolbox, pod: Pod, member: RecoveryMember, reasons: tuple[str, ...]) -> str:
-    """Return the kubelet's words about the member's claim. A missing Secret has the same reason, but not that name.
+    """Return the message of an event that says why the member's claim is not mounted; empty without such an event.
 
-    The kubelet tries a volume for one pod at a time, so the member's pod may have the only event.
+    The message has to name the PersistentVolume, because a missing Secret causes events with the same reason. The
+    kubelet tries a volume for one pod at a time, so the member's pod may have the only event.
     """
     cluster, namespace = tools.cluster, pod.namespace
     claim = (
@@ -190,9 +215,9 @@ async def _why_not_mounted(tools: Toolbox, pod: Pod, member: RecoveryMember, rea
     )
     if not (volume := claim and claim.volume_name):
         return ""
-    own = await cluster.get(POD, member.pod, namespace)
-    is_waiting = own is not None and own.phase == "Pending" and not own.ip
-    events = await lifecycle.events_of(tools, own) if own and is_waiting else []
+    member_pod = await cluster.get(POD, member.pod, namespace)
+    is_waiting = member_pod is not None and member_pod.phase == "Pending" and not member_pod.ip
+    events = await lifecycle.events_of(tools, member_pod) if member_pod and is_waiting else []
     events += await lifecycle.events_of(tools, pod)
     said = [event.message for event in events if event.reason in reasons]
     return next((message for message in reversed(said) if f'"{volume}"' in message), "")
@@ -200,9 +225,10 @@ async def _why_not_mounted(tools: Toolbox, pod: Pod, member: RecoveryMember, rea
 
 @asynccontextmanager
 async def with_few_attempts() -> AsyncIterator[None]:
-    """From the fourth attempt on, a failed command is final. An API server that does not answer is still waited for.
+    """Turn a failed command in the block into `NoProgress`, which ends the retries, from the step's fourth attempt on.
 
-    The time limit of a long step is hours, and meanwhile etcd serves nobody.
+    The time limit of a long step is hours, and meanwhile etcd serves nobody. An API server that does not answer is
+    still waited for.
     """
     try:
         yield

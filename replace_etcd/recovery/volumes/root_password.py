@@ -1,6 +1,9 @@
 """Tries and sets root's password from inside a recovery Pod, which has the variables and files of etcd's pods.
 
 The password is in no command line, and no script prints it, except `read_password`.
+
+etcd stores the password in its data, so that password can differ from the password that the pods have, as after the
+restore of an old snapshot. The pods' own logins then fail.
 """
 
 from enum import Enum, auto
@@ -15,6 +18,7 @@ from replace_etcd.recovery.volumes.volume import SHORT_SECONDS, MemberVolume
 PASSWD = ["user", "passwd", "root", "--interactive=false"]
 LOGIN_SECONDS = 20
 LONGEST_BYTES = 4096
+# Sets `found` to the Pod's password, and `doubt` to the name of a `PasswordObjection`, if any applies.
 # `etcdctl user passwd` reads only the first word of its input.
 FIND = r"""
 found='' doubt=''
@@ -63,7 +67,10 @@ class Login(Enum):
 
 
 def with_login(words: list[str], access: EtcdctlAccess | None = None) -> list[str]:
-    """A login counts toward the timeout for dialling, which bcrypt exceeds on a busy member."""
+    """Return the arguments of `etcdctl` with a longer `--dial-timeout`, unless `access` has set that timeout already.
+
+    A login counts toward the timeout for dialling, which bcrypt exceeds on a busy member.
+    """
     is_fixed = access is not None and "dial-timeout" in access.already_set
     return words if is_fixed else [*words, f"--dial-timeout={LOGIN_SECONDS}s"]
 
@@ -75,7 +82,7 @@ async def objection_to_password(pod: MemberVolume) -> PasswordObjection | None:
 
 
 async def log_in(pod: MemberVolume, user_list: list[str]) -> Login:
-    """Run this `etcdctl user list` with the Pod's password."""
+    """Run this `etcdctl user list` as root with the Pod's password, and classify the answer."""
     return Login.of(await pod.run(SHELL, ["/bin/sh", "-c", LOG_IN, "sh", *user_list]))
 
 

@@ -1,4 +1,9 @@
-"""Compares two databases row by row, where their hashes differ or cannot be compared."""
+"""Compares two databases row by row, where their hashes differ or cannot be compared.
+
+A hash says only that two databases differ, and needs the same compaction on both sides. The examination has to know
+where they differ, to tell damage from different histories, so the worker fetches both files. A *row* is one put or
+deletion in bbolt's bucket `key`: `row.key` encodes its revision, and `row.write.key` is the client's key.
+"""
 
 import asyncio
 import os
@@ -17,7 +22,7 @@ from replace_etcd.recovery.volumes.volume import CHUNK_BYTES, MemberVolume
 
 @dataclass
 class LocalDatabase:
-    """A database file of a Pod in a nameless file of the worker, since its pages are read in no order."""
+    """The worker's temporary copy of a Pod's database file, whose pages are read in random order."""
 
     database: Database
     file: IO[bytes]
@@ -48,7 +53,7 @@ class LocalDatabase:
         return cls(states[0], file)
 
     async def rows(self) -> AsyncIterator[BucketRow]:
-        """Yield every change in the order of the revisions; `Damaged` if one that is not compacted is missing."""
+        """Yield every row in the order of the revisions; `Damaged` if a revision after the compaction is missing."""
         previous = max(self.database.compacted, 1)
         async for leaf in self.database.leaves(KEYS):
             await asyncio.sleep(0)  # the step's heartbeat has to run meanwhile
@@ -62,6 +67,7 @@ class LocalDatabase:
         """Raise `Damaged` unless every row is in its place, and can be decoded."""
         if not self._is_checked:
             async for row in self.rows():
+                # `snapshot restore --bump-revision` leaves a row without a value.
                 is_bump = not row.value and row.revision <= self.database.compacted
                 if not (is_bump or row.is_deletion or 0 < row.write.created <= row.revision):
                     raise Damaged(f"the row of revision {row.revision} is damaged")
@@ -71,7 +77,10 @@ class LocalDatabase:
         """Return the keys that exist."""
         keys = set[bytes]()
         async for row in self.rows():
-            (keys.add if row.is_put else keys.discard)(row.write.key)
+            if row.is_put:
+                keys.add(row.write.key)
+            else:
+                keys.discard(row.write.key)
         return keys
 
     async def chunks(self, values: Mapping[int, bytes]) -> AsyncIterator[bytes]:
@@ -103,40 +112,51 @@ class RowDifference(NamedTuple):
 
 
 async def first_difference(one: LocalDatabase, other: LocalDatabase, revision: int) -> RowDifference | None:
-    """Compare two databases up to a revision. A compaction explains a missing row only if that row is superseded."""
+    """Return the first difference between two databases up to a revision; None if they agree.
+
+    A row differs if its content differs, or if one side lacks it and has not compacted that revision. A compaction
+    explains a missing put only if a later row of the same key supersedes that put. This is checked last, and only if
+    neither side has compacted beyond `revision`.
+    """
     compacted = one.database.compacted, other.database.compacted
     unmatched = dict[bytes, RowDifference]()
-    async for found in _side_by_side(one, other, revision):
-        own, theirs = found
-        if own and theirs and own != theirs:
-            return found
-        if not (own and theirs) and found.row.revision > compacted[0 if theirs else 1]:
-            return found
-        is_unmatched = not (own and theirs) and revision >= max(compacted)
-        if is_unmatched and found.row.is_put:
-            unmatched[found.row.write.key] = found
+    async for pair in _side_by_side(one, other, revision):
+        own_row, their_row = pair
+        if own_row and their_row and own_row != their_row:
+            return pair
+        is_one_sided = not (own_row and their_row)
+        lacking_side = 0 if their_row else 1
+        if is_one_sided and pair.row.revision > compacted[lacking_side]:
+            return pair
+        is_unmatched = is_one_sided and revision >= max(compacted)
+        if is_unmatched and pair.row.is_put:
+            unmatched[pair.row.write.key] = pair
         elif unmatched:
-            unmatched.pop(found.row.write.key, None)
+            unmatched.pop(pair.row.write.key, None)
     return next(iter(unmatched.values()), None)
 
 
 async def agree_after(one: LocalDatabase, other: LocalDatabase, row: BucketRow) -> bool:
     """Whether the last put that both databases have after this row is the same. An earlier put may agree by chance."""
     agree = False
-    async for own, theirs in _side_by_side(one, other, one.database.revision):
-        if own and theirs and own.is_put and own.key > row.key:
-            agree = own == theirs
+    async for own_row, their_row in _side_by_side(one, other, one.database.revision):
+        if own_row and their_row and own_row.is_put and own_row.key > row.key:
+            agree = own_row == their_row
     return agree
 
 
 async def _side_by_side(
-    one: LocalDatabase, other: LocalDatabase, revision: int
+    database: LocalDatabase, other: LocalDatabase, revision: int
 ) -> AsyncIterator[RowDifference]:
-    own_rows, their_rows = one.rows(), other.rows()
-    own, theirs = await anext(own_rows, None), await anext(their_rows, None)
-    while rows := [row for row in (own, theirs) if row and row.revision <= revision]:
+    """Yield the rows of both databases up to a revision as pairs, equal or not, with None for a missing row."""
+    own_rows, their_rows = database.rows(), other.rows()
+    own_row = await anext(own_rows, None)
+    their_row = await anext(their_rows, None)
+    while rows := [row for row in (own_row, their_row) if row and row.revision <= revision]:
         key = min(row.key for row in rows)
-        pair = RowDifference(*(row if row and row.key == key else None for row in (own, theirs)))
+        pair = RowDifference(*(row if row and row.key == key else None for row in (own_row, their_row)))
         yield pair
-        own = await anext(own_rows, None) if pair.own else own
-        theirs = await anext(their_rows, None) if pair.theirs else theirs
+        if pair.own:
+            own_row = await anext(own_rows, None)
+        if pair.theirs:
+            their_row = await anext(their_rows, None)

@@ -1,4 +1,8 @@
-"""Searches the whole of a volume for etcd's files that its member has not found. Nothing is written."""
+"""Searches the whole of a volume for etcd's files that its member has not found. Nothing is written.
+
+A member that looks new may have earlier data elsewhere on its volume, as after a change of its data directory. A
+repair searches for such *traces* before it lets etcd start without data.
+"""
 
 import posixpath
 from collections.abc import Collection
@@ -17,7 +21,7 @@ find . -name lost+found -prune -o -type f -size +0 \
 
 @dataclass(frozen=True)
 class Searched:
-    """What a volume has, as paths below its root."""
+    """The result of searching one volume, as paths below the volume's root."""
 
     logs: Collection[str] = ()
     """Every directory with a write-ahead log."""
@@ -28,18 +32,23 @@ class Searched:
 
 
 async def search(volume: MemberVolume, in_use: Collection[str]) -> Searched:
-    """Search a volume. The directories `in_use` have a database and a log even if their members have never served."""
+    """Return the logs on a volume, and the traces of earlier data.
+
+    Files in the directories `in_use` are no traces, because even a member that has never served has a database and a
+    log. The member's own database is a trace all the same if it has data or users, or cannot be read.
+    """
     listed = await volume.shell("searching the volume", FIND, DATA)
     paths = [*map(posixpath.normpath, listed.splitlines())]
     others = [path for path in paths if posixpath.dirname(path) not in in_use]
-    traces = {*map(_place_of, others)}
-    own, _ = await read_databases(volume)
-    if own.has_data or own.is_unreadable or await has_users(own):  # etcd looks only for its log
+    traces = {*map(_trace_of, others)}
+    files, _ = await read_databases(volume)
+    if files.has_data or files.is_unreadable or await has_users(files):  # etcd looks only for its log
         traces.add(posixpath.normpath(f"{volume.member.data_path}/member/snap/db"))
     return Searched({posixpath.dirname(path) for path in paths if path.endswith(".wal")}, sorted(traces))
 
 
-def _place_of(path: str) -> str:
+def _trace_of(path: str) -> str:
+    """Return the path to report for a file: its `member` directory, its log directory, or else the file itself."""
     directory = posixpath.dirname(path)
     if f"/{directory}".endswith(("/member/wal", "/member/snap")):
         return posixpath.dirname(directory)

@@ -1,4 +1,8 @@
-"""Measures the room and the speed of the disk on which a serving member would write a copy of its database."""
+"""Measures the room and the speed of the disk on which a serving member would write a copy of its database.
+
+A defragmentation writes such a copy, and the member serves nobody meanwhile. So the repair that frees space first
+asks whether the copy fits, and how long the writing would take.
+"""
 
 from dataclasses import dataclass
 from functools import partial
@@ -44,16 +48,19 @@ class ServingDisk:
 
     async def why_no_room(self, size: int) -> str:
         """Return why a copy of `size` bytes may not fit; empty if it does."""
-        free, needed, name = await self._free_bytes(), space_needed(size), self.volume.member.volume
+        free = await self._free_bytes()
+        needed = space_needed(size)
+        name = self.volume.member.volume
         if free is None:
             return f"the free space of {name} is not known"
         return f"{name} has {mebibytes(free)} free, not {mebibytes(needed)}" if free < needed else ""
 
     async def write_rate(self) -> int | None:
         """Return the bytes that the disk writes in a second; None if no container can try that."""
-        volume, command = self.volume, ["sh", "-c", TIMED_WRITE, "sh"]
+        volume = self.volume
+        command = ["sh", "-c", TIMED_WRITE, "sh"]
         with reporting(f"measuring the disk of {volume.member.pod}"):
-            rate = await self._in_own_pod(*command)  # a limit on I/O may apply only to this container
+            rate = await self._run_in_member_pod(*command)  # a limit on I/O may apply only to this container
             if not rate and self._is_seen_by_recovery_pod:
                 directory = f"{DATA}/{volume.member.data_path}" if volume.has_data else DATA
                 rate = (await volume.run(SHELL, [*command, directory], SECONDS)).stdout.strip()
@@ -61,24 +68,32 @@ class ServingDisk:
 
     @property
     def _is_seen_by_recovery_pod(self) -> bool:
-        """A Pod without the data has an `emptyDir`, which shares its disk with each plain `emptyDir` of the node."""
-        own = self.volume.member.volume
+        """Whether `DATA` in the recovery Pod is on the same disk as the member's data.
+
+        A Pod without the data has an `emptyDir`, which shares its disk with each plain `emptyDir` of the node.
+        """
+        volume = self.volume.member.volume
         return self.volume.has_data or (
-            isinstance(own, EmptyDir) and self.pod.volume(own.name).json == {"name": own.name, "emptyDir": {}}
+            isinstance(volume, EmptyDir)
+            and self.pod.volume(volume.name).json == {"name": volume.name, "emptyDir": {}}
         )
 
     async def _free_bytes(self) -> int | None:
+        """Return the free bytes for the member's data, within the volume's size limit; None if they are not known."""
         if self._is_seen_by_recovery_pod:
             return await self.volume.free_bytes(DATA)
-        if not (df := await self._in_own_pod("df", "-Pk")):
+        if not (df := await self._run_in_member_pod("df", "-Pk")):
             return None
         if not (limit := self.volume.member.size_limit):
             return free_bytes(df)
-        du = await self._in_own_pod("du", "-sk")
+        du = await self._run_in_member_pod("du", "-sk")
         return min(free_bytes(df), max(0, limit - int(du.split()[0]) * 1024)) if du else None
 
-    async def _in_own_pod(self, *words: str) -> str:
-        """Run a command on the data directory, and return its output; empty if it fails, as in an image without it."""
+    async def _run_in_member_pod(self, *words: str) -> str:
+        """Run a command in etcd's container, with the data directory as its last argument, and return its output.
+
+        The output is empty if the command fails, as in an image that lacks the program.
+        """
         place = self.pod.namespace, self.pod.name, self.container
         try:
             command = [*words, data_directory_in_container(self.pod, self.container)]

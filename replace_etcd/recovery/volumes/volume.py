@@ -1,7 +1,14 @@
 """The commands of a recovery on one member's volume, which run in that member's recovery Pod.
 
-Beside the data directory, each recovery has a directory with `new` (restored, not in use yet), `old` (the data
-before the switch) and `undone` (the restored data after `--undo`). Data is only renamed between these, never deleted.
+The worker cannot reach a volume, so the examination, the restore and its undo use a `MemberVolume`. The Pod mounts
+the volume at `DATA`, and has temporary space for snapshots and copies at `SCRATCH`.
+
+Beside the data directory, each recovery has a *work directory* with `new` (restored, not in use yet), `old` (the data
+before the switch) and `undone` (the restored data after `--undo`). `prepare` fills `new`, and `exchange` is the
+switch, which only renames data and deletes none.
+
+The *marker* is a file with which a chart's preStop hook records that it has removed the member. The chart's start
+script deletes the data if it finds that file.
 """
 
 import asyncio
@@ -46,13 +53,18 @@ from replace_etcd.toolbox import Toolbox
 
 PROBE_SECONDS = 5
 SOURCE = f"{SCRATCH}/source.db"
+"""The snapshot from which every member is restored."""
 RUNNING = f"{SCRATCH}/running.db"
+"""A snapshot of a running member."""
 RECEIVED = f"{SCRATCH}/received.db"
+"""A copy of the restored database of another volume."""
 SHORT_SECONDS, SILENCE_SECONDS, LONG_SECONDS = 15.0, 60.0, 900.0
 WAL_BYTES = 2 * 64 * 2**20
 """A restored member allocates one WAL segment, and a second when it starts."""
 IN_USE = 22
+"""The exit code of `EXCHANGE` if a process has locked the database."""
 KILLED = 137
+"""The exit code after SIGKILL, as at a memory limit."""
 CHUNK_BYTES = 2**18
 
 # Every script begins with this: `log` is the WAL directory, and `work` is this recovery's directory. `sync` without a
@@ -61,6 +73,7 @@ PREAMBLE = r"""set -eu; data=$1 log=$2 work=$3 marker=$4; shift 4
 flush() { sync -f "$work" 2>/dev/null || sync; }
 give() { [ "$(id -u)" != 0 ] || chown "$@"; }
 """
+# Prints three lines: the bytes of the database, the KiB of the log, and the checksum of the log's last file.
 INSPECT = r"""
 [ ! -d "$data" ] || [ -r "$data" ] || { echo "$data is not readable for user $(id -u)" >&2; exit 1; }
 [ ! -d "$data/member" ] || ls "$data/member" >/dev/null
@@ -158,6 +171,7 @@ rmdir "$data/proxy"
 FALSE_MARKER = r"""
 [ -z "$marker" ] || grep -qs 'removed from cluster' "$marker" || rm -f "$marker"
 """
+# Prints nothing if the work directory can be created; otherwise `ro` or `rw`, the user, and the directory at fault.
 WRITABLE = r"""
 place=${work%/*}
 while [ ! -d "$place" ]; do place=${place%/*}; done
@@ -205,7 +219,9 @@ class MemberVolume:
         self.fetched = dict[str, IO[bytes]]()
         """By path, the worker's copies of log files, so that their requests need not travel again."""
         self._settings = tools.settings
-        self._cluster, self._target, self.member = tools.cluster, target, member
+        self._cluster = tools.cluster
+        self._target = target
+        self.member = member
         name = pod.name if pod else recovery_pod_name(member, tools.settings)
         self._place = (target.user_cluster, name)
         self.pod_name = name
@@ -213,13 +229,13 @@ class MemberVolume:
         self.name = member.pod
         """The name of the data in `data` and `log`: the pod, or `POD/DIRECTORY` for data that a run has kept."""
         self.data = posixpath.normpath(f"{DATA}/{member.data_path}")
-        self._log = posixpath.normpath(f"{DATA}/{member.log_path}") if member.log_path else ""
-        self.log = self._log or f"{self.data}/member/wal"
+        self._separate_log = posixpath.normpath(f"{DATA}/{member.log_path}") if member.log_path else ""
+        self.log = self._separate_log or f"{self.data}/member/wal"
         self._tool: tuple[str, str, bool] | None = None
-        self._beside = beside = kept_data.place_of_kept_data(self.data, member.data_path)
+        self._beside = kept_data.place_of_kept_data(self.data, member.data_path)
         self._recoveries = kept_data.recoveries_of(member.pod)
-        self._work = f"{beside}/{self._recoveries}/{target.token}"
-        self._marker = f"{beside}/{REMOVAL_MARKER}" if target.has_start_scripts else ""
+        self._work = f"{self._beside}/{self._recoveries}/{target.token}"
+        self._marker = f"{self._beside}/{REMOVAL_MARKER}" if target.has_start_scripts else ""
 
     @property
     def is_source(self) -> bool:
@@ -268,9 +284,10 @@ class MemberVolume:
 
     async def read(self, path: str, offset: int, size: int) -> bytes:
         """Return a part of a file; fewer bytes at its end."""
-        skipped, count = offset % 4096, (size + 8190) // 4096
-        places = (path, str(offset // 4096), str(count))
-        return (await self.fetch("reading a file", READ, *places, limit=skipped + size))[skipped:]
+        skipped = offset % 4096
+        count = (size + 8190) // 4096  # enough blocks, wherever in its block the offset lies
+        arguments = (path, str(offset // 4096), str(count))
+        return (await self.fetch("reading a file", READ, *arguments, limit=skipped + size))[skipped:]
 
     def database_file(self, path: str, size: int) -> File:
         """Return a database file in this Pod, of which only the needed pages are fetched."""
@@ -287,17 +304,17 @@ class MemberVolume:
         await self._feed(path, offset, len(content), chunks())
 
     async def upload(self, path: str, size: int, chunks: AsyncIterator[bytes]) -> None:
-        """Write a file of this size into the Pod."""
+        """Write a file of this size into the Pod. The file gets its name only once it is complete."""
         incomplete = f"{path}.{secrets.token_hex(4)}"
         await self._feed(incomplete, 0, size, chunks)
         await self.shell("renaming a file", 'mv "$1" "$2"', incomplete, path)
 
     async def send(self, file: Path, path: str) -> None:
-        """Copy a file of the worker into the Pod, from where an earlier transfer of that file has broken off."""
-        facts = await asyncio.to_thread(file.stat)
-        incomplete = f"{path}.{facts.st_size}-{facts.st_mtime_ns}"
+        """Copy a file of the worker into the Pod. An interrupted transfer of the same file is resumed."""
+        stat = await asyncio.to_thread(file.stat)
+        incomplete = f"{path}.{stat.st_size}-{stat.st_mtime_ns}"
 
-        meter = Meter(f"sending the snapshot to the Pod for {self.member.pod}", facts.st_size)
+        meter = Meter(f"sending the snapshot to the Pod for {self.member.pod}", stat.st_size)
 
         async def counted_chunks(offset: int) -> AsyncIterator[bytes]:
             meter.done = offset
@@ -306,7 +323,7 @@ class MemberVolume:
                 meter.done += len(chunk)
 
         async def continue_from(offset: int) -> None:
-            await self._feed(incomplete, offset, facts.st_size - offset, counted_chunks(offset), meter)
+            await self._feed(incomplete, offset, stat.st_size - offset, counted_chunks(offset), meter)
 
         await until_transferred(continue_from, partial(self.size_of, incomplete))
         await self.shell("renaming a file", 'mv "$1" "$2"', incomplete, path)
@@ -320,6 +337,7 @@ class MemberVolume:
     async def _feed(
         self, path: str, offset: int, size: int, chunks: AsyncIterator[bytes], meter: Meter | None = None
     ) -> None:
+        """Write `size` bytes into a file of the Pod from `offset` on, through the input of a command."""
         command = self._script(WRITE, path, str(offset), str(size))
         words = f"sending {mebibytes(size)} to the recovery Pod of {self.member.pod}"
         with reporting(meter.read if meter else words):
@@ -338,8 +356,13 @@ class MemberVolume:
         await while_it_grows(save(), partial(self.size_of, f"{file}.part"), Meter(what, size))
 
     async def save_snapshot_of_member(self, file: str, size: int) -> None:
-        """Ask first: `snapshot save` would wait for an unreachable member, and for a login, which needs a quorum."""
-        access, url = access_in_utility_pod(self._target, self._settings), self.member.client_url
+        """Save a snapshot of the running member in a file of this Pod.
+
+        `endpoint status` comes first, because it fails quickly: `snapshot save` would wait for an unreachable member,
+        and for a login, which needs a quorum.
+        """
+        access = access_in_utility_pod(self._target, self._settings)
+        url = self.member.client_url
         await self.must_have_room(SCRATCH, size)
         probe = etcdctl(ENDPOINT_STATUS, access, endpoint=url, seconds=PROBE_SECONDS)
         output_of("etcdctl endpoint status", await self.run(SHELL, probe))
@@ -365,12 +388,13 @@ class MemberVolume:
         await self.shell("copying the data", COPY, directory)
 
     async def free_bytes(self, directory: str) -> int:
-        """Return the room on the volume (`DATA`) or on the node's disk (`SCRATCH`).
+        """Return the free bytes on the volume (`DATA`) or on the node's disk (`SCRATCH`).
 
-        Above a limit, the pod is evicted.
+        A size limit counts too, because the kubelet evicts a pod that exceeds its limit.
         """
         free = free_bytes(await self.shell("df", 'df -Pk "$1"', directory))
-        if limit := self.member.size_limit if directory == DATA else self._scratch_limit:
+        limit = self.member.size_limit if directory == DATA else self._scratch_limit
+        if limit:
             used = int((await self.shell("du", 'du -sk "$1"', directory)).split()[0]) * 1024
             free = min(free, max(0, limit - used))
         return free
@@ -391,7 +415,10 @@ class MemberVolume:
         return (await self._find_tool())[1:]
 
     async def _find_tool(self) -> tuple[str, str, bool]:
-        """Some images of etcd 3.6 have no `etcdutl`; that of the utility image restores the same format."""
+        """Return the container and the program that restore snapshots, and whether `--bump-revision` exists.
+
+        Some images of etcd 3.6 have no `etcdutl`; that of the utility image restores the same format.
+        """
         for container, tool in ((ETCD, "etcdutl"), (ETCD, "etcdctl"), (SHELL, "etcdutl")):
             if self._tool:
                 break
@@ -448,13 +475,16 @@ class MemberVolume:
     async def receive_restored(self, other: "MemberVolume") -> int:
         """Copy the restored database of another volume into this Pod, and return its size."""
         path = f"{other._work}/new/member/snap/db"
-        path = path if await other.size_of(path) else f"{other.data}/member/snap/db"
-        size, queue = await other.size_of(path), asyncio.Queue[bytes](1)
+        if not await other.size_of(path):  # the other volume is switched already
+            path = f"{other.data}/member/snap/db"
+        size = await other.size_of(path)
+        queue = asyncio.Queue[bytes](1)
 
         async def chunks() -> AsyncIterator[bytes]:
             left = size
             while left > 0:
-                yield (chunk := await queue.get())
+                chunk = await queue.get()
+                yield chunk
                 left -= len(chunk)
 
         await self.must_have_room(SCRATCH, size)
@@ -462,9 +492,10 @@ class MemberVolume:
         return size
 
     async def prepare(self, attempt: str, size: int, *, is_received: bool = False) -> None:
-        """Restore `SOURCE` beside the old data, as this member of the new cluster, in the attempt's own directory.
+        """Restore `SOURCE` into the directory `new`, as this member of the new cluster. The old data stays in place.
 
-        A database that `is_received` from another volume has no checksum, and its revision is raised already.
+        Each attempt restores into its own directory, which becomes `new` only when it is complete. With
+        `is_received`, the file is `RECEIVED` instead, which has no checksum, and whose revision is raised already.
         """
         target, member = self._target, self.member
         incomplete = f"{self._work}/partial-{attempt}"
@@ -478,20 +509,23 @@ class MemberVolume:
             f"--initial-cluster={identity.initial_cluster(target)}",
             f"--initial-cluster-token={target.token}",
             f"--initial-advertise-peer-urls={member.peer_url}",
-            *([f"--wal-dir={incomplete}/log"] if self._log else []),
+            *([f"--wal-dir={incomplete}/log"] if self._separate_log else []),
             *(["--skip-hash-check"] if is_received else bump),
         )
         member_id = identity.member_id(target, member) if target.has_start_scripts else ""
         await self.shell("finishing the restored data", FINISH, incomplete, member_id)
 
     async def set_data_aside(self) -> None:
-        """Leave no data in the data directory, so that a new member can start there."""
+        """Move the data into `old`, so that a new member can start on an empty data directory."""
         await self.shell("making a directory on the volume", '(umask 022; mkdir -p "$work/new")')
         await self.exchange("old", "new")
 
     async def exchange(self, aside: str, following: str) -> None:
-        """Move the present data into the directory `aside`, and the data of `following` into its place."""
-        paths = {"member": f"{self.data}/member", "log": self._log, "marker": self._marker}
+        """Move the present data into the directory `aside`, and the data of `following` into its place.
+
+        A repetition completes an interrupted exchange, and changes nothing after a complete exchange.
+        """
+        paths = {"member": f"{self.data}/member", "log": self._separate_log, "marker": self._marker}
         paths["member_id"] = self.data + MEMBER_ID_FILE if self._target.has_start_scripts else ""
         pairs = [word for name, path in paths.items() if path for word in (name, path)]
         try:
@@ -518,7 +552,7 @@ class MemberVolume:
         await self.shell("deleting the marker of the preStop hook", FALSE_MARKER)
 
     async def list_kept(self) -> list[kept_data.Listed]:
-        """Return what replacements and recoveries have set aside on this volume."""
+        """Return the directories that replacements and recoveries have set aside on this volume."""
         is_inside = self.log.startswith(f"{self.data}/")
         log = posixpath.relpath(self.log, self.data) if is_inside else kept_data.DEFAULT_LOG
         arguments = kept_data.list_arguments(self._beside, self.member.pod, self.member.volume, log)
@@ -526,37 +560,43 @@ class MemberVolume:
         return kept_data.parse_listing(output, self.member.pod)
 
     async def kept_in(self, aside: str) -> list[KeptDirectory]:
-        """Return this recovery's directory `aside`, unless it has no data."""
+        """Return a list with this recovery's directory `aside`; empty if that directory has no data."""
         path = kept_by(self._target, self.member.pod, aside).path
-        return [each for each in kept_data.with_data(await self.list_kept()) if each.path == path]
+        return [
+            directory for directory in kept_data.with_data(await self.list_kept()) if directory.path == path
+        ]
 
     async def kept_data(self) -> dict[str, tuple[bool, int]]:
-        """Return, by token, whether that recovery can be undone, and the bytes that it keeps."""
+        """Return, by the token of each recovery, whether that recovery can be undone, and the bytes that it keeps."""
         sizes = dict[str, dict[str, int]]()
-        for each in await self.list_kept():
-            if each.directory.path.startswith(f"{self._recoveries}/"):
-                _, token, aside = each.directory.path.split("/")
-                sizes.setdefault(token, {})[aside] = each.directory.size_bytes or 0
-        return {token: ("undone" not in each, sum(each.values())) for token, each in sizes.items()}
+        for listed in await self.list_kept():
+            if listed.directory.path.startswith(f"{self._recoveries}/"):
+                _, token, aside = listed.directory.path.split("/")
+                sizes.setdefault(token, {})[aside] = listed.directory.size_bytes or 0
+        return {token: ("undone" not in by_name, sum(by_name.values())) for token, by_name in sizes.items()}
 
     async def kept_directories(self) -> list[Self]:
-        """Return the data that replacements and recoveries have set aside on this volume, each to be read as data."""
-        found = []
-        for each in await self.list_kept():
-            if each.has_data or each.is_link:
+        """Return a `MemberVolume` for each directory of kept data, with `data` and `log` pointing there."""
+        directories = []
+        for listed in await self.list_kept():
+            if listed.has_data or listed.is_link:
                 kept = copy.copy(self)
-                kept.name = each.directory.source
-                kept.data = f"{self._beside}/{each.directory.path}"
-                kept.log = f"{kept.data}/{each.log}"
-                found.append(kept)
-        return found
+                kept.name = listed.directory.source
+                kept.data = f"{self._beside}/{listed.directory.path}"
+                kept.log = f"{kept.data}/{listed.log}"
+                directories.append(kept)
+        return directories
 
     async def delete_kept_data(self) -> None:
-        """Delete what the plan lists, and what recoveries have left. A plan of 0.5.0 or older has no list."""
-        listed = [each.path for each in self._target.to_delete if each.pod == self.member.pod]
+        """Delete the kept data that the plan lists, and all work directories of this member's recoveries.
+
+        A plan of 0.5.0 or older has no list.
+        """
+        listed = [directory.path for directory in self._target.to_delete if directory.pod == self.member.pod]
         await self.shell("deleting the old data", kept_data.DELETE, self._beside, self._recoveries, *listed)
 
     def _script(self, script: str, *arguments: str) -> list[str]:
+        """Return the command that runs a script with the variables and functions of `PREAMBLE`."""
         places = [self.data, self.log, self._work, self._marker]
         return ["/bin/sh", "-c", PREAMBLE + script, "sh", *places, *arguments]
 

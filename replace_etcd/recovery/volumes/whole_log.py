@@ -1,7 +1,8 @@
-"""Confirms the only database by a log that begins with the first write, without moving that log out of its Pod.
+"""Verifies a database against a log that begins with the cluster's first entry, without fetching that log.
 
-etcd starts on a copy of the log alone, verifies every checksum, and builds a second database. Only an equal hash
-counts. Any other outcome says nothing about the data, which the worker then fetches and examines itself.
+The examination uses this shortcut when there is no second database to compare with. In the recovery Pod, etcd starts
+on a copy of the log alone, verifies every checksum, and builds a second database. Only an equal hash counts. Any
+other outcome says nothing about the data, which the worker then fetches and examines itself.
 """
 
 import posixpath
@@ -34,7 +35,10 @@ chmod -R a+rwX "$1"
 
 
 async def is_replayable(files: DataFiles, volume: MemberVolume) -> bool:
-    """Whether a log whose end is sound begins with the first entry of a cluster that was not restored."""
+    """Whether etcd can rebuild the data from this log alone.
+
+    The log must have no known damage, and begin with the first entry of a cluster that was not restored.
+    """
     if files.log_problem or files.originals or not files.has_whole_log:
         return False
     try:
@@ -45,7 +49,7 @@ async def is_replayable(files: DataFiles, volume: MemberVolume) -> bool:
         return False  # the read of the whole log reports the error
     beginning = wal.Log(files.name)
     beginning.add(wal.FIRST_FILE, content)
-    return any(each.begins_empty for each in beginning.stretches)
+    return any(stretch.begins_empty for stretch in beginning.stretches)
 
 
 async def replay_confirms(source: OpenedCopy, log: wal.Log, volume: MemberVolume) -> bool:
@@ -67,8 +71,12 @@ async def replay_confirms(source: OpenedCopy, log: wal.Log, volume: MemberVolume
         await volume.shell("deleting a copy", 'rm -rf "$1"', directory)
 
 
-async def _have_same_data(one: OpenedCopy, other: OpenedCopy) -> bool:
-    if one.status.revision != other.status.revision:
+async def _have_same_data(source: OpenedCopy, replay: OpenedCopy) -> bool:
+    """Whether two copies have the same revision, compacted revision and hash."""
+    if source.status.revision != replay.status.revision:
         return False
-    own, theirs = await gather(one.newest_hash(), other.newest_hash())
-    return (own.hash, own.compact_revision) == (theirs.hash, theirs.compact_revision)
+    source_hash, replay_hash = await gather(source.newest_hash(), replay.newest_hash())
+    return (source_hash.hash, source_hash.compact_revision) == (
+        replay_hash.hash,
+        replay_hash.compact_revision,
+    )
