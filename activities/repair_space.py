@@ -1,6 +1,8 @@
 """The steps that free the space of a full database, in etcd's own order.
 
 https://etcd.io/docs/v3.5/op-guide/maintenance/#space-quota
+
+A step that `reads_data` takes as long as the database's size requires: `total` ends its retries, not a running attempt.
 """
 
 import asyncio

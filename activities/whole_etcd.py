@@ -90,7 +90,7 @@ class WholeEtcdActivities(Activities):
 
 
 def _is_lost(pod: Pod | None, revisions: dict[str, str]) -> bool:
-    """Whether a member's pod is gone or going, and not by the hold. Notes the revision of a pod that stays.
+    """Whether a member's pod is gone or going, unless our finalizer keeps it. Notes the revision of a pod that stays.
 
     The revision of a pod that crashes is forgotten: whoever deletes such a pod wants it to get a corrected template.
     """

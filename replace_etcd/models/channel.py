@@ -1,7 +1,8 @@
 """The channel through which an answer has reached a run. No I/O.
 
 The ID of the update names the channel. Unlike a new field of the argument, workers of earlier releases accept that ID.
-Any client of Temporal can choose such an ID, so the ID proves nothing (`replace_etcd/audit/receipts.py`).
+Any client of Temporal can choose such an ID, so the ID proves nothing. An answer that claims the web page or the API is
+recorded as a plain update, unless the API has left a receipt in the audit database (`replace_etcd/audit/receipts.py`).
 """
 
 import re

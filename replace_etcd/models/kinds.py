@@ -70,7 +70,7 @@ class RunKind:
     replaces_members = True
     """Whether the audit counts the run as a replacement, which has a replica and a new member."""
     yields_when_held = True
-    """Whether the user cluster's name stands for another running run while this run is held."""
+    """Whether a look-up by user cluster prefers another running run while this run is in a hold."""
     can_be_stuck = True
     """Whether the janitor reports a run whose record does not change, and restores its PodDisruptionBudget."""
     actions_are_overview = False
@@ -140,7 +140,7 @@ class RunKind:
         return phases_of(self.default_action, phase).standing(phase, progress)
 
     def command_to_continue(self, workflow_id: str) -> OurCommand:
-        """Return the command that continues a suspended local run."""
+        """Return the command that continues a run in local mode after its process has ended."""
         return ours(self.command, user_cluster=workflow_id.rpartition(".")[2])
 
 
@@ -300,7 +300,7 @@ def of_plan(plan: Plan | None) -> RunKind:
 def phases_of(action: str, phase: str | None) -> Phases:
     """Return the phases of a run with this action.
 
-    No request asks for an addition: a restore becomes one if its examination finds a quorum.
+    No request asks for an addition, which only adds members: a restore becomes one if its examination finds a quorum.
     """
     if phase == Phase.ADDING_MEMBERS:
         return phase_tables.ADDITION

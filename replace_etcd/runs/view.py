@@ -193,7 +193,7 @@ class RunView:
 
     @property
     def is_irreversible(self) -> bool:
-        """Whether the run is past its point of no return."""
+        """Whether a worker reports a phase past the point of no return; always false unless `is_live`."""
         return self.progress.phase in IRREVERSIBLE
 
 

@@ -23,7 +23,7 @@ OPTIONS = (
 )
 _LEVEL = re.compile(r"(?:debug|info|warn|error|fatal|panic): ")
 _CLUSTER_TOKEN = re.compile(r"(?i)cluster.token=")
-"""The name of the cluster, and often that of the StatefulSet."""
+"""This token is not collected as a secret: it is the name of the cluster, and often that of the StatefulSet."""
 _SECRET_NAME = re.compile(r"(?i)pass|pwd|secret|(?<!cluster.)token|credential|key(?!.file)")
 
 

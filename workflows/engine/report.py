@@ -170,7 +170,8 @@ class RunReport(Generic[RequestT]):
         """Set the outcome. Only this method does, so that the result, the search attributes and the page agree.
 
         `reason` is the cause of the end, and `stays` says what the run has undone or leaves. If the last
-        observation of etcd contradicts the outcome, the run fails as incomplete instead.
+        observation of etcd contradicts the outcome, the run fails as incomplete instead: `etcd.missing` has those
+        failed pods that ought to serve by now.
         """
         etcd = self._steps.etcd
         if etcd and etcd.missing and outcome in CLAIM_SERVICE:

@@ -1,4 +1,8 @@
-"""Restores the newest data as a new cluster. The point of no return is the first volume that is really switched."""
+"""Restores the newest data as a new cluster. The point of no return is the first volume that is really switched.
+
+A target `is_provisional` if its source serves or a volume is in use, so that the data is examined again after the stop.
+`Phase.RESTORING` puts back the clients and the settings; the data is restored before that phase.
+"""
 
 from temporalio import workflow
 
@@ -127,7 +131,7 @@ async def _put_back(run: Run) -> Failure | str:
 
 
 async def _keep_snapshots(run: Run) -> None:
-    """Copy the data of members that still serve, and the source if the run gives up data that only its copy keeps."""
+    """Copy the data of members that still serve, and the source unless its copy can wait until etcd serves again."""
     if not run.target.copies_later:
         await run.step(Data.keep_source_snapshot)
     elif run.target.running_pod:

@@ -1,4 +1,4 @@
-"""The effect of one step on one object, and what both kinds of run do to the headless Service."""
+"""The effect of one step on one object, and what a replacement and a recovery both do to the headless Service."""
 
 from collections.abc import Iterator
 from dataclasses import dataclass
@@ -26,7 +26,7 @@ class RestoringStep:
     subject: str
     after: str
     is_certain: bool = False
-    """Whether the step's result says that this object is put back, whatever else the step has left."""
+    """Whether the step's result proves that this object is put back, even if the step has an error or a leftover."""
 
 
 Effects = Iterator[Effect | RestoringStep]

@@ -1,4 +1,4 @@
-"""`replace-etcd list`: the replacements in Temporal's visibility store."""
+"""`replace-etcd list`: the replacements and recoveries in Temporal's visibility store, but no fleet run itself."""
 
 import asyncio
 from collections.abc import Sequence

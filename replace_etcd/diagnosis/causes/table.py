@@ -2,7 +2,13 @@
 
 The first entry whose evidence holds is the finding. No cause is a default: each stage of a pod's life ends with a
 symptom, which says only what was seen. `EtcdEntry` and `Entry` describe the columns, and `Cause` what each kind does to
-the data.
+the data. A `Revision` is tried in a second pass, and replaces a member's first finding.
+
+The order does not rank the messages of a log: `etcd_log.read_log` picks one, and only that one satisfies `logs(...)`.
+There a fault of the environment, such as a full volume, wins over damaged data.
+
+A member is in one `PodStage`; `STARTED`, `RUNNING` and `NO_ANSWER` are unions, and an `OUTSIDE` member answers without
+following the majority's leader. `Entry.finding` fills each `{name}` from the case and from the sign's evidence.
 """
 
 from functools import partial
