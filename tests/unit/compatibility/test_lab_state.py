@@ -8,6 +8,7 @@ import pytest
 
 import replace_etcd
 from replace_etcd.kubernetes.edits.held_pod import has_finalizer
+from replace_etcd.kubernetes.objects import Pod
 from replace_etcd.kubernetes.pods.kept_data import HISTORY
 from replace_etcd.kubernetes.pods.wipe import old_data_on_volume
 from replace_etcd.models.record import RECORD, Record
@@ -89,6 +90,6 @@ def test_history_that_a_replacement_has_kept_is_found_under_its_name(release):
 def test_pod_that_a_replacement_in_place_holds_is_recognised(release):
     objects = json.loads(stored_by(release)["admin_cluster.json"])["objects"]
     pods = [each["object"] for each in objects if each["resource"][1] == "pods"]
-    held = {pod["metadata"]["namespace"] for pod in pods if has_finalizer(pod)}
+    held = {pod["metadata"]["namespace"] for pod in pods if has_finalizer(Pod(pod))}
     assert {"in-place-draining", "in-place-removed", "in-place-learning"} <= held
     assert "in-place-verifying" not in held

@@ -35,7 +35,7 @@ def moved_etcd():
 
 def judged(observed, *volumes, claims=()):
     by_pod = {f"etcd-{number}": found for number, found in enumerate(volumes)}
-    _, (check,) = check_earlier_data(observed, repair_for(observed), by_pod, [*map(Claim, claims)])
+    _, (check,) = check_earlier_data(observed, repair_for(observed), by_pod, claims and [*map(Claim, claims)])
     return check
 
 
