@@ -250,7 +250,9 @@ class RecoveryVerificationActivities(RecoveryActivities):
 
 def why_no_leader(diagnosis: EtcdDiagnosis) -> Failure:
     """Only the members' remedies apply: the remedy for a cluster without a quorum is the recovery itself."""
-    remedies = [each.remedy for each in diagnosis.failed if each.remedy and each.cause.cure is Cure.REPAIR]
+    remedies = [
+        member.remedy for member in diagnosis.failed if member.remedy and member.cause.cure is Cure.REPAIR
+    ]
     return Failure.of(
         "the members do not all follow one leader", Failure(cause=diagnosis.summary, remedies=remedies)
     )

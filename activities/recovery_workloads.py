@@ -179,7 +179,9 @@ class RecoveryWorkloadActivities(RecoveryActivities):
         """
         target = input.target
         members = [
-            each for each in target.members if each.needs_volume and isinstance(each.volume, ClaimedVolume)
+            member
+            for member in target.members
+            if member.needs_volume and isinstance(member.volume, ClaimedVolume)
         ]
         async with fenced(self._tools, input) as attempt:
             await gather(*map(self._must_still_be_lost, target.lost_nodes))

@@ -82,7 +82,9 @@ def _check_options(observed: Observation) -> Check:
             f"container {observed.container.name} has {'; '.join(places)}; etcd does not start with both"
         )
         return Check.refuse(
-            name, evidence, remedy_to_set_once(observed, {each: variables.found[each] for each in twice})
+            name,
+            evidence,
+            remedy_to_set_once(observed, {variable: variables.found[variable] for variable in twice}),
         )
     if variables.unread:
         sources = ", ".join(variables.unread)

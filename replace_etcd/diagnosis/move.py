@@ -21,7 +21,7 @@ def with_offer(
     remedy: Remedy, observed: Observation, diagnosis: EtcdDiagnosis, which: Mapping[str, str]
 ) -> Remedy:
     """Add the command that moves the only member that has a problem. `which` names this etcd to a command."""
-    affected = [*(each.pod for each in diagnosis.failed), *(each.pod for each in diagnosis.doubts)]
+    affected = [*(member.pod for member in diagnosis.failed), *(doubt.pod for doubt in diagnosis.doubts)]
     if (
         len(affected) != 1
         or diagnosis.cluster_cause

@@ -224,11 +224,11 @@ def _with_description(sentence: Parts, observed: Observation, pod: str) -> Remed
 
 def _remedy(observed: Observation, diagnosis: EtcdDiagnosis, remedy: Remedy) -> Advice:
     """Return the diagnosis's own remedy; one without commands gets a command that shows more."""
-    members = [each for each in diagnosis.failed if each.remedy and not diagnosis.cluster_cause]
+    members = [member for member in diagnosis.failed if member.remedy and not diagnosis.cluster_cause]
     pods = [each.pod for each in members if observed.member(each.pod).pod]
     kind = ActionKind.WAIT if diagnosis.cure is Cure.WAIT and not remedy.commands else ActionKind.REPAIR
     if diagnosis.cluster_cause is ClusterCause.DATA_DIFFERS or any(
-        each.cause is Cause.NEWER_DATA for each in members
+        member.cause is Cause.NEWER_DATA for member in members
     ):
         kind = ActionKind.DECIDE
     if remedy.commands:

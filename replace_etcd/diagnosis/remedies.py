@@ -74,7 +74,7 @@ def remedy_to_ask(said: Collection[str]) -> Remedy:
     text = "\n".join(said)
     if denial_in(text):
         return SET_PASSWORD if LOGIN_FAILED in text else NEEDS_ROOT
-    return Remedy.of(next((each for sign, each in REMEDIES if sign in text), FIX_ACCESS))
+    return Remedy.of(next((sentence for sign, sentence in REMEDIES if sign in text), FIX_ACCESS))
 
 
 def remedy_outside_template(

@@ -49,5 +49,5 @@ def remedy_to_delete_kept_data(namespace: str, stateful_set: str) -> Remedy:
 
 def uses_of_kept_data(namespace: str, stateful_set: str, kept: Sequence[KeptDirectory]) -> list[Remedy]:
     """Return what `--verbose` adds about kept data. None of these commands is a next action."""
-    restores = [remedy_to_bring_back(namespace, stateful_set, each) for each in kept]
+    restores = [remedy_to_bring_back(namespace, stateful_set, data) for data in kept]
     return [*restores, remedy_to_delete_kept_data(namespace, stateful_set)] if kept else []

@@ -120,7 +120,7 @@ def paragraphs(notice: Notice) -> str:
     told = notice.situation or Situation()
     lines = [*_statements(notice, told.lines_of_state(notice.at)), *map(one_line, told.stays)]
     for remedy in told.remedy:
-        commands = [each for each in remedy.commands if each not in notice.commands]
+        commands = [command for command in remedy.commands if command not in notice.commands]
         lines += [f"Next: {remedy.sentence}{':' if commands else ''}", *commands, remedy.afterwards]
     if notice.event is WaitReason.WAITING_FOR_APPROVAL:
         request = {"Requested by": notice.requested_by, "Reason:": notice.requested_because}

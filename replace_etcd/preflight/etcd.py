@@ -91,7 +91,7 @@ def refuse_needed_learner_pod(observed: Observation) -> Check | None:
     failed = diagnose(observed).failed
     pods = ", ".join(observed.learner_pods.values())
     evidence = f"etcd has a quorum only with the new voter in Pod {pods}, which the hand-over would stop"
-    remedy = Remedy.of(f"keep that Pod, and bring {' and '.join(each.pod for each in failed)} back")
+    remedy = Remedy.of(f"keep that Pod, and bring {' and '.join(member.pod for member in failed)} back")
     return Check.refuse("hand-over", [evidence, *map(str, failed)], remedy.then_start_again())
 
 

@@ -36,7 +36,9 @@ def _on_workloads(step: StepView, target: RecoveryTarget) -> Effects:
                 Effect(str(each), f"replicas: {each.replicas}", "replicas: 0") for each in target.clients
             )
         case "start_clients":
-            yield from (RestoringStep(str(each), f"replicas: {each.replicas}") for each in target.clients)
+            yield from (
+                RestoringStep(str(client), f"replicas: {client.replicas}") for client in target.clients
+            )
             yield from restoration_of_service(target)
         case "stop_members":
             yield Effect(_pods(target), "not stopped", "stopped")

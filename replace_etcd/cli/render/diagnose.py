@@ -51,7 +51,7 @@ def as_json_text(found: Diagnosed) -> str:
 
 
 def _for_programs(etcd: DiagnosedEtcd) -> DiagnosedEtcd:
-    kept = [each.model_copy(update={"rollback": with_spelled_commands(each.rollback)}) for each in etcd.kept]
+    kept = [data.model_copy(update={"rollback": with_spelled_commands(data.rollback)}) for data in etcd.kept]
     return etcd.model_copy(update={"next": etcd.next and with_spelled_commands(etcd.next), "kept": kept})
 
 

@@ -148,7 +148,7 @@ def released_volumes(incident: ObservedIncident, found: EtcdDiagnosis) -> Explan
 
 def new_authority(incident: ObservedIncident, found: EtcdDiagnosis) -> Explanation | None:
     """The members that have started since the change of the authority are turned away by the others."""
-    is_advised = found.remedy and any(each.cause is Cause.CERTIFICATE for each in found.failed)
+    is_advised = found.remedy and any(member.cause is Cause.CERTIFICATE for member in found.failed)
     if not (is_advised and repair_of_authority(incident.observed, incident.findings)):
         return None
     text = "The certificate authority has changed, and a running etcd trusts only the authority of its start."

@@ -189,7 +189,7 @@ def _later(replaced: ReplacedMember) -> str:
 
 def _refuse_other_replica(replaced: ReplacedMember, named: str | None) -> Check | None:
     replica = replaced.replica
-    if named in (None, replica, *(each.replica for each in replaced.other_members)):
+    if named in (None, replica, *(other.replica for other in replaced.other_members)):
         return None
     if named in replaced.pods_without_member:
         evidence = f"{named} has no member, and the failed member of {replica} is still listed"

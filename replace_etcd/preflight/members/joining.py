@@ -72,7 +72,7 @@ def check_joining(
     found = (
         _identity_problem(manifest, procedure, replaced, listed),
         _discovery_problem(manifest, procedure, replaced.replica),
-        _version_problem(manifest, {each.pod: statuses[each.pod] for each in replaced.survivors}),
+        _version_problem(manifest, {survivor.pod: statuses[survivor.pod] for survivor in replaced.survivors}),
     )
     if problems := [each for each in found if each]:
         return resumption.refuse_unless_removed(NAME, problems, EDIT)

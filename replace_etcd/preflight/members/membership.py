@@ -98,7 +98,7 @@ def remedy_to_set_initial_cluster(manifest: Manifest, value: str) -> Remedy:
 def _members_after_adding(listed: list[Member], replaced: ReplacedMember) -> list[tuple[str, str]]:
     """Return the name and peer URL of every member that will be listed once the new member is added."""
     own = replaced.member
-    others = [each for each in listed if each.id != own.id and not belongs_to(each, replaced.replica)]
+    others = [member for member in listed if member.id != own.id and not belongs_to(member, replaced.replica)]
     members = [*others, own.model_copy(update={"name": own.name or replaced.replica})]
     return sorted((member.name, url) for member in members for url in member.peer_urls)
 

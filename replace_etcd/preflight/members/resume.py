@@ -154,7 +154,7 @@ def resume_from_removed(
 ) -> Resumption | None:
     """Resume at `cleaning` if the member of the one pod that does not answer is removed."""
     answered = {status.member_id for status in members.statuses.values()}
-    others = {member.id for member in members.listed} - {each.member_id for each in replaced.other_members}
+    others = {member.id for member in members.listed} - {other.member_id for other in replaced.other_members}
     if len(others) != replaced.voters(manifest) - 1 or others != answered:
         return None
     return _at(

@@ -76,7 +76,7 @@ def check_raft_indexes(members: Members, replaced: ReplacedMember) -> Check:
 
 
 def _health_of_survivors(members: Members, replaced: ReplacedMember) -> ClusterHealth:
-    return ClusterHealth({each.pod: members.statuses[each.pod] for each in replaced.survivors})
+    return ClusterHealth({survivor.pod: members.statuses[survivor.pod] for survivor in replaced.survivors})
 
 
 def check_alarms(
