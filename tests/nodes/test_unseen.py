@@ -32,6 +32,7 @@ async def assert_recovered(chart, **fields):
         assert "kept" in await chart.etcdctl(pod, "get", "key")
 
 
+@pytest.mark.tier("ci")
 async def test_moved_data_directory_is_rolled_back(product):
     chart = await Chart(product).install(has_scripts=False)
     await restart_with(chart, f"{STATE}=existing", "ETCD_DATA_DIR=/disk/other")
