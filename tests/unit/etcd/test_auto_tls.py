@@ -41,7 +41,7 @@ class Member:
         self.container = {"command": [str(binaries / "etcd"), *words]}
 
     def access(self, **fields):
-        return accesses(self.container | fields, Settings(), "space")[0]
+        return accesses(Container(self.container | fields), Settings(), "space")[0]
 
     def status(self, access, url, seconds=20, **variables):
         command = etcdctl(ENDPOINT_STATUS, access, endpoint=url, seconds=seconds)
@@ -87,7 +87,11 @@ def test_client_reaches_the_member_with_tls_and_without(member):
 def test_variables_of_the_container_do_not_conflict_with_the_options(member):
     named = {"env": [{"name": name, "value": value} for name, value in VARIABLES.items()]}
     unread = {"envFrom": [{"secretRef": {"name": "variables"}}]}
-    for access in (member.access(**named), member.access(**unread), without_env(member.access(), named)):
+    for access in (
+        member.access(**named),
+        member.access(**unread),
+        without_env(member.access(), Container(named)),
+    ):
         answer = member.status(access, member.url, **VARIABLES)
         assert answer.returncode == 0, answer.stderr
 

@@ -8,10 +8,10 @@ from pathlib import Path
 import pytest
 
 from lab.binaries import etcd_folder
-from replace_etcd.cluster import Object
 from replace_etcd.diagnosis.remedies import remedy_to_ask
 from replace_etcd.etcd.command_results import error_message
 from replace_etcd.etcd.etcdctl import USER_LIST, etcdctl
+from replace_etcd.kubernetes.objects import Container
 from replace_etcd.kubernetes.shapes.etcdctl_access import accesses
 from replace_etcd.models.request import JoinAs
 from replace_etcd.preflight.facts import Manifest, RootClient
@@ -65,10 +65,10 @@ def etcd(tmp_path: Path) -> Iterator[Path]:
         process.wait()
 
 
-def container(**variables: str) -> Object:
+def container(**variables: str) -> Container:
     """An etcd without TLS, as bitnami's chart starts it by default."""
     made = [LISTENS, *({"name": name, "value": value} for name, value in variables.items())]
-    return {"name": "etcd", "env": made}
+    return Container({"name": "etcd", "env": made})
 
 
 @pytest.mark.server
