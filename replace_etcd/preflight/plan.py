@@ -34,8 +34,7 @@ async def plan_replacement(attempt: PreflightAttempt) -> Plan:
     if objects.is_fatal:  # a missing permission may be the cause
         checks = objects.checks + await examine_rights(attempt, objects)
         return await _refused(attempt, objects, Unidentified([], objects.members), checks)
-    procedure = objects.procedure
-    needs_pause = procedure.model.uses_template and procedure.edit_policy.allows_edits
+    needs_pause = objects.procedure.needs_pause
     healers = await read_healers(attempt.tools, objects.manifest.stateful_set) if needs_pause else []
     return (await _plan_for(attempt, objects)).model_copy(update={"healers": healers})
 

@@ -128,6 +128,11 @@ class PlannedProcedure(ABC):
     ) -> FlagPlace:
         """Return `--initial-cluster-state` as it was before any edit."""
 
+    @property
+    def needs_pause(self) -> bool:
+        """Whether the run edits the pod template, so that a healer has to be paused."""
+        return self.model.uses_template and self.edit_policy.allows_edits
+
     @abstractmethod
     def check_managers(self, manifest: Manifest) -> list[Check]:
         """Check who else manages or owns the StatefulSet."""

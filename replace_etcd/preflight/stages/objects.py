@@ -195,7 +195,7 @@ async def _examine_healers(
     tools: Toolbox, manifest: Manifest, procedure: PlannedProcedure, unfinished: Unfinished
 ) -> list[Check]:
     """An unfinished replacement has made its edit already, and is safest once it has ended."""
-    if unfinished.target or not (procedure.model.uses_template and procedure.edit_policy.allows_edits):
+    if unfinished.target or not procedure.needs_pause:
         return []
     return refuse_active(await read_healers(tools, manifest.stateful_set), DANGER)
 
