@@ -1,6 +1,6 @@
 """What etcd's two alarms need, during which etcd refuses writes. Does no I/O."""
 
-from collections.abc import Iterator, Mapping
+from collections.abc import Iterator, Mapping, Sequence
 
 from replace_etcd.diagnosis.changes import Change
 from replace_etcd.diagnosis.etcd_log import has_failed_for_alarm
@@ -19,6 +19,7 @@ from replace_etcd.diagnosis.rollout import remedy_to_undo, why_not_restarted, wo
 from replace_etcd.etcd.etcdctl import NOSPACE, MemberStatus, alarms_in
 from replace_etcd.kubernetes.shapes import probes
 from replace_etcd.kubernetes.shapes.pod_template import option
+from replace_etcd.models.in_words import enumerated
 from replace_etcd.models.remedy import Remedy
 from replace_etcd.models.repair import Repair, Space
 from replace_etcd.observation.replica import RECENTLY
@@ -170,6 +171,14 @@ def remedy_without_run(observed: Observation, members: Statuses) -> Remedy | Non
 def remedy_for_live_data(why_not_raised: str) -> Remedy:
     """Return what is left if the quota cannot be raised by a run."""
     return Remedy.of(f"Delete keys through the application that owns them, or {why_not_raised}")
+
+
+def why_alarm_may_return(absent: Sequence[str]) -> str:
+    """Return the limit of a repair that cannot reach these members. One member's alarm stops the writes of all."""
+    return (
+        f"the repair was planned without {enumerated(absent)}: a member that returns with its full database and its"
+        " former quota can raise the alarm again, and you then have to repeat the repair"
+    )
 
 
 def remedy_to_end_corrupt_alarm(observed: Observation, members: Statuses) -> Remedy:

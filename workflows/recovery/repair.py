@@ -24,7 +24,7 @@ with workflow.unsafe.imports_passed_through():
     from activities.repair_restarts import RepairRestartActivities as Members
     from activities.repair_space import RepairSpaceActivities as Database
     from activities.repair_template import RepairTemplateActivities as Template
-    from replace_etcd.diagnosis.alarms import remedy_for_live_data
+    from replace_etcd.diagnosis.alarms import remedy_for_live_data, why_alarm_may_return
     from replace_etcd.diagnosis.quota import FULL, in_mebibytes
     from replace_etcd.errors import ChangeReverted, NoProgress, NotPaused
     from replace_etcd.models.ending import Refusal
@@ -73,12 +73,12 @@ async def _free_space(run: Run, space: Space) -> list[str]:
     members = (await run.step(Database.compact_history)).pods
     results = [await run.step(Database.defragment_member, pod=pod) for pod in members]
     await run.step(Workloads.delete_recovery_pods)
-    size = max(each.size for each in results)
+    size = max(member.size for member in results)
     done = [f"the history is discarded, and the database has {in_mebibytes(size)}"]
-    done += [f"{each.pod} was not defragmented: {each.why_not}" for each in results if each.why_not]
-    full = [each for each in results if each.size >= FULL * space.quota]
-    is_live_data = any(not each.why_not for each in full)
-    is_dangerous = any(each.is_dangerous for each in full)
+    done += [f"{member.pod} was not defragmented: {member.why_not}" for member in results if member.why_not]
+    full = [member for member in results if member.size >= FULL * space.quota]
+    is_live_data = any(not member.why_not for member in full)
+    is_dangerous = any(member.is_dangerous for member in full)
     needs_quota = is_live_data or (is_dangerous and versions.quota_replaces_defragmentation())
     if needs_quota and space.higher_quota:
         await _raise_quota(run, space)
@@ -86,6 +86,8 @@ async def _free_space(run: Run, space: Space) -> list[str]:
     elif size >= space.quota or (needs_quota and space.why_not_raised):
         raise _still_full(space, results, done)
     await run.step(Database.disarm_space_alarm)
+    if absent := repair_in(run.target).left_alone:
+        done.append(why_alarm_may_return(absent))
     return done
 # fmt: on
 
@@ -104,7 +106,7 @@ async def _raise_quota(run: Run, space: Space) -> None:
 
 
 def _still_full(space: Space, results: Sequence[Defragmented], done: Sequence[str]) -> StepFailed:
-    has_no_room = any(each.why_not and not each.is_dangerous for each in results)
+    has_no_room = any(member.why_not and not member.is_dangerous for member in results)
     remedy = remedy_for_live_data("expand the volumes" if has_no_room else space.why_not_raised)
     cause = f"the database still fills its quota of {in_mebibytes(space.quota)}, so the alarm stays"
     failure = Failure(cause=cause, findings=[*done], remedies=[remedy])

@@ -6,6 +6,7 @@ clauses that follow the word "will". Nothing here changes the cluster.
 
 from dataclasses import replace
 
+from replace_etcd.diagnosis.alarms import why_alarm_may_return
 from replace_etcd.diagnosis.causes.table import incident_of
 from replace_etcd.diagnosis.etcd_start import check_force_new_cluster
 from replace_etcd.diagnosis.quota import in_mebibytes
@@ -210,6 +211,10 @@ def _of_space(target: RecoveryTarget, repair: Repair, space: Space) -> list[str]
     if space.why_not_raised:
         clauses.append(
             f"leave the quota as it is; if live data fills it, delete keys, or {space.why_not_raised}"
+        )
+    if repair.left_alone:
+        clauses.append(
+            f"free space only on the members that serve; {why_alarm_may_return(repair.left_alone)}"
         )
     prevention = "shorten" if space.compacts_by_itself else "set"
     return [

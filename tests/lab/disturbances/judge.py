@@ -14,6 +14,7 @@ from replace_etcd.models.result import Outcome
 SUCCESSES = (Outcome.RECOVERED, Outcome.REPLACED)
 PAUSE = "etcd pauses|with a pause|pause etcd|stop .*every member"
 EXPIRY = "a lease .* can expire"
+RETURN_OF_ALARM = "a member that returns .* can raise the alarm again"
 RETURN_TO_OLD_DATA = "return to the data from before"
 LONGEST_ELECTION = 20
 """In probes, which get fewer on a slow machine. An outage of running members counts only if it is longer."""
@@ -50,7 +51,8 @@ def at_rest(promise, probe, outcome=None):
     """Judge the moment at which a run has ended, holds or makes no progress. By then, every pause has to be over."""
     is_success = outcome in SUCCESSES
     owed = promise.members - promise.cost if is_success else promise.serving
-    owes_writes = is_success or (owed and promise.before.accepts_writes)
+    may_be_full_again = promise.announces(RETURN_OF_ALARM) and probe.reading == promise.members
+    owes_writes = (is_success and not may_be_full_again) or (owed and promise.before.accepts_writes)
     state = f"the outcome is {outcome}" if outcome else "the run waits"
     if silent := owed - probe.reading:
         return [f"{state}, but reads fail on {_listed(silent)}"]

@@ -5,6 +5,7 @@ from dataclasses import replace
 import pytest
 
 from lab.models import ClientHarm, Evidence, Probe
+from replace_etcd.diagnosis.alarms import why_alarm_may_return
 from tests.lab.disturbances.judge import LONGEST_ELECTION, Promise, at_rest, losses, meanwhile
 
 
@@ -19,6 +20,7 @@ DOWN = replace(HEALTHY, before=probe())
 WITH_PAUSE = replace(HEALTHY, plan=("restart the members together: etcd pauses until they have started",))
 OUTDATED = replace(WITH_PAUSE, is_outdated=True)
 WITHOUT_A = replace(HEALTHY, cost=frozenset("a"))
+FULL_WITHOUT_A = replace(FULL, plan=(why_alarm_may_return(["a"]),), cost=frozenset("a"))
 UNDO = replace(HEALTHY, plan=("return to the data from before the recovery 1, and keep the present data",))
 
 
@@ -34,6 +36,8 @@ def assert_finds(found, words):
         (FULL, probe("ab", writes=False), "left_incomplete", "reads fail on c"),
         (FULL, probe("abc", writes=False), "recovered", "writes fail"),
         (FULL, probe("abc"), "recovered", ""),
+        (FULL_WITHOUT_A, probe("bc", writes=False), "recovered", "writes fail"),
+        (FULL_WITHOUT_A, probe("abc", writes=False), "recovered", ""),
         (HEALTHY, probe("abc", writes=False), "refused", "writes fail"),
         (DEGRADED, probe("ab"), "refused", ""),
         (DEGRADED, probe("ab"), "replaced", "reads fail on c"),

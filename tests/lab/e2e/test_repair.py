@@ -1,9 +1,13 @@
 """A repair on real etcd, under a writer: being wrong is harmless, and so are a healer and an obstacle."""
 
+from contextlib import suppress
+
 import httpx
 import pytest
 from playwright.async_api import expect
 
+from lab.client import LabError
+from lab.etcd_gateway import encode
 from lab.fixture.names import NAMESPACE, REPLICAS, STATEFUL_SET, node_of
 from lab.options import LabOptions
 from replace_etcd.cluster import FIELD_MANAGER
@@ -16,6 +20,7 @@ from tests.support.gitops.argo_cd import running_argo_cd
 from tests.support.gitops.team import Team, keeping_quorum
 from tests.support.lab.kubectl import Kubectl
 from tests.support.product import product_behind_proxy, product_in_lab, running_product, until
+from tests.support.recoveries.members_left import ask
 from tests.support.recoveries.recovery import approve, next_question, read, recover, start_recovery
 from tests.support.recoveries.repairs import FIRST, LAST, QUOTA, ROLLING, SECOND, WRONG, Troubles
 from tests.support.remedies.commands import carries_out, check_of
@@ -110,6 +115,44 @@ async def test_a_change_with_which_a_member_does_not_start_is_taken_back(tmp_pat
         assert ((await product.stateful_set())["spec"], await troubles.notes()) == (before, {})
         assert {pod: await start_of(product, pod) for pod in starts} == starts
         assert all([await read(product, pod) for pod in REPLICAS])
+
+
+@pytest.mark.tier("all")
+@pytest.mark.parametrize("key", ["one-key", "/registry/events/$i"], ids=["history", "live data"])
+async def test_alarm_of_a_member_that_returns_is_announced_and_cured_by_a_second_repair(tmp_path, key):
+    async with product_in_lab(OPTIONS, tmp_path) as product:
+        troubles = Troubles(product)
+        await troubles.lower_quota()
+        await troubles.fill(key, 100_000)
+
+        async def is_large_write_accepted():
+            with suppress(LabError):
+                body = {"key": encode("large"), "value": encode("x" * 200_000)}
+                return "header" in await product.lab.call_etcd(FIRST, "kv/put", body)
+
+        async def raises_alarm():
+            await is_large_write_accepted()
+            return await troubles.has_alarm()
+
+        async with frozen(product, LAST):
+            await diagnosed_when(product.lab.kubeconfig, NAMESPACE, has_problem("database_full"))
+            result = await recover(product, STATEFUL_SET)
+            assert result.outcome == "recovered", result.reason
+            assert f"planned without {LAST}" in result.reason
+            await until(is_large_write_accepted)
+        await until(lambda: read(product, LAST))
+        await until(raises_alarm)
+        assert (await ask(product, FIRST, "maintenance/alarm", action="GET"))["alarms"] == [
+            {
+                "memberID": (await ask(product, LAST, "maintenance/status"))["header"]["member_id"],
+                "alarm": "NOSPACE",
+            }
+        ]
+
+        result = await recover(product, STATEFUL_SET)
+        assert (result.outcome, "planned without" in result.reason) == ("recovered", False), result.reason
+        await until(is_large_write_accepted)
+        await diagnosed_when(product.lab.kubeconfig, NAMESPACE, is_healthy)
 
 
 @pytest.mark.tier("all")

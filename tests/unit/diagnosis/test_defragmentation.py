@@ -124,3 +124,13 @@ def test_plan_states_what_clients_notice(voters, down, pauses):
     repair = repair_for(full({}, 8)).model_copy(update={"down": down})
     plan = "\n".join(of_repair(SimpleNamespace(repair=repair, voters=voters)))
     assert ("etcd pauses" in plan, "can expire" in plan, "watches" in plan) == (pauses, True, True)
+
+
+@pytest.mark.parametrize(
+    ("down", "crashing", "may_return"),
+    [([], [], False), (["etcd-2"], [], True), (["etcd-2"], ["etcd-2"], False)],
+)
+def test_plan_names_the_member_that_can_raise_the_alarm_again(down, crashing, may_return):
+    repair = repair_for(full({}, 8)).model_copy(update={"down": down, "crashing": crashing})
+    plan = "\n".join(of_repair(SimpleNamespace(repair=repair, voters=3)))
+    assert ("planned without etcd-2" in plan, "raise the alarm again" in plan) == (may_return, may_return)
