@@ -25,9 +25,7 @@ from replace_etcd.observation.value import Observation
 from replace_etcd.record.fence import fenced
 from replace_etcd.recovery.answers import read_stateful_set
 from replace_etcd.recovery.procedures.addition import plan_addition
-from replace_etcd.recovery.procedures.repair import (
-    repair_in,
-)
+from replace_etcd.recovery.procedures.repair import repair_in
 from replace_etcd.recovery.procedures.repair_verdict import uncured_cause, why_writes_fail
 from replace_etcd.recovery.target import new_token
 from replace_etcd.step import MONTH, step
@@ -136,7 +134,7 @@ class RepairRestartActivities(RecoveryActivities):
         write_error = await why_writes_fail(self._survivors, target, observed) if repair.space else ""
         return QuorumReached(
             diagnosis=diagnosis,
-            uncured=uncured_cause(repair, diagnosis, write_error=write_error),
+            uncured=uncured_cause(repair, diagnosis, observed.pods, write_error=write_error),
             members=observed.majority.members or [],
             note=diagnosis.summary,
         )

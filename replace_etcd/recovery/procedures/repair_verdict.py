@@ -1,7 +1,10 @@
 """Decides at the end of a repair whether its cause is cured. Only then is the run's outcome `recovered`."""
 
+from collections.abc import Mapping
+
 from replace_etcd.etcd.client import EtcdClient
 from replace_etcd.etcd.command_results import denial_in, error_message
+from replace_etcd.kubernetes.objects import Pod
 from replace_etcd.models.etcd_diagnosis import ClusterCause, Cure, EtcdDiagnosis
 from replace_etcd.models.failure import Failure
 from replace_etcd.models.recovery import RecoveryTarget
@@ -27,17 +30,21 @@ async def why_writes_fail(etcd: EtcdClient, target: RecoveryTarget, observed: Ob
     return error_message(failed[0].stderr) if failed and len(failed) == len(answers) else ""
 
 
-def uncured_cause(repair: Repair, diagnosis: EtcdDiagnosis, *, write_error: str) -> Failure | None:
+def uncured_cause(
+    repair: Repair, diagnosis: EtcdDiagnosis, pods: Mapping[str, Pod], *, write_error: str
+) -> Failure | None:
     """Return a failure if etcd still refuses writes after space was freed, or a repaired member still needs a repair.
 
-    A member that fails for another reason does not count: damaged data, for example, is left to a replacement.
+    A member that fails for another reason does not count: damaged data, for example, is left to a replacement. A pod
+    that is newer than the plan does count, because a rollout may have given that pod the template before our edit.
     """
     if repair.space and (write_error or diagnosis.cluster_cause is ClusterCause.DATABASE_FULL):
         return Failure(cause="etcd still refuses writes", said=write_error or NO_SPACE)
+    new_pods = [name for name, pod in pods.items() if pod.uid != repair.pod_uids.get(name)]
     uncured = [
         member
         for member in diagnosis.failed
-        if member.pod in (*repair.failed, *repair.restarted)
+        if member.pod in (*repair.failed, *repair.restarted, *new_pods)
         and member.cause.cure is Cure.REPAIR
         and not member.is_symptom
     ]

@@ -168,11 +168,13 @@ class Director:
 
     async def _judge_rest(self, outcome, **changes):
         promise, harm = replace(self._promise, **changes), ["the client got no answer"]
-        claims_cure = outcome and await self._claims_cure()
+        cured = outcome and await self._claimed_cure()
+        if cured is self._disturbance:  # the members of the trouble are left to the next run
+            promise = replace(promise, cost=promise.cost | (promise.members - promise.before.reading))
 
         async def is_kept():
             found = judge.at_rest(promise, await self._lab.probe(), outcome)
-            if not found and claims_cure and await self._trouble.remains():
+            if not found and cured and await cured.remains():
                 found = [f"the outcome is {outcome}, but the trouble remains"]
             harm[:] = found
             return not found
@@ -181,16 +183,16 @@ class Director:
             await until(is_kept, SERVES_WITHIN)
         self.verdict.harm += harm
 
-    async def _claims_cure(self):
-        """A disturbance before the plan may call for another procedure, whose success is about another trouble."""
+    async def _claimed_cure(self):
+        """Return what the outcome calls cured, if anything. A disturbance before the plan may get a repair itself."""
         result = await self._product.result(self._handle)
         if result.outcome not in judge.SUCCESSES:
-            return False
+            return None
         is_own = self._cell.is_replacement or result.plan.recovery.procedure is self._cell.procedure
         assert is_own or self._cell.moment is Moment.BEFORE_THE_PLAN, (
             "the trouble calls for another procedure"
         )
-        return is_own
+        return self._trouble if is_own else self._disturbance
 
     async def _keep_probing(self):
         while True:

@@ -33,6 +33,10 @@ class Disturbance:
     async def begin(self):
         raise NotImplementedError
 
+    async def remains(self):
+        """Whether a part of the disturbance remains that a procedure for this disturbance has to cure."""
+        return False
+
     async def end(self):
         """Do what a person does about the disturbance."""
 
@@ -190,16 +194,25 @@ class BadTemplate(Disturbance):
     async def begin(self):
         await self.trouble.edit(added(f"{ETCD}/env/-", {"name": self.VARIABLE, "value": "1e+06"}), *self.also)
 
+    async def remains(self):
+        return self.VARIABLE in str(await self.trouble.pod_spec()) or bool(await self._pods_with_option())
+
     async def end(self):
         variables = (await self.trouble.pod_spec())["containers"][0]["env"]
         await self.trouble.edit(
             added(f"{ETCD}/env", [variable for variable in variables if variable["name"] != self.VARIABLE])
         )
-        for pod in await self.kube.list("pods", NAMESPACE):
-            if pod["metadata"]["name"] in self.trouble.pods and self.VARIABLE in str(pod["spec"]):
-                with suppress(ApiError):  # the controller or the run was faster
-                    only_this = {"preconditions": {"uid": pod["metadata"]["uid"]}}
-                    await self.kube.delete("pods", pod["metadata"]["name"], NAMESPACE, only_this)
+        for pod in await self._pods_with_option():
+            with suppress(ApiError):  # the controller or the run was faster
+                only_this = {"preconditions": {"uid": pod["metadata"]["uid"]}}
+                await self.kube.delete("pods", pod["metadata"]["name"], NAMESPACE, only_this)
+
+    async def _pods_with_option(self):
+        return [
+            pod
+            for pod in await self.kube.list("pods", NAMESPACE)
+            if pod["metadata"]["name"] in self.trouble.pods and self.VARIABLE in str(pod["spec"])
+        ]
 
 
 class StagedTemplate(BadTemplate):

@@ -88,8 +88,23 @@ async def test_verification_waits_for_a_restarted_member_without_a_leader(monkey
 def test_the_cause_of_a_repair_is_what_its_plan_has_named(repair, found, is_full, is_left):
     diagnosis = EtcdDiagnosis(cure=Cure.REPAIR, summary="", **found)
     assert (
-        uncured_cause(repair, diagnosis, write_error="no space" if is_full else "") is not None
+        uncured_cause(repair, diagnosis, {}, write_error="no space" if is_full else "") is not None
     ) == is_left
+
+
+@pytest.mark.parametrize(
+    ("uid", "cause", "is_left"),
+    [
+        ("planned", Cause.OUT_OF_MEMORY, False),
+        ("new", Cause.OUT_OF_MEMORY, True),
+        ("new", Cause.DAMAGED_DATA, False),
+    ],
+)
+def test_a_pod_that_is_newer_than_the_plan_must_not_need_a_repair(uid, cause, is_left):
+    repair = Repair(sentence="roll back", down=[THIRD], pod_uids={THIRD: "planned"})
+    diagnosis = EtcdDiagnosis(cure=Cure.REPAIR, summary="", **failing(THIRD, cause))
+    pods = {THIRD: Pod({"metadata": {"uid": uid}})}
+    assert (uncured_cause(repair, diagnosis, pods, write_error="") is not None) == is_left
 
 
 @pytest.mark.parametrize(
