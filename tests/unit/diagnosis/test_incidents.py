@@ -16,7 +16,8 @@ from replace_etcd.models.etcd_diagnosis import Cure
 from replace_etcd.observation.value import Logs
 from tests.unit.diagnosis import recording
 
-each_incident = pytest.mark.parametrize("name", recording.names())
+each_incident = pytest.mark.parametrize("name", recording.names(), scope="module")
+"""With this scope, the tests of one incident run in sequence, while its parsed logs are in the product's cache."""
 MOST_LINES = 24
 
 
