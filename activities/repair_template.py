@@ -41,6 +41,7 @@ from replace_etcd.membership.planned_repair import why_not_admitted
 from replace_etcd.membership.recovery_marker import remove_marker
 from replace_etcd.membership.restarts import Look, Restarts, look_at, pods_with_change
 from replace_etcd.models.failure import Failure
+from replace_etcd.models.in_words import enumerated
 from replace_etcd.models.recovery import RecoveryTarget
 from replace_etcd.models.recovery_steps import RecoveryInput
 from replace_etcd.models.repair import Edit, Repair
@@ -69,8 +70,8 @@ class RepairTemplateActivities(RecoveryActivities):
         """Stop rollouts, make the edits, and list the pods that have to restart. Idempotent: a made edit is skipped."""
         tools, target = self._tools, input.target
         async with fenced(tools, input) as attempt:
-            if input.only_if_healthy and not _is_healthy(await look_at(tools, target), target):
-                return TemplateChanged(note="left for later, because etcd is not healthy")
+            if input.only_if_healthy and (why := _why_suspensions_stay(await look_at(tools, target), target)):
+                return TemplateChanged(note=f"left for later, because {why}")
             await self._must_be_paused(attempt, target, is_stated=input.is_pause_stated)
             if input.only_if_healthy and _has_option(input.edits):
                 await remove_marker(tools, attempt, target)
@@ -310,6 +311,17 @@ def _has_option(edits: Sequence[Edit]) -> bool:
 
 def _is_healthy(look: Look, target: RecoveryTarget) -> bool:
     return all(map(look.serves, target.member_pods)) and not look.has_alarm
+
+
+def _why_suspensions_stay(look: Look, target: RecoveryTarget) -> str:
+    """A member that has returned in mid-run lacks the change. With its former quota, it would make the probes fail."""
+    if not _is_healthy(look, target):
+        return "etcd is not healthy"
+    repair = repair_in(target)
+    unchanged = [
+        name for name, pod in look.pods.items() if name in repair.left_alone and not _is_new(pod, target)
+    ]
+    return f"the change has not reached {enumerated(unchanged)}" if repair.edits and unchanged else ""
 
 
 def _has_helped(look: Look, repair: Repair) -> bool:

@@ -101,7 +101,9 @@ async def _raise_quota(run: Run, space: Space) -> None:
         rolls_out=True,
         to_commit=space.to_commit,
     )
-    serving = [pod for pod in run.target.member_pods if pod not in repair.down]
+    # Without edits, the template had the higher quota before this run, so a restarted member has that quota.
+    spared = repair.down if space.edits else [*repair.down, *repair.served]
+    serving = [pod for pod in run.target.member_pods if pod not in spared]
     await _roll_out(run, [*space.edits, *space.suspended], serving, together=space.together)
 
 

@@ -13,6 +13,7 @@ from replace_etcd.diagnosis.quota import in_mebibytes
 from replace_etcd.diagnosis.repair import as_changed, has_spare_voter, repair_of
 from replace_etcd.diagnosis.repairs import advises_repair
 from replace_etcd.errors import PreconditionFailed
+from replace_etcd.etcd.quorum import quorum
 from replace_etcd.kubernetes.shapes.disaster_recovery import VARIABLE
 from replace_etcd.kubernetes.shapes.known_shapes import RECOVERY_MARKER
 from replace_etcd.kubernetes.shapes.template_edits import diff_of
@@ -157,13 +158,24 @@ def _of_restarts(target: RecoveryTarget, repair: Repair) -> list[str]:
     if repair.crashing and repair.rolls_out:
         clauses.append(f"create the pod of {enumerated(repair.crashing)} again, with its data as it is")
     if repair.together:
-        return [*clauses, "restart the members together: etcd pauses until they have started"]
+        together = "restart the members together: etcd pauses until they have started"
+        return [*clauses, together, *_of_first_restart(target, repair)]
     if not has_spare_voter(target.voters, repair.down):
         return [*clauses, f"restart no member that serves while {enumerated(repair.down)} is down"]
     if repair.rolls_out or repair.restarted:
         kept = "etcd pauses for each" if target.voters <= 2 else "the others keep the quorum"
         clauses.append(f"restart one at a time the serving members that need it; {kept}")
     return [*clauses, *_of_hook(repair)]
+
+
+def _of_first_restart(target: RecoveryTarget, repair: Repair) -> list[str]:
+    """One member tries the template before all restart together. Without a spare voter, that is a second pause."""
+    is_needed = target.voters - len(repair.down) == quorum(target.voters)
+    if target.voters == 1 or repair.hook or not is_needed:
+        return []
+    return [
+        "before that, restart one member alone if none has run with the template: etcd pauses for that, too"
+    ]
 
 
 def _of_hook(repair: Repair) -> list[str]:
@@ -202,6 +214,8 @@ def _of_space(target: RecoveryTarget, repair: Repair, space: Space) -> list[str]
             f"raise the quota to {in_mebibytes(space.higher_quota)} if live data fills it or a defragmentation is not"
             f" safe ({changes}), and restart the members {restart_order}"
         )
+        if space.together:
+            clauses += _of_first_restart(target, repair)
         begins_with_rolling_restart = repair.begins_with_restarts and not repair.together
         if not begins_with_rolling_restart:
             clauses += _of_hook(repair)

@@ -14,7 +14,7 @@ from replace_etcd.errors import NotYet, PreconditionFailed
 from replace_etcd.membership import restart, stop_guard
 from replace_etcd.models.data_volume import ClaimedVolume, EmptyDir
 from replace_etcd.models.recovery import RecoveryMember, RecoveryTarget
-from replace_etcd.models.repair import Repair, Space
+from replace_etcd.models.repair import Edit, Repair, Space
 from replace_etcd.models.repair_steps import Defragmented
 from replace_etcd.recovery.volumes.serving_disk import TIMED_WRITE, ServingDisk
 from tests.support.doubles.recheck import TARGET
@@ -178,5 +178,24 @@ async def test_higher_quota_replaces_a_skipped_defragmentation(monkeypatch, fiel
     monkeypatch.setattr(workflow, "_raise_quota", raising := AsyncMock())
     monkeypatch.setattr(workflow.versions, "quota_replaces_defragmentation", lambda: True)
     with pytest.raises(StepFailed, match=remedy) if remedy else nullcontext():
-        await workflow._free_space(Mock(step=AsyncMock(side_effect=results)), space)
+        await workflow._free_space(Mock(step=AsyncMock(side_effect=results), target=target_of(space)), space)
     assert raising.called == (not remedy)
+
+
+@pytest.mark.parametrize("down", [[], [LAST]])
+async def test_result_names_the_member_that_can_raise_the_alarm_again(down):
+    results = [None, Mock(pods=[LEADER]), Defragmented(pod=LEADER, size=1), None, None]
+    run = Mock(step=AsyncMock(side_effect=results), target=target_of(down=down))
+    assert (f"planned without {LAST}" in " ".join(await workflow._free_space(run, RAISABLE))) == bool(down)
+
+
+@pytest.mark.parametrize(
+    ("edits", "restarted"), [([], [FOLLOWER]), ([Edit(path=["quota"], after=2 * QUOTA)], [LEADER, FOLLOWER])]
+)
+async def test_member_that_has_got_the_higher_quota_does_not_restart_again(monkeypatch, edits, restarted):
+    space = RAISABLE.model_copy(update={"edits": edits})
+    run = Mock(target=target_of(space, down=[LAST]))
+    workflow._update(run, served=[LEADER])
+    monkeypatch.setattr(workflow, "_roll_out", roll_out := AsyncMock())
+    await workflow._raise_quota(run, space)
+    roll_out.assert_awaited_once_with(run, edits, restarted, together=False)

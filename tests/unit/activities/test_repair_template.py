@@ -128,3 +128,21 @@ async def test_stopped_members_start_from_the_planned_revision(
     )
     found, note = await planned_template.for_stopped_members(Mock(), etcd.stateful_set, target)
     assert (found["status"]["updateRevision"], "without that change" in note) == (revision, revision == "r1")
+
+
+@pytest.mark.parametrize(
+    ("fields", "uid", "state", "why"),
+    [
+        ({}, "planned", "serves", ""),
+        ({}, "planned", "runs", "etcd is not healthy"),
+        ({"down": ["last"]}, "planned", "serves", "the change has not reached last"),
+        ({"down": ["last"]}, "new", "serves", ""),
+        ({"down": ["last"], "edits": []}, "planned", "serves", ""),
+    ],
+)
+def test_suspensions_stay_while_a_member_that_has_returned_lacks_the_change(fields, uid, state, why):
+    edits = differences({"args": [LOW]}, {"args": [HIGH]})
+    repair = Repair(**{"sentence": "", "edits": edits, "pod_uids": {"last": "planned"}} | fields)
+    seen = look(last=state)
+    seen.pods, seen.has_alarm = {"last": Pod({"metadata": {"name": "last", "uid": uid}})}, False
+    assert repair_template._why_suspensions_stay(seen, Mock(repair=repair, member_pods=["last"])) == why

@@ -11,7 +11,7 @@ from replace_etcd.diagnosis.next_action import assess
 from replace_etcd.etcd.etcdctl import Alarm
 from replace_etcd.kubernetes.objects import Container
 from replace_etcd.models.recovery import RecoveryRequest
-from replace_etcd.models.repair import Space
+from replace_etcd.models.repair import Repair, Space
 from replace_etcd.observation.value import MajorityView
 from replace_etcd.recovery.choice.findings import check_next_action
 from replace_etcd.recovery.procedures.repair import of_repair
@@ -134,3 +134,17 @@ def test_plan_names_the_member_that_can_raise_the_alarm_again(down, crashing, ma
     repair = repair_for(full({}, 8)).model_copy(update={"down": down, "crashing": crashing})
     plan = "\n".join(of_repair(SimpleNamespace(repair=repair, voters=3)))
     assert ("planned without etcd-2" in plan, "raise the alarm again" in plan) == (may_return, may_return)
+
+
+@pytest.mark.parametrize(
+    ("voters", "down", "pauses_twice"),
+    [(1, [], False), (2, [], True), (3, [], False), (3, ["etcd-2"], True), (5, ["etcd-2"], False)],
+)
+@pytest.mark.parametrize("is_for_quota", [True, False])
+def test_plan_states_the_pause_for_the_member_that_tries_the_template(
+    voters, down, pauses_twice, is_for_quota
+):
+    space = Space(quota=1, higher_quota=2, together=True) if is_for_quota else None
+    repair = Repair(sentence="", down=down, space=space, together=not is_for_quota)
+    plan = "\n".join(of_repair(SimpleNamespace(repair=repair, voters=voters)))
+    assert ("restart one member alone" in plan) == pauses_twice
