@@ -11,6 +11,7 @@ from functools import partial
 from activities import RecoveryActivities
 from replace_etcd.cluster import CONFIG_MAP, SERVICE, STATEFUL_SET, Kind, Patch
 from replace_etcd.diagnosis.owners import must_be_paused, remedy_to_pause_healers
+from replace_etcd.diagnosis.quota import FULL
 from replace_etcd.diagnosis.service import new_service
 from replace_etcd.errors import Conflict, NotPaused, NotYet, PreconditionFailed
 from replace_etcd.etcd.quorum import quorum
@@ -314,14 +315,15 @@ def _is_healthy(look: Look, target: RecoveryTarget) -> bool:
 
 
 def _why_suspensions_stay(look: Look, target: RecoveryTarget) -> str:
-    """A member that has returned in mid-run lacks the change. With its former quota, it would make the probes fail."""
+    """A member that has returned in mid-run may have its former quota, and its alarm would fail all probes."""
     if not _is_healthy(look, target):
         return "etcd is not healthy"
-    repair = repair_in(target)
-    unchanged = [
-        name for name, pod in look.pods.items() if name in repair.left_alone and not _is_new(pod, target)
-    ]
-    return f"the change has not reached {enumerated(unchanged)}" if repair.edits and unchanged else ""
+    repair, statuses = repair_in(target), look.serving.statuses
+    if repair.space is None:
+        return ""
+    with_room = [pod for pod, status in statuses.items() if status.db_size < FULL * repair.space.quota]
+    full = [pod for pod in repair.left_alone if pod not in with_room]
+    return f"{enumerated(full)} can raise the alarm again" if full else ""
 
 
 def _has_helped(look: Look, repair: Repair) -> bool:

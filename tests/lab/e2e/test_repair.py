@@ -8,7 +8,7 @@ from playwright.async_api import expect
 
 from lab.client import LabError
 from lab.etcd_gateway import encode
-from lab.fixture.names import NAMESPACE, REPLICAS, STATEFUL_SET, node_of
+from lab.fixture.names import METRICS_PORT, NAMESPACE, REPLICAS, STATEFUL_SET, node_of
 from lab.options import LabOptions
 from replace_etcd.cluster import FIELD_MANAGER
 from replace_etcd.observation.permissions import Right
@@ -152,6 +152,33 @@ async def test_alarm_of_a_member_that_returns_is_announced_and_cured_by_a_second
         result = await recover(product, STATEFUL_SET)
         assert (result.outcome, "planned without" in result.reason) == ("recovered", False), result.reason
         await until(is_large_write_accepted)
+        await diagnosed_when(product.lab.kubeconfig, NAMESPACE, is_healthy)
+
+
+@pytest.mark.tier("all")
+async def test_probe_stays_suspended_until_a_member_that_returns_in_mid_run_has_the_quota(tmp_path):
+    probe = {
+        "httpGet": {"path": "/health", "port": METRICS_PORT},
+        "periodSeconds": 30,
+        "failureThreshold": 30,
+    }
+    async with product_in_lab(OPTIONS, tmp_path) as product:
+        troubles = Troubles(product)
+        await troubles.lower_quota(livenessProbe=probe)
+        await troubles.fill("/registry/events/$i", 100_000)
+        async with frozen(product, LAST):
+            await diagnosed_when(product.lab.kubeconfig, NAMESPACE, has_problem("database_full"))
+            handle = await start_recovery(product)
+            await next_question(product, handle)
+            await approve(handle, STATEFUL_SET)
+            await product.until_step_done(handle, "compact_history")
+        result = await product.result(handle)
+        assert "livenessProbe" not in await troubles.container(), result.reason
+        assert f"{LAST} can raise the alarm again" in str([step.note for step in result.steps])
+
+        result = await recover(product, STATEFUL_SET)
+        assert result.outcome == "recovered", result.reason
+        assert ("livenessProbe" in await troubles.container(), await troubles.notes()) == (True, {})
         await diagnosed_when(product.lab.kubeconfig, NAMESPACE, is_healthy)
 
 

@@ -12,7 +12,7 @@ from replace_etcd.errors import PreconditionFailed
 from replace_etcd.kubernetes.objects import Pod, StatefulSet
 from replace_etcd.kubernetes.shapes.template_edits import applied, differences, setting
 from replace_etcd.models.recovery import RecoveryTarget
-from replace_etcd.models.repair import Repair
+from replace_etcd.models.repair import Repair, Space
 from replace_etcd.recovery import planned_template
 from tests.support.doubles.three_pods import FakeAdminCluster
 from tests.unit.diagnosis.installed import Installed, serves
@@ -131,18 +131,18 @@ async def test_stopped_members_start_from_the_planned_revision(
 
 
 @pytest.mark.parametrize(
-    ("fields", "uid", "state", "why"),
+    ("fields", "size", "state", "why"),
     [
-        ({}, "planned", "serves", ""),
-        ({}, "planned", "runs", "etcd is not healthy"),
-        ({"down": ["last"]}, "planned", "serves", "the change has not reached last"),
-        ({"down": ["last"]}, "new", "serves", ""),
-        ({"down": ["last"], "edits": []}, "planned", "serves", ""),
+        ({}, 100, "serves", ""),
+        ({}, 100, "runs", "etcd is not healthy"),
+        ({"down": ["last"]}, 80, "serves", "last can raise the alarm again"),
+        ({"down": ["last"]}, None, "serves", "last can raise the alarm again"),
+        ({"down": ["last"]}, 79, "serves", ""),
+        ({"down": ["last"], "space": None}, 100, "serves", ""),
     ],
 )
-def test_suspensions_stay_while_a_member_that_has_returned_lacks_the_change(fields, uid, state, why):
-    edits = differences({"args": [LOW]}, {"args": [HIGH]})
-    repair = Repair(**{"sentence": "", "edits": edits, "pod_uids": {"last": "planned"}} | fields)
+def test_suspensions_stay_while_a_member_that_has_returned_is_full(fields, size, state, why):
+    repair = Repair(**{"sentence": "", "space": Space(quota=100)} | fields)
     seen = look(last=state)
-    seen.pods, seen.has_alarm = {"last": Pod({"metadata": {"name": "last", "uid": uid}})}, False
+    seen.serving, seen.has_alarm = Mock(statuses={"last": Mock(db_size=size)} if size else {}), False
     assert repair_template._why_suspensions_stay(seen, Mock(repair=repair, member_pods=["last"])) == why
