@@ -32,6 +32,7 @@ async def test_a_few_seeds_are_cured(product, tmp_path, add_to_summary):
 
 
 @pytest.mark.tier("all")
+@pytest.mark.timeout(1800)  # the slowest group takes 12 minutes on two cores
 @pytest.mark.parametrize(
     "names", [NAMES[first : first + AT_ONCE] for first in range(0, len(NAMES), AT_ONCE)], ids=",".join
 )
