@@ -6,8 +6,6 @@ from pathlib import Path
 
 import pytest
 from aiohttp import web
-from temporalio.client import WorkflowFailureError
-from temporalio.exceptions import CancelledError
 
 from activities.data_directory import DataDirectoryActivities
 from lab.client import LabClient
@@ -25,7 +23,6 @@ from tests.support.product import (
     NAMESPACE,
     POLL,
     SURVIVORS,
-    WITHIN,
     Handle,
     ProductHarness,
     as_before,
@@ -322,6 +319,7 @@ async def _learner_is_ready(product: ProductHarness) -> bool:
 async def test_a_second_member_that_dies_before_the_removal_stops_it(tmp_path: Path) -> None:
     """With the quorum lost nothing is evicted or removed, and everything goes back without asking etcd.
 
+    The outcome is not `cancelled`, because members that served before the run no longer do.
     The member has to fail for longer than Kubernetes can have recorded by then, or it is not watched.
     """
     async with product_behind_proxy(
@@ -337,10 +335,9 @@ async def test_a_second_member_that_dies_before_the_removal_stops_it(tmp_path: P
         assert pod is not None
         assert (FAILED, pod["metadata"]["uid"]) in before["pods"], "nothing was evicted"
         await handle.execute_update("abort", {"by": "test", "reason": "the quorum is lost"})
-        with pytest.raises(WorkflowFailureError) as caught:
-            async with asyncio.timeout(WITHIN):
-                await handle.result()
-        assert isinstance(caught.value.cause, CancelledError)
+        result = await product.result(handle)
+        assert (result.outcome, result.left) == (Outcome.LEFT_INCOMPLETE, []), result.reason
+        assert result.etcd.missing == list(SURVIVORS)
         after = await product.cluster_state()
         assert (after["pods"], after["nodes"], after["record"]) == (before["pods"], before["nodes"], None)
         await product.lab.signal_member(FOLLOWER, "cont")

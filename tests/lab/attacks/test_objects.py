@@ -8,12 +8,21 @@ from pathlib import Path
 import pytest
 
 from lab.models import LabReport
-from replace_etcd.cluster import CLAIM, CONFIG_MAP, NODE, PDB
+from replace_etcd.cluster import CLAIM, CONFIG_MAP, NODE, PDB, POD
 from replace_etcd.cluster import NAMESPACE as NAMESPACES
 from replace_etcd.models.phase import Phase
 from replace_etcd.models.result import Outcome
 from tests.lab.attacks.labs import simulated
-from tests.support.product import NAMESPACE, ProductHarness, as_before, nothing_lost, product_in_lab, replaced
+from tests.support.product import (
+    NAMESPACE,
+    SURVIVORS,
+    ProductHarness,
+    as_before,
+    nothing_lost,
+    product_in_lab,
+    replaced,
+    until,
+)
 from tests.support.replacements.meddling import (
     NODE_OF_FAILED,
     RECORD,
@@ -119,12 +128,20 @@ def rests(report: LabReport) -> None:
 
 @pytest.mark.parametrize("moment", ["before", "after"])
 async def test_namespace_deletion_ends_the_run_and_the_node_is_restored(tmp_path: Path, moment: str) -> None:
-    """The user cluster is being deleted: only objects outside its namespace need to be restored."""
+    """The user cluster is being deleted: only objects outside its namespace need to be restored.
+
+    Even before the removal the outcome is not `rolled_back`, because the members that served are gone.
+    """
     async with product_in_lab(simulated(), tmp_path) as product:
+
+        async def has_no_survivors():
+            return not any([await product.cluster.get(POD, name, NAMESPACE) for name in SURVIVORS])
+
         await product.destroy()
         if moment == "before":
             handle = await into_the_drain(product)
             await delete(product, "namespace")
+            await until(has_no_survivors)
             await let_it_drain(product)
         else:
             handle = await into_the_window(product, limits={"rejoin": "PT5S", "hold": "PT5S"})
@@ -132,8 +149,10 @@ async def test_namespace_deletion_ends_the_run_and_the_node_is_restored(tmp_path
             await let_it_start(product)
         result = await product.result(handle)
         node = await product.cluster.get(NODE, NODE_OF_FAILED)
-    expected = {"before": Outcome.ROLLED_BACK, "after": Outcome.LEFT_INCOMPLETE}
-    assert result.outcome is expected[moment], result.reason
+    assert result.outcome is Outcome.LEFT_INCOMPLETE, result.reason
+    if moment == "before":
+        assert (result.etcd.missing, result.left) == (list(SURVIVORS), [])
+        assert "the changes of this run are rolled back" in result.reason
     assert node is not None
     assert not node["spec"].get("unschedulable")
     assert not [k for k in node["metadata"].get("annotations") or {} if k.startswith("replace-etcd/")]
