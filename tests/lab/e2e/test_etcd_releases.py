@@ -244,7 +244,8 @@ async def test_member_is_replaced_in_a_release_that_gives_only_root_its_status(t
             )
             said = " ".join((output + errors).split())
             assert words in said, said
-            assert not re.search("restore(?!-interrupted)|quorum is lost|locked", said), said
+            # The janitor's Schedule and a check of `doctor` have "restore" in their names.
+            assert not re.search("(?<!warn )restore(?!-interrupted)|quorum is lost|locked", said), said
         assert not any("utility" in pod["metadata"]["name"] for pod in await admin.list("pods", NAMESPACE))
         result = await product.result(await product.start())
         report = await product.judgement()
