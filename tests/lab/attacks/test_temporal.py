@@ -3,6 +3,7 @@
 from pathlib import Path
 
 import pytest
+from temporalio.service import RPCError
 
 from replace_etcd.cluster import PDB, POD
 from replace_etcd.models.result import Outcome
@@ -46,12 +47,21 @@ async def test_run_survives_two_temporal_restarts(tmp_path: Path) -> None:
         await product.worker.kill()
         wipe.release()
         await product.temporal.process.start()
+        await until(lambda: _is_described(handle))  # a worker exits if Temporal does not answer at its start
         await product.worker.start()
 
         await product.until_step_done(handle, "clean_data_directory")
         result = await product.result(handle)
         report = await product.judgement()
     replaced(result, report)
+
+
+async def _is_described(handle: Handle) -> bool:
+    try:
+        await handle.describe()
+    except RPCError:
+        return False
+    return True
 
 
 async def test_approval_is_refused_if_the_cluster_changed_since_the_plan(tmp_path: Path) -> None:
