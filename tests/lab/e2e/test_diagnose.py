@@ -135,6 +135,19 @@ async def fill(own, key):
     assert "database space exceeded" in await own.kubectl("exec", REPLICAS[0], "--", "sh", "-c", script)
 
 
+async def fill_with_live_data(own):
+    """Write until the quota is exceeded, so that a defragmentation frees almost nothing.
+
+    The large values of `fill` can leave a quarter of the pages unused, so these transactions have small values.
+    """
+    script = f"""
+        value=$(head -c 1000 /dev/zero | tr '\\0' x)
+        puts() {{ echo; for key in $(seq 128); do echo "put /registry/events/$i/$key $value"; done; echo; echo; }}
+        i=0; while puts | {shlex.join(ETCDCTL)} txn >/dev/null; do i=$((i+1)); done 2>&1
+    """
+    assert "database space exceeded" in await own.kubectl("exec", REPLICAS[0], "--", "sh", "-c", script)
+
+
 @pytest.mark.needs("kubectl")
 @pytest.mark.parametrize(
     "release",
@@ -233,11 +246,11 @@ class TestOnOneLab:
     @carries_out("diagnosis.rollout.remedy_to_undo")
     async def test_pending_change_is_taken_back_before_the_quota_is_raised(self, backend, tmp_path):
         own = OwnEtcd(backend, "pending", tmp_path)
-        own.set_flag("quota-backend-bytes", 8 * QUOTA)
+        own.set_flag("quota-backend-bytes", 3 * QUOTA)
         own.stateful_set["spec"]["updateStrategy"] = {"type": "OnDelete"}
         await own.create()
         await own.when(is_healthy)
-        await fill(own, "/registry/events/$i")
+        await fill_with_live_data(own)
         await own.add_flag("--snapshot-count=1e+06")
         restarts = await own.restarts()
         with pytest.raises(KubectlError, match="snapshot-count"):
@@ -262,7 +275,6 @@ class TestOnOneLab:
         await own.when(has_problem("database_full", "take a snapshot, discard the history"))
 
     async def test_live_data_on_volumes_without_room_for_a_higher_quota(self, backend, tmp_path):
-        """Unused pages take about 1 MiB. Freeing them must not leave enough room under the quota."""
         own = OwnEtcd(backend, "small", tmp_path)
         own.set_flag("quota-backend-bytes", 3 * QUOTA)
         own.stateful_set["spec"]["volumeClaimTemplates"][0]["spec"]["resources"]["requests"]["storage"] = (
@@ -270,7 +282,7 @@ class TestOnOneLab:
         )
         await own.create()
         await own.when(is_healthy)
-        await fill(own, "/registry/events/$i")
+        await fill_with_live_data(own)
         with pytest.raises(KubectlError, match="expand the volumes"):
             await own.carry_out(await own.when(has_problem("database_full")))
         await own.when(has_problem("database_full", "expand the volumes"))
