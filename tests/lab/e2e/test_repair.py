@@ -117,13 +117,20 @@ async def test_a_change_with_which_a_member_does_not_start_is_taken_back(tmp_pat
         assert all([await read(product, pod) for pod in REPLICAS])
 
 
+async def fill_with_alarm_of_first(product, key):
+    """Any member may raise the alarm. If only a failed member has raised it, the cure is a replacement."""
+    await Troubles(product).fill(key, 100_000)
+    member = (await ask(product, FIRST, "maintenance/status"))["header"]["member_id"]
+    await ask(product, FIRST, "maintenance/alarm", action="ACTIVATE", alarm="NOSPACE", memberID=member)
+
+
 @pytest.mark.tier("all")
 @pytest.mark.parametrize("key", ["one-key", "/registry/events/$i"], ids=["history", "live data"])
 async def test_alarm_of_a_member_that_returns_is_announced_and_cured_by_a_second_repair(tmp_path, key):
     async with product_in_lab(OPTIONS, tmp_path) as product:
         troubles = Troubles(product)
         await troubles.lower_quota()
-        await troubles.fill(key, 100_000)
+        await fill_with_alarm_of_first(product, key)
 
         async def is_large_write_accepted():
             with suppress(LabError):
@@ -165,7 +172,7 @@ async def test_probe_stays_suspended_until_a_member_that_returns_in_mid_run_has_
     async with product_in_lab(OPTIONS, tmp_path) as product:
         troubles = Troubles(product)
         await troubles.lower_quota(livenessProbe=probe)
-        await troubles.fill("/registry/events/$i", 100_000)
+        await fill_with_alarm_of_first(product, "/registry/events/$i")
         async with frozen(product, LAST):
             await diagnosed_when(product.lab.kubeconfig, NAMESPACE, has_problem("database_full"))
             handle = await start_recovery(product)
