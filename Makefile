@@ -1,7 +1,8 @@
 # Two commands matter: `make demo` and `make test`. Both set everything up themselves.
-PYTHON ?= python3
 VENV := .venv
 BIN := $(VENV)/bin
+# An environment that has been set up keeps its Python, unless another Python is named.
+PYTHON ?= $(if $(and $(wildcard $(VENV)/.*ready),$(realpath $(BIN)/python)),$(BIN)/python,python3)
 ARGS ?=
 # Tests at a time: most of them wait for a process, a timer or a lease.
 JOBS ?= 4
@@ -18,7 +19,8 @@ unexport PYTHONDONTWRITEBYTECODE
 # The older releases of Kubernetes are fetched only for the tests that run them.
 FETCH := $(BIN)/python -m replace_etcd.programs fetch
 
-setup: $(VENV)/.compiled optional-programs
+setup: optional-programs
+	@$(MAKE) --silent $(VENV)/.compiled
 
 optional-programs: $(VENV)/.ready
 	@$(FETCH) --optional
@@ -31,20 +33,31 @@ programs: $(VENV)/.ready
 # What is never imported need not be compiled.
 PIP := $(BIN)/python -m pip --quiet --disable-pip-version-check
 LOCKED := --no-deps --require-hashes --only-binary :all: --requirement
-$(VENV)/.ready: requirements.lock pyproject.toml
-	@echo "Installing replace-etcd and what it needs into $(VENV), which takes about a minute."
-	@$(PYTHON) -c 'import sys; sys.exit(sys.version_info < (3, 11))' || { echo "Python 3.11 or newer is needed; name one with: make PYTHON=python3.12 ..." >&2; exit 1; }
-	@$(PYTHON) -c 'import ensurepip, venv' 2>/dev/null || { echo "This Python has no venv or no pip; on Debian and Ubuntu: apt install python3-venv" >&2; exit 1; }
-	@$(PYTHON) -m venv $(VENV)
-	@awk '/^[a-z]/ {wanted = /^uv==/} wanted' requirements.lock >$(VENV)/uv.lock
-	@$(PIP) install $(LOCKED) $(VENV)/uv.lock
-	@{ ! $(PIP) config list | grep -q index && $(BIN)/uv pip install --quiet --python $(BIN)/python $(LOCKED) requirements.lock; } || \
-	  $(PIP) install --no-compile $(LOCKED) requirements.lock
-	@$(BIN)/uv pip install --quiet --offline --no-cache --python $(BIN)/python --no-deps --no-build-isolation --editable .
+IDENTITY := -c 'import sys; print(sys.base_prefix, sys.version)'
+define install
+@$(PYTHON) -c 'import sys; sys.exit(sys.version_info < (3, 11))' || { echo "Python 3.11 or newer is needed; name one with: make PYTHON=python3.12 $(MAKECMDGOALS)" >&2; exit 1; }
+@$(PYTHON) -c 'import ensurepip, venv' 2>/dev/null || { echo "This Python has no venv or no pip; on Debian and Ubuntu: apt install python3-venv" >&2; exit 1; }
+@[ -x $(BIN)/pip ] && [ "$$($(BIN)/python $(IDENTITY) 2>&1)" = "$$($(PYTHON) $(IDENTITY))" ] || $(PYTHON) -m venv --clear $(VENV)
+@$(BIN)/python scripts/locked_wheels.py check $< $(MAKECMDGOALS)
+@echo "Installing replace-etcd and the packages of $< into $(VENV), which takes up to a minute."
+@awk '/^[a-z]/ {wanted = /^uv==/} wanted' $< >$(VENV)/uv.lock
+@$(PIP) install $(LOCKED) $(VENV)/uv.lock
+@{ ! $(PIP) config list | grep -q index && $(BIN)/uv pip install --quiet --python $(BIN)/python $(LOCKED) $<; } || \
+  $(PIP) install --no-compile $(LOCKED) $<
+@$(BIN)/uv pip install --quiet --offline --no-cache --python $(BIN)/python --no-deps --no-build-isolation --editable .
+endef
+
+$(VENV)/.demo-ready: requirements-demo.lock pyproject.toml
+	$(install)
 	@touch $@
 
+# The demo's lock is a part of this lock, with the same versions, so both share one environment.
+$(VENV)/.ready: requirements.lock pyproject.toml
+	$(install)
+	@touch $@ $(VENV)/.demo-ready
+
 # What dozens of processes import is compiled once. The tests do so by themselves, while mypy runs.
-$(VENV)/.compiled: $(VENV)/.ready
+$(VENV)/.compiled: $(VENV)/.demo-ready
 	@$(BIN)/python -c 'import lab.supervisor, replace_etcd.api.server, worker'
 	@touch $@
 
@@ -144,10 +157,12 @@ lint: $(VENV)/.ready
 COMPILE := pip compile --quiet --universal --generate-hashes --python-version 3.11 --only-binary :all: \
 	--no-emit-index-url --no-header $(ARGS)
 
-lock: setup
-	$(BIN)/uv $(COMPILE) pyproject.toml --all-extras --output-file requirements.lock
+lock: $(VENV)/.ready
+	$(BIN)/uv $(COMPILE) pyproject.toml --all-extras --group setup --output-file requirements.lock
+	$(BIN)/uv $(COMPILE) pyproject.toml --extra api --extra lab --group setup --constraint requirements.lock --output-file requirements-demo.lock
 	$(BIN)/uv $(COMPILE) pyproject.toml --extra api --extra postgres --extra traces --constraint requirements.lock --output-file requirements-runtime.lock
 	$(BIN)/uv $(COMPILE) --group mutation --constraint requirements.lock --output-file requirements-mutation.lock
+	$(BIN)/uv $(COMPILE) requirements.lock --no-deps --format pylock.toml | $(BIN)/python scripts/locked_wheels.py record
 
 lock-programs: $(VENV)/.ready
 	$(BIN)/python -m replace_etcd.programs lock

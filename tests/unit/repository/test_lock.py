@@ -11,7 +11,8 @@ from packaging.utils import canonicalize_name
 
 ROOT = Path(__file__).parents[3]
 FULL, RUNTIME, MUTATION = "requirements.lock", "requirements-runtime.lock", "requirements-mutation.lock"
-LOCKS = pytest.mark.parametrize("lock", [FULL, RUNTIME, MUTATION])
+DEMO = "requirements-demo.lock"
+LOCKS = pytest.mark.parametrize("lock", [FULL, DEMO, RUNTIME, MUTATION])
 
 
 @dataclass(frozen=True)
@@ -56,7 +57,7 @@ def test_every_package_is_pinned_and_hashed(lock: str) -> None:
     assert not unhashed
 
 
-@LOCKS
+@pytest.mark.parametrize("lock", sorted(file.name for file in ROOT.glob("*.lock")))
 def test_the_lock_contains_no_url(lock: str) -> None:
     text = (ROOT / lock).read_text()
     assert "://" not in text
@@ -64,7 +65,8 @@ def test_the_lock_contains_no_url(lock: str) -> None:
 
 
 @pytest.mark.parametrize(
-    ("lock", "extras"), [(FULL, ("api", "postgres", "lab", "test")), (RUNTIME, ("api", "postgres"))]
+    ("lock", "extras"),
+    [(FULL, ("api", "postgres", "lab", "test")), (DEMO, ("api", "lab")), (RUNTIME, ("api", "postgres"))],
 )
 def test_the_lock_satisfies_the_declared_dependencies(lock: str, extras: tuple[str, ...]) -> None:
     found = pins(lock)
@@ -74,9 +76,10 @@ def test_the_lock_satisfies_the_declared_dependencies(lock: str, extras: tuple[s
         assert pin.version in wanted.specifier, f"{wanted} is not met by {pin.version}: run make lock"
 
 
-def test_the_runtime_lock_has_the_tested_versions() -> None:
+@pytest.mark.parametrize("lock", [DEMO, RUNTIME])
+def test_a_smaller_lock_has_the_tested_versions(lock: str) -> None:
     tested = pins(FULL)
-    for name, pin in pins(RUNTIME).items():
+    for name, pin in pins(lock).items():
         assert pin.version == tested[name].version
         assert pin.hashes == tested[name].hashes
 
@@ -86,6 +89,12 @@ def test_neither_the_lab_nor_the_tests_are_in_the_image() -> None:
     direct = {canonicalize_name(wanted.name) for wanted in declared()}
     extra = {canonicalize_name(wanted.name) for wanted in declared("lab", "test")} - direct
     assert not (extra - {"pyyaml"}) & set(runtime)  # the Kubernetes client reads kubeconfigs with PyYAML
+
+
+def test_the_demo_installs_nothing_that_only_the_tests_or_a_team_need() -> None:
+    others = {canonicalize_name(wanted.name) for wanted in declared("postgres", "traces", "test")}
+    direct = {canonicalize_name(wanted.name) for wanted in declared()}
+    assert (others - direct) & set(pins(DEMO)) == {"hatchling"}  # which builds the editable install
 
 
 def test_only_its_own_lock_has_the_mutation_tool() -> None:
