@@ -1,4 +1,4 @@
-"""What depends on etcd's release, played on real members: hashes after a compaction, promotion and authentication."""
+"""What depends on etcd's release, on real members: the runbook, hashes, promotion and authentication."""
 
 import asyncio
 import json
@@ -29,14 +29,29 @@ from tests.support.doubles.records import record
 from tests.support.etcd.etcd_checks import NAMESPACE, check, deploy, refusals
 from tests.support.etcd.loopback_etcd import FAILED, SURVIVORS, loopback_etcd
 from tests.support.etcd.scripted_etcd import NAMES
-from tests.support.faults.proxy import Held, Rule, on
-from tests.support.product import WITHIN, nothing_lost, product_behind_proxy, product_in_lab, replaced, until
-from tests.support.suite.needs import etcd_for_root
+from tests.support.faults.proxy import Held, Rule, answers, on
+from tests.support.product import (
+    WITHIN,
+    as_before,
+    nothing_lost,
+    product_behind_proxy,
+    product_in_lab,
+    replaced,
+    until,
+)
+from tests.support.replacements.afterwards import nothing_left_behind
+from tests.support.suite.needs import NEEDS, etcd_for_root
 
 pytestmark = [pytest.mark.tier("all"), pytest.mark.timeout(600)]
-RELEASES = pytest.mark.parametrize(
-    "binaries", [distributed_etcd_folder(), *etcd_assets()], ids=lambda folder: folder.name
-)
+SERIES = ("3.4", "3.5", "3.6", "3.7")
+PRESENT = [distributed_etcd_folder(), *etcd_assets()]
+MISSING = [
+    pytest.param(Path(series), marks=pytest.mark.needs(f"etcd-{series}"))
+    for series in SERIES
+    if not NEEDS[f"etcd-{series}"].present()
+]
+"""A release line that this machine lacks has its tests, too, so that the summary names them as left out."""
+RELEASES = pytest.mark.parametrize("binaries", [*PRESENT, *MISSING], ids=lambda folder: folder.name)
 THROUGH_CLIENT_POD = {"client_secret": "root", "client_endpoint": "https://{pod}.kube-etcd:2379"}
 
 
@@ -48,6 +63,35 @@ def newest_of(series):
 def outside_a_step(monkeypatch):
     for module in (joining, progress):
         monkeypatch.setattr(module, "report_progress", lambda _: None)
+
+
+@pytest.mark.tier("ci")
+@pytest.mark.needs("etcd-3.4", "namespaces")
+async def test_runbook_is_rolled_back_and_then_replaces_the_member_on_etcd_3_4(tmp_path):
+    """GKE on-prem may have no newer etcd. The first run fails at the removal, after which no rollback is possible."""
+    options = LabOptions(etcd=newest_of("3.4"))
+    request = {"procedure": "runbook", "pod_disruption_budget": "delete", "require_snapshot": True}
+    async with product_behind_proxy(tmp_path, options, REPLACE_ETCD_SNAPSHOT_DIR=str(tmp_path)) as product:
+        await product.destroy()
+        members = await product.members()
+        product.set_proxy_rules(Rule(on(path="command=member&command=remove"), answers(403), times=None))
+        result = await product.result(await product.start(**request))
+        assert (result.outcome, result.left) == ("rolled_back", []), result.reason
+        assert {"drain_node", "take_snapshot"} <= {step.name for step in result.steps}
+        assert await product.members() == members
+        await nothing_left_behind(product)
+        report = await product.lab.report()
+        nothing_lost(report)
+        as_before(report)
+
+        product.set_proxy_rules()
+        result = await product.result(await product.start(**request))
+        report = await product.judgement()
+        replaced(result, report)
+        await nothing_left_behind(product)
+    assert report.etcd.startswith("3.4.")
+    assert {"drain_node", "promote_member"} <= {step.name for step in result.steps}
+    assert result.snapshot.total_keys > 0
 
 
 @RELEASES
