@@ -137,6 +137,15 @@ async def test_cluster_that_has_regained_its_quorum_is_not_stopped(product):
     await every_member_serves(product, "with a quorum")
 
 
+async def test_step_before_the_stop_refuses_a_quorum_that_has_returned_since_the_plan(product):
+    await set_partitions(product, cut=True)
+    steps = RecoverySteps(product, source=SURVIVOR)
+    steps.target = (await steps.plan()).recovery
+    assert (await steps.run("confirm_lost_quorum")).note == "no member follows a leader"
+    await set_partitions(product, cut=False)
+    await is_refused(steps, "confirm_lost_quorum", PreconditionFailed, "has a quorum now")
+
+
 async def test_source_that_lacks_a_later_write_is_not_restored(product):
     before = await state_of(product)
     handle = await planned_before_a_write(product, "after the plan")
