@@ -104,6 +104,8 @@ class AdminCluster:
         if not isinstance(self.control_plane, RealControlPlane):
             raise LookupError("a reset needs the real control plane")  # noqa: TRY004
         options = LabOptions.model_validate({**self._first_options.model_dump(), **wanted.options})
+        if isinstance(self.nodes, Nodes) and options.etcd != self._first_options.etcd:
+            raise ValueError("simulated nodes keep their release of etcd; start another lab")
         self.options, self.shape = options, fixture.facts_of(options)
         self.replicas = self.shape.replicas(options.members)
         self.failed = self.fault = None

@@ -1,9 +1,9 @@
 """Selects the tests of the wanted tiers (`tiers.py`) whose needs (`needs.py`) this machine meets.
 
 Tests run in parallel, since most of them wait. The tests of one file stay together, because they share fixtures. Each
-end-to-end test is scheduled separately, because it starts its own servers, unless it is in a class that shares a lab.
-The tests on real nodes run in sequence on one lab. Tests on a real control plane run in two
-serial groups, because a control plane uses much of a core even when idle.
+end-to-end test is scheduled separately, unless it is in a class that shares a lab. Those that use their worker's lab
+(`kept_lab.py`) follow each other. The tests on real nodes run in sequence on one lab. Tests on a real control plane run
+in two serial groups, because a control plane uses CPU time even when idle.
 """
 
 from __future__ import annotations
@@ -25,6 +25,7 @@ from lab.binaries import fallbacks
 from replace_etcd.programs import Program, ProgramUnavailable, installed
 from tests.support.audit import postgres
 from tests.support.audit.own_audit import AUDIT
+from tests.support.backends import kept_lab
 from tests.support.suite import durations, hangs, loopback
 from tests.support.suite.command_server import PYTHON, program
 from tests.support.suite.frugal import FRUGAL
@@ -79,6 +80,7 @@ def pytest_configure(config: pytest.Config) -> None:
     config.stash[SUMMARY_LINES] = []
     config.pluginmanager.register(loopback)
     config.pluginmanager.register(ledger)
+    config.pluginmanager.register(kept_lab.KEEPER)
     config.pluginmanager.register(hangs)
     if config.getoption(durations.OPTION):
         config.pluginmanager.register(durations.Durations())
@@ -105,7 +107,7 @@ def pytest_collection_modifyitems(config: pytest.Config, items: list[pytest.Item
         config.stash[LEFT_OUT].update(missing[:1])
     if left_out:
         config.hook.pytest_deselected(items=left_out)
-    items[:] = sorted(kept, key=lambda item: _duration_rank(item.nodeid))
+    items[:] = sorted(kept, key=lambda item: (_duration_rank(item.nodeid), not kept_lab.is_marked(item)))
 
 
 def _duration_rank(nodeid: str) -> int:

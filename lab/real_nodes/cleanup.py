@@ -37,6 +37,7 @@ async def delete_workloads(client: KubeClient) -> None:
     ]
     await asyncio.gather(*(_empty(client, namespace["metadata"], collections) for namespace in used))
     await _delete_all(client, path_of("persistentvolumes"))
+    await _delete_all(client, path_of("events", "", "default"))  # those of nodes and volumes
 
 
 async def stop_namespace(client: KubeClient, name: str) -> None:
@@ -45,15 +46,23 @@ async def stop_namespace(client: KubeClient, name: str) -> None:
     await _empty(client, namespace["metadata"], [path_of(SERVICES, "", name)])
 
 
-async def _namespaced_collections(client: KubeClient) -> list[str]:
-    """Return the URL path of every namespaced resource, with `{}` as the placeholder for the namespace."""
+async def served_resources(client: KubeClient) -> list[tuple[str, Json]]:
+    """Return every resource of the API server's discovery, with the URL path of its group's preferred version."""
     groups = (await client.request("GET", "/apis"))["groups"]
     prefixes = ["/api/v1", *(f"/apis/{group['preferredVersion']['groupVersion']}" for group in groups)]
     served = await asyncio.gather(*(client.request("GET", prefix) for prefix in prefixes))
     return [
-        f"{prefix}/namespaces/{{}}/{resource['name']}"
+        (prefix, resource)
         for prefix, listed in zip(prefixes, served, strict=True)
         for resource in listed["resources"]
+    ]
+
+
+async def _namespaced_collections(client: KubeClient) -> list[str]:
+    """Return the URL path of every namespaced resource, with `{}` as the placeholder for the namespace."""
+    return [
+        f"{prefix}/namespaces/{{}}/{resource['name']}"
+        for prefix, resource in await served_resources(client)
         if resource["namespaced"]
         and ("deletecollection" in resource["verbs"] or resource["name"] == SERVICES)
         if not prefix.startswith("/apis/events.k8s.io")  # the same Events as in /api/v1

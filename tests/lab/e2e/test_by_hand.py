@@ -267,6 +267,7 @@ class TestBeforeTheRemoval:
 
 @pytest.mark.tier("ci")
 @pytest.mark.asyncio(loop_scope="class")
+@pytest.mark.kept_lab
 class TestAfterTheWipe:
     LAB = LabOptions()
 

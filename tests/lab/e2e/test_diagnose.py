@@ -154,6 +154,7 @@ async def fill_with_live_data(own):
     ["", pytest.param("3.5", marks=[pytest.mark.tier("all"), pytest.mark.needs("etcd-3.5")])],
 )
 @carries_out("diagnosis.repairs.remedy_to_run_repair", "survey.direct.next_step")
+@pytest.mark.kept_lab
 async def test_a_full_database(tmp_path, release):
     folders = [each for each in etcd_assets() if each.name.startswith(release)]
     async with lab_backend(LabOptions(etcd=folders[-1] if folders else None)) as backend:

@@ -72,6 +72,7 @@ def remedy(plan, name):
 
 @pytest.mark.needs("kubectl")
 @carries_out("diagnosis.membership.remedy_to_remove")
+@pytest.mark.kept_lab
 async def test_plan_names_each_half_finished_change_and_its_remedy(tmp_path):
     async with activities_in_lab(LabOptions(shapes=("on-delete",))) as harness:
         await a_member_without_a_pod(harness, tmp_path)
@@ -149,6 +150,7 @@ async def test_a_member_that_was_added_by_hand_is_kept_and_started(tmp_path):
             replaced(result, await product.judgement())
 
 
+@pytest.mark.tier("all")
 @pytest.mark.needs("kubectl")
 @carries_out("diagnosis.membership.remedy_to_remove")
 async def test_two_of_five_members_come_back_as_the_refusal_advises(tmp_path):

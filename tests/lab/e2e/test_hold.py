@@ -56,6 +56,7 @@ async def old_data_marker(product):
     return {path: inode for path, inode in (await product.lab.files()).items() if path.endswith("/marker")}
 
 
+@pytest.mark.kept_lab
 async def test_held_run_guards_the_survivors_and_the_next_run_deletes_the_old_data(tmp_path):
     async with product_in_lab(LabOptions(), tmp_path, REPLACE_ETCD_JANITOR_INTERVAL_SECONDS="0") as product:
 

@@ -19,11 +19,11 @@ from tests.support.product import NAMESPACE, ProductHarness, nothing_lost, produ
 from tests.support.waiting import until
 
 pytestmark = pytest.mark.timeout(600)
-# CI has one shape for each of the two ways in which a member is added.
+# CI has the shape whose image adds the member. The workflow adds it for Kamaji, in test_in_place.py.
 LABS = [
     pytest.param(options, id=options["shape"], marks=pytest.mark.tier(tier))
     for tier, options in (
-        ("ci", {"shape": "kcp"}),
+        ("all", {"shape": "kcp"}),
         ("ci", {"shape": "bitnami", "kubernetes": "simulated"}),
         ("all", {"shape": "vcluster", "kubernetes": "simulated"}),
         ("all", {"shape": "kamaji", "kubernetes": "simulated", "members": 5}),

@@ -153,10 +153,11 @@ async def own_worker(product: ProductHarness, **settings: str) -> AsyncIterator[
 
 
 @pytest.mark.asyncio(loop_scope="class")
+@pytest.mark.kept_lab
 class TestOnOneLab:
     """The tests that complete a drain come last: after a drain, no pod on the node blocks the next drain."""
 
-    @pytest.mark.tier("ci")
+    @pytest.mark.tier("all")
     async def test_a_run_terminated_during_the_drain_is_rolled_back_by_the_schedule(
         self, product: ProductHarness
     ) -> None:

@@ -100,6 +100,7 @@ async def test_new_member_votes_before_the_copy_has_arrived_and_the_copy_survive
 
 
 @carries_out("runs.situations.remedy_to_fetch_snapshot")
+@pytest.mark.kept_lab
 async def test_survivor_dies_while_the_only_snapshot_is_in_our_pod(tmp_path):
     async with (
         proxied_lab_backend(LabOptions(kubernetes="real", pod_management="Parallel"), tmp_path) as backend,

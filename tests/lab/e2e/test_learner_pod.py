@@ -61,6 +61,7 @@ async def learner_at(product, held):
     return await product.cluster.get(POD, LEARNER, NAMESPACE)
 
 
+@pytest.mark.kept_lab
 async def test_one_pod_takes_the_snapshot_wipes_and_runs_the_learner(tmp_path):
     async with product_behind_proxy(tmp_path, OPTIONS) as product:
         await enforce(product, tmp_path, WANTS_PROBES)

@@ -74,6 +74,7 @@ async def has_moved(product, result, node):
         pytest.param("runbook", marks=pytest.mark.tier("all")),
     ],
 )
+@pytest.mark.kept_lab
 async def test_healthy_leader_moves_on_request_and_a_rollback_leaves_it_alone(tmp_path, procedure):
     """With OrderedReady and a required anti-affinity, which leaves the member only the node of its old pod."""
     snapshots = tmp_path / "snapshots"

@@ -66,6 +66,7 @@ async def in_lab(directory):
             await worker.kill()
 
 
+@pytest.mark.tier("all")
 async def test_quorum_that_returns_during_the_hold_keeps_its_writes(tmp_path):
     async def scale_up(passage):
         await product.kube.patch("statefulsets", STATEFUL_SET, {"spec": {"replicas": 3}}, NAMESPACE)
@@ -130,6 +131,7 @@ async def test_restore_that_was_never_verified_is_undone_and_the_old_data_outliv
 
 @pytest.mark.needs("kubectl")
 @carries_out("diagnosis.membership.remedy_to_scale")
+@pytest.mark.kept_lab
 async def test_newer_volumes_without_a_pod_are_scaled_back_and_nothing_is_restored(tmp_path):
     async with in_lab(tmp_path) as product:
         for other in REPLICAS[1:]:

@@ -270,6 +270,7 @@ def carries_out_rows(rows):
 
 @pytest.mark.timeout(900)
 @carries_out_rows(WITH_FLAGS)
+@pytest.mark.kept_lab
 async def test_each_remedy_lets_the_plan_get_further(tmp_path):
     """The last pod fails, so that scaling down stops no survivor."""
     options = LabOptions(pod_management="Parallel")
@@ -369,6 +370,7 @@ async def test_a_pod_whose_volume_can_move_is_kept_on_its_node(tmp_path):
 
 
 @carries_out(NEW_CLAIM.remedy, "preflight.members.failed_member.refuse_without_peer_url")
+@pytest.mark.kept_lab
 async def test_member_is_removed_for_a_new_claim_and_added_with_a_peer_url_by_hand(tmp_path):
     """For the second remedy, the template names no peer URL, and those of the survivors follow no common pattern."""
     options = LabOptions(pod_management="Parallel")

@@ -65,6 +65,7 @@ async def run_printed(product, command):
 @pytest.mark.tier("ci")
 @pytest.mark.needs("kubernetes")
 @carries_out("diagnosis.password.remedy_to_set_password")
+@pytest.mark.kept_lab
 async def test_root_gets_the_password_of_the_secret_and_nothing_else_changes(tmp_path):
     """First the pods still have the old password, and then nobody has."""
     async with lab(tmp_path, kubernetes="real") as product:
@@ -265,7 +266,7 @@ async def test_if_no_other_pod_can_have_the_peer_certificates_the_plan_offers_a_
         )
 
 
-@pytest.mark.tier("ci")
+@pytest.mark.tier("all")
 @pytest.mark.needs("kubernetes")
 async def test_with_disaster_recovery_each_advice_is_accepted_and_nothing_is_about_a_restore(tmp_path):
     async with lab(tmp_path, kubernetes="real") as product:

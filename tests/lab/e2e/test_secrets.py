@@ -231,6 +231,7 @@ async def searched(tmp_path, receiver, audit, tokens, replace, options, destroye
 
 @pytest.mark.tier("ci")
 @pytest.mark.needs("namespaces")
+@pytest.mark.kept_lab
 async def test_a_replacement_leaves_no_secret_anywhere(tmp_path: Path, receiver, audit, tokens) -> None:
     """This holds for a complete replacement, and for one that is refused because every member is healthy."""
 

@@ -26,7 +26,6 @@ from activities.utility_pod import UtilityPodActivities
 from lab.binaries import etcd_folder
 from lab.client import LabClient
 from lab.options import LabOptions
-from lab.runner import running_lab
 from replace_etcd.cluster import CONFIG_MAP, CommandResult
 from replace_etcd.errors import LockLost, OutcomeUnknown, PreconditionFailed, SnapshotDamaged, SnapshotRefused
 from replace_etcd.kubernetes.client.admin_cluster import KubernetesCluster, connect
@@ -40,6 +39,7 @@ from replace_etcd.snapshot import transfer
 from replace_etcd.snapshot.in_pod import LIMITED
 from replace_etcd.toolbox import Toolbox
 from tests.support.activity_harness import IDENTITY, ActivityHarness
+from tests.support.backends.kept_lab import KEEPER
 from tests.support.product import NAMESPACE
 from tests.support.scripted.script import TARGET
 
@@ -100,7 +100,7 @@ class PreparedSnapshot:
 @asynccontextmanager
 async def prepared_snapshot(options: LabOptions) -> AsyncIterator[PreparedSnapshot]:
     """Everything that comes before the snapshot, by the steps themselves."""
-    async with running_lab(options) as lab:
+    async with KEEPER.lab(options) as lab:
         cluster = await connect(str(lab.kubeconfig), None)
         try:
             await lab.destroy(FAILED, "corrupt-wal")
@@ -218,6 +218,7 @@ async def kept_and_restored(prepared: PreparedSnapshot, directory: Path, etcd: P
 
 
 @pytest.mark.tier("ci")
+@pytest.mark.kept_lab
 async def test_a_good_snapshot_is_kept_whole_and_can_be_restored(
     prepared: PreparedSnapshot, tmp_path: Path
 ) -> None:

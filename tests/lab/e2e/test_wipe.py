@@ -13,7 +13,6 @@ import pytest
 from activities.data_directory import DataDirectoryActivities
 from activities.utility_pod import UtilityPodActivities
 from lab.options import LabOptions
-from lab.runner import running_lab
 from replace_etcd.cluster import AdminCluster, CommandResult
 from replace_etcd.errors import PreconditionFailed
 from replace_etcd.kubernetes.client.admin_cluster import connect
@@ -23,6 +22,7 @@ from replace_etcd.models.steps import StepInput, UtilityPodInput
 from replace_etcd.settings import Settings
 from replace_etcd.toolbox import TemporalIdentity, Toolbox
 from tests.support.activity_harness import ActivityHarness
+from tests.support.backends.kept_lab import KEEPER
 from tests.support.product import NAMESPACE
 from tests.support.scripted.script import TARGET
 
@@ -80,7 +80,7 @@ def lab_options() -> LabOptions:
 
 @pytest.fixture
 async def cluster(lab_options: LabOptions) -> AsyncIterator[AdminCluster]:
-    async with running_lab(lab_options) as lab:
+    async with KEEPER.lab(lab_options) as lab:
         connected = await connect(str(lab.kubeconfig), None)
         yield connected
         await connected.close()
@@ -97,6 +97,7 @@ async def beside(cluster: AdminCluster) -> Beside:
     return Beside(harness, ready.uid, ready.member_inode)
 
 
+@pytest.mark.kept_lab
 async def test_wipe_command_refuses_wherever_it_could_do_harm(cluster: AdminCluster, tmp_path: Path) -> None:
     pod = await beside(cluster)
     assert pod.inode.isdigit()

@@ -19,7 +19,7 @@ from tests.support.rights.installations import chart
 from tests.support.rights.worker_account import identity
 
 pytestmark = [
-    pytest.mark.tier("ci"),
+    pytest.mark.tier("all"),
     pytest.mark.needs("namespaces", "kubernetes", "helm", "chromium", "alertmanager"),
     pytest.mark.timeout(900),
 ]

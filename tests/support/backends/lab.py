@@ -12,10 +12,10 @@ from lab.client import LabClient
 from lab.kube_client import KubeClient
 from lab.kubeconfig import read_kubeconfig
 from lab.options import LabOptions
-from lab.runner import running_lab
 from replace_etcd.cluster import AdminCluster
 from replace_etcd.kubernetes.client.admin_cluster import connect
 from tests.support.backends import Backend, proxy_kubeconfig
+from tests.support.backends.kept_lab import KEEPER
 from tests.support.faults.proxy import Proxy
 from tests.support.rights.requests import note_request
 
@@ -48,8 +48,8 @@ async def connected_to(lab: LabClient, **kube_options: Any) -> AsyncIterator[Lab
 
 @asynccontextmanager
 async def lab_backend(options: LabOptions, **kube_options: Any) -> AsyncIterator[LabBackend]:
-    """Start a lab whose API server the workers reach directly."""
-    async with running_lab(options) as lab, connected_to(lab, **kube_options) as backend:
+    """Start a lab, or reset the kept lab. The workers reach its API server directly."""
+    async with KEEPER.lab(options) as lab, connected_to(lab, **kube_options) as backend:
         yield backend
 
 

@@ -53,7 +53,7 @@ class Variant:
 
 VARIANTS = (
     Variant("test", "kube-etcd-1", "Parallel", IN_COMMAND, {"wipe": DELETE}),
-    Variant("ci", "kube-etcd-0", "OrderedReady", ("flag-by-variable",), {"corrupt-wal": KEEP}, "3.4"),
+    Variant("all", "kube-etcd-0", "OrderedReady", ("flag-by-variable",), {"corrupt-wal": KEEP}, "3.4"),
     Variant("ci", "kube-etcd-2", "OrderedReady", MANY_SHAPES, {"corrupt-db": DELETE}),
     Variant(
         *("ci", "kube-etcd-0", "Parallel", ("flag-by-config-map-key",), {"hang": KEEP}),
@@ -86,7 +86,7 @@ VARIANTS = (
         kubernetes="simulated",
     ),
     Variant(
-        "ci", "kube-etcd-1", "Parallel", ("rendered-config-file",), {"corrupt-db": IN_PLACE}, "", "simulated"
+        "all", "kube-etcd-1", "Parallel", ("rendered-config-file",), {"corrupt-db": IN_PLACE}, "", "simulated"
     ),
     Variant("all", "kube-etcd-2", "OrderedReady", MANY_SHAPES, {"wipe": IN_PLACE}, "3.4", "simulated"),
     Variant("all", "kube-etcd-1", "Parallel", (), {"corrupt-db": KEEP}, kubernetes="simulated"),
@@ -103,4 +103,7 @@ def parameters():
 
 def _marks(variant):
     needs = [] if variant.release in ("", WITHOUT_LEARNERS) else [f"etcd-{variant.release}"]
-    return [pytest.mark.tier(variant.tier), pytest.mark.needs(*needs)]
+    marks = [pytest.mark.tier(variant.tier), pytest.mark.needs(*needs)]
+    if variant.tier == "ci" and not (variant.release or variant.kubernetes):
+        marks.append(pytest.mark.kept_lab)
+    return marks
