@@ -11,7 +11,7 @@ JOBS ?= 4
 unexport PYTHONDONTWRITEBYTECODE
 
 .PHONY: setup demo test tests test-all explore on-call screenshots lint lock clean programs optional-programs lock-programs
-.PHONY: quick mutants
+.PHONY: quick mutants chart
 .PHONY: bench bench-replacement bench-recovery bench-diagnose bench-fleet bench-report
 
 # Programs from conda-forge go into the user's cache. Set-up goes on without one that cannot be fetched, and does not
@@ -163,6 +163,10 @@ lock: $(VENV)/.ready
 	$(BIN)/uv $(COMPILE) pyproject.toml --extra api --extra postgres --extra traces --constraint requirements.lock --output-file requirements-runtime.lock
 	$(BIN)/uv $(COMPILE) --group mutation --constraint requirements.lock --output-file requirements-mutation.lock
 	$(BIN)/uv $(COMPILE) requirements.lock --no-deps --format pylock.toml | $(BIN)/python scripts/locked_wheels.py record
+
+# The chart has copies of the manifests, because Flux drops symbolic links. A test compares the copies.
+chart:
+	cd deploy/helm && find kubernetes -type f -exec cp ../{} {} \;
 
 lock-programs: $(VENV)/.ready
 	$(BIN)/python -m replace_etcd.programs lock

@@ -1,4 +1,5 @@
-# All manifests are those of ../kubernetes; docs/install.md has an example.
+# docs/install.md has an example. The folder `kubernetes` has copies of ../kubernetes: edit the originals, then
+# run `make chart`.
 
 # Where you have pushed the image that the Dockerfile builds. If empty: replace-etcd, with the chart's appVersion.
 image: ""
@@ -11,6 +12,10 @@ namespaces: []
 # The user clusters of GKE on-prem: the worker gets permissions in the two namespaces of each, for the vendor's names.
 # At least one entry is required, here or in `namespaces`.
 userClusters: []
+
+# The Temporal namespace of the worker and the API (TEMPORAL_NAMESPACE), which must exist. If empty: default.
+# Name the server in settings.TEMPORAL_ADDRESS.
+temporalNamespace: ""
 
 # The admin cluster's name, where several share a Temporal namespace (docs/settings.md).
 adminCluster: ""

@@ -25,14 +25,15 @@
 {{ toYaml $object }}
 {{- end }}
 
-{{- /* The URL of the audit, of which a Secret's overrides the settings'. The argument is (list $ SECRET).
+{{- /* The value of a setting, of which a Secret's overrides that of `settings`. The argument is (list $ SECRET NAME).
        Without a cluster, as in a dry run on the client, no Secret is found. */}}
-{{- define "replace-etcd.audit" }}
+{{- define "replace-etcd.setting" }}
   {{- $root := first . }}
-  {{- $secret := (lookup "v1" "Secret" $root.Release.Namespace (last .)).data | default dict }}
-  {{- if hasKey $secret "REPLACE_ETCD_AUDIT" }}
-    {{- b64dec $secret.REPLACE_ETCD_AUDIT }}
+  {{- $name := last . }}
+  {{- $secret := (lookup "v1" "Secret" $root.Release.Namespace (index . 1)).data | default dict }}
+  {{- if hasKey $secret $name }}
+    {{- b64dec (get $secret $name) }}
   {{- else }}
-    {{- dig "REPLACE_ETCD_AUDIT" "" ($root.Values.settings | default dict) }}
+    {{- dig $name "" ($root.Values.settings | default dict) }}
   {{- end }}
 {{- end }}

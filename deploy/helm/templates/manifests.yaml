@@ -8,6 +8,9 @@
 {{- end }}
 {{- $_ := set $settings "REPLACE_ETCD_NAMESPACES" (include "replace-etcd.namespaces" .) }}
 {{- $_ := set $settings "REPLACE_ETCD_ADMIN_CLUSTER" .Values.adminCluster }}
+{{- with .Values.temporalNamespace }}
+  {{- $_ := set $settings "TEMPORAL_NAMESPACE" . }}
+{{- end }}
 {{- if .Values.snapshotClaim }}
   {{- $_ := set $settings "REPLACE_ETCD_SNAPSHOT_DIR" "/snapshots" }}
 {{- end }}

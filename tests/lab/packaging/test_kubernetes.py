@@ -172,6 +172,18 @@ def test_resources_replace_those_of_one_container(
 
 
 @pytest.mark.needs("helm")
+@pytest.mark.parametrize(
+    ("values", "namespace"),
+    [("api=true", None), ("temporalNamespace=etcd", "etcd"), ("settings.TEMPORAL_NAMESPACE=ops", "ops")],
+)
+def test_the_chart_sets_and_names_temporals_namespace(values: str, namespace: str | None) -> None:
+    """Without a value the variable is absent, so that it does not override a profile of Temporal's."""
+    found, notes = dry_run(*documented_options("Helm"), "--set", values)
+    assert found["replace-etcd-settings"]["data"].get("TEMPORAL_NAMESPACE") == namespace
+    assert f"the Temporal namespace {namespace or 'default'}, which must exist" in notes
+
+
+@pytest.mark.needs("helm")
 def test_a_setting_may_be_a_boolean_or_a_number() -> None:
     given = {"YES": True, "NO": False, "LARGE": 10_000_000, "SMALL": 0.5, "TEXT": "a", "EMPTY": ""}
     found, _ = dry_run(*documented_options("Helm"), "--set-json", f"settings={json.dumps(given)}")
