@@ -27,13 +27,25 @@ jobs:
       - uses: actions/setup-python@e797f83bcb11b83ae66e0230d6156d7c80228e7c # v6.0.0
         with:
           python-version: "3.11"
-      # The runner has containerd and runc from Docker.
+      # The runner has runc from Docker.
       - run: sudo apt-get update && sudo apt-get install --yes containernetworking-plugins busybox
+      # The runner's containerd 2 lacks CRI v1alpha2, which kubelet 1.22 needs. /usr/local/bin comes first on PATH.
+      - name: Install containerd 1.6
+        env:
+          GH_TOKEN: ${{ github.token }}
+          VERSION: 1.6.38
+        working-directory: ${{ runner.temp }}
+        run: |
+          archive=containerd-$VERSION-linux-amd64.tar.gz
+          gh release download "v$VERSION" --repo containerd/containerd --pattern "$archive" --pattern "$archive.sha256sum"
+          sha256sum --check "$archive.sha256sum"
+          sudo tar --extract --file "$archive" --directory /usr/local
+          containerd --version | grep --fixed-strings "v$VERSION"
       - name: Fetch the releases of etcd
         env:
           GH_TOKEN: ${{ github.token }}
         run: |
-          for version in 3.5.35 3.6.16 3.7.4; do
+          for version in 3.4.23 3.5.35 3.6.16 3.7.4; do
             mkdir --parents "$ETCD_ASSETS/$version"
             cd "$ETCD_ASSETS/$version"
             archive=etcd-v$version-linux-amd64.tar.gz

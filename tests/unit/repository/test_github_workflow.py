@@ -30,6 +30,13 @@ def test_the_weekly_job_runs_every_shard() -> None:
     assert JOBS["test-all"]["steps"][-1]["run"].endswith(" make test-all")
 
 
+def test_the_weekly_job_has_every_supported_series_of_etcd_and_containerd_1() -> None:
+    steps = {step.get("name"): step for step in JOBS["test-all"]["steps"]}
+    series = re.findall(r"(3\.\d+)\.\d+", steps["Fetch the releases of etcd"]["run"])
+    assert series == ["3.4", "3.5", "3.6", "3.7"]
+    assert steps["Install containerd 1.6"]["env"]["VERSION"].startswith("1.6.")
+
+
 def test_each_action_is_pinned_to_a_commit() -> None:
     actions = [step["uses"] for job in JOBS.values() for step in job["steps"] if "uses" in step]
     assert actions
