@@ -31,6 +31,8 @@ RUN python -m pip install --no-cache-dir --disable-pip-version-check --require-h
 COPY --from=wheel /source/dist ./dist
 RUN python -m pip install --no-cache-dir --disable-pip-version-check --no-index --no-deps dist/*.whl
 COPY worker.py ./
+# COPY keeps the checkout's modes, and gives the files to root. Its option --chmod would need BuildKit.
+RUN chmod --recursive a+rX .
 
 USER 10001:10001
 CMD ["python", "worker.py"]

@@ -16,6 +16,18 @@ x-image: &image
   pull_policy: never
 
 services:
+  # Copies the scripts and Temporal's configuration into a volume, then exits. The other containers cannot mount the
+  # originals: under umask 027 or 077, only you and root can read a checkout.
+  setup:
+    image: postgres:16.13
+    user: "0:0"
+    network_mode: none
+    volumes:
+      - ./deploy/compose:/originals:ro
+      - setup:/setup
+    tmpfs: [/var/lib/postgresql/data]  # else each start leaves an empty volume of the image behind
+    entrypoint: ["/bin/sh", "-c", "install -m 644 /originals/*.sh /originals/*.yaml /setup"]
+
   postgresql:
     image: postgres:16.13
     restart: unless-stopped
@@ -36,6 +48,7 @@ services:
   temporal-schema:
     image: temporalio/admin-tools:1.32.0
     depends_on:
+      setup: {condition: service_completed_successfully}
       postgresql: {condition: service_healthy}
     environment: &database
       DB: postgres12
@@ -45,8 +58,8 @@ services:
       POSTGRES_PWD: ${TEMPORAL_DATABASE_PASSWORD:?run deploy/compose/create-env.sh}
     networks: [database]
     volumes:
-      - ./deploy/compose/create-schema.sh:/create-schema.sh:ro
-    entrypoint: ["/bin/sh", "/create-schema.sh"]
+      - setup:/setup:ro
+    entrypoint: ["/bin/sh", "/setup/create-schema.sh"]
 
   temporal:
     image: temporalio/server:1.32.0
@@ -56,13 +69,13 @@ services:
     environment:
       <<: *database
       BIND_ON_IP: 0.0.0.0
-      DYNAMIC_CONFIG_FILE_PATH: /etc/temporal/config/dynamicconfig/dynamic-config.yaml
+      DYNAMIC_CONFIG_FILE_PATH: /setup/dynamic-config.yaml
     networks: [database, temporal]
     ports:
       - "127.0.0.1:7233:7233"
       - "127.0.0.1:7243:7243"
     volumes:
-      - ./deploy/compose/dynamic-config.yaml:/etc/temporal/config/dynamicconfig/dynamic-config.yaml:ro
+      - setup:/setup:ro
     healthcheck:
       test: ["CMD", "nc", "-z", "localhost", "7233"]
       interval: 2s
@@ -81,8 +94,8 @@ services:
       RETENTION: ${TEMPORAL_RETENTION:-30d}
     networks: [temporal]
     volumes:
-      - ./deploy/compose/create-namespace.sh:/create-namespace.sh:ro
-    entrypoint: ["/bin/sh", "/create-namespace.sh"]
+      - setup:/setup:ro
+    entrypoint: ["/bin/sh", "/setup/create-namespace.sh"]
 
   temporal-ui:
     image: temporalio/ui:2.54.1
@@ -102,6 +115,7 @@ services:
   audit-database:
     image: postgres:16.13
     depends_on:
+      setup: {condition: service_completed_successfully}
       postgresql: {condition: service_healthy}
     environment:
       PGHOST: postgresql
@@ -112,9 +126,9 @@ services:
       AUDIT_API_PASSWORD: ${AUDIT_API_PASSWORD:?run deploy/compose/create-env.sh}
     networks: [audit]
     volumes:
-      - ./deploy/compose/create-audit.sh:/create-audit.sh:ro
-    tmpfs: [/var/lib/postgresql/data]  # else each start leaves an empty volume of the image behind
-    entrypoint: ["/bin/sh", "/create-audit.sh"]
+      - setup:/setup:ro
+    tmpfs: [/var/lib/postgresql/data]
+    entrypoint: ["/bin/sh", "/setup/create-audit.sh"]
 
   audit-schema:
     <<: *image
@@ -129,7 +143,10 @@ services:
   # Checks that the kubeconfig and the key file are readable, then exits.
   files:
     <<: *image
+    depends_on:
+      setup: {condition: service_completed_successfully}
     user: ${WORKER_USER:-10001:10001}
+    cap_drop: [ALL]
     network_mode: none
     volumes:
       - &kubeconfig
@@ -146,10 +163,10 @@ services:
         target: /encryption-keys
         read_only: true
         bind: {create_host_path: false}
-      - ./deploy/compose/check-files.sh:/check-files.sh:ro
+      - setup:/setup:ro
     entrypoint:
       - /bin/sh
-      - /check-files.sh
+      - /setup/check-files.sh
       - kubeconfig
       - /kubeconfig
       - ${WORKER_KUBECONFIG:-${KUBECONFIG:-variable WORKER_KUBECONFIG}}
@@ -164,7 +181,7 @@ services:
     depends_on:
       files: {condition: service_completed_successfully}
       temporal-namespace: {condition: service_completed_successfully}
-    # A kubeconfig is usually readable by its owner only: WORKER_USER="$(id -u):$(id -g)" reads yours.
+    # A kubeconfig is usually readable by its owner only, so create-env.sh makes WORKER_USER that owner.
     user: ${WORKER_USER:-10001:10001}
     # The later file wins. A value under `environment` would override both files, so there is none.
     env_file:
@@ -190,7 +207,7 @@ services:
     restart: unless-stopped
     depends_on:
       temporal-namespace: {condition: service_completed_successfully}
-    user: ${API_USER:-10001:10001}  # a file of tokens is readable by its owner only: API_USER="$(id -u):$(id -g)"
+    user: ${API_USER:-10001:10001}  # a file of tokens is readable by its owner only
     command: ["python", "-m", "replace_etcd.cli", "api"]
     env_file:
       - path: deploy/compose/api-defaults.env
@@ -220,4 +237,5 @@ networks:
 
 volumes:
   postgresql: {}
+  setup: {}
   snapshots: {}

@@ -3,6 +3,16 @@
 # A file whose NAME_ON_THE_HOST is empty is not in use, and is skipped.
 set -eu
 
+# The owner is read in the container, because a rootless engine maps the host's users to other IDs.
+remedy_for_unreadable() {
+  owner=$(stat -L -c %u:%g "$1")
+  case "$(stat -L -c %A "$1") $owner" in
+    ?-*) echo "let its owner read it, with chmod u+r" ;;
+    *" 65534:"*) echo "name a copy that you own" ;; # the ID of every owner that the engine does not map
+    *) echo "set WORKER_USER=$owner in .env, which is its owner in the container" ;;
+  esac
+}
+
 while [ $# -ge 3 ]; do
   what=$1 file=$2 name=$3
   shift 3
@@ -16,7 +26,7 @@ while [ $# -ge 3 ]; do
   elif [ ! -e "$file" ]; then
     problem="does not exist"
   elif [ ! -r "$file" ]; then
-    problem="is not readable by user $(id -u): set WORKER_USER to its owner, as in .env.example"
+    problem="is not readable by user $(id -u): $(remedy_for_unreadable "$file")"
   elif [ ! -s "$file" ]; then
     problem="is empty"
   fi

@@ -47,6 +47,7 @@ class BuildStage:
             ["sh", "-ec", script],
             cwd=self.workdir,
             env=variables,
+            umask=0o022,
             capture_output=True,
             text=True,
             check=False,
@@ -72,8 +73,8 @@ def instructions() -> list[tuple[str, str]]:
     return re.findall(r"^([A-Z]+) (.*)$", text, re.MULTILINE)
 
 
-def build(folder: Path) -> BuildStage:
-    """Build all stages, and return the last."""
+def build(folder: Path, context: Path = ROOT) -> BuildStage:
+    """Build all stages, and return the last. As in an engine, COPY keeps the modes, and the umask is 022."""
     stages: dict[str, BuildStage] = {}
     for instruction, arguments in instructions():
         if instruction == "FROM":
@@ -86,7 +87,7 @@ def build(folder: Path) -> BuildStage:
             stage.workdir.mkdir(parents=True)
         elif instruction == "COPY":
             *options, source, target = arguments.split()
-            origin = stages[options[0].removeprefix("--from=")].root if options else ROOT
+            origin = stages[options[0].removeprefix("--from=")].root if options else context
             _copy(origin / source.lstrip("/"), stage.workdir / target)
         elif instruction == "RUN" and not arguments.startswith(NEEDS_ROOT):
             for command in arguments.split(" && "):

@@ -1,11 +1,15 @@
 """The Dockerfile's commands install the distribution. No container engine builds the image here."""
 
+import re
+import shutil
+import subprocess
 from pathlib import Path
 
 import pytest
 
 from replace_etcd import __version__
 from tests.support.repository import dockerfile
+from tests.support.repository.documents import ROOT
 
 INSTALLED = 'from importlib.metadata import version; print(version("replace-etcd"))'
 IMPORTS = "import worker, replace_etcd.api.server, replace_etcd.monitoring.traces, psycopg"
@@ -21,3 +25,18 @@ def test_the_image_knows_its_version_and_has_the_command(tmp_path: Path) -> None
     assert list((image.packages / "workflows").rglob("*.pyc"))
     assert not (image.packages / "hatchling").exists()
     assert not (image.packages / "replace_etcd/extras/lab").exists()
+
+
+@pytest.mark.tier("ci")
+@pytest.mark.timeout(600)
+def test_the_images_user_can_read_an_image_of_a_private_checkout(tmp_path: Path) -> None:
+    """The files belong to root, so the worker needs the permissions of "others"."""
+    context = tmp_path / "context"
+    context.mkdir()
+    for name in re.findall(r"^!(\S+)", (ROOT / ".dockerignore").read_text(), re.MULTILINE):
+        copy = shutil.copytree if (ROOT / name).is_dir() else shutil.copy
+        copy(ROOT / name, context / name)
+    subprocess.run(["chmod", "-R", "go=", context], check=True)
+    image = dockerfile.build(tmp_path, context)
+    ours = f"./* {image.packages}/* {image.environment}/bin/replace-etcd"
+    assert image.run(f"find {ours} ! -perm -o=r -o -type d ! -perm -o=x") == ""

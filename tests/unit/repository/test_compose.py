@@ -104,7 +104,7 @@ def test_networks_and_volumes_are_declared(name: str) -> None:
     assert set(service.get("networks", [])) <= set(COMPOSE["networks"])
     for volume in service.get("volumes", []):
         source = volume.partition(":")[0] if isinstance(volume, str) else volume["source"]
-        assert source.startswith("${") or source in COMPOSE["volumes"] or (ROOT / source).is_file()
+        assert source.startswith("${") or source in COMPOSE["volumes"] or (ROOT / source).exists()
 
 
 def test_only_the_two_one_shots_and_the_server_reach_the_database() -> None:

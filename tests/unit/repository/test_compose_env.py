@@ -22,9 +22,16 @@ def run(script: Path, *arguments: str | Path) -> subprocess.CompletedProcess[str
     return subprocess.run(["sh", script, *arguments], capture_output=True, text=True, check=False)
 
 
+def write_program(file: Path, script: str) -> None:
+    file.write_text(f"#!/bin/sh\n{script}\n")
+    file.chmod(0o755)
+
+
 @pytest.fixture
-def create(tmp_path: Path) -> Path:
-    """Return a copy of create-env.sh, beside copies of the files that it needs."""
+def create(tmp_path: Path, monkeypatch: pytest.MonkeyPatch) -> Path:
+    """Return a copy of create-env.sh, beside copies of the files that it needs. No real engine is asked."""
+    write_program(tmp_path / "docker", "exit 1")
+    monkeypatch.setenv("PATH", str(tmp_path), prepend=os.pathsep)
     shutil.copytree(ROOT / "deploy" / "compose", tmp_path / "deploy" / "compose")
     shutil.copy(ROOT / ".env.example", tmp_path)
     return tmp_path / "deploy" / "compose" / "create-env.sh"
@@ -78,6 +85,59 @@ def test_an_unusable_kubeconfig_is_reported_in_one_sentence(
     assert not (tmp_path / ".env").exists()
 
 
+DOCKER, PODMAN = "{{.SecurityOptions}}", "{{.Host.Security.Rootless}}"
+TOOLS = ("awk", "basename", "dirname", "grep", "mkdir", "mv", "od", "sed", "sh", "tr")
+
+
+@pytest.mark.parametrize(
+    ("client", "template", "answer", "user"),
+    [
+        ("docker", DOCKER, "[name=seccomp,profile=builtin name=rootless name=cgroupns]", "0:0"),
+        ("docker", DOCKER, "[name=apparmor name=seccomp,profile=builtin name=cgroupns]", "1234:1234"),
+        ("docker", PODMAN, "true", "0:0"),
+        ("podman", PODMAN, "true", "0:0"),
+        ("podman", PODMAN, "false", "1234:1234"),
+        ("docker", "unreachable", "", "1234:1234"),
+        ("neither", "", "", "1234:1234"),
+    ],
+)
+def test_a_rootless_engine_gets_user_0(create, tmp_path, monkeypatch, client, template, answer, user) -> None:
+    programs = tmp_path / "bin"
+    programs.mkdir()
+    for tool in TOOLS:
+        (programs / tool).symlink_to(shutil.which(tool))
+    write_program(programs / "id", "echo 1234")
+    write_program(programs / client, f"[ \"$*\" = 'info --format {template}' ] && echo '{answer}'")
+    monkeypatch.setenv("PATH", str(programs))
+    (tmp_path / "admin").write_text("clusters: []")
+    done = run(create, tmp_path / "admin")
+    assert (done.returncode, done.stderr) == (0, "")
+    assert re.findall(r"^\w+_USER=(.*)$", (tmp_path / ".env").read_text(), re.MULTILINE) == [user, user]
+
+
+@pytest.mark.needs("mounts")
+@pytest.mark.parametrize(
+    ("owner", "mode", "remedy"),
+    [
+        (0, 0o600, "set WORKER_USER=0:0 in .env, which is its owner in the container"),
+        (1234, 0o640, "set WORKER_USER=1234:1234 in .env, which is its owner in the container"),
+        (65534, 0o600, "name a copy that you own"),
+        (10001, 0o200, "let its owner read it, with chmod u+r"),
+    ],
+)
+def test_the_remedy_for_an_unreadable_file_names_its_owner(tmp_path, owner, mode, remedy) -> None:
+    file = tmp_path / "admin"
+    file.write_text("clusters: []")
+    os.chown(file, owner, owner)
+    file.chmod(mode)
+    tmp_path.chmod(0o755)
+    script = (ROOT / "deploy/compose/check-files.sh").read_text()
+    command = ["sh", "-c", script, "check-files.sh", "kubeconfig", "admin", "/home/ann/admin"]
+    as_worker = {"user": 10001, "group": 10001, "extra_groups": []}
+    done = subprocess.run(command, cwd=tmp_path, capture_output=True, text=True, check=False, **as_worker)
+    assert done.stderr == f"The kubeconfig /home/ann/admin is not readable by user 10001: {remedy}.\n"
+
+
 def kubeconfig_with(**clusters: dict[str, str]) -> dict[str, object]:
     """Return a kubeconfig whose current context has the cluster `current`."""
     return {
@@ -92,8 +152,7 @@ def kubeconfig_with(**clusters: dict[str, str]) -> dict[str, object]:
 @pytest.fixture
 def without_kubectl(tmp_path: Path, monkeypatch: pytest.MonkeyPatch) -> None:
     """Hide any kubectl behind a program that exits like a missing one."""
-    (tmp_path / "kubectl").write_text("#!/bin/sh\nexit 127\n")
-    (tmp_path / "kubectl").chmod(0o755)
+    write_program(tmp_path / "kubectl", "exit 127")
     monkeypatch.setenv("PATH", str(tmp_path), prepend=os.pathsep)
 
 
