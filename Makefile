@@ -62,8 +62,7 @@ $(VENV)/.compiled: $(VENV)/.demo-ready
 	@touch $@
 
 demo: $(VENV)/.compiled
-	@$(FETCH) --optional kubernetes temporal
-	@$(BIN)/replace-etcd demo $(ARGS)
+	@$(BIN)/replace-etcd demo --fetch $(ARGS)
 
 # mypy needs one core for half a minute, while the programs are downloaded and most tests wait.
 test: $(VENV)/.ready

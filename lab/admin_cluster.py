@@ -1,4 +1,4 @@
-"""Assembles a lab inside its namespaces: control plane, nodes, user cluster, writers, faults and judge."""
+"""Assembles a lab: control plane, nodes, user cluster, writers, faults and judge."""
 
 from __future__ import annotations
 
@@ -19,6 +19,7 @@ from lab.etcd_release import read_release
 from lab.etcd_users import enable_authentication
 from lab.faults import Faults
 from lab.fixture.hosted import ROOT_PASSWORD, HostedPki, hosted
+from lab.fixture.loopback import use_addresses_of_nodes
 from lab.fixture.names import NAMESPACE, NODE_LABELS, disk_of, node_of, nodes, replicas
 from lab.fixture.shapes import Objects
 from lab.fixture.user_cluster import spare_volume
@@ -26,6 +27,7 @@ from lab.history import History
 from lab.kube_client import KubeClient
 from lab.models import ClientHarm, Evidence, Fault, Judgement, LabReport, LabStatus, Member, ObjectsView, Seen
 from lab.nodes.cluster import Nodes, UnknownPod
+from lab.nodes.isolation import Isolation, Namespaces, PlainProcesses
 from lab.nodes.runtime import Folders
 from lab.options import LabOptions
 from lab.pki import AdminPki, EtcdPki
@@ -52,15 +54,19 @@ class AdminCluster:
         self.replicas = self.shape.replicas(options.members)
         names, labels = nodes(options.members + options.spare_nodes), node_labels(options)
         self.nodes: Nodes | RealNodes
+        self._fixed_addresses: list[str] = []
+        """The members' addresses in a lab without namespaces, which has no DNS."""
         if options.nodes == "real":
             self.pki = AdminPki(data / "pki", (GATEWAY, str(SERVICE_NETWORK[1])))
             self.nodes = RealNodes(names, labels, data, API_PORT, node_folder(options.assets))
         else:
             self.pki = AdminPki(data / "pki")
-            self.nodes = Nodes(names, labels, Folders(data, etcd_folder(options.etcd)))
+            self.nodes = Nodes(
+                names, labels, Folders(data, etcd_folder(options.etcd)), self._isolation(names)
+            )
         self.control_plane = control_plane(options, data / "control-plane", self.pki)
         self._certificates = certificates
-        self._etcd_pki = etcd_pki(options, certificates)
+        self._etcd_pki = etcd_pki(options, certificates, self._fixed_addresses)
         self._login = Login()
         self._progress = progress
         self._stack = AsyncExitStack()
@@ -69,6 +75,13 @@ class AdminCluster:
         self._before: ObjectsView | None = None
         self.failed: str | None = None
         self.fault: Fault | None = None
+
+    def _isolation(self, names: tuple[str, ...]) -> Isolation:
+        if self.options.has_namespaces:
+            return Namespaces(len(names))
+        plain = PlainProcesses([self.shape.server_name.format(replica=replica) for replica in self.replicas])
+        self._fixed_addresses = plain.addresses.of_nodes
+        return plain
 
     @property
     def real_nodes(self) -> RealNodes:
@@ -96,7 +109,7 @@ class AdminCluster:
         await self._start_user_cluster(objects)
 
     async def stop(self) -> None:
-        """Stop the parts that need an explicit shutdown; all other processes end with the lab's namespaces."""
+        """Stop the parts that need an explicit shutdown; all other processes end with the lab."""
         await self._stack.aclose()
 
     async def reset(self, wanted: Reset) -> None:
@@ -113,7 +126,7 @@ class AdminCluster:
         await self.nodes.clear(self.client, node_labels(options))
         if wanted.provisioner:
             await self.real_nodes.start_provisioner(self.client)
-        self._etcd_pki = etcd_pki(options, self._certificates)
+        self._etcd_pki = etcd_pki(options, self._certificates, self._fixed_addresses)
         objects = await self._objects(wanted)
         if not wanted.empty:
             await self._start_user_cluster(objects, has_neighbours=wanted.neighbours)
@@ -122,6 +135,8 @@ class AdminCluster:
         """Render the user cluster's etcd; for real nodes, publish its images, too."""
         etcd = etcd_folder(self.options.etcd)
         objects = fixture.etcd_objects(self.options, self._etcd_pki.files, await read_release(etcd / "etcd"))
+        if self._fixed_addresses:
+            use_addresses_of_nodes(objects, self._fixed_addresses)
         if isinstance(self.nodes, RealNodes):
             await self.nodes.publish_only(fixture.images(objects), etcd, wanted.images)
         try:
@@ -297,24 +312,25 @@ def node_labels(options: LabOptions) -> dict[str, str]:
     return {**NODE_LABELS, "kubernetes.io/hostname": fixture.facts_of(options).hostname}
 
 
-def etcd_pki(options: LabOptions, directory: Path) -> EtcdPki | HostedPki:
+def etcd_pki(options: LabOptions, directory: Path, addresses: list[str]) -> EtcdPki | HostedPki:
     """The certificates of the etcd that the options ask for."""
     if options.shape:
         return HostedPki(directory, hosted()[options.shape], options.members)
-    return EtcdPki(directory, replicas(options.members))
+    return EtcdPki(directory, replicas(options.members), addresses=addresses)
 
 
 def control_plane(options: LabOptions, directory: Path, pki: AdminPki) -> ControlPlane:
-    """Build the selected control plane. Its port is fixed, since the lab has its own network namespace."""
+    """Build the selected control plane. Its port is fixed if the lab has its own network namespace."""
+    port = API_PORT if options.has_namespaces else None
     if "real" in (options.kubernetes, options.nodes):
         return RealControlPlane(
             directory,
             pki,
             assets=options.assets,
-            port=API_PORT,
+            port=port,
             audit_log=options.audit_log,
             address_for_kubelets=GATEWAY if options.nodes == "real" else None,
         )
     from lab.control_plane.simulated import SimulatedControlPlane  # noqa: PLC0415
 
-    return SimulatedControlPlane(directory, pki, port=API_PORT, audit_log=options.audit_log)
+    return SimulatedControlPlane(directory, pki, port=port, audit_log=options.audit_log)

@@ -16,6 +16,7 @@ from lab.fixture.shapes import Facts
 from lab.kube_client import KubeClient
 from lab.models import Fault
 from lab.nodes.cluster import Nodes
+from lab.nodes.isolation import PlainProcesses
 from lab.nodes.launcher import Process
 from lab.observe import until
 from lab.real_nodes.cluster import RealNodes
@@ -76,6 +77,8 @@ class Faults:
         self, namespace: str, pod: str, container: str, directory: str, fault: Fault
     ) -> None:
         """Break a running member of any etcd; `directory` is its data directory as the container sees it."""
+        if isinstance(self._nodes, Nodes) and isinstance(self._nodes.isolation, PlainProcesses):
+            raise LookupError(f"{directory} would be the machine's own: this fault needs Linux namespaces")  # noqa: TRY004
         processes = self._processes(namespace, pod, container)
         if not processes:
             raise LookupError(f"the container {container} of {namespace}/{pod} is not running")

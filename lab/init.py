@@ -1,4 +1,7 @@
-"""The first process of a lab's PID namespace: when it exits, the kernel kills every other process of the lab.
+"""The first process of a lab, which no other process of the lab outlives.
+
+In a PID namespace the kernel kills the other processes when this process exits. Without namespaces, this process
+inherits the lab's orphans and kills them itself.
 
 It starts the supervisor and reaps orphans. It exits with the supervisor, or a few seconds after the runner has closed
 its end of the lifeline, a pipe that also closes when the runner is killed. It imports no other lab module.
@@ -6,12 +9,16 @@ its end of the lifeline, a pipe that also closes when the runner is killed. It i
 
 from __future__ import annotations
 
+import ctypes
 import os
 import select
 import signal
 import sys
+from contextlib import suppress
+from pathlib import Path
 
 PATIENCE_SECONDS = 10
+PR_SET_CHILD_SUBREAPER = 36
 
 
 def main() -> int:
@@ -23,8 +30,36 @@ def main() -> int:
     signal.signal(signal.SIGCHLD, lambda *_: None)
     signal.signal(signal.SIGTERM, lambda *_: None)
     words = [sys.executable, "-m", "lab.supervisor", *sys.argv[1:]]
+    become_subreaper()
     supervisor = os.posix_spawn(sys.executable, words, os.environ)
-    return _watch(supervisor, lifeline, wake_up)
+    code = _watch(supervisor, lifeline, wake_up)
+    if os.getpid() != 1:
+        kill_descendants()
+    return code
+
+
+def become_subreaper() -> None:
+    """Let orphans of this process's children become its own children, so that their exit status is seen."""
+    ctypes.CDLL(None).prctl(PR_SET_CHILD_SUBREAPER, 1, 0, 0, 0)
+
+
+def kill_descendants() -> None:
+    """Kill the children of a subreaper until none is left."""
+    while children := _children():
+        for pid in children:
+            with suppress(ProcessLookupError, ChildProcessError):  # a thread of asyncio has reaped the child
+                os.kill(pid, signal.SIGKILL)
+                os.waitpid(pid, 0)
+
+
+def _children() -> list[int]:
+    found = []
+    for process in Path("/proc").glob("[0-9]*"):
+        with suppress(OSError):  # the process has ended
+            _state, parent, *_ = (process / "stat").read_bytes().rpartition(b")")[2].split()
+            if int(parent) == os.getpid():
+                found.append(int(process.name))
+    return found
 
 
 def _watch(supervisor: int, lifeline: int, wake_up: int) -> int:

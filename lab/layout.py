@@ -1,4 +1,4 @@
-"""The files that a lab keeps in its directory on the host; everything else is on a tmpfs that vanishes with it."""
+"""The files that a lab keeps in its directory on the host."""
 
 from __future__ import annotations
 
@@ -41,7 +41,7 @@ class Layout:
 
     @property
     def data(self) -> Path:
-        """The mount point of the lab's tmpfs: empty on the host."""
+        """The nodes' disks and logs. With namespaces, this is usually a tmpfs that the host does not see."""
         return self.directory / "data"
 
     def remove(self) -> None:

@@ -11,6 +11,7 @@ from pydantic import BaseModel, BeforeValidator, ConfigDict, Field, model_valida
 from lab.binaries import default_control_plane
 
 UNITS = {"": 1, "B": 1, "KB": 10**3, "MB": 10**6, "GB": 10**9, "KIB": 2**10, "MIB": 2**20, "GIB": 2**30}
+ONLY_WITH_NAMESPACES = ("shape", "shapes", "disk_size", "ephemeral_storage", "spare_disk", "spare_nodes")
 
 
 def parse_size(value: object) -> object:
@@ -67,6 +68,9 @@ class LabOptions(BaseModel):
     spare_nodes: int = Field(
         0, ge=0, description="nodes without a member, each with a disk that no claim has"
     )
+    has_namespaces: bool = Field(
+        default=True, description="false: the pods are plain processes, and etcd is kubeception's"
+    )
     audit_log: Path | None = Field(None, description="file for a line about each request to the API server")
 
     @model_validator(mode="after")
@@ -77,4 +81,13 @@ class LabOptions(BaseModel):
         }
         if self.nodes == "real" and (asked := [name for name, given in simulated_only.items() if given]):
             raise ValueError(f"only simulated nodes have {' and '.join(asked)}")
+        return self
+
+    @model_validator(mode="after")
+    def _possible_without_namespaces(self) -> Self:
+        asked = [name for name in ONLY_WITH_NAMESPACES if getattr(self, name)]
+        if self.nodes == "real":
+            asked.append("real nodes")
+        if asked and not self.has_namespaces:
+            raise ValueError(f"only a lab with namespaces has {' and '.join(asked)}")
         return self

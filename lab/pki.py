@@ -8,6 +8,7 @@ address.
 from __future__ import annotations
 
 import datetime
+from collections.abc import Sequence
 from dataclasses import dataclass
 from pathlib import Path
 from typing import Protocol
@@ -131,11 +132,18 @@ class ClientFiles(Protocol):
 class EtcdPki:
     """The etcd certificates of one user cluster, under the file names that the runbook's commands use."""
 
-    def __init__(self, directory: Path, members: tuple[str, ...], service: str = "kube-etcd") -> None:
+    def __init__(
+        self,
+        directory: Path,
+        members: tuple[str, ...],
+        service: str = "kube-etcd",
+        addresses: Sequence[str] = (),
+    ) -> None:
+        """`addresses` are for members that are reached without their names."""
         domain = f"{service}.user-cluster-1.svc.cluster.local"
         names = [name for member in members for name in (member, f"{member}.{service}", f"{member}.{domain}")]
         authority = Authority(directory, "user-cluster-etcd-ca")
-        pair = authority.issue("etcd", *LOOPBACK, service, *names)
+        pair = authority.issue("etcd", *LOOPBACK, service, *names, *addresses)
         self.files: dict[str, bytes] = {
             ETCD_CA_FILE: authority.certificate.read_bytes(),
             ETCD_CERTIFICATE_FILE: pair.certificate.read_bytes(),

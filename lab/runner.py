@@ -1,7 +1,8 @@
-"""The host's side of a lab: starts the lab in its own namespaces, and stops it again.
+"""The host's side of a lab: starts the lab, usually in its own namespaces, and stops it again.
 
-The host has only this process, the directory with a kubeconfig, and one listening socket on the loopback interface. The
-lab ends however the runner exits, because the lab's first process watches a pipe from the runner (the lifeline).
+With namespaces, the host has only this process, the directory with a kubeconfig, and one listening socket on the
+loopback interface. The lab ends however the runner exits, because the lab's first process watches a pipe from the
+runner (the lifeline).
 """
 
 from __future__ import annotations
@@ -18,16 +19,13 @@ from collections.abc import AsyncIterator, Callable, Iterator
 from contextlib import asynccontextmanager, contextmanager, suppress
 from pathlib import Path
 
-from lab.binaries import system_program
 from lab.client import LabClient, LabError
 from lab.layout import Layout
+from lab.namespaces import MAP_ROOT, isolation
 from lab.options import LabOptions
 from lab.real_nodes import cgroups
 from lab.real_nodes.requirements import what_is_missing
 
-ISOLATION = ("--pid", "--fork", "--kill-child", "--mount", "--net", "--mount-proc")
-MAP_ROOT = ("--user", "--map-root-user")
-PROBE = "ip link add probe0 type bridge && ip link add probe1 type veth peer name probe2 && mount -t tmpfs probe /tmp"
 END_WITHIN = 15.0
 
 Progress = Callable[[str], None]
@@ -37,45 +35,6 @@ def _silent(_: str) -> None:
     return None
 
 
-async def isolation() -> list[str]:
-    """Return the `unshare` command that works here, as root or in a user namespace; else raise with the reason."""
-    unshare = str(system_program("unshare"))
-    system_program("ip")
-    prefixes = [(), MAP_ROOT] if os.geteuid() == 0 else [MAP_ROOT]
-    refusal = ""
-    for prefix in prefixes:
-        command = [unshare, *prefix, *ISOLATION]
-        refusal = await _probe_isolation(command)
-        if not refusal:
-            return command
-    raise LabError(
-        f"the lab needs namespaces, which are not permitted here (unshare {' '.join((*prefixes[-1], *ISOLATION))}:"
-        f" {refusal}); run it as root, or allow user namespaces (sysctl kernel.unprivileged_userns_clone=1,"
-        " kernel.apparmor_restrict_unprivileged_userns=0), or give the container CAP_SYS_ADMIN"
-    )
-
-
-async def _probe_isolation(command: list[str]) -> str:
-    """Try the namespace operations that a lab needs; return the error output, or nothing if they succeed."""
-    sbin = {**os.environ, "PATH": f"{os.environ.get('PATH', '')}:/usr/local/sbin:/usr/sbin:/sbin"}
-    trial = await asyncio.create_subprocess_exec(
-        *command,
-        "sh",
-        "-c",
-        PROBE,
-        stdin=subprocess.DEVNULL,
-        stdout=subprocess.DEVNULL,
-        stderr=subprocess.PIPE,
-        env=sbin,
-    )
-    _, errors = await trial.communicate()
-    return (
-        ""
-        if trial.returncode == 0
-        else (errors.decode(errors="replace").strip() or "refused").splitlines()[-1]
-    )
-
-
 @asynccontextmanager
 async def running_lab(
     options: LabOptions, directory: Path | None = None, *, progress: Progress = _silent
@@ -83,7 +42,7 @@ async def running_lab(
     """Run a lab for the duration of the block. Without `directory`, a temporary directory is used and then removed."""
     if options.nodes == "real" and (missing := what_is_missing(options.assets)):
         raise LabError(missing)
-    command = await isolation()
+    command = await isolation() if options.has_namespaces else []
     if options.nodes == "real" and MAP_ROOT[0] in command:
         raise LabError("real nodes need CAP_SYS_ADMIN, which root lacks here; a container must be privileged")
     with _directory(directory) as place, _locked_directory(place) as claim:

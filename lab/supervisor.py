@@ -1,4 +1,4 @@
-"""Runs a lab inside its namespaces: everything but the runner lives in or below this process.
+"""Runs a lab: everything but the runner lives in or below this process.
 
 It reports to the runner in JSON lines over a pipe: `{"progress": ...}` while the lab comes up, then `{"ready": true}`
 or `{"error": ...}`. At SIGTERM, which also comes when the runner has gone, it removes its files and ends.
@@ -15,29 +15,30 @@ import signal
 import socket
 import sys
 import traceback
-from contextlib import suppress
+from collections.abc import Iterator
+from contextlib import ExitStack, contextmanager, suppress
 from dataclasses import dataclass
 from pathlib import Path
 
-from lab.admin_cluster import API_PORT, AdminCluster
+from lab.admin_cluster import AdminCluster
 from lab.binaries import MissingBinary
 from lab.control import ControlApi
 from lab.control_plane import ControlPlaneFailed
 from lab.fixture import facts_of
 from lab.fixture.names import disk_of, node_of
+from lab.init import become_subreaper, kill_descendants
 from lab.kubeconfig import write_kubeconfig
 from lab.layout import Layout
 from lab.nodes.commands import CommandFailed
 from lab.nodes.container_init import MNT_DETACH, MS_BIND, mount, unmount
-from lab.nodes.launcher import become_subreaper
 from lab.options import LabOptions
 from lab.relay import Relay
 
 EXPECTED = (MissingBinary, ControlPlaneFailed, CommandFailed, OSError, TimeoutError)
 START_WITHIN = {"simulated": 180.0, "real": 360.0}
+"""The time in seconds that a lab may take to start, by the kind of nodes."""
 SLOWEST_FILL = 1e6
 """Bytes in a second, at which the start may also fill the database."""
-"""The time in seconds that a lab may take to start, by the kind of nodes."""
 
 
 @dataclass(frozen=True)
@@ -64,7 +65,7 @@ class Handed:
 
 
 class Supervisor:
-    """Starts, serves and stops one lab inside its namespaces."""
+    """Starts, serves and stops one lab."""
 
     def __init__(self, handed: Handed) -> None:
         self._handed = handed
@@ -104,7 +105,10 @@ class Supervisor:
         )
         server = f"https://127.0.0.1:{listener.getsockname()[1]}"
         write_kubeconfig(self._layout.kubeconfig, server=server, ca=cluster.pki.ca, client=cluster.pki.admin)
-        relay, control = Relay(listener, API_PORT), ControlApi(cluster)
+        relay, control = (
+            Relay(listener, int(cluster.control_plane.url.rpartition(":")[2])),
+            ControlApi(cluster),
+        )
         try:
             options = self._handed.options
             async with asyncio.timeout(START_WITHIN[options.nodes] + options.database_size / SLOWEST_FILL):
@@ -134,30 +138,38 @@ def small_file_systems(options: LabOptions, data: Path) -> dict[Path, int]:
     return found
 
 
-def main() -> int:
-    """Mount the lab's own file system, run, and remove what the lab left in the directory."""
-    handed = Handed.from_arguments(sys.argv[1:])
-    logging.basicConfig(level=logging.INFO, format="%(asctime)s %(levelname)s %(name)s %(message)s")
-    layout = Layout(handed.directory)
-    if (
-        handed.options.nodes == "simulated"
-    ):  # containerd's shims are left to the first process, which reaps them
-        become_subreaper()
-    layout.data.mkdir()
-    if handed.options.on_disk:
-        mount(str(layout.data), str(layout.data), None, MS_BIND)
+@contextmanager
+def own_file_system(options: LabOptions, data: Path) -> Iterator[None]:
+    """Mount the lab's data, which the host does not see, for the duration of the block."""
+    if options.on_disk:
+        mount(str(data), str(data), None, MS_BIND)
     else:
-        mount("lab", str(layout.data), "tmpfs", 0, "mode=755,size=80%")
-    for directory, size in small_file_systems(handed.options, layout.data).items():
+        mount("lab", str(data), "tmpfs", 0, "mode=755,size=80%")
+    for directory, size in small_file_systems(options, data).items():
         directory.mkdir(parents=True)
         mount("lab", str(directory), "tmpfs", 0, f"mode=755,size={size}")
     try:
-        return asyncio.run(Supervisor(handed).run())
+        yield
     finally:
-        unmount(str(layout.data), MNT_DETACH)
-        if handed.options.on_disk:
-            shutil.rmtree(layout.data, ignore_errors=True)
-        layout.remove()
+        unmount(str(data), MNT_DETACH)
+
+
+def main() -> int:
+    """Run the lab, and remove what the lab left in the directory."""
+    handed = Handed.from_arguments(sys.argv[1:])
+    logging.basicConfig(level=logging.INFO, format="%(asctime)s %(levelname)s %(name)s %(message)s")
+    layout, options = Layout(handed.directory), handed.options
+    if options.nodes == "simulated":  # containerd's shims are left to the first process, which reaps them
+        become_subreaper()
+    layout.data.mkdir(mode=0o755 if options.has_namespaces else 0o700)
+    with ExitStack() as stack:
+        stack.callback(layout.remove)
+        stack.callback(shutil.rmtree, layout.data, ignore_errors=True)
+        if options.has_namespaces:
+            stack.enter_context(own_file_system(options, layout.data))
+        else:
+            stack.callback(kill_descendants)  # before their files are removed
+        return asyncio.run(Supervisor(handed).run())
 
 
 if __name__ == "__main__":

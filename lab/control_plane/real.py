@@ -133,6 +133,9 @@ class RealControlPlane:
     def _node_flags(self) -> dict[str, object]:
         if self._address_for_kubelets is None:
             return {
+                # The API server would take its address from the default route, which a machine may lack.
+                "advertise-address": LOOPBACK,
+                "endpoint-reconciler-type": "none",
                 "disable-admission-plugins": "ServiceAccount",  # no controller makes accounts
                 # An exec reaches the node agent as a WebSocket, not as SPDY.
                 "feature-gates": "TranslateStreamCloseWebsocketRequests=false",

@@ -2,6 +2,7 @@
 
 import asyncio
 import shlex
+import sys
 from dataclasses import dataclass
 from importlib.util import find_spec
 from pathlib import Path
@@ -10,12 +11,14 @@ from typing import NoReturn
 from rich.console import Console
 from rich.markup import escape
 
-from lab.binaries import fallbacks, temporal_program
+from lab.binaries import default_control_plane, fallbacks, temporal_program
 from lab.demo import report, team
 from lab.demo.system import DemoSystem, audit_url, describe_programs, list_of_runs, program, running_system
 from lab.fixture import facts_of
 from lab.fixture.names import USER_CLUSTER
 from lab.models import LabReport
+from lab.namespaces import NoNamespaces, isolation
+from lab.nodes.plain.requirements import obstacle
 from lab.options import LabOptions
 from replace_etcd.cli import connection, requests
 from replace_etcd.cli.commands.lab import lab_errors, lab_options
@@ -56,6 +59,7 @@ class DemoOptions:
     """Whether `--kubernetes` was left out, so that a simulated control plane is a fallback."""
     team: bool = False
     failing_step: str | None = None
+    fetches_programs: bool = False
 
 
 async def run_demo(options: DemoOptions) -> int:
@@ -68,6 +72,12 @@ async def run_demo(options: DemoOptions) -> int:
     if options.failing_step:
         _check_failing_step(options)
     narrator = Narrator(new_console())
+    async with lab_errors():
+        lab = await _possible_here(lab, options, narrator)
+    if options.fetches_programs:
+        await _fetch_programs(options)
+    if options.default_control_plane:
+        lab = lab.model_copy(update={"kubernetes": default_control_plane()})
     narrator.say(f"starting Temporal and a lab ({lab.kubernetes} control plane)")
     async with lab_errors():
         for line in fallbacks(control_plane=options.default_control_plane):
@@ -132,6 +142,32 @@ def _check_failing_step(options: DemoOptions) -> None:
         raise CliError(
             f"--fail-step: there is no step {options.failing_step}; try drain_node, or another of docs/runbook.md"
         )
+
+
+async def _possible_here(lab: LabOptions, options: DemoOptions, narrator: Narrator) -> LabOptions:
+    """Return the lab that this machine can run, or refuse, before any download."""
+    try:
+        await isolation()
+    except NoNamespaces as lack:
+        if options.fault == "quorum":  # a recovery keeps its copies of etcd apart by their pods' networks
+            raise lack.refusing("--fault quorum") from None
+        if lab.shape:
+            raise lack.refusing("--shape") from None
+        if reason := obstacle():
+            raise lack.refusing(f"{reason}, so the demo") from None
+        narrator.say(
+            f"Fallback: the pods are plain processes. There are no Linux namespaces here ({lack.cause})"
+        )
+        return lab.model_copy(update={"has_namespaces": False})
+    return lab
+
+
+async def _fetch_programs(options: DemoOptions) -> None:
+    """The fetcher is a process, which Ctrl-C ends at once. A program that it cannot fetch has a fallback."""
+    programs = ["temporal"] if options.lab.kubernetes == "simulated" else ["kubernetes", "temporal"]
+    command = [sys.executable, "-m", "replace_etcd.programs", "fetch", "--optional", *programs]
+    fetcher = await asyncio.create_subprocess_exec(*command)
+    await fetcher.wait()
 
 
 async def _play_team(replica: str, fault: FaultName, system: DemoSystem, narrator: Narrator) -> NoReturn:

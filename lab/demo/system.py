@@ -219,8 +219,9 @@ async def describe_programs(options: LabOptions, status: LabStatus) -> list[str]
         return [*lines, "simulated: the Kubernetes control plane and the nodes"]
     folder = binaries.control_plane_folder(options.assets)
     names = ", ".join(binaries.CONTROL_PLANE_PROGRAMS)
+    pods = "processes in Linux namespaces" if options.has_namespaces else "plain processes"
     return [
         *lines,
         f"real: Kubernetes {status.kubernetes} ({names}), from {binaries.origin(folder)}",
-        "simulated: the nodes, whose pods are processes in Linux namespaces",
+        f"simulated: the nodes, whose pods are {pods}",
     ]

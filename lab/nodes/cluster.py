@@ -12,8 +12,7 @@ from lab.kube_client import KubeClient
 from lab.nodes.agent import NodeAgent, NodeIdentity
 from lab.nodes.dns import DnsServer, address_of_reverse_name
 from lab.nodes.environment import CLUSTER_DOMAIN
-from lab.nodes.launcher import Launcher
-from lab.nodes.network import GATEWAY, PodNetwork
+from lab.nodes.isolation import Isolation
 from lab.nodes.pace import Pace
 from lab.nodes.records import Json, PodRecord
 from lab.nodes.runtime import Folders, Runtime
@@ -32,12 +31,13 @@ class UnknownPod(Exception):
 class Nodes:
     """All node agents and their shared services; the supervisor, the faults and the workload look pods up here."""
 
-    def __init__(self, names: Iterable[str], labels: dict[str, str], folders: Folders) -> None:
+    def __init__(
+        self, names: Iterable[str], labels: dict[str, str], folders: Folders, isolation: Isolation
+    ) -> None:
         self._names = tuple(names)
         self._labels = labels
         self._folders = folders
-        self._network = PodNetwork()
-        self._launcher = Launcher()
+        self.isolation = isolation
         self._dns = DnsServer(self._addresses, self._pod_names)
         self._addresses_of_nodes: list[str] = []
         self._ready_only: set[tuple[str, str]] = set()
@@ -52,16 +52,14 @@ class Nodes:
     async def prepare(self) -> None:
         """Set up the network and the DNS, for which no API is needed."""
         self._folders.container_root.mkdir(parents=True, exist_ok=True)
-        self._addresses_of_nodes = await self._network.start(len(self._names))
-        await self._dns.start(str(GATEWAY))
-        await self._launcher.start()
+        self._addresses_of_nodes = await self.isolation.start(self._dns)
 
     async def start(self, client: KubeClient, pki: AdminPki) -> None:
         """Start an agent on each node; all nodes are registered when this returns."""
         for name, address in zip(self._names, self._addresses_of_nodes, strict=True):
             labels = {key: value.format(node=name) for key, value in self._labels.items()}
             identity = NodeIdentity(name, address, labels, pki.node(name, address), pki.ca)
-            runtime = Runtime(self._network, self._folders, self._launcher, self.pace)
+            runtime = Runtime(self.isolation, address, self._folders, self.pace)
             volumes = Volumes(client, self._folders.root, name)
             self.agents[name] = NodeAgent(identity, runtime, client, volumes)
         self._following = [asyncio.create_task(client.follow("services", "", self._take_service))]
@@ -77,10 +75,10 @@ class Nodes:
             self._selectors[key] = service["spec"].get("selector") or {}
 
     async def stop(self) -> None:
-        """Stop the agents; the pods end with the lab's PID namespace."""
+        """Stop the agents; the pods end with the lab."""
         await cancelled(*self._following)
         await asyncio.gather(*(agent.stop() for agent in self.agents.values()))
-        await self._launcher.stop()
+        await self.isolation.stop()
         self._dns.close()
 
     async def clear(self, client: KubeClient, labels: dict[str, str]) -> None:

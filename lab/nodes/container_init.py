@@ -151,10 +151,10 @@ def _exec(spec: dict[str, Any]) -> NoReturn:
     try:
         os.execvpe(spec["argv"][0], spec["argv"], spec["env"])  # noqa: S606
     except FileNotFoundError:
-        raise FileNotFoundError(errno.ENOENT, _not_found(spec["argv"][0])) from None
+        raise FileNotFoundError(errno.ENOENT, not_found(spec["argv"][0])) from None
 
 
-def _not_found(program: str) -> str:
+def not_found(program: str) -> str:
     """Return the error for a missing executable, in runc's wording."""
     if "/" in program:
         return f'exec: "{program}": stat {program}: no such file or directory'

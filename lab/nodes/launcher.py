@@ -7,7 +7,6 @@ a child subreaper, so it inherits each process that a helper of `container_init`
 from __future__ import annotations
 
 import asyncio
-import ctypes
 import json
 import os
 import signal
@@ -20,7 +19,6 @@ from typing import IO
 
 from lab.nodes.tasks import uninterrupted
 
-PR_SET_CHILD_SUBREAPER = 36
 SCRIPT = Path(__file__).with_name("container_init.py")
 
 Stream = int | IO[bytes]
@@ -71,13 +69,8 @@ class ExecProcess:
     tty: bool = False
 
 
-def become_subreaper() -> None:
-    """Let orphans of this process's children become its own children, so that their exit status is seen."""
-    ctypes.CDLL(None).prctl(PR_SET_CHILD_SUBREAPER, 1, 0, 0, 0)
-
-
 class Process:
-    """A process in a container, known by its pid in the lab's PID namespace."""
+    """A process in a container, known by its pid in the lab."""
 
     def __init__(self, pid: int) -> None:
         self.pid = pid

@@ -8,6 +8,7 @@ from __future__ import annotations
 
 import asyncio
 import itertools
+from dataclasses import dataclass
 from ipaddress import IPv4Address, IPv4Network
 
 from lab.binaries import system_program
@@ -24,18 +25,14 @@ GATEWAY = POD_NETWORK[1]
 NODE_NETWORK = IPv4Network("192.168.77.0/24")
 
 
+@dataclass(frozen=True)
 class Sandbox:
-    """A pod's network namespace, held open by a process that only sleeps (Kubernetes calls it `pause`)."""
+    """A pod's place in the network."""
 
-    def __init__(self, process: asyncio.subprocess.Process, address: str, link: str) -> None:
-        self.process = process
-        self.address = address
-        self.link = link
-
-    @property
-    def network(self) -> str:
-        """The path through which other processes enter the network namespace."""
-        return f"/proc/{self.process.pid}/ns/net"
+    address: str
+    network: str
+    """What the launcher needs to put a process there: the path of the network namespace, or else the address."""
+    link: str = ""
 
 
 class PodNetwork:
@@ -46,6 +43,8 @@ class PodNetwork:
         self._unshare = str(system_program("unshare"))
         self._nsenter = str(system_program("nsenter"))
         self._numbers = itertools.count(10)
+        self._pauses: dict[Sandbox, asyncio.subprocess.Process] = {}
+        """A process that only sleeps holds each network namespace open. Kubernetes calls that process `pause`."""
 
     async def start(self, nodes: int) -> list[str]:
         """Create the bridge with the gateway's address and one per node; return the nodes' addresses."""
@@ -78,14 +77,17 @@ class PodNetwork:
                 f"link set {link} master {BRIDGE} up",
             ]
         )
-        await self._batch(self._inside(address), self._nsenter, f"--net=/proc/{pause.pid}/ns/net")
-        return Sandbox(pause, str(address), link)
+        sandbox = Sandbox(str(address), f"/proc/{pause.pid}/ns/net", link)
+        self._pauses[sandbox] = pause
+        await self._batch(self._inside(address), self._nsenter, f"--net={sandbox.network}")
+        return sandbox
 
     async def remove(self, sandbox: Sandbox) -> None:
         """Delete the pod's link and release its network namespace; idempotent."""
-        if sandbox.process.returncode is None:
-            sandbox.process.kill()
-            await sandbox.process.wait()
+        pause = self._pauses.pop(sandbox, None)
+        if pause is not None and pause.returncode is None:
+            pause.kill()
+            await pause.wait()
         try:
             await self._batch([f"link del {sandbox.link}"])
         except commands.CommandFailed:  # the kernel removed the link with the namespace

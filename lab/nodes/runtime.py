@@ -12,36 +12,38 @@ from pathlib import Path
 
 from lab.nodes.environment import command, settings
 from lab.nodes.images import has_shell, tools
-from lab.nodes.launcher import ContainerProcess, ExecProcess, Launcher, Mount, Process, StartFailed, Stream
-from lab.nodes.network import GATEWAY, PodNetwork
+from lab.nodes.isolation import Isolation
+from lab.nodes.launcher import ContainerProcess, ExecProcess, Mount, Process, StartFailed, Stream
+from lab.nodes.network import GATEWAY
 from lab.nodes.pace import Pace
 from lab.nodes.records import Json, PodRecord
 
 
 @dataclass(frozen=True)
 class Folders:
-    """Where the lab's own files are: all of them on a tmpfs of its mount namespace, except the tools."""
+    """Where the lab's own files are, and etcd's programs."""
 
     root: Path
     tools: Path
 
     @property
     def container_root(self) -> Path:
-        """An empty directory; every container mounts its own root over it, in its own mount namespace."""
+        """Every container mounts its own root over this directory; a plain process gets a directory in it."""
         return self.root / "container-root"
 
 
 class Runtime:
     """The pods of one node, running or about to."""
 
-    def __init__(self, network: PodNetwork, folders: Folders, launcher: Launcher, pace: Pace) -> None:
+    def __init__(self, isolation: Isolation, address: str, folders: Folders, pace: Pace) -> None:
         self.records: dict[str, PodRecord] = {}
         self.pace = pace
         self.withdrawn_images: set[str] = set()
         """The images that this node cannot pull. It has a copy of each."""
-        self._network = network
+        self._isolation = isolation
+        self._launcher = isolation.launcher
+        self._address = address
         self._folders = folders
-        self._launcher = launcher
 
     def find(self, namespace: str, name: str) -> PodRecord | None:
         """Return the pod with this name; if an older pod of that name is still terminating, return the newer pod."""
@@ -49,9 +51,9 @@ class Runtime:
         return found[-1] if found else None
 
     async def create_sandbox(self, record: PodRecord) -> None:
-        """Create the pod's network namespace, which is kept across container restarts."""
+        """Create the pod's network, which is kept across container restarts."""
         if record.sandbox is None:
-            record.sandbox = await self._network.create()
+            record.sandbox = await self._isolation.create_sandbox(record.pod, self._address)
 
     async def start(
         self, spec: Json, record: PodRecord, variables: dict[str, str], mounts: list[Mount]
@@ -108,19 +110,19 @@ class Runtime:
     async def remove(self, record: PodRecord) -> None:
         """Remove the record and the network of a pod whose containers have exited."""
         if record.sandbox is not None:
-            await self._network.remove(record.sandbox)
+            await self._isolation.remove_sandbox(record.sandbox)
             record.sandbox = None
         self.records.pop(record.uid, None)
 
     async def set_link(self, record: PodRecord, *, up: bool) -> None:
         """Disconnect the pod from the network, or reconnect it."""
         if record.sandbox is not None:
-            await self._network.set_link(record.sandbox, up=up)
+            await self._isolation.network.set_link(record.sandbox, up=up)
 
     async def set_route(self, record: PodRecord, address: str, *, cut: bool) -> None:
         """Block the pod's traffic to an address, or remove all such blocks."""
         if record.sandbox is not None:
-            await self._network.set_route(record.sandbox, address, cut=cut)
+            await self._isolation.network.set_route(record.sandbox, address, cut=cut)
 
     def _log(self, record: PodRecord, container: str, number: int) -> Path:
         folder = self._folders.root / "logs" / f"{record.namespace}_{record.name}_{record.uid}"

@@ -129,7 +129,7 @@ async def run_lab(
         typer.Option(min=0, max=4, metavar="NUMBER", help="Additional nodes, each with an unused volume."),
     ] = 0,
 ) -> int:
-    """Run a lab until Ctrl-C, which stops everything."""
+    """Run a lab until Ctrl-C, which stops everything. It needs Linux namespaces."""
     require_lab()
     from lab.runner import running_lab
 

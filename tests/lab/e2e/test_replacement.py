@@ -12,7 +12,7 @@ from tests.support.product import product_in_lab, replaced
 from tests.support.replacements.variants import WITHOUT_LEARNERS, Variant, parameters
 from tests.support.waiting import WITHOUT_A_QUORUM
 
-pytestmark = pytest.mark.timeout(600)
+pytestmark = [pytest.mark.needs("namespaces"), pytest.mark.timeout(600)]
 
 
 @pytest.mark.parametrize("variant", parameters())

@@ -5,8 +5,8 @@ import sys
 
 import pytest
 
+from lab.namespaces import isolation
 from lab.nodes import commands
-from lab.runner import isolation
 
 POD_COMES_AND_GOES = """
 import asyncio, subprocess

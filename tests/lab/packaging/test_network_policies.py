@@ -9,7 +9,7 @@ import sys
 
 import pytest
 
-from lab.runner import isolation
+from lab.namespaces import isolation
 from tests.support.repository.documents import ROOT
 
 pytestmark = pytest.mark.tier("ci")

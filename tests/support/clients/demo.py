@@ -7,7 +7,7 @@ import os
 import signal
 import sys
 import tempfile
-from collections.abc import AsyncIterator, Callable
+from collections.abc import AsyncIterator, Callable, Sequence
 from pathlib import Path
 
 import pytest
@@ -23,9 +23,10 @@ class Demo:
         self.out: list[str] = []
         self._process: asyncio.subprocess.Process | None = None
 
-    async def start(self, *words: str) -> None:
-        """Start the demo."""
+    async def start(self, *words: str, prefix: Sequence[str] = ()) -> None:
+        """Start the demo; `prefix` is a command that runs it."""
         self._process = await asyncio.create_subprocess_exec(
+            *prefix,
             sys.executable,
             "-m",
             "replace_etcd.cli",

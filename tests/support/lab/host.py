@@ -18,6 +18,14 @@ asyncio.run(main())
 """
 
 
+WITHOUT_NAMESPACES = (
+    *("unshare", "--user", "--map-root-user", "sh", "-c"),
+    'echo 0 >/proc/sys/user/max_user_namespaces && exec setpriv --bounding-set=-all --inh-caps=-all "$@"',
+    "sh",
+)
+"""Runs a command as an ordinary container does. The limit is that of only this user namespace."""
+
+
 def descendants(pid: int) -> set[int]:
     """Every process below this one, by pid, as the host sees them."""
     found: set[int] = set()

@@ -20,10 +20,10 @@ from ipaddress import IPv4Address
 from pathlib import Path
 
 from lab.binaries import system_program
+from lab.namespaces import isolation
 from lab.nodes import commands
 from lab.nodes.dns import parse_question
 from lab.nodes.network import BRIDGE, GATEWAY, PodNetwork
-from lab.runner import isolation
 
 EVERY_ADDRESS_IS_OURS = ("route", "replace", "local", "default", "dev", "lo", "table", "main")
 # The host's resolver and its name cache listen on Unix sockets, which a network namespace does not isolate.

@@ -2,7 +2,7 @@
 
 Each pod has its own network namespace, with a packet filter that allows what the policy in its manifest allows. All
 other packets are rejected at once, so that nothing waits for a timeout. This module is also the program that tries
-every port, and must run in the namespaces of `lab.runner.isolation`.
+every port, and must run in the namespaces of `lab.namespaces.isolation`.
 """
 
 from __future__ import annotations

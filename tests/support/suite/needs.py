@@ -16,8 +16,10 @@ from pathlib import Path
 
 from lab.binaries import FETCH, MissingBinary, control_plane_folder, etcd_assets, system_program
 from lab.client import LabError
+from lab.namespaces import isolation
+from lab.nodes.plain import landlock
+from lab.nodes.plain.requirements import obstacle
 from lab.real_nodes.requirements import what_is_missing
-from lab.runner import isolation
 from replace_etcd.programs import Program, ProgramUnavailable, installed
 from replace_etcd.programs.lock import ONLY_BY_NAME
 
@@ -70,7 +72,7 @@ def etcd_for_root() -> list[Path]:
 def _namespaces() -> bool:
     try:
         asyncio.run(isolation())
-    except (LabError, MissingBinary):
+    except LabError:
         return False
     return True
 
@@ -116,6 +118,14 @@ NEEDS = {
         "no etcd 3.6.0 to 3.6.11, which gives only root its status: set ETCD_ASSETS",
     ),
     "namespaces": Need(_namespaces, "no namespaces permitted: run as root, or allow user namespaces"),
+    "user namespaces": Need(
+        lambda: _succeeds(
+            "unshare --user --map-root-user --mount unshare --user --map-root-user setpriv true"
+        ),
+        "no user namespace, in which a test could deny namespaces",
+    ),
+    "plain processes": Need(lambda: not obstacle(), f"no lab of plain processes: {obstacle()}"),
+    "landlock": Need(landlock.is_available, "no Landlock: Linux 5.19 or newer has it"),
     "iptables": Need(_iptables, "no iptables for the NetworkPolicies: apt install iptables"),
     "mounts": Need(
         lambda: _succeeds("unshare --mount setpriv --reuid=1001 true"),

@@ -1,6 +1,5 @@
 """`replace-etcd demo`: a whole replacement on this machine in a minute, with a verdict at the end."""
 
-from dataclasses import replace
 from pathlib import Path
 from typing import Annotated
 
@@ -28,6 +27,7 @@ FailStep = Annotated[
     " after the run. The run rolls back; after the removal it holds, and is retried.",
     "STEP",
 ]
+Fetch = Annotated[bool, "First download Kubernetes and Temporal's CLI from conda-forge, if they are missing."]
 JsonFile = Annotated[
     Path | None, typer.Option("--json", metavar="FILE", help="Write the report as JSON to this file.")
 ]
@@ -45,6 +45,7 @@ async def demo(
     json_file: JsonFile = None,
     team: Team = False,
     fail_step: FailStep = None,
+    fetch: Fetch = False,
 ) -> int:
     """Destroy an etcd member of a lab and replace it, while a client keeps writing.
 
@@ -57,14 +58,13 @@ async def demo(
     everything is as it was before.
     """
     require_lab()
-    from lab.binaries import default_control_plane  # noqa: PLC0415 - only now importable
-    from lab.demo import run  # noqa: PLC0415
+    from lab.demo import run  # noqa: PLC0415 - only now importable
 
     usual: options.FaultName = "hang" if lab.shape == "bitnami" else "corrupt-wal"
     chosen = run.DemoOptions(
         replica,
         fault or usual,
-        replace(lab, kubernetes=lab.kubernetes or default_control_plane()),
+        lab,
         pdb,
         drain,
         keep=keep,
@@ -72,5 +72,6 @@ async def demo(
         json_file=json_file,
         team=team,
         failing_step=fail_step,
+        fetches_programs=fetch,
     )
     return await run.run_demo(chosen)

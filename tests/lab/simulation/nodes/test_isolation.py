@@ -87,7 +87,7 @@ async def test_where_namespaces_are_not_permitted_one_sentence_says_so(
             pass
     sentence = str(refusal.value)
     assert "unshare failed: Operation not permitted" in sentence
-    assert "run it as root" in sentence
+    assert "needs Linux namespaces" in sentence
     assert "\n" not in sentence
 
 
