@@ -21,6 +21,7 @@ import socket
 import stat
 import sys
 import termios
+import warnings  # noqa: F401 - `os.execvpe` imports it, in a root that may lack the standard library
 from typing import Any, NoReturn
 
 CLONE_NEWNS, CLONE_NEWUTS, CLONE_NEWIPC = 0x00020000, 0x04000000, 0x08000000

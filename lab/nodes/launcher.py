@@ -7,9 +7,9 @@ a child subreaper, so it inherits each process that a helper of `container_init`
 from __future__ import annotations
 
 import asyncio
+import ctypes
 import json
 import os
-import signal
 import socket
 import sys
 from contextlib import suppress
@@ -19,6 +19,7 @@ from typing import IO
 
 from lab.nodes.tasks import uninterrupted
 
+SYS_PIDFD_OPEN = 434  # on every architecture
 SCRIPT = Path(__file__).with_name("container_init.py")
 
 Stream = int | IO[bytes]
@@ -69,6 +70,15 @@ class ExecProcess:
     tty: bool = False
 
 
+def pidfd_open(pid: int) -> int:
+    """Return a descriptor that is readable once the process has ended; conda's Pythons lack `os.pidfd_open`."""
+    libc = ctypes.CDLL(None, use_errno=True)
+    descriptor: int = libc.syscall(ctypes.c_long(SYS_PIDFD_OPEN), ctypes.c_long(pid), ctypes.c_long(0))
+    if descriptor < 0:
+        raise OSError(ctypes.get_errno(), os.strerror(ctypes.get_errno()))
+    return descriptor
+
+
 class Process:
     """A process in a container, known by its pid in the lab."""
 
@@ -76,7 +86,7 @@ class Process:
         self.pid = pid
         self.exit_code: int | None = None
         self._ended = asyncio.Event()
-        self._descriptor = os.pidfd_open(pid)
+        self._descriptor = pidfd_open(pid)
         asyncio.get_running_loop().add_reader(self._descriptor, self._reap)
 
     @property
@@ -94,11 +104,11 @@ class Process:
         """Send a signal; nothing happens when the process has ended."""
         if self.running:
             with suppress(ProcessLookupError):
-                signal.pidfd_send_signal(self._descriptor, number)
+                os.kill(self.pid, number)  # the pid stays this child's until `_reap`
 
     def _reap(self) -> None:
         asyncio.get_running_loop().remove_reader(self._descriptor)
-        result = os.waitid(os.P_PIDFD, self._descriptor, os.WEXITED)
+        result = os.waitid(os.P_PID, self.pid, os.WEXITED)
         os.close(self._descriptor)
         status = result.si_status if result is not None else 0
         killed = result is not None and result.si_code != os.CLD_EXITED

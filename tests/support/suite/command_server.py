@@ -23,6 +23,7 @@ from pathlib import Path
 from types import ModuleType
 from typing import NoReturn
 
+from lab.nodes.launcher import pidfd_open
 from replace_etcd.cli import commands
 from replace_etcd.runtime.process import run_and_exit
 
@@ -112,7 +113,7 @@ def _attend(connection: socket.socket, programs: dict[str, Callable[[], int | No
 def _wait(pid: int, connection: socket.socket) -> int:
     """Return the program's status. A client cannot forward SIGKILL, so the program is killed with its client."""
     events = select.poll()
-    events.register(os.pidfd_open(pid), select.POLLIN)
+    events.register(pidfd_open(pid), select.POLLIN)
     events.register(connection, select.POLLHUP)
     if connection.fileno() in dict(events.poll()):
         os.kill(pid, signal.SIGKILL)
