@@ -40,26 +40,39 @@ async def isolation() -> list[str]:
     """Return the `unshare` command that works here, as root or in a user namespace; else raise `NoNamespaces`."""
     if sys.platform != "linux":
         raise LabError("the lab needs Linux. Run the lab in a Linux container or a virtual machine")
-    for program, package in PACKAGES.items():
-        try:
-            system_program(program)
-        except MissingBinary:
-            raise NoNamespaces(f"{program} is not installed", f"Install the package {package}") from None
+    missing = [program for program in PACKAGES if not _is_installed(program)]
+    if "unshare" in missing:
+        raise _not_installed("unshare")
     cause = ""
     for prefix in [(), MAP_ROOT] if os.geteuid() == 0 else [MAP_ROOT]:
         command = [str(system_program("unshare")), *prefix, *ISOLATION]
-        if not (cause := await _probe(command)):
-            return command
+        if cause := await _probe(command, "true" if missing else PROBE):
+            continue
+        if missing:  # only now, because no package would help where namespaces are denied
+            raise _not_installed(missing[0])
+        return command
     raise NoNamespaces(cause, _how_to_allow())
 
 
-async def _probe(command: list[str]) -> str:
-    """Try the namespace operations that a lab needs; return the error output, or nothing if they succeed."""
+def _is_installed(program: str) -> bool:
+    try:
+        system_program(program)
+    except MissingBinary:
+        return False
+    return True
+
+
+def _not_installed(program: str) -> NoNamespaces:
+    return NoNamespaces(f"{program} is not installed", f"Install the package {PACKAGES[program]}")
+
+
+async def _probe(command: list[str], script: str) -> str:
+    """Run a script in new namespaces; return the error output, or nothing if the script succeeds."""
     trial = await asyncio.create_subprocess_exec(
         *command,
         "sh",
         "-c",
-        PROBE,
+        script,
         stdin=subprocess.DEVNULL,
         stdout=subprocess.DEVNULL,
         stderr=subprocess.PIPE,

@@ -176,10 +176,20 @@ def test_what_needs_namespaces_is_refused(options):
         LabOptions(has_namespaces=False, **options)
 
 
-async def test_missing_program_is_named_with_its_package(monkeypatch, tmp_path):
+@pytest.mark.parametrize(
+    ("programs", "cause", "remedy"),
+    [
+        ({}, "unshare is not installed", "Install the package util-linux"),
+        ({"unshare": "true", "nsenter": "true"}, "ip is not installed", "Install the package iproute2"),
+        ({"unshare": "echo denied >&2; exit 1"}, "denied", "--privileged|sudo sysctl"),
+    ],
+)
+async def test_lack_of_namespaces_has_its_cause_and_a_remedy(monkeypatch, tmp_path, programs, cause, remedy):
+    for name, script in programs.items():
+        (tmp_path / name).write_text(f"#!/bin/sh\n{script}\n")
+        (tmp_path / name).chmod(0o755)
     monkeypatch.setenv("PATH", str(tmp_path))
     monkeypatch.setattr("lab.binaries.SBIN", ())
-    with pytest.raises(
-        namespaces.NoNamespaces, match=r"\(unshare is not installed\). Install the package util-linux"
-    ):
+    with pytest.raises(namespaces.NoNamespaces, match=remedy) as raised:
         await namespaces.isolation()
+    assert raised.value.cause == cause
