@@ -22,6 +22,9 @@ from replace_etcd.settings import Settings
 OF_VENDOR = ("kubeception", "release of GKE on-prem", "user cluster", "no upgrade")
 NEWEST_RELEASE = (1, 31)
 """The last release of GKE on-prem with kubeception."""
+ASK_THE_VENDOR = (
+    "this procedure is only for kubeception: for Controlplane V2, contact Google's Cloud Customer Care"
+)
 # Words that indicate a change in progress, in the type of a true condition or in the reason of a false `Ready`.
 WORK = re.compile(
     r"(reconcil|upgrad|updat|progress|creat|delet|terminat|provision|install|migrat|resiz|rotat|rolling)",
@@ -38,14 +41,11 @@ def check_user_cluster(owner: UserCluster | Unread | None) -> list[Check]:
     release = owner.version
     if (parse_version(release) or NEWEST_RELEASE) > NEWEST_RELEASE:
         evidence = f"the user cluster has release {release}, and kubeception ended with 1.31"
-        remedy = (
-            "this procedure is for kubeception clusters only: follow the vendor's page for Controlplane V2"
-        )
-        checks.append(Check.refuse("release of GKE on-prem", evidence, remedy))
+        checks.append(Check.refuse("release of GKE on-prem", evidence, ASK_THE_VENDOR))
     is_v2 = owner.has_control_plane_v2
     evidence = "Controlplane V2 is enabled" if is_v2 else "kubeception, Controlplane V2 is not enabled"
-    remedy = "this procedure is for kubeception clusters only"
-    return [*checks, Check.require("user cluster", not is_v2, evidence, remedy), _check_no_upgrade(owner)]
+    checks.append(Check.require("user cluster", not is_v2, evidence, ASK_THE_VENDOR))
+    return [*checks, _check_no_upgrade(owner)]
 
 
 def _check_no_upgrade(owner: UserCluster) -> Check:

@@ -28,3 +28,10 @@ def test_unsupported_versions_are_refused() -> None:
         "the user cluster has release 1.32.0-gke.9, and kubeception ended with 1.31",
     ]
     assert len(refused("v1.9.0", None)) == 1
+
+
+@pytest.mark.parametrize("spec", [{"gkeOnPremVersion": "1.32.0-gke.9"}, {"enableControlplaneV2": True}])
+def test_cluster_without_kubeception_is_referred_to_the_vendors_support(spec) -> None:
+    checks = check_user_cluster(UserCluster({"metadata": {}, "spec": spec}))
+    (refusal,) = [check for check in checks if check.verdict is Verdict.REFUSE]
+    assert "contact Google's Cloud Customer Care" in refusal.remedy
