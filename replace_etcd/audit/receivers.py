@@ -7,6 +7,7 @@ import asyncio
 import hashlib
 import hmac
 import json
+import ssl
 import time
 from collections.abc import Callable, Collection
 from dataclasses import dataclass
@@ -20,6 +21,7 @@ from replace_etcd.models.internal import without_internal_fields
 from replace_etcd.models.notice import Notice, WaitReason, paragraphs, sentence
 from replace_etcd.models.result import Outcome
 from replace_etcd.runtime.sessions import create_session, proxy_for
+from replace_etcd.runtime.tls import client_context
 from replace_etcd.settings import Settings
 from replace_etcd.temporal.admin_clusters import usual_id
 
@@ -59,6 +61,7 @@ class Receivers:
     def __init__(self, receivers: list[Receiver], *, seconds: float = 10.0) -> None:
         self._receivers = receivers
         self._seconds = seconds
+        self._tls = client_context()
 
     @classmethod
     def of(cls, settings: Settings) -> Self | None:
@@ -89,7 +92,9 @@ class Receivers:
     async def send(self, notice: Notice, *, but: Collection[str]) -> DeliveryResult:
         """Send the notice concurrently to all receivers except those named in `but`."""
         receivers = [receiver for receiver in self._receivers if receiver.name not in but]
-        problems = await asyncio.gather(*(_deliver(each, notice, self._seconds) for each in receivers))
+        problems = await asyncio.gather(
+            *(_deliver(each, notice, self._seconds, self._tls) for each in receivers)
+        )
         results = dict(zip((receiver.name for receiver in receivers), problems, strict=True))
         return DeliveryResult(
             taken=[name for name, problem in results.items() if not problem],
@@ -104,7 +109,9 @@ class _Problem:
     is_final: bool = False
 
 
-async def _deliver(receiver: Receiver, notice: Notice, seconds: float) -> _Problem | None:
+async def _deliver(
+    receiver: Receiver, notice: Notice, seconds: float, tls: ssl.SSLContext
+) -> _Problem | None:
     """Post the notice to one receiver; return the error, or None if the receiver accepted it."""
     common = {"Content-Type": "application/json", "User-Agent": "replace-etcd"}
     try:
@@ -114,7 +121,7 @@ async def _deliver(receiver: Receiver, notice: Notice, seconds: float) -> _Probl
         ):
             for body, headers in (receiver.write(notice), *receiver.write_more(notice)):
                 async with session.post(
-                    receiver.url, data=body, headers=headers, allow_redirects=False
+                    receiver.url, data=body, headers=headers, allow_redirects=False, ssl=tls
                 ) as answer:
                     if answer.status >= 300:
                         return _Problem(f"HTTP status {answer.status}", answer.status in FINAL_STATUSES)

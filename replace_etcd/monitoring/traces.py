@@ -4,6 +4,8 @@ The trace id is the run id. So the attempts of all workers belong to one trace, 
 needs no tracing code. OpenTelemetry's own environment variables configure the collector's address and the sampling.
 """
 
+import os
+import ssl
 from collections.abc import Iterator
 from contextlib import contextmanager
 from typing import Any
@@ -15,8 +17,17 @@ from opentelemetry.sdk.trace import TracerProvider
 from opentelemetry.sdk.trace.export import BatchSpanProcessor
 from opentelemetry.sdk.trace.id_generator import RandomIdGenerator
 from opentelemetry.trace import Tracer
+from requests import Session
+from requests.adapters import HTTPAdapter
 from temporalio import activity
 from temporalio.worker import ActivityInboundInterceptor, ExecuteActivityInput, Interceptor
+
+from replace_etcd.runtime.tls import verifying_like_go
+
+CREDENTIAL_PROVIDERS = (
+    "OTEL_PYTHON_EXPORTER_OTLP_HTTP_CREDENTIAL_PROVIDER",
+    "OTEL_PYTHON_EXPORTER_OTLP_HTTP_TRACES_CREDENTIAL_PROVIDER",
+)
 
 
 @contextmanager
@@ -24,11 +35,32 @@ def sending_traces() -> Iterator[list[Interceptor]]:
     """Yield the worker's tracing interceptor, and flush the remaining spans at the end."""
     resource = Resource.create({"service.name": "replace-etcd"}).merge(OTELResourceDetector().detect())
     provider = TracerProvider(id_generator=_RunIds(), resource=resource)
-    provider.add_span_processor(BatchSpanProcessor(OTLPSpanExporter()))
+    provider.add_span_processor(BatchSpanProcessor(OTLPSpanExporter(session=_session())))
     try:
         yield [StepTraces(provider.get_tracer("replace-etcd"))]
     finally:
         provider.shutdown()
+
+
+def _session() -> Session | None:
+    """None if a variable names a plug-in that makes the session: the exporter would prefer ours."""
+    if any(os.environ.get(name) for name in CREDENTIAL_PROVIDERS):
+        return None
+    session = Session()
+    session.mount("https://", _VerifyingLikeGo())
+    return session
+
+
+class _VerifyingLikeGo(HTTPAdapter):
+    """The context begins without authorities; `requests` loads those that the exporter's variables name."""
+
+    def __init__(self) -> None:
+        super().__init__()
+        self._context = verifying_like_go(ssl.SSLContext(ssl.PROTOCOL_TLS_CLIENT))
+
+    def build_connection_pool_key_attributes(self, *arguments: Any, **options: Any) -> Any:
+        host, pool = super().build_connection_pool_key_attributes(*arguments, **options)
+        return host, {**pool, "ssl_context": self._context}
 
 
 class _RunIds(RandomIdGenerator):

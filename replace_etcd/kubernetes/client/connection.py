@@ -20,6 +20,7 @@ from replace_etcd.kubernetes.client.connection_errors import explain_connection_
 from replace_etcd.kubernetes.client.credentials import Credential, Credentials
 from replace_etcd.kubernetes.client.responses import cluster_error
 from replace_etcd.runtime.sessions import create_session, proxy_for
+from replace_etcd.runtime.tls import client_context
 
 HEARTBEAT_SECONDS = 42.0
 """aiohttp closes a connection on which nothing arrives for 1.5 times as long. kubectl waits about a minute, too."""
@@ -182,12 +183,7 @@ def _tls_context(configuration: Configuration, certificate: str) -> ssl.SSLConte
     """Return a TLS context that verifies the server like kubectl, and presents the worker's client certificate."""
     try:
         if configuration.verify_ssl:
-            context = ssl.create_default_context(
-                cafile=configuration.ssl_ca_cert, cadata=configuration.ca_cert_data
-            )
-            # Unlike Python, Go trusts authorities without a key identifier, and intermediate authorities.
-            context.verify_flags &= ~ssl.VERIFY_X509_STRICT
-            context.verify_flags |= ssl.VERIFY_X509_PARTIAL_CHAIN
+            context = client_context(cafile=configuration.ssl_ca_cert, cadata=configuration.ca_cert_data)
         else:
             context = ssl.SSLContext(ssl.PROTOCOL_TLS_CLIENT)
             context.check_hostname, context.verify_mode = False, ssl.CERT_NONE

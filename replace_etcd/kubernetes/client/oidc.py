@@ -17,6 +17,7 @@ from replace_etcd.kubernetes.client.credentials import Credential, basic, bearer
 from replace_etcd.kubernetes.client.kubeconfig import KubeconfigEntry
 from replace_etcd.runtime.sessions import create_session, proxy_for
 from replace_etcd.runtime.text_file import encoding_of
+from replace_etcd.runtime.tls import client_context
 
 ISSUER_SECONDS = 30.0
 Tokens = dict[str, Any]
@@ -64,13 +65,13 @@ class OidcTokens:
         _write_back(user, old, new)
 
 
-def _authority(user: KubeconfigEntry, config: Tokens) -> ssl.SSLContext | bool:
-    """Return the TLS context that verifies the issuer; True (the system's authorities) if the config names none."""
+def _authority(user: KubeconfigEntry, config: Tokens) -> ssl.SSLContext:
+    """Return the TLS context that verifies the issuer, with the system's authorities if the config names none."""
     pem = KubeconfigEntry(user.name, config, user.file).pem("idp-certificate-authority")
-    return ssl.create_default_context(cadata=pem) if pem else True
+    return client_context(cadata=pem or None)
 
 
-async def _request_tokens(config: Tokens, authority: ssl.SSLContext | bool) -> Mapping[str, Any]:
+async def _request_tokens(config: Tokens, authority: ssl.SSLContext) -> Mapping[str, Any]:
     issuer = str(config["idp-issuer-url"]).rstrip("/")
     client, secret = str(config["client-id"]), str(config.get("client-secret") or "")
     grant = {"grant_type": "refresh_token", "refresh_token": str(config["refresh-token"])}

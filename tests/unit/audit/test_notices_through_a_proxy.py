@@ -22,18 +22,12 @@ NOTICE = Notice(key="k", event="held", at=datetime.now(UTC), workflow_id="w", ru
 
 
 @pytest.fixture
-async def receiver(monkeypatch):
+async def receiver(monkeypatch, tmp_path):
     """An HTTPS server on loopback, whose name and certificate this process knows."""
-    authority, served, trusted = (
-        trustme.CA(),
-        ssl.SSLContext(ssl.PROTOCOL_TLS_SERVER),
-        ssl.create_default_context(),
-    )
+    authority, served = trustme.CA(), ssl.SSLContext(ssl.PROTOCOL_TLS_SERVER)
     authority.issue_cert(HOST).configure_cert(served)
-    authority.configure_trust(trusted)
-    monkeypatch.setattr(
-        "aiohttp.connector._SSL_CONTEXT_VERIFIED", trusted
-    )  # SSL_CERT_FILE is read at the import
+    authority.cert_pem.write_to_path(tmp_path / "ca.crt")
+    monkeypatch.setenv("SSL_CERT_FILE", str(tmp_path / "ca.crt"))
     monkeypatch.setattr("aiohttp.connector.DefaultResolver", aiohttp.ThreadedResolver)
     resolve = socket.getaddrinfo
     monkeypatch.setattr(socket, "getaddrinfo", lambda _, *more, **named: resolve(LOOPBACK, *more, **named))
