@@ -86,7 +86,6 @@ def check_upgrades(stateful_set: StatefulSet) -> list[Check]:
 
 def remedy_to_pause_healers(healers: Sequence[Healer]) -> Remedy:
     """The commands include a paused child, because its parent may end that pause at any moment."""
-    names = [f"{healer.name} ({healer.pause})" if healer.pause else healer.name for healer in healers]
     afterwards = list[Command | str]()
     for application in (healer.application for healer in healers):
         if application and application.is_syncing:
@@ -95,7 +94,7 @@ def remedy_to_pause_healers(healers: Sequence[Healer]) -> Remedy:
     if _with_policy(healers):
         afterwards.append(f"; the annotation {argo_cd.FORMER_POLICY} keeps the former policy")
     return Remedy.of(
-        f"pause {', then '.join(names) or 'whatever applies the StatefulSet'}",
+        how_to_pause(healers),
         *map(argo_cd.pause, _with_policy(healers)),
         afterwards=afterwards,
     )
@@ -103,8 +102,13 @@ def remedy_to_pause_healers(healers: Sequence[Healer]) -> Remedy:
 
 def remedy_to_pause(stateful_set: StatefulSet) -> Remedy:
     """Return the remedy for an edit that was reverted. After `retry`, the run reads the healers again."""
-    names = " and ".join(healer.name for healer in healers_of(stateful_set))
-    return Remedy.of(f"pause {names or 'whatever applies the StatefulSet'}, and start no sync or upgrade")
+    return Remedy.of(f"{how_to_pause(healers_of(stateful_set))}, and start no sync or upgrade")
+
+
+def how_to_pause(healers: Sequence[Healer]) -> str:
+    """Return the clause that names each healer, with the way to pause it if that is known."""
+    names = [f"{healer.name} ({healer.pause})" if healer.pause else healer.name for healer in healers]
+    return f"pause {', then '.join(names) or 'whatever applies the StatefulSet'}"
 
 
 def remedies_to_resume(healers: Sequence[Healer]) -> list[Remedy]:

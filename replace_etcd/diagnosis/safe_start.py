@@ -2,6 +2,7 @@
 
 from replace_etcd.diagnosis.changes import with_variable
 from replace_etcd.diagnosis.hooks import harm_of_hook
+from replace_etcd.diagnosis.owners import how_to_pause
 from replace_etcd.diagnosis.restarts import why_not_deleted
 from replace_etcd.etcd.etcdctl import alarms_in
 from replace_etcd.etcd.quorum import quorum
@@ -61,7 +62,8 @@ def remedy_to_turn_off(stateful_set: StatefulSet, container: str) -> Remedy:
         *halting(stateful_set, [*suspended_in(stateful_set), *edits]),
         *as_patch(stateful_set, edits),
     ]
-    pause = "; pause the tool that applies the StatefulSet before that" if healers_of(stateful_set) else ""
+    healers = healers_of(stateful_set)
+    pause = f"; before that, {how_to_pause(healers)}" if healers else ""
     return Remedy.of(
         f"start and delete no pod yet: {DELETES}. First set that variable to no, which restarts no pod and keeps the"
         f" snapshots{pause}",

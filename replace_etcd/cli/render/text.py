@@ -24,7 +24,7 @@ from replace_etcd.models.remedy import Remedy
 from replace_etcd.models.situation import Situation
 from replace_etcd.shown_values import Account, Line
 
-_MENTIONED_COMMAND = re.compile(r"`(?:kubectl|replace-etcd|temporal|etcd[cu]tl) [^`]*`")
+_MENTIONED_COMMAND = re.compile(r"`(?:kubectl|flux|replace-etcd|temporal|etcd[cu]tl) [^`]*`")
 _GLUE = "\0"
 
 

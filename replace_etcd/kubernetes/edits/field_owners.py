@@ -11,6 +11,7 @@ from datetime import datetime
 from typing import Any
 
 from replace_etcd.cluster import USER_CLUSTER
+from replace_etcd.kubernetes import flux
 from replace_etcd.kubernetes.argo_cd import ARGO_CD, UNKNOWN, tracked_by
 from replace_etcd.kubernetes.objects import OwnerReference, Resource
 from replace_etcd.models import Message
@@ -25,10 +26,10 @@ APPLIERS = {
         "argocd app set {name} --sync-policy none, with --source-position 1 for several sources; before that, note the"
         " sync policy, and pause each parent Application or ApplicationSet",
     ),
-    "Flux": (("kustomize.toolkit.fluxcd.io/",), "flux suspend kustomization {name} -n {namespace}"),
+    "Flux": (("kustomize.toolkit.fluxcd.io/",), flux.how_to_pause("kustomization", flux.KUSTOMIZATION)),
     "Flux's helm-controller": (
         ("helm.toolkit.fluxcd.io/",),
-        "flux suspend helmrelease {name} -n {namespace}",
+        flux.how_to_pause("helmrelease", flux.HELM_RELEASE),
     ),
     "Fleet": (("objectset.rio.cattle.io/",), "set spec.paused in its GitRepo"),
     "Config Sync": (("configsync.gke.io/", "configmanagement.gke.io/"), "scale its reconciler to 0"),

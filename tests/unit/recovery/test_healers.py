@@ -3,15 +3,25 @@
 import inspect
 import re
 from contextlib import nullcontext
+from io import StringIO
 from types import SimpleNamespace
 from unittest.mock import AsyncMock, Mock
 
 import pytest
+from rich.console import Console
 
 from activities import repair_restarts, repair_template
-from replace_etcd.diagnosis.owners import must_be_paused, remedies_to_resume, remedy_to_pause_healers
+from replace_etcd.cli.render.text import print_prose
+from replace_etcd.diagnosis.owners import (
+    must_be_paused,
+    remedies_to_resume,
+    remedy_to_pause,
+    remedy_to_pause_healers,
+)
+from replace_etcd.diagnosis.safe_start import remedy_to_turn_off
 from replace_etcd.errors import ClusterError, NotPaused, NotYet
 from replace_etcd.kubernetes.argo_cd import FORMER_POLICY, tracked_by
+from replace_etcd.kubernetes.edits.field_owners import healers_of
 from replace_etcd.kubernetes.objects import ArgoApplication, Resource, StatefulSet
 from replace_etcd.models.healer import Healer
 from replace_etcd.models.repair import Edit, Repair
@@ -19,6 +29,7 @@ from replace_etcd.models.repair_steps import Resumed
 from replace_etcd.observation.healers import read_healers
 from replace_etcd.preflight.procedures.runbook import PlannedRunbook
 from replace_etcd.preflight.stages import objects
+from replace_etcd.preflight.stateful_set.controllers import check_edited_fields
 from replace_etcd.recovery.target import _check_healers
 from tests.support.doubles.three_pods import FakeAdminCluster
 from tests.unit.recovery.targets import target
@@ -203,3 +214,25 @@ async def test_no_member_is_stopped_after_a_healer_was_resumed(monkeypatch, uid,
         await inspect.unwrap(type(steps).restart_member)(
             steps, SimpleNamespace(target=planned, pod="etcd-0", stale={"etcd-0": "stale"})
         )
+
+
+@pytest.mark.parametrize(("group", "kind"), [("kustomize", "kustomization"), ("helm", "helmrelease")])
+def test_every_advice_to_pause_flux_waits_for_a_running_reconcile(group, kind):
+    labels = {f"{group}.toolkit.fluxcd.io/name": "shop", f"{group}.toolkit.fluxcd.io/namespace": "flux"}
+    spec = {"template": {"spec": {"containers": [{"name": "etcd"}]}}}
+    etcd = StatefulSet({"metadata": {"name": "etcd", "namespace": "shop", "labels": labels}, "spec": spec})
+    which = f"-n flux {kind}s.{group}.toolkit.fluxcd.io/shop"
+    command = (
+        f"`flux suspend {kind} shop -n flux && now=$(date +%s) && kubectl annotate {which}"
+        " --field-manager=flux-client-side-apply --overwrite reconcile.fluxcd.io/requestedAt=$now"
+        f" && kubectl wait {which} --for=jsonpath='{{.status.lastHandledReconcileAt}}'=$now --timeout=30m`"
+    )
+    for advice in (
+        remedy_to_pause_healers(healers_of(etcd)),
+        remedy_to_pause(etcd),
+        remedy_to_turn_off(etcd, "etcd"),
+        check_edited_fields(SimpleNamespace(name="etcd", stateful_set=etcd), [])[0].remedy,
+    ):
+        console = Console(file=StringIO(), width=80)
+        print_prose(console, str(advice))
+        assert command in console.file.getvalue()
