@@ -232,7 +232,8 @@ async def run(settings: Settings, interceptors: Sequence[Interceptor] = ()) -> N
     log = structlog.get_logger()
     runtime = serve_metrics(settings.metrics_address) if settings.metrics_address else None
     client = await service.connect(runtime or logs.temporal_runtime(), compresses=settings.compress_history)
-    await service.register_search_attributes(client)
+    for lack in await service.prepare_namespace(client):
+        log.warning("a check of Temporal warns", check=lack.name, reason=lack.evidence, remedy=lack.remedy)
     limit = TokenBucket(settings.api_qps, settings.api_burst)
     cluster = await admin_cluster.connect(os.environ.get("KUBECONFIG"), settings.context, limit)
     try:

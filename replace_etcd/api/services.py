@@ -18,6 +18,7 @@ from replace_etcd.api.settings import ApiSettings
 from replace_etcd.api.tokens import TokenFile
 from replace_etcd.audit.keeper import AuditKeeper
 from replace_etcd.audit.store import AuditStore, AuditUnavailable
+from replace_etcd.temporal import requirements
 
 T = TypeVar("T")
 
@@ -87,4 +88,4 @@ async def temporal_errors() -> AsyncIterator[None]:
     try:
         yield
     except RPCError as error:
-        raise unavailable(f"Temporal returned an error: {error.message}") from error
+        raise unavailable(requirements.explain(error)) from error

@@ -29,7 +29,14 @@ from replace_etcd.models.survey import SurveyRequest
 from replace_etcd.runs.answers import about_run, user_cluster_of
 from replace_etcd.runtime.waiting import waiting_for
 from replace_etcd.settings import Settings
-from replace_etcd.temporal import any_id, replacements, search_attributes, service, worker_queries
+from replace_etcd.temporal import (
+    any_id,
+    replacements,
+    requirements,
+    search_attributes,
+    service,
+    worker_queries,
+)
 from replace_etcd.temporal.encryption import CannotDecrypt
 from replace_etcd.temporal.sdk_errors import TRANSIENT_STATUSES, in_words
 
@@ -114,7 +121,7 @@ async def expected_errors() -> AsyncIterator[None]:
         watch = about_run("watch", error.workflow_id)
         raise CliError([f"{error}; follow it with: ", watch], Exit.REFUSED) from None
     except RPCError as error:
-        raise CliError(f"Temporal returned an error: {in_words(error)}", Exit.FAILED) from None
+        raise CliError(requirements.explain(error), Exit.FAILED) from None
 
 
 async def require_same_cluster(client: Client, user_cluster: str | None) -> None:

@@ -16,12 +16,11 @@ from temporalio.service import HttpConnectProxyConfig
 from replace_etcd.local import LocalError, server_host
 from replace_etcd.runtime.waiting import waiting_for
 from replace_etcd.settings import state_directory
+from replace_etcd.temporal.requirements import OLDEST_SERVER, is_too_old
 
 START_SECONDS = 120.0
 LOG = "temporal.log"
 LOG_LINES = 5
-OLDEST_SERVER = (1, 25)
-"""The first in which Workflow Update, by which every answer is sent, is generally available."""
 DESCRIPTORS = Path("/proc/self/fd")
 ARGUMENTS = (
     *("server", "start-dev", "--headless", "--ip", "127.0.0.1", "--log-level", "error"),
@@ -144,10 +143,11 @@ def version_of(program: Path) -> str:
     )
     if ended.returncode:
         raise LocalError(f"`{program} --version` fails in {nearest}: {said}")
-    server = re.search(r"server (\d+)\.(\d+)", said, re.IGNORECASE)
-    if server and tuple(map(int, server.groups())) < OLDEST_SERVER:
-        oldest = ".".join(map(str, OLDEST_SERVER))
-        raise LocalError(f"{program} is too old: it is {said}, and local mode needs server {oldest} or newer")
+    server = re.search(r"server (\S+)", said, re.IGNORECASE)
+    if server and is_too_old(server[1]):
+        raise LocalError(
+            f"{program} is too old: it is {said}, and local mode needs server {OLDEST_SERVER} or newer"
+        )
     return said
 
 

@@ -11,6 +11,7 @@ TRANSIENT_STATUSES = (
     RPCStatusCode.UNAVAILABLE,
     RPCStatusCode.UNKNOWN,  # a connection that broke
 )
+REFUSED = (RPCStatusCode.PERMISSION_DENIED, RPCStatusCode.UNAUTHENTICATED, RPCStatusCode.UNIMPLEMENTED)
 _QUOTED = re.compile(r'(?:message|error): "((?:[^"\\]|\\.)+)"')
 _RUST = re.compile(r"\w::\w|\w \{ \w+: ")
 _CAUSES = {

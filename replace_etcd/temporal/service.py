@@ -20,23 +20,21 @@ from temporalio.client import (
     ScheduleUpdate,
     ScheduleUpdateInput,
 )
-from temporalio.common import SearchAttributeIndexedValueType
 from temporalio.envconfig import ClientConfig
 from temporalio.runtime import Runtime
 from temporalio.service import RPCError, RPCStatusCode
 
-from replace_etcd.models.commands import OtherProgram
 from replace_etcd.models.janitor import WORKFLOW_TYPE
+from replace_etcd.models.plan import Check, Verdict
 from replace_etcd.models.record import NAMESPACE_ID
-from replace_etcd.temporal import search_attributes
+from replace_etcd.models.remedy import Remedy
+from replace_etcd.temporal import requirements
 from replace_etcd.temporal.described_runs import TemporalRuns as TemporalRuns  # noqa: PLC0414 - for the worker
 from replace_etcd.temporal.encryption import LARGEST_OVERHEAD, Encryption, data_converter
 from replace_etcd.temporal.encryption_keys import SETTING, BadKeys, KeyFile
-from replace_etcd.temporal.sdk_errors import TRANSIENT_STATUSES, in_words
+from replace_etcd.temporal.sdk_errors import REFUSED, TRANSIENT_STATUSES, in_words
 from replace_etcd.temporal.text_limits import TextLimits
 
-REFUSED = (RPCStatusCode.PERMISSION_DENIED, RPCStatusCode.UNAUTHENTICATED, RPCStatusCode.UNIMPLEMENTED)
-IN_CLOUD = "in Temporal Cloud, add them as Keyword with tcld instead"
 SCHEDULE = "restore-interrupted-replacements"
 # The SDK reports these statuses only in the text of its error.
 REFUSED_IDENTITY = ("code: Unauthenticated", "code: PermissionDenied")
@@ -112,49 +110,48 @@ async def cluster_id(client: Client) -> str:
     return f"{NAMESPACE_ID}{described.namespace_info.id}"
 
 
+async def prepare_namespace(client: Client) -> list[Check]:
+    """Register the search attributes, and return what Temporal still lacks.
+
+    Raises `NotReady` only if no worker could advance a run. With any other lack, a run in flight needs its worker.
+    """
+    of_namespace = await requirements.check_namespace(client)
+    for check in of_namespace:
+        if check.verdict is Verdict.REFUSE:
+            raise NotReady(f"{check.evidence}; {check.remedy}")
+    await register_search_attributes(client)
+    of_features = await requirements.check_features(client)
+    return [check for check in (*of_namespace, *of_features) if check.verdict is not Verdict.OK]
+
+
 async def register_search_attributes(client: Client) -> None:
     """Register the search attributes that are missing; without them, a workflow would never get past its first task."""
-    operator = client.operator_service
+    operator, missing = client.operator_service, requirements.NAMES
     try:
         known = await operator.list_search_attributes(ListSearchAttributesRequest(namespace=client.namespace))
-        missing = [key.name for key in search_attributes.ALL if key.name not in known.custom_attributes]
+        missing = [name for name in missing if name not in known.custom_attributes]
         if missing:
-            keyword = SearchAttributeIndexedValueType.KEYWORD.value
-            wanted = dict.fromkeys(missing, keyword)
+            wanted = dict.fromkeys(missing, requirements.KEYWORD)
             await operator.add_search_attributes(
-                AddSearchAttributesRequest(namespace=client.namespace, search_attributes=wanted)  # type: ignore[arg-type]
+                AddSearchAttributesRequest(namespace=client.namespace, search_attributes=wanted)
             )
     except RPCError as error:
         if error.status is RPCStatusCode.ALREADY_EXISTS:
             return
-        if error.status in REFUSED and await _can_be_searched(client):
+        if error.status in REFUSED and await requirements.can_be_searched(client):
             return
-        register = command_to_register(client.namespace, [key.name for key in search_attributes.ALL])
-        raise NotReady(
-            f"cannot register the search attributes: {error.message}; let an operator run: {register}"
-            f" ({IN_CLOUD})"
-        ) from error
+        cause = in_words(error).rstrip(".")
+        remedy = _remedy_for_registration(client, error, missing)
+        raise NotReady(f"cannot register the search attributes: {cause}; {remedy}") from error
 
 
-def command_to_register(namespace: str, names: list[str]) -> OtherProgram:
-    """The command of Temporal's CLI that registers these search attributes."""
-    words = ["temporal", "operator", "search-attribute", "create", "--namespace", namespace]
-    return OtherProgram(
-        words=words + [word for name in names for word in ("--name", name, "--type", "Keyword")]
-    )
-
-
-async def _can_be_searched(client: Client) -> bool:
-    """Whether all search attributes are registered, for a token that may not list them.
-
-    The server rejects a query that uses an unregistered search attribute.
-    """
-    query = " AND ".join(f"{key.name} = 'x'" for key in search_attributes.ALL)
-    try:
-        await client.count_workflows(query)
-    except RPCError:
-        return False
-    return True
+def _remedy_for_registration(client: Client, error: RPCError, missing: list[str]) -> Remedy:
+    """An operator's command sends the same request, so that command helps only if the identity was refused."""
+    if error.status in REFUSED:
+        return requirements.remedy_to_register(client, missing)
+    if error.status is RPCStatusCode.INVALID_ARGUMENT:  # the namespace has no room for further Keywords
+        return requirements.remedy_to_move(client)
+    return Remedy.of("start again; if the error persists, let an operator check Temporal's visibility store")
 
 
 def schedule_id(admin_cluster: str) -> str:
@@ -185,7 +182,8 @@ async def ensure_schedule(
             return None
         if error.status in TRANSIENT_STATUSES:
             raise
-        return f"cannot write the Schedule {name}: {error.message}; grant this identity the right to write it"
+        remedy = requirements.remedy_to_enable(error) or "grant this identity the right to write it"
+        return f"cannot write the Schedule {name}: {error.message.rstrip('.')}; {remedy}"
     return None
 
 

@@ -8,6 +8,7 @@ from typing import TYPE_CHECKING, Annotated, Literal
 
 import typer
 from temporalio.client import Client, WorkflowExecutionDescription, WorkflowExecutionStatus
+from temporalio.service import RPCError
 
 from replace_etcd.cli import attend, completion, connection, invocation, options, requests, same_cluster
 from replace_etcd.cli.console import new_console
@@ -20,10 +21,10 @@ from replace_etcd.cli.render.text import print_lines
 from replace_etcd.models import Input, kinds, recovery
 from replace_etcd.models.answers import ARGUMENTS
 from replace_etcd.models.channel import Channel
-from replace_etcd.models.commands import ours
+from replace_etcd.models.commands import Command, ours
 from replace_etcd.models.request import NodeDown, SignedReason
 from replace_etcd.runs.answers import about_run, command
-from replace_etcd.temporal import replacements
+from replace_etcd.temporal import replacements, requirements
 
 if TYPE_CHECKING:
     from replace_etcd.local.session import Session
@@ -184,6 +185,24 @@ async def _send(
             [f"{error}, but the run may still accept it; check with: ", about_run("status", described.id)],
             Exit.FAILED,
         ) from None
+    except RPCError as error:
+        if not requirements.remedy_to_enable(error):
+            raise
+        raise CliError(
+            [
+                f"{requirements.explain(error)}\nuntil then, send the answer as a signal:\n  ",
+                _as_signal(client, described, update, argument),
+                "\nTemporal reports success even if the run rejects a signal, so then check:\n  ",
+                about_run("status", described.id),
+            ],
+            Exit.FAILED,
+        ) from None
+
+
+def _as_signal(client: Client, run: WorkflowExecutionDescription, update: str, argument: Input) -> Command:
+    which = ["--workflow-id", run.id, "--run-id", run.run_id]
+    data = argument.model_dump_json(exclude_defaults=True)
+    return requirements.temporal_command(client, "workflow signal", *which, "--name", update, "--input", data)
 
 
 async def _answer_and_attend(

@@ -1,7 +1,5 @@
 """`replace-etcd doctor`: checks Temporal, then asks a worker to check the admin cluster and its own settings."""
 
-from temporalio.api.operatorservice.v1 import ListSearchAttributesRequest
-from temporalio.api.workflowservice.v1 import GetSystemInfoRequest
 from temporalio.client import Client
 from temporalio.service import RPCError, RPCStatusCode
 
@@ -9,12 +7,12 @@ from replace_etcd.cli import connection, invocation, options, requests
 from replace_etcd.cli.exits import Exit, async_command, print_message
 from replace_etcd.cli.render import json_output
 from replace_etcd.cli.render.plan import print_doctor_report
-from replace_etcd.models.commands import OtherProgram, ours
+from replace_etcd.models.commands import ours
 from replace_etcd.models.doctor import DoctorReport, DoctorRequest
 from replace_etcd.models.plan import Check, Verdict
 from replace_etcd.models.remedy import Remedy
-from replace_etcd.temporal import replacements, search_attributes, service
-from replace_etcd.temporal.worker_queries import ask_worker
+from replace_etcd.temporal import replacements, requirements, service
+from replace_etcd.temporal.worker_queries import NoAnswer, ask_worker
 
 
 @options.with_temporal_options
@@ -22,64 +20,59 @@ from replace_etcd.temporal.worker_queries import ask_worker
 async def doctor(*, user_cluster: options.UserCluster = None, as_json: options.AsJson = False) -> int:
     """Check the prerequisites of a replacement, from the worker's side too; changes nothing.
 
-    Does a worker poll? Can it reach the cluster? Are the search attributes
-    registered, the permissions granted (with --user-cluster also in its namespace)
-    and the settings complete? Exit codes: 0 no check refuses, though there may be
+    Does Temporal have the namespace, the search attributes and updates? Does a worker
+    poll? Can it reach the cluster? Are the permissions granted (with --user-cluster
+    also in its namespace) and the settings complete? Exit codes: 0 no check refuses, though there may be
     warnings; 1 no worker; 3 a check refuses.
     """
     request = requests.validated(DoctorRequest, {"user_cluster": user_cluster})
     task_queue = connection.task_queue()
     async with connection.connect() as client:
+        of_namespace = await requirements.check_namespace(client)
+        if _refuses(of_namespace):  # every other request would fail, too
+            checks = [await requirements.check_server(client), *of_namespace]
+            _print(client, None, checks, as_json=as_json)
+            return Exit.FAILED
         worker = await check_worker(client, task_queue)
         checks = [
-            await _check_server(client),
-            await _check_search_attributes(client),
+            *await requirements.check_features(client),
+            *of_namespace,
             *([] if invocation.is_local() else [await _check_schedule(client)]),  # local mode has no janitor
             worker,
         ]
         report = None
         if worker.verdict is not Verdict.REFUSE:
-            await connection.check_same_cluster(client, request.user_cluster)
-            about = f" and {request.user_cluster}" if request.user_cluster else ""
-            report = await ask_worker(client, task_queue, request, DoctorReport, f"check the setup{about}")
+            try:
+                report = await _ask_worker(client, task_queue, request)
+            except (RPCError, NoAnswer):  # the checks of Temporal may name the cause
+                _print(client, None, checks, as_json=as_json)
+                raise
     checks += report.checks if report else []
-    if as_json:
-        json_output.print_json(json_output.doctor_report(client, task_queue, report, checks))
-    elif invocation.is_local() and report:  # this command has made the checks itself
+    if invocation.is_local() and report and not as_json:  # this command has made the checks itself
         print_doctor_report(None, [check for check in checks if check is not worker])
     else:
-        print_doctor_report(report, checks)
+        _print(client, report, checks, as_json=as_json)
     if report is None:
         print_message(replacements.no_worker(task_queue))
         return Exit.FAILED
-    return Exit.REFUSED if any(check.verdict is Verdict.REFUSE for check in checks) else Exit.OK
+    return Exit.REFUSED if _refuses(checks) else Exit.OK
 
 
-async def _check_server(client: Client) -> Check:
-    info = await client.workflow_service.get_system_info(GetSystemInfoRequest())
-    address = client.service_client.config.target_host
-    evidence = f"server {info.server_version} at {address}, namespace {client.namespace}"
-    return Check(name="Temporal", verdict=Verdict.OK, evidence=evidence)
+async def _ask_worker(client: Client, task_queue: str, request: DoctorRequest) -> DoctorReport:
+    await connection.check_same_cluster(client, request.user_cluster)
+    about = f" and {request.user_cluster}" if request.user_cluster else ""
+    return await ask_worker(client, task_queue, request, DoctorReport, f"check the setup{about}")
 
 
-async def _check_search_attributes(client: Client) -> Check:
-    name, names = "search attributes", [key.name for key in search_attributes.ALL]
-    try:
-        known = await client.operator_service.list_search_attributes(
-            ListSearchAttributesRequest(namespace=client.namespace)
-        )
-    except RPCError as error:
-        return Check(name=name, verdict=Verdict.WARN, evidence=f"cannot be listed: {error.message}")
-    missing = [each for each in names if each not in known.custom_attributes]
-    if not missing:
-        return Check(name=name, verdict=Verdict.OK, evidence=f"all {len(names)} are registered")
-    register = service.command_to_register(client.namespace, missing)
-    remedy = Remedy.of(
-        "a worker registers them when it starts, if it has permission; otherwise run",
-        register,
-        afterwards=service.IN_CLOUD,
-    )
-    return Check.refuse(name, f"not registered: {', '.join(missing)}", remedy)
+def _refuses(checks: list[Check]) -> bool:
+    return any(check.verdict is Verdict.REFUSE for check in checks)
+
+
+def _print(client: Client, report: DoctorReport | None, checks: list[Check], *, as_json: bool) -> None:
+    if as_json:
+        json_output.print_json(json_output.doctor_report(client, connection.task_queue(), report, checks))
+    else:
+        print_doctor_report(report, checks)
 
 
 async def _check_schedule(client: Client) -> Check:
@@ -90,12 +83,12 @@ async def _check_schedule(client: Client) -> Check:
         described = await client.get_schedule_handle(schedule_id).describe()
     except RPCError as error:
         problem = "does not exist" if error.status is RPCStatusCode.NOT_FOUND else f"failed: {error.message}"
-        remedy = "a worker creates it when it starts, unless REPLACE_ETCD_JANITOR_INTERVAL_SECONDS is 0"
-        return Check(name=name, verdict=Verdict.WARN, evidence=f"{schedule} {problem}", remedy=remedy)
+        by_worker = "a worker creates it when it starts, unless REPLACE_ETCD_JANITOR_INTERVAL_SECONDS is 0"
+        return Check.warn(name, f"{schedule} {problem}", requirements.remedy_to_enable(error) or by_worker)
     if described.schedule.state.paused:
         evidence = f"{schedule} is paused: {described.schedule.state.note or 'no reason given'}"
-        resume = OtherProgram(
-            words=["temporal", "schedule", "toggle", "--unpause", "--schedule-id", schedule_id]
+        resume = requirements.temporal_command(
+            client, "schedule toggle", "--unpause", "--schedule-id", schedule_id
         )
         return Check.warn(name, evidence, Remedy.of("resume it with", resume))
     runs = described.info.recent_actions

@@ -116,7 +116,7 @@ async def test_missing_permission_to_write_the_schedule_is_reported(
     monkeypatch.setattr(temporal.client.workflow_service, "create_schedule", refuse)
     problem = await ensure_schedule(temporal.client, QUEUE, 60)
     assert problem is not None
-    assert "Request unauthorized." in problem
+    assert "Request unauthorized; grant this identity" in problem
 
 
 async def test_schedule_is_written_later_if_the_server_has_just_started(
