@@ -23,6 +23,9 @@ from tests.support.network.addresses import refused_address
 
 pytestmark = pytest.mark.tier("ci")
 
+ALWAYS_ON_SQLITE = [pytest.param("sqlite", marks=pytest.mark.tier("test")), "postgresql"]
+"""The chain is the audit's evidence, and its tests are quick without a server."""
+
 
 def test_repeated_event_is_stored_once(store: AuditStore) -> None:
     events = Run().whole()
@@ -133,7 +136,7 @@ TAMPERED: dict[str, tuple[str, str]] = {
 }
 
 
-@pytest.mark.parametrize("url", ["sqlite", "postgresql"], indirect=True)
+@pytest.mark.parametrize("url", ALWAYS_ON_SQLITE, indirect=True)
 @pytest.mark.parametrize("change", list(TAMPERED))
 def test_verify_detects_every_kind_of_tampering(store: AuditStore, url: str, change: str) -> None:
     for name in "abc":
@@ -147,6 +150,7 @@ def test_verify_detects_every_kind_of_tampering(store: AuditStore, url: str, cha
     assert any(expected in problem for problem in problems), problems
 
 
+@pytest.mark.parametrize("url", ALWAYS_ON_SQLITE, indirect=True)
 def test_deleted_newest_events_are_detected_by_a_noted_head(store: AuditStore, url: str) -> None:
     store.append(Run("a").whole())
     store.append(Run("b").whole())
