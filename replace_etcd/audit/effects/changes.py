@@ -10,6 +10,8 @@ from replace_etcd.models.plan import Plan
 from replace_etcd.models.result import Outcome
 from replace_etcd.models.step_words import STEP_WORDS
 
+KNOWN_STEPS = {*STEP_WORDS, "examine_reset"}
+"""The examination of a reset only reads. It is a step in the audit, but not in the progress of a run."""
 ROLLED_BACK = (Outcome.ROLLED_BACK, Outcome.CANCELLED)
 NOT_RESTORED = "not restored"
 BY_AN_EARLIER_RUN = "as an earlier run left it"
@@ -53,7 +55,7 @@ def changes_in(details: ReplacementDetails) -> AuditedChanges:
     changes, earlier = AuditedChanges(), list[StepView]()
     follows_earlier_run = bool(details.plans and details.plans[0].plan.resume)
     for step, plan in _steps_with_plans(details):
-        if step.name not in STEP_WORDS:
+        if step.name not in KNOWN_STEPS:
             changes.unknown_steps.append(step)
         elif plan and not _had_no_lasting_effect(step, details):
             for each in (

@@ -1,0 +1,45 @@
+"""The audit knows every step that a run can record. Of an unknown step, it has to say that data may be lost."""
+
+import re
+
+import worker
+from replace_etcd.audit.consequences import changes_of, losses_of
+from replace_etcd.audit.views import details_of
+from replace_etcd.models.audit import EventKind
+from replace_etcd.models.result import Outcome
+from tests.support.audit.audit_store import Run
+from tests.support.repository.sources import sources
+
+REGISTERED = {
+    name
+    for group in (*worker.STEPS, worker.ReplacementRunActivities)
+    for name in dir(group)
+    if hasattr(getattr(group, name), "__temporal_activity_definition")
+}
+UNRECORDED_CALLS = {"start", "_start_guard", "_take_over"}
+"""These functions start an activity without the runner of steps, so the audit gets no event."""
+
+
+def recordable_steps():
+    """Return each activity that a workflow names anywhere but as the first argument of an unrecorded call."""
+    mentions = re.findall(r"(?:(\w+)\(\s*)?\b[A-Z]\w*\.([a-z]\w+)", "".join(sources("workflows").values()))
+    return {name for call, name in mentions if name in REGISTERED and call not in UNRECORDED_CALLS}
+
+
+def run_with(step):
+    run = Run()
+    return details_of([run.step(step), run.event(EventKind.FINISHED, Outcome.CANCELLED)])
+
+
+def test_audit_knows_every_step_that_a_run_can_record():
+    steps = recordable_steps()
+    assert steps >= {"remove_member", "switch_data", "restore_flag_and_strategy", "examine_reset"}
+    assert {step for step in steps if losses_of(run_with(step)) != ["nothing: no data was deleted"]} == set()
+
+
+def test_examining_a_reset_is_no_change():
+    assert changes_of(run_with("examine_reset")) == ["nothing"]
+
+
+def test_step_of_a_newer_release_may_have_lost_data():
+    assert losses_of(run_with("shred")) == ["not known to this release, which has no step shred"]
