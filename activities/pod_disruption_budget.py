@@ -11,26 +11,27 @@ from datetime import UTC, datetime
 
 from activities import Activities
 from replace_etcd.cluster import PDB, Patch
-from replace_etcd.errors import Conflict, NotYet, PreconditionFailed, ReplacementError
+from replace_etcd.errors import Conflict, NotYet, ReplacementError
 from replace_etcd.etcd.failure_watch import seen_just_now
 from replace_etcd.kubernetes.edits.disruption_budget import (
-    STAYS_STRICT,
     backup_of,
-    is_ours_to_restore,
+    depends_on_voters,
     is_temporary,
     limit_of,
     may_be_deleted,
-    missing_budget,
+    may_lack_a_voter,
+    must_be_as_planned,
     restoring_patch,
+    result_of_restoring,
+    result_of_staying_strict,
+    result_without_backup,
+    strict_budget,
     strict_patch,
-    strict_spec,
-    temporary_annotations,
     with_existing_owners,
 )
 from replace_etcd.kubernetes.edits.patches import guarded_patch
 from replace_etcd.kubernetes.edits.stateful_set import read_stateful_set, stateful_set_name
 from replace_etcd.kubernetes.objects import DisruptionBudget, Object
-from replace_etcd.models.phase import JOINING
 from replace_etcd.models.plan import Backup
 from replace_etcd.models.steps import (
     BackedUp,
@@ -64,12 +65,7 @@ class PodDisruptionBudgetActivities(Activities):
             if budget is None or is_temporary(budget):
                 await attempt.take_if_deferred()
                 recorded = attempt.record.backup
-            uid = budget.uid if budget else None
-            if uid != input.target.pdb_uid and not is_ours_to_restore(budget, recorded):
-                raise PreconditionFailed(
-                    f"PodDisruptionBudget {input.target.pdb} was deleted or re-created since the plan was made:"
-                    f" uid {uid}"
-                )
+            must_be_as_planned(budget, recorded, input.target)
             backup = backup_of(budget, recorded)
             await attempt.write_down(backup=backup)
         note = (
@@ -132,46 +128,31 @@ class PodDisruptionBudgetActivities(Activities):
             manifest = input.backup.manifest or await self._recorded(input, attempt)
             if await self._may_lack_a_voter(input.target, attempt):
                 backup = Backup(manifest=manifest)
-                return await self._stay_strict(attempt, input.model_copy(update={"backup": backup}))
+                strict = await self._make_strict(attempt, input.model_copy(update={"backup": backup}))
+                return result_of_staying_strict(input.target, strict)
             if manifest is None:
                 deleted = await self._delete(attempt, input, is_temporary)
-                note = "there was no PDB before" + ("; the temporary PDB was deleted" if deleted else "")
                 usual = self._tools.settings.stateful_set
                 # The runbook's etcd always has a PDB; other products may have none.
                 expects_pdb = stateful_set_name(input.target) == usual
                 is_missing = expects_pdb and await self._read(input) is None
-                return LeftInPlace.of(*([missing_budget(input.target.pdb)] if is_missing else []), note=note)
+                return result_without_backup(input.target, deleted=deleted, is_missing=is_missing)
             wanted = DisruptionBudget(await with_existing_owners(self._tools.cluster, manifest))
             budget = await self._read(input)
             if budget is None:
                 await attempt.check_before_change()
                 budget = await self._tools.cluster.create(PDB, wanted, input.target.user_cluster)
             budget = await self._patch(attempt, input, lambda found: restoring_patch(found, wanted), budget)
-        if budget.spec == wanted.spec:
-            return LeftInPlace(note=limit_of(wanted))
-        left = f"PodDisruptionBudget {input.target.pdb} was changed by somebody else, and is left as it is"
-        return LeftInPlace.of(left, note=limit_of(budget))
-
-    async def _stay_strict(self, attempt: Attempt, input: BudgetInput) -> LeftInPlace:
-        if not is_temporary(await self._make_strict(attempt, input)):
-            return LeftInPlace(note="somebody else has created or changed the PodDisruptionBudget")
-        return LeftInPlace.of(STAYS_STRICT.format(input.target.pdb), note="maxUnavailable: 0")
+        return result_of_restoring(input.target, budget, wanted)
 
     async def _may_lack_a_voter(self, target: ReplacementTarget, attempt: Attempt) -> bool:
-        """Whether the new member was added and is not yet a voter, or the survivors do not answer.
-
-        Always false if the PDB may not be edited, because it cannot be made strict then.
-        """
-        if attempt.furthest not in JOINING or not target.edit_policy.allows_edits:
+        if not depends_on_voters(target, attempt.furthest):
             return False
         try:
             members = await self._survivors.members(target)
         except ReplacementError:
-            return True
-        voters = [
-            each for each in members if each.started and not each.learner and each.id != target.member_id
-        ]
-        return len(voters) != target.voters
+            members = None
+        return may_lack_a_voter(target, members)
 
     async def _watch_again(self, input: BudgetDeletionInput) -> datetime | None:
         """Probe the member again if the last probe is too old and the PDB still exists; return when probing ended."""
@@ -229,8 +210,7 @@ class PodDisruptionBudgetActivities(Activities):
                 {"apiVersion": "policy/v1", "kind": "PodDisruptionBudget", "metadata": metadata}
             )
             selector = (await read_stateful_set(self._tools, input.target)).selector
-        annotated = base.with_metadata({"annotations": base.annotations | temporary_annotations(input)})
-        return annotated.with_fields({"spec": strict_spec(selector)})
+        return strict_budget(base, selector, input)
 
     async def _recorded(self, input: StepInput, attempt: Attempt) -> Object | None:
         """Return an earlier run's backup of the PDB, from the record or from that run's temporary PDB."""

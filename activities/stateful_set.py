@@ -11,25 +11,22 @@ from functools import partial
 from temporalio import activity
 
 from activities import Activities
-from replace_etcd.cluster import Patch
 from replace_etcd.errors import ClusterError, Forbidden, Invalid, PreconditionFailed, Unreachable
 from replace_etcd.kubernetes.edits import headless_service
 from replace_etcd.kubernetes.edits.flag_copy import ensure_flag_copy
-from replace_etcd.kubernetes.edits.patches import replaced, tested, touch, untouch
+from replace_etcd.kubernetes.edits.patches import touch, untouch
 from replace_etcd.kubernetes.edits.stateful_set import (
-    flag_of,
     flag_restoring_patch,
+    joining_patch,
+    left_by_rollback,
+    left_by_rollout,
     noting_strategy,
-    on_delete_stays,
+    original_flag_patch,
+    original_strategy_patch,
     pods_of,
     read_stateful_set,
-    remedy_to_roll_out,
-    restore_hooks,
-    strategy_during_replacement,
-    suspend_hooks,
-    would_restart,
 )
-from replace_etcd.kubernetes.objects import StatefulSet, UpdateStrategy
+from replace_etcd.kubernetes.objects import UpdateStrategy
 from replace_etcd.models.failure import Failure
 from replace_etcd.models.in_words import in_words
 from replace_etcd.models.phase import PAST_THE_REMOVAL, REJOINED
@@ -62,31 +59,9 @@ class StatefulSetActivities(Activities):
         The flag is not edited if the image adds the new member, nor the strategy if a controller would revert it.
         """
         target = input.target
-        temporary = strategy_during_replacement(input.target)
-
-        def decide(found: StatefulSet) -> Patch:
-            flag = flag_of(found, target)
-            strategy = found.update_strategy.json
-            hooks = suspend_hooks(target.flag, found)
-            if flag == target.flag.existing and strategy == temporary:
-                return hooks
-            is_known_flag = flag in (target.flag.original, target.flag.existing)
-            if not is_known_flag or strategy not in (target.update_strategy, temporary):
-                raise PreconditionFailed(
-                    f"somebody else edits the StatefulSet: the flag is {flag!r},"
-                    f" the updateStrategy has {in_words(strategy)}"
-                )
-            return [
-                tested(target.flag.path, flag),
-                tested("/spec/updateStrategy", strategy),
-                replaced(target.flag.path, target.flag.existing),
-                replaced("/spec/updateStrategy", temporary),
-                *hooks,
-            ]
-
         async with fenced(self._tools, input, defer=True) as attempt:
             await ensure_flag_copy(self._tools, attempt, target)
-            await self._template.edit(attempt, target, decide)
+            await self._template.edit(attempt, target, partial(joining_patch, target=target))
             await self._widen_service(attempt, target)
         edit = target.joining.describe_edit(target.flag, "OnDelete")
         return StepResult(note=target.edit_policy.describe_edit(edit))
@@ -98,20 +73,9 @@ class StatefulSetActivities(Activities):
         The next step, which restarts the new pod, waits until the StatefulSet controller has observed this edit.
         """
         target = input.target
-
-        def decide(found: StatefulSet) -> Patch:
-            operations = restore_hooks(target.flag, found)
-            if flag_of(found, target) != target.flag.original:
-                operations += [
-                    tested(target.flag.path, target.flag.existing),
-                    replaced(target.flag.path, target.flag.original),
-                ]
-            if operations and found.update_strategy.json != strategy_during_replacement(target):
-                operations.append(replaced("/spec/updateStrategy", strategy_during_replacement(target)))
-            return operations
-
         async with fenced(self._tools, input, defer=True) as attempt:
-            await self._template.edit(attempt, target, decide, waits=False)
+            restoring = partial(original_flag_patch, target=target)
+            await self._template.edit(attempt, target, restoring, waits=False)
         is_new_again = target.joining.edits_flag and target.flag.original.rpartition("=")[2] == "new"
         words = "putting --initial-cluster-state back to new" if is_new_again else ""
         return StepResult(note=target.joining.describe_restored_flag(target.flag), typed_words=words)
@@ -125,30 +89,17 @@ class StatefulSetActivities(Activities):
     async def restore_update_strategy(self, input: StepInput) -> LeftInPlace:
         """Restore the update strategy unless that would restart a pod, then the Service. Done if both are restored."""
         target = input.target
-
-        def decide(found: StatefulSet) -> Patch:
-            if found.update_strategy.json == target.update_strategy:
-                return []
-            if (flag := flag_of(found, target)) != target.flag.original:
-                raise PreconditionFailed(f"somebody else edits the StatefulSet: the flag is {flag!r} again")
-            return [
-                tested("/spec/updateStrategy", strategy_during_replacement(target)),
-                replaced("/spec/updateStrategy", target.update_strategy),
-            ]
-
         async with fenced(self._tools, input, defer=True) as attempt:
             stateful_set = await read_stateful_set(self._tools, target)
             stateful_set = await self._template.wait_until_observed(stateful_set, target)
-            others = await self._restarted_by(UpdateStrategy(target.update_strategy), stateful_set)
-            left = []
-            if others and target.update_strategy != strategy_during_replacement(target):
-                await self._template.edit(
-                    attempt, target, partial(noting_strategy, target=target), waits=False
-                )
-                left = [Failure(cause=on_delete_stays(others), remedies=[remedy_to_roll_out(target)])]
+            left = left_by_rollout(stateful_set, await pods_of(self._tools, stateful_set), target)
+            if left:
+                noting = partial(noting_strategy, target=target)
+                await self._template.edit(attempt, target, noting, waits=False)
             else:
                 # No pod differs from the template, so there is no need to wait for the controller.
-                await self._template.edit(attempt, target, decide, found=stateful_set, waits=False)
+                restoring = partial(original_strategy_patch, target=target)
+                await self._template.edit(attempt, target, restoring, found=stateful_set, waits=False)
             left += await self._restore_service(attempt, target)
         return LeftInPlace.of(*left, note=left or in_words(target.update_strategy))
 
@@ -179,14 +130,7 @@ class StatefulSetActivities(Activities):
         )
         found = await self._template.edit(attempt, target, untouch)
         serving = await self._template.restore_strategy(attempt, target)
-        left = []
-        if flag_of(found, target) != target.flag.original:
-            left.append(
-                Failure(cause=f"somebody else has changed the flag, and it stays {flag_of(found, target)}")
-            )
-        if set(serving) - {target.replica}:  # the next compensation reports the replica itself
-            left.append(Failure(cause=on_delete_stays(serving), remedies=[remedy_to_roll_out(target)]))
-        return left
+        return left_by_rollback(found, serving, target)
 
     async def _widen_service(self, attempt: Attempt, target: ReplacementTarget) -> None:
         """Make the Service publish not-Ready pods. After the removal an error is only reported: the guard retries."""
@@ -209,10 +153,6 @@ class StatefulSetActivities(Activities):
             stays = f"Service {target.service_to_widen} still names pods that are not Ready"
             return [error.failure.prefixed(stays).with_remedies(headless_service.remedy_to_restore(target))]
         return []
-
-    async def _restarted_by(self, strategy: UpdateStrategy, stateful_set: StatefulSet) -> list[str]:
-        pods = await pods_of(self._tools, stateful_set)
-        return [pod.name for pod in pods if would_restart(pod, stateful_set, strategy)]
 
 
 class GuardActivities(Activities):

@@ -8,9 +8,10 @@ from replace_etcd.kubernetes.edits.patches import ChangePermit, added, guarded_p
 from replace_etcd.kubernetes.objects import DisruptionBudget, LabelSelector, Object, OwnerReference, Resource
 from replace_etcd.models.failure import Failure
 from replace_etcd.models.in_words import in_words
-from replace_etcd.models.plan import Backup
+from replace_etcd.models.phase import JOINING, Phase
+from replace_etcd.models.plan import Backup, Member
 from replace_etcd.models.remedy import Remedy
-from replace_etcd.models.steps import BudgetInput
+from replace_etcd.models.steps import BudgetInput, LeftInPlace
 from replace_etcd.models.target import ReplacementTarget
 from replace_etcd.settings import Settings
 from replace_etcd.toolbox import Toolbox
@@ -75,6 +76,17 @@ def is_ours_to_restore(budget: DisruptionBudget | None, recorded: Backup | None)
     return changed and recorded is not None and recorded.manifest is not None
 
 
+def must_be_as_planned(
+    budget: DisruptionBudget | None, recorded: Backup | None, target: ReplacementTarget
+) -> None:
+    """Raise `PreconditionFailed` if the PDB is not that of the plan, unless a replacement has caused the difference."""
+    uid = budget.uid if budget else None
+    if uid != target.pdb_uid and not is_ours_to_restore(budget, recorded):
+        raise PreconditionFailed(
+            f"PodDisruptionBudget {target.pdb} was deleted or re-created since the plan was made: uid {uid}"
+        )
+
+
 def temporary_annotations(input: BudgetInput) -> dict[str, str]:
     """Return the annotations that mark a PDB as temporary and save the original spec."""
     backup = DisruptionBudget(input.backup.manifest or {})
@@ -91,6 +103,14 @@ def may_be_deleted(budget: DisruptionBudget, input: BudgetInput) -> bool:
     return True
 
 
+def strict_budget(
+    base: DisruptionBudget, selector: LabelSelector | None, input: BudgetInput
+) -> DisruptionBudget:
+    """Return a temporary PDB with the metadata of `base`, which allows no eviction of the selected pods."""
+    annotated = base.with_metadata({"annotations": base.annotations | temporary_annotations(input)})
+    return annotated.with_fields({"spec": strict_spec(selector)})
+
+
 def strict_patch(budget: DisruptionBudget, input: BudgetInput) -> Patch:
     """Return the patch that makes the PDB forbid all evictions; empty if it is temporary or differs from the backup."""
     backup = input.backup.manifest
@@ -101,16 +121,30 @@ def strict_patch(budget: DisruptionBudget, input: BudgetInput) -> Patch:
     return [added("/metadata/annotations", annotations), added("/spec", strict)]
 
 
+def strict_again_patch(found: DisruptionBudget | None) -> Patch:
+    """Return the patch that makes the temporary PDB strict again; empty unless the PDB has its original spec."""
+    if found is None or json.loads(found.annotations.get(INSTEAD_OF, "null")) != found.spec:
+        return []
+    strict = strict_spec(found.selector)
+    return [] if found.spec == strict else [added("/spec", strict)]
+
+
 async def keep_strict(tools: Toolbox, permit: ChangePermit, target: ReplacementTarget) -> None:
     """Make the temporary PDB strict again if an applier has put its original spec back, which counts a learner."""
+    await guarded_patch(tools, permit, PDB, target.pdb, target.user_cluster, change=strict_again_patch)
 
-    def decide(found: DisruptionBudget | None) -> Patch:
-        if found is None or json.loads(found.annotations.get(INSTEAD_OF, "null")) != found.spec:
-            return []
-        strict = strict_spec(found.selector)
-        return [] if found.spec == strict else [added("/spec", strict)]
 
-    await guarded_patch(tools, permit, PDB, target.pdb, target.user_cluster, change=decide)
+def depends_on_voters(target: ReplacementTarget, furthest: Phase) -> bool:
+    """Whether the PDB may be restored only with all voters. A PDB that may not be edited cannot be made strict."""
+    return furthest in JOINING and target.edit_policy.allows_edits
+
+
+def may_lack_a_voter(target: ReplacementTarget, members: list[Member] | None) -> bool:
+    """Whether the new member is not a voter yet. `members` is None if the survivors do not answer."""
+    if members is None:
+        return True
+    voters = [each for each in members if each.started and not each.learner and each.id != target.member_id]
+    return len(voters) != target.voters
 
 
 def restoring_patch(budget: DisruptionBudget, wanted: DisruptionBudget) -> Patch:
@@ -122,6 +156,30 @@ def restoring_patch(budget: DisruptionBudget, wanted: DisruptionBudget) -> Patch
     if not is_temporary(budget) or budget.spec not in ours:
         return []
     return [added("/metadata/annotations", wanted.annotations), added("/spec", wanted.spec)]
+
+
+def result_of_restoring(
+    target: ReplacementTarget, budget: DisruptionBudget, wanted: DisruptionBudget
+) -> LeftInPlace:
+    """Return the result for the PDB that exists after `restoring_patch`."""
+    if budget.spec == wanted.spec:
+        return LeftInPlace(note=limit_of(wanted))
+    left = f"PodDisruptionBudget {target.pdb} was changed by somebody else, and is left as it is"
+    return LeftInPlace.of(left, note=limit_of(budget))
+
+
+def result_of_staying_strict(target: ReplacementTarget, budget: DisruptionBudget) -> LeftInPlace:
+    """Return the result for the PDB that exists while a voter may be missing."""
+    if not is_temporary(budget):
+        return LeftInPlace(note="somebody else has created or changed the PodDisruptionBudget")
+    return LeftInPlace.of(STAYS_STRICT.format(target.pdb), note="maxUnavailable: 0")
+
+
+def result_without_backup(target: ReplacementTarget, *, deleted: bool, is_missing: bool) -> LeftInPlace:
+    """Return the result for an etcd that had no PDB; `is_missing` if such an etcd usually has one."""
+    note = "there was no PDB before" + ("; the temporary PDB was deleted" if deleted else "")
+    left = [missing_budget(target.pdb)] if is_missing else []
+    return LeftInPlace.of(*left, note=note)
 
 
 def missing_budget(name: str) -> Failure:

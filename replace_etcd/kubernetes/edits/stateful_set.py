@@ -1,4 +1,4 @@
-"""Reads the etcd StatefulSet and its pods, and builds the patches that restore its flag and its update strategy.
+"""Reads the etcd StatefulSet and its pods, and builds the patches that set and restore its flag and update strategy.
 
 "The flag" is etcd's `--initial-cluster-state`, which a replacement sets to `existing` in the pod template.
 
@@ -12,11 +12,12 @@ from replace_etcd.errors import PreconditionFailed
 from replace_etcd.kubernetes import kubectl_commands
 from replace_etcd.kubernetes.edits.halted_rollout import FORMER, noting, remedy_to_resume
 from replace_etcd.kubernetes.edits.held_pod import has_finalizer
-from replace_etcd.kubernetes.edits.patches import added, replaced
+from replace_etcd.kubernetes.edits.patches import added, replaced, tested
 from replace_etcd.kubernetes.objects import Object, Pod, StatefulSet, UpdateStrategy
 from replace_etcd.kubernetes.ordinals import is_below_partition
 from replace_etcd.kubernetes.shapes.flag_in_config_map import flag_in_config_map_of, is_in_config_map
 from replace_etcd.kubernetes.shapes.pod_template import flag_text_in, read_pointer, template_digest
+from replace_etcd.models.failure import Failure
 from replace_etcd.models.flag import FlagPlace
 from replace_etcd.models.in_words import in_words
 from replace_etcd.models.remedy import Remedy
@@ -68,6 +69,82 @@ def remedy_to_roll_out(target: ReplacementTarget) -> Remedy:
     return remedy_to_resume(target.user_cluster, target.stateful_set)
 
 
+def joining_patch(found: StatefulSet, target: ReplacementTarget) -> Patch:
+    """Return the patch that sets `existing` and `OnDelete` together; empty if both are set and the hooks are out.
+
+    Raises `PreconditionFailed` if the flag or the strategy has a value that is neither the original nor ours.
+    """
+    flag = flag_of(found, target)
+    strategy = found.update_strategy.json
+    temporary = strategy_during_replacement(target)
+    hooks = suspend_hooks(target.flag, found)
+    if flag == target.flag.existing and strategy == temporary:
+        return hooks
+    is_known_flag = flag in (target.flag.original, target.flag.existing)
+    if not is_known_flag or strategy not in (target.update_strategy, temporary):
+        raise PreconditionFailed(
+            f"somebody else edits the StatefulSet: the flag is {flag!r},"
+            f" the updateStrategy has {in_words(strategy)}"
+        )
+    return [
+        tested(target.flag.path, flag),
+        tested("/spec/updateStrategy", strategy),
+        replaced(target.flag.path, target.flag.existing),
+        replaced("/spec/updateStrategy", temporary),
+        *hooks,
+    ]
+
+
+def original_flag_patch(found: StatefulSet, target: ReplacementTarget) -> Patch:
+    """Return the patch that restores the flag once the new member is a voter. It fails for somebody else's flag.
+
+    If somebody has reverted `OnDelete`, the same patch sets it again, because the edit would start a rollout.
+    """
+    operations = restore_hooks(target.flag, found)
+    if flag_of(found, target) != target.flag.original:
+        operations += [
+            tested(target.flag.path, target.flag.existing),
+            replaced(target.flag.path, target.flag.original),
+        ]
+    if operations and found.update_strategy.json != strategy_during_replacement(target):
+        operations.append(replaced("/spec/updateStrategy", strategy_during_replacement(target)))
+    return operations
+
+
+def original_strategy_patch(found: StatefulSet, target: ReplacementTarget) -> Patch:
+    """Return the patch that restores the strategy after `original_flag_patch`. It fails for somebody else's strategy.
+
+    Raises `PreconditionFailed` if the flag has changed again.
+    """
+    if found.update_strategy.json == target.update_strategy:
+        return []
+    if (flag := flag_of(found, target)) != target.flag.original:
+        raise PreconditionFailed(f"somebody else edits the StatefulSet: the flag is {flag!r} again")
+    return [
+        tested("/spec/updateStrategy", strategy_during_replacement(target)),
+        replaced("/spec/updateStrategy", target.update_strategy),
+    ]
+
+
+def left_by_rollout(found: StatefulSet, pods: list[Pod], target: ReplacementTarget) -> list[Failure]:
+    """Return `OnDelete` as a leftover if the original strategy would restart a pod; empty if it may be restored."""
+    strategy = UpdateStrategy(target.update_strategy)
+    restarted = [pod.name for pod in pods if would_restart(pod, found, strategy)]
+    if restarted and target.update_strategy != strategy_during_replacement(target):
+        return [Failure(cause=on_delete_stays(restarted), remedies=[remedy_to_roll_out(target)])]
+    return []
+
+
+def left_by_rollback(found: StatefulSet, serving: list[str], target: ReplacementTarget) -> list[Failure]:
+    """Return each thing that a rollback has not restored; `serving` are the pods that a rollout would restart."""
+    left = []
+    if (flag := flag_of(found, target)) != target.flag.original:
+        left.append(Failure(cause=f"somebody else has changed the flag, and it stays {flag}"))
+    if set(serving) - {target.replica}:  # the next compensation reports the replica itself
+        left.append(Failure(cause=on_delete_stays(serving), remedies=[remedy_to_roll_out(target)]))
+    return left
+
+
 def noting_strategy(found: StatefulSet, target: ReplacementTarget) -> Patch:
     """Return the patch that notes the strategy which a replacement cannot restore, so that a repair does."""
     return noting(found, {FORMER: target.update_strategy}) if strategy_restoring_patch(found, target) else []
@@ -89,11 +166,15 @@ def strategy_restoring_patch(found: StatefulSet, target: ReplacementTarget) -> P
 
 
 async def must_be_edited(tools: Toolbox, target: ReplacementTarget) -> None:
+    """Read the StatefulSet, and check it with `must_have_edit`."""
+    must_have_edit(await read_stateful_set(tools, target), target)
+
+
+def must_have_edit(found: StatefulSet, target: ReplacementTarget) -> None:
     """Raise `PreconditionFailed` if our edit of the StatefulSet was reverted, or somebody changed the pod template.
 
     Before the member is removed, that error rolls the replacement back.
     """
-    found = await read_stateful_set(tools, target)
     strategy = found.update_strategy.json
     # Without a claim, the flag and the hooks are edited only after the removal.
     has_flag = flag_of(found, target) == target.flag.existing or not target.data_volume.follows_replica

@@ -12,6 +12,7 @@ from replace_etcd.etcd.sample.reads import Version
     ("intervals", "readings"),
     [
         ([(5, 5), (5, 5), (5, 5)], None),
+        ([(0, 5), (5, 5), (5, 5)], None),
         ([(5, 9), (9, 12), (7, 10)], None),
         ([(1, 90), (90, 90), (90, 91)], None),
         ([(5, 5), (4, 4), (5, 5)], ["5", "4", "5"]),

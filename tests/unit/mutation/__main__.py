@@ -5,6 +5,7 @@ so one session of pytest tests all mutants here.
 """
 
 import argparse
+import inspect
 import sys
 import tomllib
 import warnings
@@ -64,6 +65,8 @@ def mutate(name, collected):
     made, survivors = 0, []
     for module, pattern in decision.functions.items():
         for function in functions_of(module, pattern):
+            if decision.has_requests and inspect.iscoroutinefunction(function):
+                continue
             callers = [test for test in called if id(function.__code__) in called[test]]
             if is_killed(Mutant(function, source_of(function)), callers[:1]):
                 pytest.exit(f"a test fails with an unchanged copy of {function.__name__}", returncode=1)

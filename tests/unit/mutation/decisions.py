@@ -9,6 +9,8 @@ class Decision:
     """By module of `replace_etcd`, a pattern for the names of its functions and methods."""
     tests: list[str]
     """The files below `tests/unit`. They run without `conftest.py`."""
+    has_requests: bool = False
+    """Whether the modules' coroutines only send requests to the cluster, and so are not mutated."""
 
 
 DECISIONS = {
@@ -23,4 +25,14 @@ DECISIONS = {
         ["etcd/test_histories.py", "etcd/test_history_rules.py"],
     ),
     "wipe": Decision({"preflight.history": "*"}, ["preflight/test_old_data.py"]),
+    "budget": Decision(
+        {"kubernetes.edits.disruption_budget": "*"}, ["kubernetes/test_budget_edits.py"], has_requests=True
+    ),
+    "flag": Decision(
+        {"kubernetes.edits.stateful_set": "*"}, ["kubernetes/test_stateful_set_edits.py"], has_requests=True
+    ),
+    "sample": Decision(
+        {"etcd.sample.comparison": "*", "etcd.sample.differences": "*"},
+        ["etcd/test_sample.py", "etcd/test_sample_verdict.py"],
+    ),
 }
