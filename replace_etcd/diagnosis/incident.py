@@ -1,6 +1,6 @@
 """An etcd, and what the table of causes finds about its members. No I/O."""
 
-from collections.abc import Sequence
+from collections.abc import Callable, Mapping, Sequence
 from dataclasses import dataclass, replace
 from functools import cached_property
 
@@ -9,15 +9,22 @@ from replace_etcd.diagnosis.entry import Entry, findings_in
 from replace_etcd.diagnosis.pod import Finding, Mark
 from replace_etcd.models.etcd_diagnosis import Cure, Trait
 from replace_etcd.models.remedy import Remedy
+from replace_etcd.models.repair import Repair
 from replace_etcd.observation.value import MemberEvidence, Observation
+
+RepairAndObstacle = tuple[Repair | None, Remedy | None]
 
 
 @dataclass(frozen=True)
 class ObservedIncident:
-    """The cures of the table need the findings, so they get the table's entries through this value."""
+    """The cures of the table need the findings and the repair, and this value derives each only once.
+
+    The table and the rules of a repair import this module, so `incident_of` passes them in.
+    """
 
     observed: Observation
     entries: Sequence[Entry]
+    decide_repair: Callable[[Observation, Mapping[str, Finding]], RepairAndObstacle]
 
     @cached_property
     def findings(self) -> dict[str, Finding]:
@@ -39,6 +46,11 @@ class ObservedIncident:
             found = {pod: revised[pod] or each for pod, each in found.items()}
         return found
 
+    @cached_property
+    def repair_and_obstacle(self) -> RepairAndObstacle:
+        """Read through `repair_of` and `why_not_repaired`, which never return a repair that has an obstacle."""
+        return self.decide_repair(self.observed, self.findings)
+
     @property
     def own_causes(self) -> dict[str, Finding]:
         """The findings that no cause of the whole etcd explains."""
@@ -48,7 +60,7 @@ class ObservedIncident:
             if each.is_own_cause and not each.cause.has(Trait.OF_NO_QUORUM)
         }
 
-    @property
+    @cached_property
     def without_leader(self) -> dict[str, Finding]:
         """What is known against the members that answer, and follow no leader, while there is no majority."""
         observed = self.observed
@@ -57,7 +69,7 @@ class ObservedIncident:
         members = [each for each in observed.members if each.status and each.name not in observed.following]
         return {each.name: self._about(Case(each, observed.now, observed)) for each in members}
 
-    @property
+    @cached_property
     def decisions(self) -> dict[str, Remedy]:
         """By pod, the question that a person has to answer about its member."""
         questions: dict[str, Remedy] = {}

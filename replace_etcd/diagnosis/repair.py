@@ -38,7 +38,7 @@ from replace_etcd.diagnosis.defragmentation import (
 from replace_etcd.diagnosis.doubts import doubts_about
 from replace_etcd.diagnosis.expiry import repair_of_authority
 from replace_etcd.diagnosis.hooks import harm_of_hook
-from replace_etcd.diagnosis.incident import ObservedIncident
+from replace_etcd.diagnosis.incident import ObservedIncident, RepairAndObstacle
 from replace_etcd.diagnosis.membership import recovery_adds_members, repair_of_listener
 from replace_etcd.diagnosis.never_formed import has_never_formed, repair_to_form
 from replace_etcd.diagnosis.owners import service_to_commit, what_makes_it_last, what_to_commit
@@ -89,13 +89,13 @@ def templates_of(observed: Observation) -> Templates:
 
 def repair_of(incident: ObservedIncident) -> Repair | None:
     """Return the repair that this etcd needs; None if no repair applies, or if the repair has an obstacle."""
-    repair, obstacle = _repair_and_obstacle(incident)
+    repair, obstacle = incident.repair_and_obstacle
     return None if obstacle else repair
 
 
 def why_not_repaired(incident: ObservedIncident) -> Remedy | None:
     """Return the obstacle to the repair that this etcd needs, as a remedy; None if there is no obstacle."""
-    _, obstacle = _repair_and_obstacle(incident)
+    _, obstacle = incident.repair_and_obstacle
     return obstacle
 
 
@@ -121,10 +121,8 @@ def suspension_of_option(incident: ObservedIncident) -> Repair:
     return repair.model_copy(update={"down": [], "crashing": [], "restarted": [], "is_part_of_restore": True})
 
 
-def _repair_and_obstacle(incident: ObservedIncident) -> tuple[Repair | None, Remedy | None]:
+def decide_repair(observed: Observation, findings: Findings) -> RepairAndObstacle:
     """Return the repair, if any applies, and its first obstacle, if any. No repair applies during a replacement."""
-    observed = incident.observed
-    findings = incident.findings
     if observed.unfinished_replacement or observed.held or not observed.container:
         return None, None
     needed = _merged(observed, _partial_repairs(observed, findings))

@@ -1,6 +1,9 @@
 """An etcd as it was observed at one moment: the one value that the commands, the checks and the remedies read.
 
 `observe.py` makes the value, and nothing changes it. A step that needs newer facts observes again.
+
+The properties that a diagnosis reads most often are derived only once. `dataclasses.replace` copies only fields, so a
+changed copy derives its own values.
 """
 
 import re
@@ -8,6 +11,7 @@ from collections.abc import Mapping
 from dataclasses import dataclass, field, replace
 from datetime import UTC, datetime
 from enum import StrEnum, auto
+from functools import cached_property
 from typing import Self, TypeVar
 
 from replace_etcd.errors import NotStarted, ReplacementError
@@ -213,7 +217,7 @@ class MemberEvidence:
         """The CPU limit of the etcd container; empty if it has none."""
         return self.own_container.resources.limits.get("cpu", "")
 
-    @property
+    @cached_property
     def container_status(self) -> ContainerStatus:
         """The etcd container's entry in `containerStatuses`; empty before the kubelet has seen the pod."""
         return self._pod_with_process.container(self.container)
@@ -406,7 +410,7 @@ class Observation:
         """The facts that could not be read, of the cluster and of each member."""
         return [*self.unread, *(fact for each in self.members for fact in each.unread)]
 
-    @property
+    @cached_property
     def statuses(self) -> dict[str, MemberStatus]:
         """The status of each member that answered, by pod name."""
         return {member.name: member.status for member in self.members if member.status}
@@ -422,7 +426,7 @@ class Observation:
         """The pods whose database is locked."""
         return [member.name for member in self.members if member.is_database_locked]
 
-    @property
+    @cached_property
     def following(self) -> dict[str, MemberStatus]:
         """The largest group of members that follow one leader. Only this group can be authoritative."""
         return largest_group_with_leader(self.statuses)
@@ -433,7 +437,7 @@ class Observation:
         leaders = {status.leader_id for status in self.following.values()}
         return bool(leaders) and leaders.isdisjoint(each.member_id for each in self.statuses.values())
 
-    @property
+    @cached_property
     def voters(self) -> int:
         """The size of the membership: as the members list it, else the replicas that have a pod or a member's claim.
 
@@ -452,7 +456,7 @@ class Observation:
         """How many voters etcd needs."""
         return quorum(self.voters)
 
-    @property
+    @cached_property
     def has_majority(self) -> bool:
         """Whether a quorum follows one leader, or is Ready where it was not asked."""
         return len(self.following) + sum(member.is_only_ready for member in self.members) >= self.quorum

@@ -32,6 +32,7 @@ from replace_etcd.diagnosis.incident import ObservedIncident
 from replace_etcd.diagnosis.never_formed import NEVER_FORMED
 from replace_etcd.diagnosis.password import wrong_password
 from replace_etcd.diagnosis.pod import Finding, Mark
+from replace_etcd.diagnosis.repair import decide_repair
 from replace_etcd.kubernetes.edits.held_pod import FINALIZER
 from replace_etcd.kubernetes.shapes.known_shapes import AFTER_DELETION, UNKNOWN_MEMBER_ID, WITHOUT_MEMBER_ID
 from replace_etcd.models.etcd_diagnosis import Cause, ClusterCause, RootCause
@@ -436,7 +437,7 @@ TABLE: list[EtcdEntry | Entry] = [
 
 def incident_of(observed: Observation) -> ObservedIncident:
     """Return the etcd with what this table finds about its members."""
-    return ObservedIncident(observed, _of_members())
+    return ObservedIncident(observed, _of_members(), decide_repair)
 
 
 def finding_about(case: Case) -> Finding:

@@ -107,7 +107,7 @@ def _callable_at(path):
     found = importlib.import_module(module)
     for name in names.split("."):
         found = getattr(found, name, None)
-    return found if inspect.isroutine(found) or inspect.isclass(found) else None
+    return found if callable(found) and (inspect.isroutine(found) or inspect.isclass(found)) else None
 
 
 def _is_own(found):

@@ -69,7 +69,7 @@ def test_every_released_method_that_takes_a_view_has_an_adapter():
                 continue
             for name in ["__init__", *members.split()]:
                 method = getattr(released, name, None)
-                if inspect.isroutine(method) and takes_a_view(method):
+                if callable(method) and inspect.isroutine(method) and takes_a_view(method):
                     expected.add((released.__module__, f"{released.__name__}.{method.__name__}"))
     assert expected
     assert expected - {(module, name) for module, names in METHODS.items() for name in names} == set()
