@@ -23,7 +23,7 @@ OLDER = [pytest.param(release, marks=pytest.mark.tier("all")) for release in REL
 TAKE_OVER = {"take_over": "its Temporal is gone"}
 READ_THE_AUDIT = ("audit list", "audit show")
 UNKNOWN_PHASE = "has the phase `compacting`, which this release does not know"
-NOT_IN_A_RESUMED_RUN = ("next", "causes", "state", "clues", "failed.is_symptom")
+NOT_IN_A_RESUMED_RUN = ("next", "postponed", "causes", "state", "clues", "failed.is_symptom")
 """In every release, the diagnosis of such a run says only that the replacement is not finished."""
 ENDED = {"uc-ended", "uc-approval-required"}
 RESUMED = {

@@ -20,6 +20,8 @@ from replace_etcd.kubernetes.edits.halted_rollout import SUSPENDED
 from replace_etcd.models.record import RECORD
 from tests.support.audit.own_audit import AUDIT
 from tests.support.faults.proxy import Rule, answers, on
+from tests.support.gitops.argo_cd import running_argo_cd
+from tests.support.gitops.team import Team
 from tests.support.product import product_behind_proxy
 from tests.support.recoveries.members_left import ask, leave
 from tests.support.recoveries.recovery import approve, next_question, start_recovery
@@ -45,7 +47,7 @@ class Recoveries:
 
     def __init__(self, product, histories):
         self.product, self._histories = product, histories
-        self.moments, self.volumes, self.suspended = {}, {}, None
+        self.moments, self.volumes, self.suspended, self.paused = {}, {}, None, None
 
     async def restore_and_undo(self):
         """A switch that stops after the first volume, its completion, and the undo."""
@@ -87,6 +89,20 @@ class Recoveries:
         await self._ends("recovered", await self._approved())
         health = {"command": [*ETCDCTL, "endpoint", "health"]}
         await self.free_space(livenessProbe={"exec": health, "periodSeconds": 30, "failureThreshold": 20})
+
+    async def pause_healers(self):
+        """A repair holds until Argo CD and its parent Application are paused with the commands that the run prints."""
+        product, troubles = self.product, Troubles(self.product)
+        await troubles.lower_quota()
+        await troubles.fill("/registry/events/$i", 100_000)
+        async with running_argo_cd(product.lab.kubeconfig, product.directory) as argo:
+            team = Team(product, argo)
+            await argo.adopt(await product.stateful_set(), has_parent=True)
+            run = await self._approved()
+            await team.paste(await team.held(run, "syncs automatically"))
+            self.paused = await argo.applications()
+            await team.retry(run)
+            await self._ends("recovered", run)
 
     async def _planned(self, **fields):
         run = await start_recovery(self.product, requested_by="ann", **fields)
@@ -139,6 +155,7 @@ SCENARIOS = {
     "addition": (Recoveries.add_and_delete, SIMULATED),
     "space": (Recoveries.free_space, WITH_ROLLOUTS),
     "suspension": (Recoveries.change_and_suspend, WITH_ROLLOUTS),
+    "healers": (Recoveries.pause_healers, WITH_ROLLOUTS),
 }
 
 
@@ -166,6 +183,8 @@ async def run_scenario(name, directory, histories):
     stored = {"moments": recoveries.moments, "volumes": recoveries.volumes, "answers": printed}
     if recoveries.suspended:
         stored["suspended"] = recoveries.suspended
+    if recoveries.paused:
+        stored["paused"] = recoveries.paused
     return {"stored.json": json.dumps(stored).encode(), "audit.db": (directory / "audit.db").read_bytes()}
 
 

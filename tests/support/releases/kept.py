@@ -58,13 +58,13 @@ def patch_ids(history):
 
 
 def features(history):
-    """What a history is an example of: its type and end, its activities, patch ids, encodings and approval policy."""
+    """What a history is an example of: its type and end, activities, patch ids, encodings, and what its plan has."""
     (started,) = attributes(history, "workflow_execution_started")
     scheduled = attributes(history, "activity_task_scheduled")
     return {
         f"{started.workflow_type.name} {_end_of(history)}",
         *(f"RecoverEtcd {action} {_end_of(history)}" for action in _actions_of(started, scheduled)),
-        *_policies_of(history),
+        *_features_of_plan(history),
         *(["continued"] if started.continued_execution_run_id else []),
         *(f"activity {each.activity_type.name}" for each in scheduled),
         *(f"patch {each}" for each in patch_ids(history)),
@@ -72,12 +72,17 @@ def features(history):
     }
 
 
-def _policies_of(history):
-    """What the worker has demanded of the answers. The events do not show that."""
-    plan = (result_of(history) or {}).get("plan") or {}
+def _features_of_plan(history):
+    """The approval policy, the healers, and the stored procedure that was carried out. The events do not show these."""
+    result = result_of(history) or {}
+    plan = result.get("plan") or {}
+    recovery = plan.get("recovery") or {}
     (started,) = attributes(history, "workflow_execution_started")
-    names = ("needs_approval", "needs_verified_approval")
-    return [f"{started.workflow_type.name} {name}" for name in names if plan.get(name)]
+    names = ("needs_approval", "needs_verified_approval", "healers")
+    found = [name for name in names if plan.get(name) or recovery.get(name)]
+    if "procedure" in recovery and result["outcome"] == "recovered":
+        found.append(f"procedure {recovery['procedure']}")
+    return [f"{started.workflow_type.name} {name}" for name in found]
 
 
 def _actions_of(started, scheduled):

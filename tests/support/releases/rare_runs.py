@@ -8,10 +8,13 @@ import pytest
 from replace_etcd.models.channel import Channel
 from replace_etcd.models.discovery import DiscoveryResult
 from replace_etcd.models.doctor import DoctorResult
+from replace_etcd.models.etcd_diagnosis import Cure, EtcdDiagnosis
 from replace_etcd.models.janitor import RecoveryTakenOver
 from replace_etcd.models.phase import Phase
 from replace_etcd.models.recovery import Action, Addition, Procedure
-from replace_etcd.models.recovery_steps import TargetUpdated
+from replace_etcd.models.recovery_steps import QuorumReached, TargetUpdated
+from replace_etcd.models.repair import Repair, Space
+from replace_etcd.models.repair_steps import CompactionDone, Defragmented, TemplateChanged
 from replace_etcd.models.steps import ApprovalChecked, NodeTaken, PreflightResult
 from replace_etcd.models.survey import SurveyResult
 from tests.support.scripted import scripted_recovery
@@ -236,6 +239,21 @@ async def test_a_restore_in_empty_dirs_and_on_exclusive_volumes(scripted, script
     for changes in ({"keeps_pods": True}, {"keeps_pods": False, "members": exclusive}):
         change_target(script, **changes)
         assert await end_of(await recoveries.answered()) == "recovered"
+
+
+async def test_the_quota_is_raised_in_place_of_a_defragmentation(scripted, script):
+    recoveries, space = Recoveries(scripted, "restore"), Space(quota=2**30, higher_quota=2**31)
+    change_target(script, procedure=Procedure.FREE_SPACE, repair=Repair(sentence="free space", space=space))
+    healthy = EtcdDiagnosis(cure=Cure.NONE_NEEDED, summary="healthy")
+    script.answers |= {
+        "keep_history": script.answers["examine_data"],
+        "compact_history": CompactionDone(pods=PODS[:1]),
+        "defragment_member": Defragmented(pod=PODS[0], size=2**30, why_not="its probe", is_dangerous=True),
+        "change_template": TemplateChanged(),
+        "verify_repair": QuorumReached(diagnosis=healthy, members=[]),
+    }
+    assert await end_of(await recoveries.answered()) == "recovered"
+    assert "change_template" in script.calls
 
 
 @pytest.mark.parametrize(

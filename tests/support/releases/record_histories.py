@@ -36,9 +36,10 @@ async def record(client, workflow_id, run_id, folder, name):
     """Write one history, with its payloads as Temporal stores them."""
     fetched = await client.get_workflow_handle(workflow_id, run_id=run_id).fetch_history()
     events = WorkflowHistory.from_json(name, without_places(json.loads(fetched.to_json()))).events
-    # A replay takes the run id from here, where a reset has left that of the run before.
-    events[0].workflow_execution_started_event_attributes.original_execution_run_id = run_id
-    events[0].workflow_execution_started_event_attributes.workflow_id = workflow_id
+    started = events[0].workflow_execution_started_event_attributes
+    # A replay derives its first random seed from this id, and a run notices a reset by the change of that seed.
+    started.original_execution_run_id = started.original_execution_run_id or run_id
+    started.workflow_id = workflow_id
     folder.mkdir(parents=True, exist_ok=True)
     (folder / f"{name}.{run_id}").write_bytes(History(events=events).SerializeToString())
 

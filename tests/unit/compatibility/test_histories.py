@@ -7,6 +7,7 @@ scheduled with at least the fields that they had, and the workflow ends as it di
 import copy
 import importlib
 import json
+from dataclasses import dataclass, replace
 
 import pytest
 from temporalio import workflow
@@ -78,9 +79,18 @@ FEATURES_OF_0_4 = FEATURES_OF_0_2 | FEATURES_OF_0_3 | {f"activity {name}" for na
 SINCE_0_5 = ("create_learner_pod", "try_new_volume", "copy_snapshot", "start_held_back_pods")
 FEATURES_OF_0_5 = FEATURES_OF_0_4 | {f"activity {name}" for name in SINCE_0_5}
 REPAIRS = ("change_template", "restart_member", "compact_history", "defragment_member", "resume_rollouts")
-FEATURES_SINCE_0_6 = FEATURES_OF_0_5 | {
+FEATURES_OF_0_6 = FEATURES_OF_0_5 | {
     *(f"activity {name}" for name in REPAIRS),
     *("ReplaceEtcdReplica needs_approval", "RecoverEtcd needs_verified_approval"),
+}
+PROCEDURES = (
+    *("restore", "undo", "delete_old_data", "add_members", "start_pods"),
+    *("update_peer_urls", "set_password", "free_space", "change_template"),
+)
+FEATURES_SINCE_0_7 = FEATURES_OF_0_6 | {
+    *(f"activity {name}" for name in ("confirm_recovery_plan", "examine_reset", "search_for_earlier_data")),
+    *(f"RecoverEtcd procedure {name}" for name in PROCEDURES),
+    *("ReplaceEtcdReplica healers", "RecoverEtcd healers"),
 }
 FEATURES = {
     "0.1.0": FEATURES_OF_0_1,
@@ -88,13 +98,18 @@ FEATURES = {
     "0.3.0": FEATURES_OF_0_3,
     "0.4.0": FEATURES_OF_0_4,
     "0.5.0": FEATURES_OF_0_5,
+    "0.6.0": FEATURES_OF_0_6,
 }
 
 
 class Replay(Interceptor):
     """Notes the activities that a replay schedules, and how it ends."""
 
-    def begin(self):
+    run_id = ""
+
+    def begin(self, history):
+        resets = [each.new_run_id for each in attributes(history, "workflow_task_failed") if each.new_run_id]
+        self.run_id = resets[-1] if resets else history.run_id
         self.inputs, self.task_queue, self.end, self.in_sandbox = [], "", None, False
 
     def workflow_interceptor_class(self, input):
@@ -122,15 +137,20 @@ class Replay(Interceptor):
         return Inbound
 
 
+@dataclass(frozen=True)
 class Sandbox(SandboxedWorkflowRunner):
     """Temporal's sandbox with its default restrictions.
 
     The SDK enters the sandbox several times for each payload to ask for its context, which costs more than the workflow
     itself. Our codec decodes without a context, so these questions are answered outside.
+
+    The SDK would replay a reset run under the id from before the reset. A worker knows the run by its new id.
     """
 
+    replay: Replay | None = None
+
     def create_instance(self, det):
-        instance = super().create_instance(det)
+        instance = super().create_instance(replace(det, info=replace(det.info, run_id=self.replay.run_id)))
         instance.get_serialization_context = lambda _: None
         instance.get_external_store_context = lambda _: StorageDriverStoreContext(target=None)
         return instance
@@ -142,14 +162,14 @@ async def replayed(histories, codec):
 
     async def one_by_one():
         for history in histories:
-            replay.begin()
+            replay.begin(history)
             yield history
 
     replayer = Replayer(
         workflows=[getattr(importlib.import_module(module), name) for name, module in WORKFLOWS.items()],
         data_converter=data_converter(codec, encrypts=False),
         interceptors=[replay],
-        workflow_runner=Sandbox(),
+        workflow_runner=Sandbox(replay=replay),
         debug_mode=True,  # otherwise a task that takes 2 s on a busy machine counts as a deadlock
         build_id="any",  # without one the SDK reads every module to compute it
     )
@@ -216,7 +236,7 @@ def codec(tmp_path):
 
 @pytest.mark.parametrize("release", RELEASES)
 def test_there_is_a_history_of_every_outcome_workflow_and_encoding(histories, release):
-    wanted = FEATURES.get(release, FEATURES_SINCE_0_6)
+    wanted = FEATURES.get(release, FEATURES_SINCE_0_7)
     assert wanted - set().union(*map(features, histories[release].values())) == set()
 
 

@@ -11,25 +11,30 @@ from typer.testing import CliRunner
 
 from replace_etcd.cli import app
 from replace_etcd.cluster import CommandResult
+from replace_etcd.diagnosis.owners import remedies_to_resume
+from replace_etcd.kubernetes import argo_cd
 from replace_etcd.kubernetes.edits.halted_rollout import is_halted, suspended_in
-from replace_etcd.kubernetes.objects import ConfigMap, StatefulSet
+from replace_etcd.kubernetes.objects import ArgoApplication, ConfigMap, StatefulSet
 from replace_etcd.kubernetes.pods.utility_pod import DATA
 from replace_etcd.kubernetes.shapes.template_edits import applied
 from replace_etcd.models.plan import Plan
 from replace_etcd.models.record import RECORD, Record
 from replace_etcd.record.unfinished_recovery import unfinished_recovery
+from replace_etcd.recovery.planned_template import is_as_planned
 from replace_etcd.recovery.volumes.volume import MemberVolume
 from replace_etcd.settings import Settings
+from tests.support.gitops.argo_cd import OWN, PARENT, POLICY
 from tests.support.releases.kept import histories_of, releases_with, result_of, stored_by
 from tests.support.releases.names import changes
 from workflows.recovery.procedures import procedure_of
 
-SCENARIOS = ("restore", "addition", "space", "suspension")
+SCENARIOS = ("restore", "addition", "space", "suspension", "healers")
 PHASES = {
     *(f"restore {phase}" for phase in ("examining", "preparing", "stopping", "switching", "held")),
     *(f"restore {phase}" for phase in ("held left_incomplete", "starting", "verifying", "restoring")),
     *("undo switching", "delete_old_data preparing", "addition adding_members", "addition rolling_back"),
 }
+since_0_7 = pytest.mark.parametrize("release", releases_with("recoveries/healers"))
 
 
 @pytest.fixture(scope="module", params=releases_with("recoveries"))
@@ -47,19 +52,54 @@ def stored(files):
 
 def test_each_record_keeps_its_values(stored):
     assert PHASES - stored["moments"].keys() == set()
-    for name, moment in stored["moments"].items():
+    for name, moment in (each for scenario in stored["moments"].maps for each in scenario.items()):
         now = Record.from_data(moment["record"]).to_data()[RECORD]
         assert [*changes(json.loads(moment["record"][RECORD]), json.loads(now), name, values=True)] == []
 
 
 @pytest.mark.parametrize("release", releases_with("recoveries/suspension"))
 def test_suspended_probe_and_halted_rollout_can_be_put_back(release):
-    etcd = StatefulSet(json.loads(stored_by(release, "recoveries/suspension")["stored.json"])["suspended"])
+    etcd = StatefulSet(stored_in(release, "suspension")["suspended"])
     template = etcd["spec"]["template"]
     restored = applied(template, [edit.inverse for edit in suspended_in(etcd)])
     assert "livenessProbe" not in template["spec"]["containers"][0]
     assert restored["spec"]["containers"][0]["livenessProbe"]["exec"]["command"][-1] == "health"
     assert is_halted(etcd)
+
+
+def stored_in(release, scenario):
+    return json.loads(stored_by(release, f"recoveries/{scenario}")["stored.json"])
+
+
+def target_in(scenario, moment):
+    return Record.from_data(scenario["moments"][moment]["record"]).recovery
+
+
+@since_0_7
+def test_each_record_stores_its_procedure(release):
+    moments = [moment for name in SCENARIOS for moment in stored_in(release, name)["moments"].values()]
+    procedures = {json.loads(moment["record"][RECORD])["recovery"]["procedure"] for moment in moments}
+    assert procedures == {"restore", "undo", "delete_old_data", "add_members", "free_space"}
+
+
+@since_0_7
+def test_confirmed_plan_accepts_the_template_that_its_run_has_edited_and_no_other(release):
+    scenario = stored_in(release, "suspension")
+    target, etcd = target_in(scenario, "suspension stopping"), StatefulSet(scenario["suspended"])
+    assert target.served == target.member_pods
+    assert is_as_planned(etcd, target)
+    etcd["spec"]["template"]["spec"]["containers"][0]["image"] = "another"
+    assert not is_as_planned(etcd, target)
+
+
+@since_0_7
+def test_paused_healers_can_be_resumed_by_the_record_or_by_their_annotations(release):
+    scenario = stored_in(release, "healers")
+    healers = target_in(scenario, "repair held").healers
+    paused = [argo_cd.state_of(ArgoApplication(scenario["paused"][name])) for name in (PARENT, OWN)]
+    assert [(each.is_automated, each.policy) for each in paused] == [(False, POLICY)] * 2
+    (remedy,) = remedies_to_resume(healers)
+    assert all(str(argo_cd.resume(each)) in remedy.commands[-1] for each in paused)
 
 
 async def recovery_of(etcd, record):
