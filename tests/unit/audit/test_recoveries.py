@@ -17,6 +17,7 @@ from replace_etcd.temporal.encryption import Encryption
 from replace_etcd.temporal.encryption_keys import KeyFile
 from tests.support.releases.kept import (
     KEY_FILE,
+    RELEASES,
     attributes,
     histories_of,
     releases_with,
@@ -123,7 +124,7 @@ def test_field_has_one_value_before_and_one_after(before, after, expected):
 @pytest.mark.parametrize(
     "release",
     [
-        pytest.param(release, marks=pytest.mark.tier("ci" if release == "0.6.0" else "all"))
+        pytest.param(release, marks=pytest.mark.tier("ci" if release == RELEASES[-1] else "all"))
         for release in releases_with("recoveries")
     ],
 )
