@@ -44,6 +44,15 @@ def system_program(name: str) -> Path:
     return Path(found)
 
 
+def has_system_program(name: str) -> bool:
+    """Whether `system_program` finds the program."""
+    try:
+        system_program(name)
+    except MissingBinary:
+        return False
+    return True
+
+
 def etcd_folder(etcd: Path | None = None) -> Path:
     """Return the folder with the etcd that user clusters run: the named folder, or else the newest installed etcd.
 

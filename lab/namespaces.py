@@ -8,7 +8,7 @@ import subprocess
 import sys
 from pathlib import Path
 
-from lab.binaries import SBIN, MissingBinary, system_program
+from lab.binaries import SBIN, has_system_program, system_program
 from lab.client import LabError
 
 ISOLATION = ("--pid", "--fork", "--kill-child", "--mount", "--net", "--mount-proc")
@@ -40,7 +40,7 @@ async def isolation() -> list[str]:
     """Return the `unshare` command that works here, as root or in a user namespace; else raise `NoNamespaces`."""
     if sys.platform != "linux":
         raise LabError("the lab needs Linux. Run the lab in a Linux container or a virtual machine")
-    missing = [program for program in PACKAGES if not _is_installed(program)]
+    missing = [program for program in PACKAGES if not has_system_program(program)]
     if "unshare" in missing:
         raise _not_installed("unshare")
     cause = ""
@@ -52,14 +52,6 @@ async def isolation() -> list[str]:
             raise _not_installed(missing[0])
         return command
     raise NoNamespaces(cause, _how_to_allow())
-
-
-def _is_installed(program: str) -> bool:
-    try:
-        system_program(program)
-    except MissingBinary:
-        return False
-    return True
 
 
 def _not_installed(program: str) -> NoNamespaces:

@@ -1,8 +1,10 @@
 """Runs the demo: write to etcd, destroy a member or the quorum, replace or recover, and check the result."""
 
 import asyncio
+import os
 import shlex
 import sys
+import tempfile
 from dataclasses import dataclass
 from importlib.util import find_spec
 from pathlib import Path
@@ -18,6 +20,7 @@ from lab.fixture import facts_of
 from lab.fixture.names import USER_CLUSTER
 from lab.models import LabReport
 from lab.namespaces import NoNamespaces, isolation
+from lab.nodes.plain.launcher import is_plain
 from lab.nodes.plain.requirements import obstacle
 from lab.options import LabOptions
 from replace_etcd.cli import connection, requests
@@ -149,17 +152,24 @@ async def _possible_here(lab: LabOptions, options: DemoOptions, narrator: Narrat
     try:
         await isolation()
     except NoNamespaces as lack:
-        if options.fault == "quorum":  # a recovery keeps its copies of etcd apart by their pods' networks
-            raise lack.refusing("--fault quorum") from None
-        if lab.shape:
-            raise lack.refusing("--shape") from None
-        if reason := obstacle():
-            raise lack.refusing(f"{reason}, so the demo") from None
+        _check_plain_processes(options, lack)
         narrator.say(
             f"Fallback: the pods are plain processes. There are no Linux namespaces here ({lack.cause})"
         )
         return lab.model_copy(update={"has_namespaces": False})
     return lab
+
+
+def _check_plain_processes(options: DemoOptions, lack: NoNamespaces) -> None:
+    """Refuse what a lab without namespaces cannot do, or cannot do safely on this machine."""
+    if options.fault == "quorum":  # a recovery keeps its copies of etcd apart by their pods' networks
+        raise lack.refusing("--fault quorum")
+    if options.lab.shape:
+        raise lack.refusing("--shape")
+    if reason := obstacle():
+        raise lack.refusing(f"{reason}, so the demo")
+    if not is_plain(temporary := os.path.realpath(tempfile.gettempdir())):
+        raise CliError(f"the pods' scripts would misread {temporary!r}. Set TMPDIR to a plain path")
 
 
 async def _fetch_programs(options: DemoOptions) -> None:

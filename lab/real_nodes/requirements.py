@@ -7,7 +7,7 @@ import re
 import subprocess
 from pathlib import Path
 
-from lab.binaries import MissingBinary, node_folder, system_program
+from lab.binaries import MissingBinary, has_system_program, node_folder, system_program
 from lab.real_nodes import cgroups
 
 PACKAGES = {
@@ -29,7 +29,7 @@ def what_is_missing(assets: Path | None = None) -> str:
     """Return one sentence about what this machine lacks for real nodes; empty if it lacks nothing."""
     if os.geteuid() != 0:
         return "real nodes need root: run the command as root, or leave out --nodes real"
-    missing = {program: package for program, package in PACKAGES.items() if not _is_installed(program)}
+    missing = {program: package for program, package in PACKAGES.items() if not has_system_program(program)}
     if cni_folder() is None:
         missing["the CNI plugins"] = "containernetworking-plugins"
     if missing:
@@ -69,11 +69,3 @@ def _release(program: Path) -> tuple[int, int] | None:
     said = subprocess.run([program, "--version"], capture_output=True, text=True, check=False).stdout
     found = re.search(r" v?([1-9]\d*)\.(\d+)\.\d", said)
     return (int(found[1]), int(found[2])) if found else None
-
-
-def _is_installed(program: str) -> bool:
-    try:
-        system_program(program)
-    except MissingBinary:
-        return False
-    return True

@@ -25,13 +25,16 @@ DEVICES = ("/dev/null", "/dev/zero", "/dev/random", "/dev/urandom")
 _PLAIN_PATH = re.compile(r"[\w./+@-]+")
 
 
+def is_plain(path: str) -> bool:
+    """Whether a shell reads the path as one word. A translation puts paths into scripts, also outside of quotes."""
+    return bool(_PLAIN_PATH.fullmatch(path))
+
+
 def why_unsafe(mount: Mount) -> str:
     """Return why a container with this mount could reach the machine's own data; empty if it could not."""
     if os.path.lexists(mount.target):
         return f"this machine has its own {mount.target}"
-    if not _PLAIN_PATH.fullmatch(
-        mount.source
-    ):  # the path is put into scripts, also where they have no quotes
+    if not is_plain(mount.source):
         return f"a shell would misread the path {mount.source!r}"
     return ""
 

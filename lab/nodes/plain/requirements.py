@@ -5,21 +5,18 @@ from __future__ import annotations
 import errno
 import os
 import socket
-import tempfile
 
 from lab.fixture.names import CERTIFICATES, CLIENT_PORT, DATA_DIRECTORY, METRICS_PORT, PEER_PORT
 from lab.nodes.images import TOOLS
 from lab.nodes.kubelet_api import PORT as KUBELET_PORT
-from lab.nodes.launcher import Mount
 from lab.nodes.plain.addresses import UNCLAIMED_ADDRESS
-from lab.nodes.plain.launcher import why_unsafe
 
 
 def obstacle() -> str:
     """Return what would keep the pods from starting; empty if nothing would. The launcher checks each mount again."""
     for path in (DATA_DIRECTORY, CERTIFICATES, TOOLS):
-        if reason := why_unsafe(Mount(os.path.realpath(tempfile.gettempdir()), path)):
-            return reason
+        if os.path.lexists(path):
+            return f"this machine has its own {path}"
     for port in (CLIENT_PORT, PEER_PORT, METRICS_PORT, KUBELET_PORT):
         if is_taken_everywhere(port):
             return f"a program listens on port {port} of all addresses"

@@ -124,3 +124,14 @@ async def test_demo_refuses_on_a_machine_with_its_own_etcd(demo):
     refusal, code, decoy = messages(demo)
     assert "this machine has its own /var/lib/etcd, so the demo needs Linux namespaces" in refusal
     assert (code, decoy) == ("exit code 2\n", "the decoy has: /var/lib/etcd/member/db:precious\n")
+
+
+@pytest.mark.tier("ci")
+@denied
+async def test_demo_refuses_a_temporary_directory_that_a_shell_would_split(demo):
+    demo.directory /= "my files"
+    demo.directory.mkdir()
+    await demo.start(prefix=WITHOUT_NAMESPACES)
+    assert await demo.end() == 2
+    (line,) = messages(demo)
+    assert line.endswith("/my files'. Set TMPDIR to a plain path\n")
