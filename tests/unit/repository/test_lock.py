@@ -94,7 +94,8 @@ def test_neither_the_lab_nor_the_tests_are_in_the_image() -> None:
 def test_the_demo_installs_nothing_that_only_the_tests_or_a_team_need() -> None:
     others = {canonicalize_name(wanted.name) for wanted in declared("postgres", "traces", "test")}
     direct = {canonicalize_name(wanted.name) for wanted in declared()}
-    assert (others - direct) & set(pins(DEMO)) == {"hatchling"}  # which builds the editable install
+    needed = {"hatchling", "requests"}  # for the editable install, and for the Kubernetes client
+    assert (others - direct) & set(pins(DEMO)) == needed
 
 
 def test_only_its_own_lock_has_the_mutation_tool() -> None:
