@@ -22,4 +22,7 @@ def how_to_pause(kind: str, resource: str) -> str:
         f"kubectl annotate {which} --field-manager={MANAGER} --overwrite {REQUEST}=$now",
         f"kubectl wait {which} --for=jsonpath={ACKNOWLEDGED}=$now --timeout=30m",
     )
-    return f"suspend it, and wait until a running reconcile has ended: `{' && '.join(commands)}`"
+    return (
+        "suspend it and wait for a running reconcile, in a shell whose current context is this cluster, with"
+        f" `{' && '.join(commands)}`"
+    )

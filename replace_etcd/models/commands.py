@@ -15,6 +15,7 @@ from replace_etcd.models import Message
 NAMESPACE = "--user-cluster"
 LISTING = ("list", "audit list", "survey", "discover", "diagnose")
 """The commands that cover every namespace unless they name one. The plugin would take the context's namespace."""
+TEMPORAL_PROFILE = ("--config-file", "--profile")
 
 
 @dataclass(frozen=True)
@@ -123,9 +124,11 @@ class OtherProgram(_Command):
     kind: Literal["other"] = "other"
     words: list[str]
 
-    def line(self, spelling: Spelling) -> str:  # noqa: ARG002
-        """Quote every word."""
-        return shlex.join(self.words)
+    def line(self, spelling: Spelling) -> str:
+        """Quote every word. Temporal's CLI needs the person's profile, which may have the credentials."""
+        repeated = TEMPORAL_PROFILE if self.words[0] == "temporal" else ()
+        selectors = [word for option in repeated for word in spelling.selectors.get(option, ())]
+        return shlex.join([*self.words, *selectors])
 
 
 class ShellLine(_Command):

@@ -22,8 +22,8 @@ async def doctor(*, user_cluster: options.UserCluster = None, as_json: options.A
 
     Does Temporal have the namespace, the search attributes and updates? Does a worker
     poll? Can it reach the cluster? Are the permissions granted (with --user-cluster
-    also in its namespace) and the settings complete? Exit codes: 0 no check refuses, though there may be
-    warnings; 1 no worker; 3 a check refuses.
+    also in its namespace) and the settings complete? Exit codes: 0 no check refuses,
+    though there may be warnings; 1 no worker; 3 a check refuses.
     """
     request = requests.validated(DoctorRequest, {"user_cluster": user_cluster})
     task_queue = connection.task_queue()
@@ -82,7 +82,8 @@ async def _check_schedule(client: Client) -> Check:
     try:
         described = await client.get_schedule_handle(schedule_id).describe()
     except RPCError as error:
-        problem = "does not exist" if error.status is RPCStatusCode.NOT_FOUND else f"failed: {error.message}"
+        is_missing = error.status is RPCStatusCode.NOT_FOUND
+        problem = "does not exist" if is_missing else f"failed: {error.message.rstrip('.')}"
         by_worker = "a worker creates it when it starts, unless REPLACE_ETCD_JANITOR_INTERVAL_SECONDS is 0"
         return Check.warn(name, f"{schedule} {problem}", requirements.remedy_to_enable(error) or by_worker)
     if described.schedule.state.paused:

@@ -4,7 +4,15 @@ import shlex
 
 import pytest
 
-from replace_etcd.models.commands import EtcdctlInPod, Kubectl, ObjectPatch, ShellLine, Spelling, ours
+from replace_etcd.models.commands import (
+    EtcdctlInPod,
+    Kubectl,
+    ObjectPatch,
+    OtherProgram,
+    ShellLine,
+    Spelling,
+    ours,
+)
 from replace_etcd.models.internal import without_internal_fields
 from replace_etcd.models.remedy import Remedy
 
@@ -74,3 +82,13 @@ def test_other_programs_get_only_the_released_fields():
 )
 def test_held_run_is_continued_instead_of_started_again(remedy, held):
     assert str(remedy.while_held()) == held
+
+
+def test_only_temporals_cli_gets_the_persons_profile():
+    typed = {"--profile": ["--profile", "prod"], "--config-file": ["--config-file", "my.toml"]}
+    spelling = Spelling(selectors=typed | {"--context": ["--context", "lab"]})
+    assert (
+        OtherProgram(words=["temporal", "workflow", "list"]).line(spelling)
+        == "temporal workflow list --config-file my.toml --profile prod"
+    )
+    assert OtherProgram(words=["helm", "list"]).line(spelling) == "helm list"
