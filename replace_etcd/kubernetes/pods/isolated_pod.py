@@ -15,6 +15,7 @@ from replace_etcd.kubernetes.shapes.etcdctl_access import ROOT_PASSWORD
 from replace_etcd.kubernetes.shapes.known_shapes import has_start_scripts
 from replace_etcd.kubernetes.shapes.pod_template import (
     ETCD_IN_SCRIPT,
+    expand,
     option,
     script_with_etcd,
     without_comments,
@@ -64,6 +65,20 @@ def isolated_pod(pod: Pod, target: ReplacementTarget, settings: Settings, node: 
 def exports_options(container: Container) -> bool:
     """Whether a script in the command line may give etcd variables, which the trial Pod lacks."""
     return any(_EXPORTS.search(without_comments(word)) for word in container.command_line)
+
+
+def lacks_inputs(trial: Container, own: Container) -> bool:
+    """Whether the trial lacks what the member's etcd gets: the variables of a script, or a volume that an option names.
+
+    An init container, a sidecar or a CSI driver may put a key on such a volume. etcd's error need not name the file.
+    """
+    of_etcd = [value or "" for name, value in trial.env_values.items() if name.startswith("ETCD_")]
+    options = expand(" ".join([*trial.command_line, *of_etcd]), trial, pod="", namespace="")
+    mounted = {mount.path for mount in trial.mounts}
+    missing = [mount.path.rstrip("/") for mount in own.mounts if mount.path not in mounted]
+    return exports_options(own) or any(
+        re.search(rf"(?<![\w.-]){re.escape(path)}/", options) for path in missing
+    )
 
 
 def _isolating_options(container: Container, name: str) -> dict[str, str]:

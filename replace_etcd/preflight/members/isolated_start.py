@@ -25,11 +25,18 @@ _NOT_MOUNTED = "no such file or directory"
 
 @dataclass(frozen=True)
 class IsolatedStart:
-    """The result of the trial. etcd has served if both fields are empty."""
+    """The result of the trial. etcd has served if no field is set."""
 
     error: str = ""
     """The error with which etcd has exited."""
     why_unknown: str = ""
+    lacks_inputs: bool = False
+    """Whether the trial Pod lacks a volume or a variable that the member's etcd uses."""
+
+    @property
+    def may_have_caused_error(self) -> bool:
+        """Whether the trial itself explains its error, which then says nothing about a new member."""
+        return self.lacks_inputs or _NOT_MOUNTED in self.error
 
 
 def pods_to_try(observed: Observation, diagnosis: EtcdDiagnosis) -> list[str]:
@@ -56,7 +63,7 @@ def check_isolated_start(
     """Refuse if etcd fails without the data. Another error may come from the trial, so `is_named` overrules that."""
     if not (start.error or start.why_unknown):
         return Check.ok(NAME, f"etcd serves in a trial Pod with the options of {pod}, and without its data")
-    if start.error and _fails_alike(start.error, Case(observed.member(pod), observed.now).error):
+    if start.error and _fails_alike(start, Case(observed.member(pod), observed.now).error):
         evidence = (
             f"etcd also fails without the data of {pod}, in an isolated trial Pod ({quoted(start.error)})"
         )
@@ -71,7 +78,7 @@ def check_isolated_start(
             f" if the content is right, start again with --replica {pod}"
         )
         return Check.of(NAME, Verdict.WARN if is_named else Verdict.REFUSE, evidence, remedy)
-    if start.error and _NOT_MOUNTED not in start.error:
+    if start.error and not start.may_have_caused_error:
         remedy = (
             "correct what that error names, because a new member may have it too; only if the error comes from the"
             f" trial Pod itself, start again with --replica {pod}"
@@ -81,10 +88,10 @@ def check_isolated_start(
     return Check.warn(NAME, evidence, look)
 
 
-def _fails_alike(error: str, of_member: str | None) -> bool:
+def _fails_alike(start: IsolatedStart, of_member: str | None) -> bool:
     if of_member is None:
-        return _NOT_MOUNTED not in error
-    return _OF_ONE_POD.sub("", error) == _OF_ONE_POD.sub("", of_member)
+        return not start.may_have_caused_error
+    return _OF_ONE_POD.sub("", start.error) == _OF_ONE_POD.sub("", of_member)
 
 
 def diagnosis_after_trial(diagnosis: EtcdDiagnosis, checks: list[Check]) -> EtcdDiagnosis:

@@ -7,7 +7,7 @@ from replace_etcd.diagnosis.quoting import quoted
 from replace_etcd.errors import Forbidden, NotYet
 from replace_etcd.kubernetes.objects import NotFound, Pod
 from replace_etcd.kubernetes.pods import lifecycle, trial_pod
-from replace_etcd.kubernetes.pods.isolated_pod import exports_options, isolated_pod
+from replace_etcd.kubernetes.pods.isolated_pod import exports_options, isolated_pod, lacks_inputs
 from replace_etcd.kubernetes.pods.new_pod import new_pod
 from replace_etcd.kubernetes.shapes.config_maps import spec_as_started
 from replace_etcd.models.plan import Check
@@ -72,7 +72,8 @@ async def _start(
         )
     # The status has the end of the log, also for an identity that may not read logs.
     if error := last_error(logs.current or ended.message):
-        return IsolatedStart(error)
+        containers = manifest.container_spec(target.container), planned.container_spec(target.container)
+        return IsolatedStart(error, lacks_inputs=lacks_inputs(*containers))
     return IsolatedStart(why_unknown=f"pod {trial} has ended ({quoted(str(lifecycle.reason_of_end(ended)))})")
 
 

@@ -7,7 +7,7 @@ import pytest
 
 from replace_etcd.diagnosis.next_action import assess
 from replace_etcd.kubernetes.objects import Container
-from replace_etcd.kubernetes.pods.isolated_pod import exports_options, isolated_pod
+from replace_etcd.kubernetes.pods.isolated_pod import exports_options, isolated_pod, lacks_inputs
 from replace_etcd.kubernetes.pods.new_pod import new_pod
 from replace_etcd.kubernetes.shapes.pod_template import NotFound, option
 from replace_etcd.observation.value import Logs
@@ -109,6 +109,9 @@ def test_trial_has_the_secrets_and_nothing_that_reaches_the_cluster():
         (UNKNOWN, IsolatedStart("bad key for /trial"), "refuse"),
         (UNKNOWN, IsolatedStart("open /rendered: no such file or directory"), "warn"),
         (UNKNOWN, IsolatedStart(why_unknown="not admitted"), "warn"),
+        (UNKNOWN, IsolatedStart("auth: invalid auth options", lacks_inputs=True), "warn"),
+        (UNKNOWN, IsolatedStart("bad key for /trial", lacks_inputs=True), "refuse"),
+        (FORBIDDEN, IsolatedStart("bad key", lacks_inputs=True), "warn"),
         (FORBIDDEN, IsolatedStart("bad key"), "refuse"),
         (FORBIDDEN, IsolatedStart("open /rendered: no such file or directory"), "warn"),
     ],
@@ -142,3 +145,23 @@ def test_another_crash_refuses_unless_the_member_is_named(is_named, verdict):
     observed = Installed().observation(serves(), serves(), UNKNOWN)
     check = check_isolated_start(observed, "etcd-2", IsolatedStart("bad cipher"), [], is_named=is_named)
     assert (check.verdict, "--replica etcd-2" in check.remedy) == (verdict, True)
+
+
+@pytest.mark.parametrize(
+    ("flag", "variables", "is_lacking"),
+    [
+        ("--auth-token=jwt,priv-key=/work/key.pem", {}, True),
+        ("--debug", {"ETCD_AUTH_TOKEN": "jwt,priv-key=/work/key.pem"}, True),
+        ("--key-file=$(KEYS)/tls.key", {"KEYS": "/work"}, True),
+        ("--log-outputs=stderr", {"WORK": "/work/cache"}, False),
+        ("--key-file=/secret/tls.key", {}, False),
+        ("--key-file=/secret/work/tls.key", {}, False),
+        ("--key-file=/workspace/tls.key", {}, False),
+    ],
+)
+def test_volume_is_lacking_only_if_an_option_names_it(flag, variables, is_lacking):
+    secret, work = {"name": "secret", "mountPath": "/secret"}, {"name": "work", "mountPath": "/work/"}
+    env = [{"name": name, "value": value} for name, value in variables.items()]
+    fields = {"command": ["etcd", flag], "env": env}
+    trial, own = (Container(fields | {"volumeMounts": mounts}) for mounts in ([secret], [secret, work]))
+    assert lacks_inputs(trial, own) == is_lacking
