@@ -34,6 +34,15 @@ def fallback() -> list[str]:
     return []
 
 
+def has_a_user() -> bool:
+    """Whether a user other than root can run the server. Root without capabilities cannot become another user."""
+    try:
+        subprocess.run(["true"], user=NOBODY if os.geteuid() == 0 else None, check=True)
+    except (OSError, subprocess.SubprocessError):
+        return False
+    return True
+
+
 @cache
 def binaries() -> Path:
     """The folder with initdb and pg_ctl."""

@@ -22,6 +22,7 @@ from lab.nodes.plain.requirements import obstacle
 from lab.real_nodes.requirements import what_is_missing
 from replace_etcd.programs import Program, ProgramUnavailable, installed
 from replace_etcd.programs.lock import ONLY_BY_NAME
+from tests.support.audit import postgres
 
 
 @dataclass(frozen=True)
@@ -135,6 +136,7 @@ NEEDS = {
         lambda: _succeeds("command -v mkfs.ext4 && command -v chattr && losetup --find"),
         "no loop device, or no mkfs.ext4: apt install e2fsprogs",
     ),
+    "postgresql": Need(postgres.has_a_user, "no user but root for PostgreSQL: run as an ordinary user"),
     "busybox": Need(lambda: shutil.which("busybox") is not None, "no BusyBox: apt install busybox"),
     "curl": Need(lambda: shutil.which("curl") is not None, "no curl"),
     "promtool": Need(lambda: shutil.which("promtool") is not None, "no promtool: apt install prometheus"),
