@@ -150,18 +150,18 @@ def test_another_crash_refuses_unless_the_member_is_named(is_named, verdict):
 @pytest.mark.parametrize(
     ("flag", "variables", "is_lacking"),
     [
-        ("--auth-token=jwt,priv-key=/work/key.pem", {}, True),
-        ("--debug", {"ETCD_AUTH_TOKEN": "jwt,priv-key=/work/key.pem"}, True),
-        ("--key-file=$(KEYS)/tls.key", {"KEYS": "/work"}, True),
-        ("--log-outputs=stderr", {"WORK": "/work/cache"}, False),
+        ("--auth-token=jwt,priv-key=/shared/key.pem", {}, True),
+        ("--debug", {"ETCD_AUTH_TOKEN": "jwt,priv-key=/shared/key.pem"}, True),
+        ("--key-file=$(KEYS)/tls.key", {"KEYS": "/shared"}, True),
+        ("--log-outputs=stderr", {"CACHE": "/shared/cache"}, False),
         ("--key-file=/secret/tls.key", {}, False),
-        ("--key-file=/secret/work/tls.key", {}, False),
-        ("--key-file=/workspace/tls.key", {}, False),
+        ("--key-file=/secret/shared/tls.key", {}, False),
+        ("--key-file=/shared-keys/tls.key", {}, False),
     ],
 )
 def test_volume_is_lacking_only_if_an_option_names_it(flag, variables, is_lacking):
-    secret, work = {"name": "secret", "mountPath": "/secret"}, {"name": "work", "mountPath": "/work/"}
+    secret, shared = {"name": "secret", "mountPath": "/secret"}, {"name": "shared", "mountPath": "/shared/"}
     env = [{"name": name, "value": value} for name, value in variables.items()]
     fields = {"command": ["etcd", flag], "env": env}
-    trial, own = (Container(fields | {"volumeMounts": mounts}) for mounts in ([secret], [secret, work]))
+    trial, own = (Container(fields | {"volumeMounts": mounts}) for mounts in ([secret], [secret, shared]))
     assert lacks_inputs(trial, own) == is_lacking
