@@ -30,10 +30,15 @@ def is_plain(path: str) -> bool:
     return bool(_PLAIN_PATH.fullmatch(path))
 
 
+def why_taken(mount_path: str) -> str:
+    """Return why no container may use this mount path; empty if the machine has nothing there."""
+    return f"this machine has its own {mount_path}" if os.path.lexists(mount_path) else ""
+
+
 def why_unsafe(mount: Mount) -> str:
     """Return why a container with this mount could reach the machine's own data; empty if it could not."""
-    if os.path.lexists(mount.target):
-        return f"this machine has its own {mount.target}"
+    if reason := why_taken(mount.target):
+        return reason
     if not is_plain(mount.source):
         return f"a shell would misread the path {mount.source!r}"
     return ""
@@ -46,7 +51,7 @@ class _Container:
     mounts: list[Mount]
     address: str
     home: str
-    """A directory of the container's own, in place of `/`, `/root` and `/tmp`."""
+    """The container's own `HOME`, `TMPDIR` and default working directory. The path `/tmp` is not translated."""
 
     def translation(self, names: Mapping[str, str]) -> Translation:
         paths = {mount.target: mount.source for mount in self.mounts}

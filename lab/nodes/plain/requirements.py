@@ -3,20 +3,20 @@
 from __future__ import annotations
 
 import errno
-import os
 import socket
 
 from lab.fixture.names import CERTIFICATES, CLIENT_PORT, DATA_DIRECTORY, METRICS_PORT, PEER_PORT
 from lab.nodes.images import TOOLS
 from lab.nodes.kubelet_api import PORT as KUBELET_PORT
 from lab.nodes.plain.addresses import UNCLAIMED_ADDRESS
+from lab.nodes.plain.launcher import why_taken
 
 
 def obstacle() -> str:
     """Return what would keep the pods from starting; empty if nothing would. The launcher checks each mount again."""
     for path in (DATA_DIRECTORY, CERTIFICATES, TOOLS):
-        if os.path.lexists(path):
-            return f"this machine has its own {path}"
+        if reason := why_taken(path):
+            return reason
     for port in (CLIENT_PORT, PEER_PORT, METRICS_PORT, KUBELET_PORT):
         if is_taken_everywhere(port):
             return f"a program listens on port {port} of all addresses"
