@@ -22,6 +22,13 @@ async def restart_with(chart, *variables):
 
 
 async def until_advised(product, words):
+    """The advice stays the same once every member is in its crash loop. Before that, a late mount can change it."""
+
+    def has_restarted(pod):
+        return any(each["restartCount"] for each in pod["status"].get("containerStatuses", []))
+
+    for pod in PODS:
+        await product.backend.until_pod(has_restarted, pod, "vault")
     await diagnosed_when(product.lab.kubeconfig, "vault", advises(words))
 
 

@@ -1,10 +1,12 @@
 """The evidence for the causes of the whole etcd, each with its remedy. No I/O."""
 
 from collections.abc import Callable
+from dataclasses import replace
 
 from replace_etcd.diagnosis import membership, scaled_up, service
 from replace_etcd.diagnosis.account import account_of
 from replace_etcd.diagnosis.alarms import Statuses, killed_for_alarm, remedy_to_end_corrupt_alarm
+from replace_etcd.diagnosis.case import Case, PodStage
 from replace_etcd.diagnosis.causes.etcd_entry import Explanation
 from replace_etcd.diagnosis.causes.member_signs import have_different_data
 from replace_etcd.diagnosis.changes import change_for
@@ -18,18 +20,21 @@ from replace_etcd.diagnosis.earlier_data import (
 )
 from replace_etcd.diagnosis.expiry import expired_certificates, repair_of_authority
 from replace_etcd.diagnosis.incident import ObservedIncident
-from replace_etcd.diagnosis.members import pods_held_back
+from replace_etcd.diagnosis.members import may_regain_quorum, pods_held_back
 from replace_etcd.diagnosis.never_formed import (
     change_to_form,
     has_never_formed,
+    may_be_empty,
     move_that_hides_data,
 )
 from replace_etcd.diagnosis.pod import Finding, has_failed_probes
+from replace_etcd.diagnosis.remedies import remedy_outside_template
 from replace_etcd.diagnosis.repair import templates_of
 from replace_etcd.diagnosis.repairs import (
     advises_repair,
     by_recovery,
     cure_of_first_install,
+    joined,
     remedy_to_change_by_hand,
     remedy_to_free_space,
     remedy_to_repair,
@@ -87,8 +92,10 @@ def expired_certificate(incident: ObservedIncident, _: EtcdDiagnosis) -> Explana
 def moved_data(incident: ObservedIncident, found: EtcdDiagnosis) -> Explanation | None:
     """The members have found no data, and another template has another directory on the same volumes."""
     observed = incident.observed
-    if found.cure is not Cure.RESTORE or not (moved := move_that_hides_data(observed)):
+    if found.cure is not Cure.RESTORE:
         return None
+    if not (moved := move_that_hides_data(observed)):
+        return _move_before_all_have_started(incident)
     obstacles = {
         pod: finding for pod, finding in incident.own_causes.items() if finding.cause.cure is Cure.REPAIR
     }
@@ -104,6 +111,28 @@ def moved_data(incident: ObservedIncident, found: EtcdDiagnosis) -> Explanation 
                 f"if etcd has never held data, no rollback helps; {BY_HAND}: {cure}"
             )
     return Explanation(causes, remedy)
+
+
+def _move_before_all_have_started(incident: ObservedIncident) -> Explanation | None:
+    """Pods start one after another, and only the last pod shows whether the rollback is right. No restore helps yet."""
+    observed = incident.observed
+    if may_regain_quorum(observed, incident.findings) or not may_be_empty(observed):
+        return None
+    late = {
+        pod: finding
+        for pod, finding in incident.findings.items()
+        if Case(observed.member(pod), observed.now).stage in PodStage.NOT_STARTED | PodStage.INITIALIZING
+        or finding.cause is Cause.STARTING
+    }
+    started = [member for member in observed.members if member.name not in late]
+    if not (moved := move_that_hides_data(replace(observed, members=started))):
+        return None
+    remedies = [
+        remedy_outside_template(finding, observed.member(pod), observed.stateful_set, has_quorum=False)
+        for pod, finding in late.items()
+    ]
+    causes = (f"The data directory has changed: {moved.evidence}.", late)
+    return Explanation(causes, joined([*filter(None, remedies)]))
 
 
 def other_volumes(incident: ObservedIncident, found: EtcdDiagnosis) -> Explanation | None:

@@ -1,5 +1,6 @@
 """No run forms an empty cluster beside a trace of data."""
 
+from copy import deepcopy
 from dataclasses import replace
 
 import pytest
@@ -10,7 +11,7 @@ from replace_etcd.kubernetes.objects import Claim
 from replace_etcd.models.recovery import RecoveryRequest
 from replace_etcd.models.repair import Repair
 from replace_etcd.observation.replica import RELEASED_VOLUMES
-from replace_etcd.observation.value import Unread
+from replace_etcd.observation.value import Logs, Unread
 from replace_etcd.recovery.choice.earlier_data import check_earlier_data, directories_in_use
 from replace_etcd.recovery.choice.findings import check_next_action
 from replace_etcd.recovery.procedures.repair import of_repair, with_repair
@@ -168,3 +169,33 @@ def test_moved_directory_is_named_and_searched_without_the_info_lines():
     assert judged(observed, *[Searched(["etcd/member/wal"])] * 3).verdict == "ok"
     assert "state to new" in judged(observed, *[Searched()] * 3).remedy
     assert "directory has changed" not in moved_etcd().diagnosis(quiet, quiet, crashes(ex.DAMAGED)).summary
+
+
+def with_late_pods(late, events=()):
+    """The recorded move, at a moment at which the kubelet has not started the last pods yet."""
+    observed = recording.load("data-directory-has-moved")[0]
+    members = [*observed.members]
+    for member in members[-late:]:
+        pod = deepcopy(member.pod)
+        creating = {"name": member.container, "state": {"waiting": {"reason": "ContainerCreating"}}}
+        pod["status"]["containerStatuses"] = [creating]
+        members[members.index(member)] = replace(member, pod=pod, logs=Logs(), events=[*events])
+    return replace(observed, members=members)
+
+
+@pytest.mark.parametrize(
+    ("events", "advice"),
+    [
+        ([], "wait until the container has started"),
+        ([ex.event("FailedMount", "failed to sync configmap cache")], "the kubelet retries automatically"),
+    ],
+)
+def test_no_recovery_is_advised_until_the_last_member_has_looked_for_its_data(events, advice):
+    diagnosis = assess(with_late_pods(1, events))
+    assert "The data directory has changed" in diagnosis.summary
+    assert advice in diagnosis.next.remedy.sentence
+    assert "recover" not in str(diagnosis.next.remedy)
+
+
+def test_one_member_without_data_shows_no_move():
+    assert "The data directory has changed" not in assess(with_late_pods(2)).summary
