@@ -24,7 +24,12 @@ from replace_etcd.kubernetes.pods.gated_pod import containers_with_snapshot
 from replace_etcd.kubernetes.pods.learner_pod import learner_pod_name
 from replace_etcd.kubernetes.pods.utility_pod import SCRATCH
 from replace_etcd.membership.planned_repair import with_planned_repair
-from replace_etcd.membership.planned_stops import check_successors, check_untried_changes
+from replace_etcd.membership.planned_stops import (
+    check_memory,
+    check_released_rollout,
+    check_successors,
+    check_untried_changes,
+)
 from replace_etcd.models.commands import OtherProgram, ours
 from replace_etcd.models.etcd_diagnosis import Cure, EtcdDiagnosis
 from replace_etcd.models.phase import IRREVERSIBLE, Phase
@@ -175,7 +180,10 @@ class RecoveryPlanActivities:
             checks += choice.postponed
         if target:
             target, of_template = with_planned_template(with_choice(target, choice), observed)
-            checks += [*of_template, *check_untried_changes(observed, target)]
+            checks += [*of_template, *check_released_rollout(observed, target)]
+            checks += await check_memory(self._tools, observed, target) or check_untried_changes(
+                observed, target
+            )
         if target and request.action is not Action.RESTORE:
             checks += _check_mountable(target)
         if target and request.source and request.source_pod not in [member.pod for member in target.members]:

@@ -10,10 +10,10 @@ from dataclasses import dataclass
 from typing import Any
 
 from replace_etcd.diagnosis.images import image_for_data, release_of_data
+from replace_etcd.diagnosis.memory import LEAST_MEMORY, as_quantity, limit_of, no_less_than, raising
 from replace_etcd.diagnosis.pod import Finding, failed_probe
 from replace_etcd.diagnosis.quoting import has_password
 from replace_etcd.diagnosis.restarts import is_outdated
-from replace_etcd.kubernetes.edits.field_owners import healers_of
 from replace_etcd.kubernetes.objects import (
     Container,
     ControllerRevision,
@@ -26,14 +26,11 @@ from replace_etcd.kubernetes.shapes import probes
 from replace_etcd.kubernetes.shapes.charts import MOVED, successor_of
 from replace_etcd.kubernetes.shapes.disaster_recovery import without_option
 from replace_etcd.kubernetes.shapes.hosted_etcd import has_config_file
-from replace_etcd.kubernetes.shapes.pod_template import memory_limit
+from replace_etcd.kubernetes.shapes.pod_template import usable_memory
 from replace_etcd.kubernetes.shapes.template_edits import differences, setting
 from replace_etcd.models.repair import Edit
 from replace_etcd.observation.value import MemberEvidence
 
-MEBIBYTE = 2**20
-LEAST_MEMORY = 1024 * MEBIBYTE
-"""The lowest memory limit that is suggested, because doubling a limit that is far too low does not help."""
 SYSTEM_TAINTS = ("node.kubernetes.io/", "node.cloudprovider.kubernetes.io/")
 SLOWEST_START = 1800
 """The seconds that a probe allows for a start."""
@@ -175,31 +172,17 @@ def time_to_start(_: Finding, member: MemberEvidence, templates: Templates) -> C
 
 
 def more_memory(_: Finding | None, member: MemberEvidence, templates: Templates) -> Change | None:
-    """Without a limit it is the node that has run out of memory. A request keeps the pod schedulable where it is.
-
-    Beside a healer, no request is added to the template's limit: a sync would keep the request, and outdate every pod.
-    """
-    own = member.own_container
-    if not (limit := memory_limit(own)):
+    """Without a limit it is the node that has run out of memory. The member gets no less than those that serve."""
+    if math.isinf(limit := limit_of(member)):
         return None
-    wanted = templates.template.container_spec(member.container)
-    if _if_already_made(member, templates) and (memory_limit(wanted) or math.inf) > limit:
+    name, of_others = member.container, no_less_than(templates.serving)
+    stated = usable_memory(templates.template, name)
+    if _if_already_made(member, templates) and stated > limit and stated >= of_others:
         return ALREADY_MADE
-    earlier = [memory_limit(each) for each in _earlier_containers(member.container, templates)]
-    higher = as_quantity(max(2 * limit, LEAST_MEMORY, *earlier))
-    resources, before = wanted.resources, own.resources.limits["memory"]
-    request = own.resources.requests.get("memory") or before  # a LimitRange may have set it
-    raised = resources.json | {"limits": resources.limits | {"memory": higher}}
-    if not (memory_limit(wanted) and healers_of(templates.stateful_set)):
-        raised["requests"] = {"memory": request} | resources.requests
-    edits = templates.setting(member.container, "resources", to=raised)
-    return Change(f"raise the memory limit from {before} to {higher}", edits)
-
-
-def as_quantity(size: float) -> str:
-    """Return a size in whole mebibytes, as the API server writes it."""
-    mebibytes = math.ceil(size / MEBIBYTE)
-    return f"{mebibytes}Mi" if mebibytes % 1024 else f"{mebibytes // 1024}Gi"
+    earlier = [usable_memory(revision.template, name) for revision in templates.revisions]
+    higher = max(2 * limit, LEAST_MEMORY, of_others, *filter(math.isfinite, (stated, *earlier)))
+    edits = raising(templates.stateful_set, name, member.pod or Pod(), higher)
+    return Change(f"raise the memory limit from {as_quantity(limit)} to {as_quantity(higher)}", edits)
 
 
 def release_for_data(_: Finding, member: MemberEvidence, templates: Templates) -> Change:

@@ -5,7 +5,6 @@ is. So a repair discards the history only if a higher quota can take the place o
 could copy all that is in use before the compaction.
 """
 
-from replace_etcd.diagnosis.changes import MEBIBYTE
 from replace_etcd.diagnosis.quota import FULL, in_mebibytes
 from replace_etcd.etcd.etcdctl import MemberStatus
 from replace_etcd.kubernetes.objects import Container
@@ -15,6 +14,7 @@ from replace_etcd.models.commands import Command
 from replace_etcd.models.large_database import USUAL_RATE
 from replace_etcd.models.remedy import Remedy
 from replace_etcd.models.repair import Space
+from replace_etcd.models.transfer import MEBIBYTE
 
 LITTLE = 0.1
 """A smaller share of free pages is not worth blocking a member."""

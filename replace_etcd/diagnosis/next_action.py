@@ -5,7 +5,7 @@ The command that is advised accepts the same observation, and every other comman
 
 from collections.abc import Mapping
 
-from replace_etcd.diagnosis.account import with_unread
+from replace_etcd.diagnosis.account import ending_with, with_unread
 from replace_etcd.diagnosis.causes.table import incident_of
 from replace_etcd.diagnosis.doubts import failing_probe, has_slow_disk, unexplained_slowness
 from replace_etcd.diagnosis.incident import ObservedIncident
@@ -18,9 +18,11 @@ from replace_etcd.diagnosis.membership import (
     remedy_to_remove,
     remedy_to_scale_back,
 )
+from replace_etcd.diagnosis.memory import held_back_templates, is_autoscaled, remedy_to_raise, shortfall_of
 from replace_etcd.diagnosis.missing_evidence import what_to_look_at
 from replace_etcd.diagnosis.move import with_offer
 from replace_etcd.diagnosis.password import untried_password
+from replace_etcd.diagnosis.released_rollout import remedy_to_stop, rollout_in
 from replace_etcd.diagnosis.remedies import ASKS_AS_ROOT, NEEDS_ROOT, remedy_to_ask, remedy_to_create
 from replace_etcd.diagnosis.repairs import (
     first_step,
@@ -36,8 +38,9 @@ from replace_etcd.etcd.command_results import denial_in
 from replace_etcd.etcd.etcdctl import belongs_to
 from replace_etcd.etcd.health import CLOSE_RAFT_INDEXES, ClusterHealth
 from replace_etcd.kubernetes.kubectl_commands import kubectl
+from replace_etcd.kubernetes.shapes.data_directory import data_ends_with_pod
 from replace_etcd.kubernetes.shapes.hosted_etcd import is_of_runbook, read_etcd, why_not_in_place
-from replace_etcd.kubernetes.shapes.known_shapes import accepts_learners
+from replace_etcd.kubernetes.shapes.known_shapes import accepts_learners, recognise
 from replace_etcd.models.commands import Command, OurCommand, ours
 from replace_etcd.models.etcd_diagnosis import (
     ActionKind,
@@ -89,12 +92,53 @@ def assess(
     if etcd and etcd.own_remedy and not observed.unfinished_recovery:
         kind = ActionKind.DECIDE
         remedy = advise(f"{etcd.recognised_as} manages it; its own remedy: {etcd.own_remedy}")
+    elif changes_members and not has_other_advice and (before := _edit_before(kind, incident, procedure)):
+        why, remedy = before
+        kind, diagnosis = ActionKind.REPAIR, ending_with(diagnosis, f"But {why}.")
+    if kind in (ActionKind.REPLACE, ActionKind.ADD_MEMBERS) or continuation(observed):
+        diagnosis = _with_rollout(diagnosis, kind, incident, procedure)
     if NO_TEMPLATES in observed.unread and not diagnosis.is_healthy:
         diagnosis = with_unread(diagnosis, NO_TEMPLATES)
     action = NextAction(kind=kind, remedy=remedy)
     if not has_other_advice and (look := _look_before(action, incident)):
         return diagnosis.model_copy(update={"next": look, "postponed": action})
     return diagnosis.model_copy(update={"next": action})
+
+
+def _edit_before(
+    kind: ActionKind, incident: ObservedIncident, procedure: ReplacementProcedure
+) -> tuple[str, Remedy] | None:
+    """Return why the run would be refused because of the StatefulSet, and the edit that has to come first."""
+    observed = incident.observed
+    stateful_set = observed.stateful_set
+    shape, _ = recognise(stateful_set, observed.container)
+    if kind is ActionKind.RESTORE:
+        pods = observed.pods.values()
+        if shape.is_reconciled or any(data_ends_with_pod(pod, observed.container.name) for pod in pods):
+            return None  # the members keep their pods
+    elif (rollout := rollout_in(incident)).danger and not shape.is_reconciled:
+        return rollout.danger, remedy_to_stop(stateful_set, rollout)
+    successors = [stateful_set.template]
+    if kind is ActionKind.REPLACE and procedure.runs_learner_pod:
+        successors += held_back_templates(observed, incident.findings)
+    elif kind is ActionKind.REPLACE and is_autoscaled(observed):
+        return None  # only the plan's dry run shows the new pod's limit
+    shortfall = shortfall_of(observed, *successors)
+    return (shortfall.evidence, remedy_to_raise(observed, shortfall)) if shortfall else None
+
+
+def _with_rollout(
+    diagnosis: EtcdDiagnosis, kind: ActionKind, incident: ObservedIncident, procedure: ReplacementProcedure
+) -> EtcdDiagnosis:
+    """Add what becomes of a rollout that waits for the failed pods."""
+    rollout = rollout_in(incident)
+    if not (rollout.waiting and incident.findings):
+        return diagnosis
+    if rollout.danger:
+        return ending_with(diagnosis, f"But {rollout.danger}.")
+    if kind is ActionKind.REPLACE and procedure.uses_template:
+        return ending_with(diagnosis, f"A rollout has yet to restart {enumerated(rollout.waiting)}.")
+    return ending_with(diagnosis, f"That releases a rollout: {rollout.release}.")
 
 
 def _look_before(action: NextAction, incident: ObservedIncident) -> NextAction | None:

@@ -100,6 +100,14 @@ def remedy_to_pause_healers(healers: Sequence[Healer]) -> Remedy:
     )
 
 
+def before_an_edit(stateful_set: StatefulSet, sentence: str) -> str:
+    """Return the sentence about a person's edit, after the pause of each tool that would undo the edit."""
+    if not (healers := healers_of(stateful_set)):
+        return sentence
+    pause = how_to_pause(healers)
+    return f"first {pause}, until the source has this change and every member serves; then {sentence}"
+
+
 def remedy_to_pause(stateful_set: StatefulSet) -> Remedy:
     """Return the remedy for an edit that was reverted. After `retry`, the run reads the healers again."""
     return Remedy.of(f"{how_to_pause(healers_of(stateful_set))}, and start no sync or upgrade")

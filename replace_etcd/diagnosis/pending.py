@@ -65,7 +65,7 @@ def foreign_edits(running: PodTemplate, template: PodTemplate, edited: PodTempla
 def running_template(observed: Observation, member: MemberEvidence) -> PodTemplate:
     """Return the template with which a member runs; without a pod, that of the last complete rollout."""
     template = observed.stateful_set.template
-    origin = _origin_of(observed, member)
+    origin = origin_of(observed, member)
     if not (member.pod and member.own_container):
         return origin or template
     if origin is None:
@@ -97,7 +97,8 @@ def shown(edit: Edit) -> PendingChange:
     return PendingChange(field=edit.field, before=_text(edit, edit.before), after=_text(edit, edit.after))
 
 
-def _origin_of(observed: Observation, member: MemberEvidence) -> PodTemplate | None:
+def origin_of(observed: Observation, member: MemberEvidence) -> PodTemplate | None:
+    """Return the template of a member's revision; None if that revision was not read."""
     stateful_set = observed.stateful_set
     name = member.pod.revision if member.pod else stateful_set.current_revision
     if stateful_set.observed_generation == stateful_set.generation and name == stateful_set.update_revision:
@@ -144,7 +145,7 @@ def _changed_in_place(origin: PodTemplate, member: MemberEvidence) -> Iterator[E
 
 
 def _outside_template(observed: Observation, member: MemberEvidence) -> Iterator[PendingChange]:
-    if member.pod and _origin_of(observed, member) is None:
+    if member.pod and origin_of(observed, member) is None:
         yield PendingChange(field=UNREAD)
     if not (member.status and member.is_running):
         return

@@ -5,7 +5,7 @@ import re
 from collections.abc import Iterator, Mapping
 from itertools import pairwise
 
-from replace_etcd.diagnosis.changes import MEBIBYTE, Change, with_variable
+from replace_etcd.diagnosis.changes import Change, with_variable
 from replace_etcd.etcd.etcdctl import MemberStatus
 from replace_etcd.kubernetes.objects import Container
 from replace_etcd.kubernetes.quantity import quantity
@@ -14,6 +14,7 @@ from replace_etcd.kubernetes.shapes.hosted_etcd import has_config_file
 from replace_etcd.kubernetes.shapes.pod_template import expand, without_comments
 from replace_etcd.kubernetes.shapes.template_edits import differences, edited_template
 from replace_etcd.models.repair import Edit
+from replace_etcd.models.transfer import MEBIBYTE
 from replace_etcd.observation.value import Observation
 
 OPTION, VARIABLE = "quota-backend-bytes", "ETCD_QUOTA_BACKEND_BYTES"

@@ -40,6 +40,7 @@ from replace_etcd.diagnosis.expiry import repair_of_authority
 from replace_etcd.diagnosis.hooks import harm_of_hook
 from replace_etcd.diagnosis.incident import ObservedIncident, RepairAndObstacle
 from replace_etcd.diagnosis.membership import recovery_adds_members, repair_of_listener
+from replace_etcd.diagnosis.memory import shortfall_of
 from replace_etcd.diagnosis.never_formed import has_never_formed, repair_to_form
 from replace_etcd.diagnosis.owners import service_to_commit, what_makes_it_last, what_to_commit
 from replace_etcd.diagnosis.password import wrong_password
@@ -125,7 +126,7 @@ def decide_repair(observed: Observation, findings: Findings) -> RepairAndObstacl
     """Return the repair, if any applies, and its first obstacle, if any. No repair applies during a replacement."""
     if observed.unfinished_replacement or observed.held or not observed.container:
         return None, None
-    needed = _merged(observed, _partial_repairs(observed, findings))
+    needed = _with_memory_of_members(observed, _merged(observed, _partial_repairs(observed, findings)))
     working = working_members(observed, killed_for_alarm(observed))
     why_kept = _why_working_pods_must_stay(observed, needed, working)
     may_restart = _data_outlives_pods(observed) and not why_kept
@@ -156,6 +157,16 @@ def _partial_repairs(observed: Observation, findings: Findings) -> list[Repair]:
     return [rollback] if rollback else []
 
 
+def _with_memory_of_members(observed: Observation, repair: Repair) -> Repair:
+    """Give the pods that a repair creates the memory limit to which the members were resized."""
+    changed = as_changed(observed, repair).stateful_set
+    shortfall = shortfall_of(observed, changed.template)
+    if not (shortfall and shortfall.is_resized and (repair.edits or repair.failed or repair.restarted)):
+        return repair
+    sentence = f"{shortfall.sentence}, because {shortfall.evidence}"
+    return _merged(observed, [repair, Repair(sentence=sentence, edits=shortfall.edits(changed))])
+
+
 def _data_outlives_pods(observed: Observation) -> bool:
     """Whether every member that answers would keep its data if its pod were deleted."""
     return not any(why_not_deleted(member) for member in observed.members if member.status)
@@ -182,7 +193,9 @@ def _why_working_pods_must_stay(
         has_restarts = suspended_in(stateful_set) or any(
             is_outdated(pod, stateful_set) for pod in observed.pods.values()
         )
-        return untried_input(observed, working) if has_restarts else ""
+        shortfall = shortfall_of(observed, stateful_set.template)
+        why = shortfall.evidence if shortfall and shortfall.is_resized else untried_input(observed, working)
+        return why if has_restarts else ""
     if why := untried_change(observed, working, repair.edits, others=started_members(observed)):
         return why
     return "" if repair.together else untried_input(observed, working)

@@ -8,7 +8,7 @@ from replace_etcd.diagnosis.changes import Change, Templates, change_for
 from replace_etcd.diagnosis.expiry import repair_of_authority
 from replace_etcd.diagnosis.incident import ObservedIncident
 from replace_etcd.diagnosis.never_formed import change_to_form
-from replace_etcd.diagnosis.owners import remedy_to_pause_healers
+from replace_etcd.diagnosis.owners import before_an_edit
 from replace_etcd.diagnosis.pod import Finding
 from replace_etcd.diagnosis.remedies import remedy_outside_template
 from replace_etcd.diagnosis.repair import repair_of, templates_of, why_not_repaired
@@ -126,10 +126,7 @@ def remedy_to_change(stateful_set: StatefulSet, change: Change, member: MemberEv
         return remedy_to_change_by_hand(stateful_set, change)
     operations = [*halting(stateful_set), *as_patch(stateful_set, change.edits)]
     edit = [kubectl.patch(namespace, "statefulset", name, operations)] if operations else []
-    sentence = change.sentence
-    if edit and (healers := healers_of(stateful_set)):
-        pause = remedy_to_pause_healers(healers).sentence
-        sentence = f"first {pause}, until the source has this change and every member serves; then {sentence}"
+    sentence = before_an_edit(stateful_set, change.sentence) if edit else change.sentence
     if why := why_not_deleted(member):
         return Remedy.of(f"{sentence}; but do not delete {member.name}, because {why}", *edit)
     return Remedy.of(sentence, *edit, kubectl.delete_pod(namespace, member.name))

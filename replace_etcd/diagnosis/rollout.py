@@ -3,12 +3,12 @@
 A rollback takes back only the edits of its run. So a member that cannot start with a pending change would stay down.
 """
 
-import math
 import re
 from collections.abc import Collection, Sequence
 
 from replace_etcd.diagnosis.etcd_log import is_etcd_log
 from replace_etcd.diagnosis.images import is_downgrade, is_same_release
+from replace_etcd.diagnosis.memory import remedy_to_raise, shortfall_of
 from replace_etcd.diagnosis.pending import (
     config_maps_written_since_start,
     edited_template,
@@ -24,7 +24,7 @@ from replace_etcd.kubernetes.objects import Container, PodTemplate
 from replace_etcd.kubernetes.shapes import probes
 from replace_etcd.kubernetes.shapes.config_maps import spec_as_started
 from replace_etcd.kubernetes.shapes.known_shapes import data_directory
-from replace_etcd.kubernetes.shapes.pod_template import memory_limit, mount_of_file
+from replace_etcd.kubernetes.shapes.pod_template import mount_of_file
 from replace_etcd.kubernetes.shapes.template_edits import applied
 from replace_etcd.models.remedy import Remedy
 from replace_etcd.models.repair import Edit
@@ -32,9 +32,9 @@ from replace_etcd.observation.value import MemberEvidence, Observation
 
 _TRIED_BY_GUARD = {
     *("affinity", "nodeSelector", "tolerations", "topologySpreadConstraints", "priorityClassName"),
-    *("imagePullSecrets", "imagePullPolicy", "terminationGracePeriodSeconds"),
+    *("imagePullSecrets", "imagePullPolicy", "terminationGracePeriodSeconds", "resources"),
 }
-"""The fields that do not affect etcd's process once its container has started."""
+"""The fields that do not affect etcd's process once its container has started, or that `shortfall_of` judges."""
 _ACCEPTED = re.compile(
     r"(--?|ETCD_)(quota.backend.bytes[= ][\"']?\d+|auto.compaction.retention[= ]\d+[hms]?"
     r"|auto.compaction.mode[= ](periodic|revision)|initial.cluster.state[= ](new|existing)"
@@ -89,6 +89,8 @@ def untried_change(
     others: Sequence[MemberEvidence] = (),
 ) -> str:
     """Return the pending change that could keep etcd from starting; empty if these or the `others` run with it."""
+    if members and (shortfall := shortfall_of(observed, edited_template(observed, edits))):
+        return shortfall.evidence
     if not (members and all(_risky_edits(observed, member, edits) for member in (*members, *others))):
         return ""
     changes = dict.fromkeys(str(shown(edit)) for edit in _risky_edits(observed, members[0], edits))
@@ -144,6 +146,9 @@ def remedy_to_undo(observed: Observation, members: Sequence[MemberEvidence]) -> 
     """Return the remedy for an obstacle. It has a command only if that command restarts none of the members."""
     running = {member.pod.revision for member in members if member.pod}
     newest = observed.stateful_set.update_revision
+    shortfall = shortfall_of(observed, observed.stateful_set.template)
+    if shortfall and (shortfall.is_resized or len(running) > 1):
+        return remedy_to_raise(observed, shortfall)
     if running == {newest} and _new_authority(observed, members):
         return Remedy.of(
             "put the former certificates back, or restart all members at once, which pauses etcd"
@@ -176,8 +181,6 @@ def _risky_edits(observed: Observation, member: MemberEvidence, edits: Sequence[
 
     def is_risky(edit: Edit) -> bool:
         match edit.path:
-            case ["spec", "containers", _, "resources", *_]:
-                return (memory_limit(after) or math.inf) < (memory_limit(before) or math.inf)
             case ["spec", "containers", _, "lifecycle", *_]:
                 return bool(after.post_start)
             case ["spec", "containers", _, probes.LIVENESS | probes.STARTUP as probe, *_]:

@@ -3,6 +3,7 @@
 from collections.abc import Sequence
 
 from replace_etcd.diagnosis.repair import as_changed
+from replace_etcd.membership.planned_stops import check_memory
 from replace_etcd.membership.successors import why_successors_are_refused, why_successors_cannot_start
 from replace_etcd.models.plan import Judged
 from replace_etcd.models.recovery import RecoveryTarget
@@ -32,7 +33,7 @@ async def with_planned_repair(
     nodes = await visible_nodes(tools.cluster) or []
     repair, of_memory = await with_limit_that_fits(observed, repair, nodes, why_refused)
     target, of_template = with_planned_template(with_repair(target, repair), observed)
-    return Judged(target, [*of_memory, *of_template])
+    return Judged(target, [*of_memory, *await check_memory(tools, observed, target), *of_template])
 
 
 async def why_not_admitted(tools: Toolbox, target: RecoveryTarget, edits: Sequence[Edit] = ()) -> str:

@@ -2,16 +2,21 @@
 
 from collections.abc import Sequence
 
+from replace_etcd.diagnosis import memory, released_rollout
+from replace_etcd.diagnosis.causes.table import incident_of
+from replace_etcd.diagnosis.pending import edited_template
 from replace_etcd.diagnosis.repair import has_spare_voter
 from replace_etcd.diagnosis.rollout import remedy_to_undo, untried_change, untried_config_map, working_members
 from replace_etcd.etcd.quorum import quorum
 from replace_etcd.kubernetes.edits.stateful_set import has_other_revision, pods_of
 from replace_etcd.kubernetes.objects import Pod
+from replace_etcd.kubernetes.pods.new_pod import as_admitted, new_pod
+from replace_etcd.kubernetes.shapes.pod_template import memory_limit
 from replace_etcd.membership.successors import Start, why_successors_are_refused, why_successors_cannot_start
 from replace_etcd.models.failure import Failure
 from replace_etcd.models.plan import Check, Impact
 from replace_etcd.models.recovery import Procedure, RecoveryTarget
-from replace_etcd.models.remedy import Remedy
+from replace_etcd.models.remedy import START_AGAIN, Remedy
 from replace_etcd.models.repair import Repair
 from replace_etcd.observation.value import Observation
 from replace_etcd.recovery.answers import read_stateful_set
@@ -53,6 +58,50 @@ def check_untried_changes(observed: Observation, target: RecoveryTarget) -> list
     if why := of_template or untried_config_map(observed, working):
         return Impact.STOPS_ALL.concerns(Check.refuse(CHECK, why, remedy_to_undo(observed, working)))
     return []
+
+
+async def check_memory(tools: Toolbox, observed: Observation, target: RecoveryTarget) -> list[Check]:
+    """Return the refusal if the pods that the run creates would have less memory than the members need.
+
+    The diagnosis has judged the template of a repair, but only a dry run shows the default of a LimitRange.
+    """
+    repair = target.repair if target.repair and not target.repair.is_part_of_restore else None
+    if not _creates_pods(target, repair):
+        return []
+    template = edited_template(observed, target.repair.edits if target.repair else [])
+    pod = new_pod(observed.stateful_set.with_template(template), observed.stateful_set.first_pod)
+    if working_members(observed) and not memory_limit(template.find_container(target.container)):
+        pod = await as_admitted(tools.cluster, pod)
+    elif repair:
+        return []
+    if (shortfall := memory.shortfall_of(observed, pod)) is None:
+        return []
+    refusal = Check.refuse(memory.NAME, shortfall.evidence, memory.remedy_to_raise(observed, shortfall))
+    impact = Impact.STOPS_ALL if target.password_change else Impact.STARTS_PODS
+    return [refusal] if repair else impact.concerns(refusal)
+
+
+def _creates_pods(target: RecoveryTarget, repair: Repair | None) -> bool:
+    """A voter in a learner Pod has shown that the template's limit suffices."""
+    if repair:
+        return repair.begins_with_restarts or repair.rolls_out
+    starts_none = target.procedure in (Procedure.DELETE_OLD_DATA, Procedure.UPDATE_PEER_URLS)
+    return not (starts_none or target.keeps_pods or (target.addition and target.addition.joined))
+
+
+def check_released_rollout(observed: Observation, target: RecoveryTarget) -> list[Check]:
+    """Return the verdict about a rollout that goes on once the pods that the run starts are Ready.
+
+    A repair halts rollouts. A restore renews every pod, but may become the start of held-back pods.
+    """
+    rollout = released_rollout.rollout_in(incident_of(observed))
+    if not rollout.waiting or target.procedure not in (Procedure.ADD_MEMBERS, Procedure.RESTORE):
+        return []
+    verdict = Check.warn(released_rollout.NAME, rollout.danger or rollout.release)
+    if rollout.danger and target.addition and not target.addition.joined:
+        stop = released_rollout.remedy_to_stop(observed.stateful_set, rollout, START_AGAIN)
+        verdict = Check.refuse(released_rollout.NAME, rollout.danger, stop)
+    return Impact.KEEPS_TEMPLATE.concerns(verdict)
 
 
 async def why_not_all_can_stop(tools: Toolbox, target: RecoveryTarget, *, has_quorum: bool) -> Failure | None:

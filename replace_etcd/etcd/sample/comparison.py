@@ -3,7 +3,6 @@
 A difference is certain, because every read names its revision. An agreement proves only what was read, and says so.
 """
 
-import math
 from collections.abc import AsyncGenerator, Mapping
 from contextlib import aclosing, suppress
 from functools import partial
@@ -18,7 +17,7 @@ from replace_etcd.etcd.running_member import printable_prefix
 from replace_etcd.etcd.sample import differences
 from replace_etcd.etcd.sample.reads import Compacted, KeyPage, Readers
 from replace_etcd.kubernetes.objects import Pod
-from replace_etcd.kubernetes.shapes.pod_template import memory_limit
+from replace_etcd.kubernetes.shapes.pod_template import usable_memory
 from replace_etcd.models.hashes import DataComparison, Difference
 from replace_etcd.models.in_words import counted, size_in_words
 from replace_etcd.runtime.gather import gather
@@ -60,8 +59,7 @@ async def compare_sample(
 
 async def _memory_limit_of(etcd: EtcdClient, place: Place, name: str) -> float:
     pod = await etcd.tools.cluster.get(POD, name, place.user_cluster) or Pod()
-    limits = memory_limit(pod), memory_limit(pod.find_container(place.container))
-    return min(filter(None, limits), default=math.inf)
+    return usable_memory(pod, place.container)
 
 
 class _Sample:

@@ -1,5 +1,6 @@
 """A container as the kubelet reports it."""
 
+from replace_etcd.kubernetes.objects.container import Resources
 from replace_etcd.kubernetes.objects.view import View, exists, flag, number, one, optional, raw, text, time
 
 
@@ -31,6 +32,8 @@ class ContainerStatus(View):
     is_ready = flag("ready")
     has_passed_startup = optional(bool, "started")
     user = optional(int, "user.linux.uid")
+    resources = one(Resources, "resources")
+    """The values that are in effect, which a resize in place may not have changed yet."""
     state = raw("state")
     is_running = exists("state.running")
     running_since = time("state.running.startedAt")

@@ -141,6 +141,7 @@ class Pod(PodTemplate):
     addresses = many(PodAddress, "status.podIPs")
     started_at = time("status.startTime")
     nominated_node_name = text("status.nominatedNodeName")
+    resources_in_effect = one(Resources, "status.resources")
     container_statuses = many(ContainerStatus, "status.containerStatuses")
     init_container_statuses = many(ContainerStatus, "status.initContainerStatuses")
 

@@ -10,6 +10,7 @@ the new member would start with `new`.
 import copy
 import hashlib
 import json
+import math
 import posixpath
 import re
 from collections.abc import Iterator
@@ -20,6 +21,7 @@ from replace_etcd.kubernetes.objects import (
     Container,
     NotFound,
     Object,
+    Pod,
     PodTemplate,
     Resource,
     StatefulSet,
@@ -53,6 +55,20 @@ class FlagNotSet(NotFound):
 def memory_limit(container: Container | PodTemplate) -> int:
     """Return the limit of a container, or of a whole pod, in bytes; 0 without a limit."""
     return int(quantity(container.resources.limits.get("memory", 0)))
+
+
+def usable_memory(pod: PodTemplate, container: str) -> float:
+    """Return the lower of a container's limit and its pod's limit, in bytes; infinity without a limit.
+
+    The values that the kubelet reports take precedence, because a resize in place may be pending.
+    """
+    reported = Pod(pod.json)
+    in_effect = (
+        reported.container(container).resources or pod.find_container(container).resources,
+        reported.resources_in_effect or pod.resources,
+    )
+    limits = [int(quantity(resources.limits.get("memory", 0))) for resources in in_effect]
+    return min(filter(None, limits), default=math.inf)
 
 
 def etcd_container(template: PodTemplate, preferred: str) -> str:

@@ -1,7 +1,8 @@
 """The seventh stage: whether the new pod is created, scheduled and started, and whether its member can join."""
 
+from replace_etcd.diagnosis.memory import held_back_templates
 from replace_etcd.errors import ReplacementError
-from replace_etcd.kubernetes.objects import Pod
+from replace_etcd.kubernetes.objects import Pod, PodTemplate
 from replace_etcd.kubernetes.pods.trial_pod import owner_of_trial
 from replace_etcd.kubernetes.shapes.flag_in_config_map import copy_name
 from replace_etcd.models.plan import Check, any_refusal
@@ -20,7 +21,7 @@ from replace_etcd.preflight.stages.survivors import ConfirmedEtcd
 from replace_etcd.preflight.stateful_set.image_scripts import check_image_scripts
 from replace_etcd.preflight.storage.claims import check_data_claim, check_other_claims
 from replace_etcd.preflight.storage.pod_volume import check_failed_node
-from replace_etcd.preflight.trials.pods import try_creation, try_images, try_new_pod
+from replace_etcd.preflight.trials.pods import try_creation, try_images, try_limits_of_learner, try_new_pod
 from replace_etcd.toolbox import Toolbox
 
 
@@ -136,6 +137,7 @@ async def examine_new_pod(
         planned = procedure.new_pod(manifest, replica)
         admitted, answer = await try_new_pod(tools, planned, old_pod)
         checks.append(new_pod.check_admission(answer, replica, resumption))
+        checks += await _examine_memory(tools, procedure, etcd, planned, admitted)
         checks += new_pod.check_scheduler(manifest, procedure, planned, resumption)
         if site.node.is_ready and site.around.sees_nodes and not placement.places:
             others = new_pod.pods_that_stay(old_pod, site.around, placement)
@@ -164,6 +166,18 @@ async def examine_new_pod(
         attempt.raise_if_transient(error)
         checks.append(resumption.could_not_check("new pod", error))
     return checks
+
+
+async def _examine_memory(
+    tools: Toolbox, procedure: PlannedProcedure, etcd: IdentifiedEtcd, planned: Pod, admitted: Pod
+) -> list[Check]:
+    observed = etcd.members.observed
+    successors: list[PodTemplate] = [admitted]
+    if procedure.runs_learner:
+        successors.append(await try_limits_of_learner(tools, planned, admitted))
+    if not procedure.edit_policy.allows_edits:
+        successors += held_back_templates(observed, [etcd.replica])
+    return new_pod.check_memory(observed, successors, etcd.resumption)
 
 
 async def _try_start(

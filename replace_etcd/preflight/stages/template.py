@@ -1,6 +1,7 @@
 """The fourth stage: whether a new member can start from the pod template, and be reached by its name."""
 
 from replace_etcd.diagnosis.causes.table import incident_of
+from replace_etcd.diagnosis.released_rollout import damage_by_rollout
 from replace_etcd.diagnosis.repairs import remedy_to_prove_template
 from replace_etcd.errors import ReplacementError
 from replace_etcd.models.etcd_diagnosis import Cure
@@ -32,6 +33,7 @@ async def examine_template(
             cause=cause,
             original=original,
             rollback=_remedy_to_roll_back(etcd),
+            damage=damage_by_rollout(incident_of(etcd.members.observed)),
         )
     ]
     if not procedure.needs_service(etcd.resumption):

@@ -1,26 +1,25 @@
 """Preflight: checks whether the member can be replaced during an unfinished rollout of the StatefulSet.
 
-Damaged data often shows only when a rollout restarts the pod, and the rollout is then stuck at that pod. The
-replacement sets `OnDelete` first, so the survivors keep their revisions. Two cases are refused: a rollout that is still
-progressing, and a template from which no etcd is known to start, because the new member must start from that template.
+Damaged data often shows only when a rollout restarts the pod, and the rollout is then stuck at that pod. The runbook
+sets `OnDelete` first; in place, the new member lets the rollout go on. Three cases are refused: a rollout that is still
+progressing, a rollout that has itself cost the pod its member, and a template from which no etcd is known to start.
 """
 
+from replace_etcd.diagnosis.released_rollout import KEEP_STOPPED, NAME, Rollout, remedy_to_stop, rollout_of
 from replace_etcd.diagnosis.template_proof import proof_of_template
 from replace_etcd.kubernetes import kubectl_commands
-from replace_etcd.kubernetes.edits.stateful_set import has_other_revision, would_restart
+from replace_etcd.kubernetes.edits.stateful_set import has_other_revision
 from replace_etcd.kubernetes.objects import StatefulSet
-from replace_etcd.kubernetes.ordinals import is_below_partition, ordinal_of
+from replace_etcd.kubernetes.ordinals import is_below_partition
 from replace_etcd.kubernetes.shapes.pod_template import template_digest
 from replace_etcd.models.etcd_diagnosis import Cause, Cure
 from replace_etcd.models.flag import FlagPlace
 from replace_etcd.models.plan import Check
-from replace_etcd.models.remedy import RESOLVE_RETRY, START_AGAIN, Remedy
+from replace_etcd.models.remedy import START_AGAIN, Remedy
 from replace_etcd.models.variants import ON_DELETE
 from replace_etcd.preflight.facts import Manifest, ReplacedMember, Resumption
 from replace_etcd.preflight.members.resume import only_the_flag_differs
 from replace_etcd.preflight.procedure import PlannedProcedure
-
-NAME = "no rollout"
 
 
 def check_rollout(
@@ -32,23 +31,30 @@ def check_rollout(
     cause: Cause | None,
     original: FlagPlace,
     rollback: Remedy | None = None,
+    damage: str = "",
 ) -> Check:
     """Refuse while a rollout can restart a survivor, or if nothing shows that etcd starts from the template.
 
-    `rollback` is the remedy for such a template, if the diagnosis has one.
+    `rollback` is the remedy for such a template, if the diagnosis has one. `damage` is what the rollout has done.
     """
     behind = _pods_behind(manifest)
     if not behind:
         return Check.ok(NAME, "every pod has the template's revision")
     evidence = _evidence(manifest.stateful_set, behind)
+    survivors, failed = manifest.pods_of(replaced.survivors), manifest.pods[replaced.replica]
+    rollout = rollout_of(
+        manifest.stateful_set, survivors, [failed], "" if resumption.is_half_done else damage
+    )
     if excuse := _unfinished_replacement(manifest, procedure, resumption, original):
-        return Check.warn(NAME, [evidence, excuse])
-    if cause is not None and cause.cure is Cure.WAIT and _would_be_restarted(manifest, replaced):
+        return _check_needed_member(manifest, procedure, resumption, rollout, evidence, excuse=excuse)
+    if cause is not None and cause.cure is Cure.WAIT and rollout.waiting:
         doubt = f"{replaced.replica} may only be restarting for the rollout"
         return Check.refuse(NAME, [evidence, doubt], "wait until the rollout has ended")
     if behind == [replaced.replica]:
         return Check.warn(NAME, [evidence, "it is re-created with the template's revision"])
-    return check_outdated_survivors(manifest, procedure, replaced, cause, evidence, rollback=rollback)
+    return check_outdated_survivors(
+        manifest, procedure, replaced, cause, evidence, rollout=rollout, rollback=rollback
+    )
 
 
 def _pods_behind(manifest: Manifest) -> list[str]:
@@ -78,6 +84,36 @@ def _unfinished_replacement(
     return ""
 
 
+def _check_needed_member(
+    manifest: Manifest,
+    procedure: PlannedProcedure,
+    resumption: Resumption,
+    rollout: Rollout,
+    evidence: str,
+    *,
+    excuse: str,
+) -> Check:
+    """Judge the rollout if etcd lacks a member already.
+
+    One patch stops a dangerous rollout, so that patch comes first. A replacement that has begun is not held up.
+    """
+    if not rollout.waiting and rollout.damage:
+        return _warn_of_stopped_rollout(manifest, rollout, [evidence, excuse])
+    if not rollout.waiting or procedure.edit_policy.allows_edits:
+        return Check.warn(NAME, [evidence, excuse])
+    if not rollout.danger or procedure.product.is_reconciled:
+        return Check.warn(NAME, [evidence, excuse, rollout.danger or rollout.release])
+    if resumption.is_half_done:
+        stop = remedy_to_stop(manifest.stateful_set, rollout, "let the run go on")
+        return Check.warn(NAME, [evidence, excuse, rollout.danger], stop)
+    return _refuse_to_release(manifest, rollout, evidence)
+
+
+def _refuse_to_release(manifest: Manifest, rollout: Rollout, evidence: str) -> Check:
+    stop = remedy_to_stop(manifest.stateful_set, rollout, START_AGAIN)
+    return Check.refuse(NAME, [evidence, rollout.danger], stop)
+
+
 def check_outdated_survivors(
     manifest: Manifest,
     procedure: PlannedProcedure,
@@ -85,23 +121,18 @@ def check_outdated_survivors(
     cause: Cause | None,
     evidence: str,
     *,
+    rollout: Rollout,
     rollback: Remedy | None = None,
 ) -> Check:
     """Judge the case that at least one survivor has an older revision than the template."""
     replica = replaced.replica
-    waiting = _would_be_restarted(manifest, replaced)
+    waiting = rollout.waiting
     if waiting and procedure.product.is_reconciled:
         danger = f"its controller would undo OnDelete, so the rollout could restart {', '.join(waiting)}"
         remedy = "wait until the rollout has ended; change nothing in the template while a member is down"
         return Check.refuse(NAME, [evidence, danger], remedy)
-    if waiting and not _is_stuck_at_failed_pod(manifest, replica, waiting):
-        danger = f"the rollout still moves, and restarts {', '.join(waiting)} while a member is down"
-        sentence = "stop the rollout now, which restarts no pod"
-        stop = kubectl_commands.stop_rollouts(manifest.stateful_set)
-        edit = manifest.remedy_to_edit(f"{sentence}, then {START_AGAIN}", stop)
-        return Check.refuse(
-            NAME, [evidence, danger], edit.with_hold(sentence=f"{sentence}, then {RESOLVE_RETRY}")
-        )
+    if waiting and rollout.is_moving:
+        return _refuse_to_release(manifest, rollout, evidence)
     survivors = manifest.pods_of(replaced.survivors)
     proof = proof_of_template(manifest.stateful_set, survivors, manifest.pods[replica], cause)
     if not proof:
@@ -110,38 +141,20 @@ def check_outdated_survivors(
             doubt = f"only {replica} has the template, which may be why it fails"
         by_hand = f"under updateStrategy OnDelete, return the template to that of {replaced.survivors[0].pod}"
         return Check.refuse(NAME, [evidence, doubt], rollback or by_hand)
+    if rollout.danger:
+        return _refuse_to_release(manifest, rollout, evidence)
     if waiting:
         statements = [evidence, f"the rollout stands at {replica}", proof]
         return Check.warn(NAME, statements, procedure.after_stuck_rollout(waiting))
+    return _warn_of_stopped_rollout(manifest, rollout, [evidence, proof])
+
+
+def _warn_of_stopped_rollout(manifest: Manifest, rollout: Rollout, statements: list[str]) -> Check:
     if manifest.stateful_set.update_strategy.json != ON_DELETE:
-        return Check.warn(NAME, [evidence, proof])
+        return Check.warn(NAME, statements)
+    if rollout.damage:
+        return Check.warn(NAME, [*statements, rollout.damage], KEEP_STOPPED)
     remedy = "nothing restarts them under OnDelete; delete them one at a time once every member is healthy"
     if kubectl_commands.is_without_claims(manifest.stateful_set):
         remedy = f"nothing restarts them under OnDelete; {kubectl_commands.LOSES_DATA}"
-    return Check.warn(NAME, [evidence, proof], remedy)
-
-
-def _would_be_restarted(manifest: Manifest, replaced: ReplacedMember) -> list[str]:
-    """Return the survivors that the rollout has yet to restart."""
-    found = manifest.stateful_set
-    strategy = found.update_strategy
-    return [
-        name
-        for name, pod in manifest.pods_of(replaced.survivors).items()
-        if would_restart(pod, found, strategy)
-    ]
-
-
-def _is_stuck_at_failed_pod(manifest: Manifest, replica: str, waiting: list[str]) -> bool:
-    """Whether the StatefulSet controller waits for the failed pod before it restarts any of these survivors.
-
-    With `OrderedReady` the controller waits for every pod that is not Ready. With `Parallel` it updates from the
-    highest ordinal down, and waits only for pods that it has already updated, unless `maxUnavailable` allows more than
-    one.
-    """
-    if manifest.pods[replica].is_ready:
-        return False
-    if manifest.stateful_set.is_ordered:
-        return True
-    at_once = manifest.stateful_set.update_strategy.max_unavailable
-    return at_once in (None, 1) and all(ordinal_of(name) < ordinal_of(replica) for name in waiting)
+    return Check.warn(NAME, statements, remedy)

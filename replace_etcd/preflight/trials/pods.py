@@ -66,6 +66,13 @@ async def try_new_pod(tools: Toolbox, planned: Pod, old_pod: Pod) -> tuple[Pod, 
     return await gather(as_admitted(tools.cluster, planned), try_admission(tools.cluster, planned, [old_pod]))
 
 
+async def try_limits_of_learner(tools: Toolbox, planned: Pod, admitted: Pod) -> Pod:
+    """Return the pod as admission changes it without a controller: an autoscaler skips such a pod."""
+    if [each.resources for each in admitted.containers] == [each.resources for each in planned.containers]:
+        return admitted
+    return await as_admitted(tools.cluster, planned.with_metadata({"ownerReferences": []}))
+
+
 async def try_images(
     tools: Toolbox, planned: Pod, fields: dict[str, Any], node: str, owner: Object
 ) -> list[str]:

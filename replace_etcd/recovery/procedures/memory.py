@@ -1,13 +1,13 @@
 """Finds a memory limit that fits, while a repair that raises etcd's limit is planned.
 
 The advised limit may exceed a node's memory, or what the namespace admits, which only a trial shows. A smaller
-increase is then tried.
+increase is then tried, but no less than any member has.
 """
 
 import math
 from collections.abc import Awaitable, Callable, Sequence
 
-from replace_etcd.diagnosis.changes import as_quantity
+from replace_etcd.diagnosis.memory import as_quantity, limit_of
 from replace_etcd.diagnosis.pending import edited_template
 from replace_etcd.diagnosis.repair import as_changed, for_the_owner
 from replace_etcd.kubernetes.objects import Node
@@ -34,7 +34,8 @@ async def with_limit_that_fits(
     not raise the limit is returned unchanged.
     """
     wanted = memory_limit(as_changed(observed, repair).container)
-    present = max((memory_limit(member.own_container) for member in observed.members), default=0)
+    limits = [*filter(math.isfinite, map(limit_of, observed.members))]
+    present = max(limits, default=0)
     if wanted == memory_limit(observed.container) or not 0 < present < wanted:
         return Judged(repair, [])
     smallest_node = _least_allocatable(observed, nodes)
@@ -47,13 +48,16 @@ async def with_limit_that_fits(
     if not (obstacle := await obstacle_to(repair)):
         return Judged(repair, [])
     evidence = f"{as_quantity(wanted)} does not fit: {obstacle}"
-    for limit in (as_quantity(factor * present) for factor in FACTORS if factor * present < wanted):
+    serving = [limit_of(observed.member(pod)) for pod in observed.following if pod not in repair.restarted]
+    # The limit of the members that serve is an increase for a member that had less.
+    factors = (*FACTORS, 1) if min(limits) < present and present in serving else FACTORS
+    for limit in (as_quantity(factor * present) for factor in factors if factor * present < wanted):
         lower = _with_limit(observed, repair, as_quantity(wanted), limit)
         if not await obstacle_to(lower):
             return Judged(lower, [Check.warn("memory limit", f"the run sets {limit}, because {evidence}")])
     if await why_refused([]):  # the pods are refused even without the edits, which another check reports
         return Judged(repair, [])
-    remedy = f"let every member have a limit of at least {as_quantity(min(wanted, FACTORS[-1] * present))}"
+    remedy = f"let every member have a limit of at least {as_quantity(min(wanted, factors[-1] * present))}"
     return Judged(repair, [Check.refuse("memory limit", evidence, remedy)])
 
 

@@ -207,6 +207,10 @@ async def claim_is_being_deleted(context):
     await context.kubectl("delete", "pvc", claim_of(context.failed), "--wait=false")
 
 
+async def lower_memory_limit(context):
+    await context.edit(resources={"limits": {"memory": "64Mi"}})
+
+
 WITH_FLAGS = [
     Row("diagnosis.etcd_start.check_force_new_cluster", "--force-new-cluster", force_new_cluster),
     Row("diagnosis.etcd_start.remedy_to_set_once", "etcd options", flag_and_variable),
@@ -230,6 +234,7 @@ WITH_FLAGS = [
         "--initial-cluster",
         initial_cluster_lacks_a_member,
     ),
+    Row("diagnosis.memory.remedy_to_raise", "memory of the new pod", lower_memory_limit),
     Row("preflight.stateful_set.new_member.check_probes", "probes of new pods", impatient_probe),
     Row(
         "preflight.stateful_set.new_member.remedy_to_publish_all_pods",
@@ -450,7 +455,7 @@ async def test_a_start_from_a_snapshot_is_turned_off(tmp_path):
 
 @pytest.mark.tier("all")
 @carries_out(
-    "preflight.stateful_set.rollout.check_outdated_survivors",
+    "diagnosis.released_rollout.remedy_to_stop",
     "kubernetes.edits.headless_service.remedy_to_restore",
 )
 async def test_a_moving_rollout_is_stopped_and_a_service_is_restored(tmp_path):

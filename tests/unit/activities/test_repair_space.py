@@ -9,13 +9,13 @@ import pytest
 
 from activities import repair_space
 from replace_etcd.cluster import POD, CommandResult
-from replace_etcd.diagnosis.changes import MEBIBYTE
 from replace_etcd.errors import NotYet, PreconditionFailed
 from replace_etcd.membership import restart, stop_guard
 from replace_etcd.models.data_volume import ClaimedVolume, EmptyDir
 from replace_etcd.models.recovery import RecoveryMember, RecoveryTarget
 from replace_etcd.models.repair import Edit, Repair, Space
 from replace_etcd.models.repair_steps import Defragmented
+from replace_etcd.models.transfer import MEBIBYTE
 from replace_etcd.recovery.volumes.serving_disk import TIMED_WRITE, ServingDisk
 from tests.support.doubles.recheck import TARGET
 from tests.support.doubles.three_pods import FakeAdminCluster, FakeAttempt

@@ -5,13 +5,13 @@ from types import SimpleNamespace
 
 import pytest
 
-from replace_etcd.diagnosis.changes import MEBIBYTE
 from replace_etcd.diagnosis.defragmentation import danger_to, frees_little, is_only_cure
 from replace_etcd.diagnosis.next_action import assess
 from replace_etcd.etcd.etcdctl import Alarm
 from replace_etcd.kubernetes.objects import Container
 from replace_etcd.models.recovery import RecoveryRequest
 from replace_etcd.models.repair import Repair, Space
+from replace_etcd.models.transfer import MEBIBYTE
 from replace_etcd.observation.value import MajorityView
 from replace_etcd.recovery.choice.findings import check_next_action
 from replace_etcd.recovery.procedures.repair import of_repair

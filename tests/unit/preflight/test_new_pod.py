@@ -8,6 +8,7 @@ import pytest
 
 from replace_etcd.cluster import CONFIG_MAP
 from replace_etcd.errors import Forbidden
+from replace_etcd.etcd.health import ClusterHealth
 from replace_etcd.kubernetes.objects import Pod
 from replace_etcd.kubernetes.pods.new_pod import new_pod, required_keys
 from replace_etcd.kubernetes.pods.trial_pod import NO_PROGRAM, failures, image_trial, unproved_images
@@ -19,6 +20,7 @@ from replace_etcd.preflight import plan
 from replace_etcd.preflight.facts import Judged, Placement, PodNeeds, Resumption, Unfinished
 from replace_etcd.preflight.members.joining import check_joining, check_member_names
 from replace_etcd.preflight.pods.new_pod import check_old_pod, check_scheduler
+from replace_etcd.preflight.procedures.in_place import PlannedInPlace
 from replace_etcd.preflight.stages.new_pod import examine_new_pod, examine_successor
 from replace_etcd.preflight.stages.objects import ExaminedObjects
 from replace_etcd.preflight.stateful_set.controllers import check_who_replaces
@@ -305,3 +307,51 @@ def test_a_label_or_a_name_does_not_show_that_a_product_adds_the_member():
     kubermatic = stateful_sets.prepared_by(stateful_sets.stateful_set("etcd"), "etcd-launcher-init")
     assert "turn its launcher on" in read_etcd(kubermatic).why_not
     assert not read_etcd(bitnami("existing", command=["etcd"]).manifest.stateful_set).joins_by_itself
+
+
+class ClusterWithLimits(Cluster):
+    """A pod without a limit gets the `default`, and a pod with a controller gets the `autoscaled` limit."""
+
+    default = autoscaled = ""
+
+    async def create(self, kind, manifest, namespace, *, dry_run):
+        pod = copy.deepcopy(await super().create(kind, manifest, namespace, dry_run=dry_run))
+        container = pod["spec"]["containers"][0]
+        if self.default and not container.get("resources"):
+            container["resources"] = {"limits": {"memory": self.default}}
+        if self.autoscaled and pod.owners:
+            container["resources"] = {"limits": {"memory": self.autoscaled}}
+        return pod
+
+
+@pytest.mark.parametrize(
+    ("stated", "admission", "in_place", "step", "verdicts"),
+    [
+        ("4Gi", {}, True, None, []),
+        ("", {}, True, None, []),
+        ("384Mi", {}, False, None, ["refuse"]),
+        ("384Mi", {}, True, Phase.CLEANING, ["warn"]),
+        ("", {"default": "384Mi"}, False, None, ["refuse"]),
+        ("384Mi", {"autoscaled": "4Gi"}, False, None, []),
+        ("384Mi", {"autoscaled": "4Gi"}, True, None, ["refuse"]),
+        ("", {"default": "384Mi", "autoscaled": "4Gi"}, True, None, ["refuse"]),
+    ],
+)
+async def test_new_pod_needs_the_memory_of_the_running_survivors(stated, admission, in_place, step, verdicts):
+    situation = planning(resources={"limits": {"memory": stated}} if stated else {})
+    for pod in situation.manifest.pods.values():
+        pod["spec"]["containers"][0]["resources"] = {"limits": {"memory": "4Gi"}}
+    observed = situation.members.observed.with_answers(ClusterHealth(situation.members.statuses))
+    situation = replace(
+        situation,
+        members=replace(situation.members, observed=observed),
+        procedure=PlannedInPlace() if in_place else situation.procedure,
+        resumption=resumed(step),
+    )
+    cluster = ClusterWithLimits()
+    vars(cluster).update(admission)
+    checks = [
+        check for check in await of_new_pod(situation, cluster) if check.name == "memory of the new pod"
+    ]
+    assert [check.verdict for check in checks] == verdicts
+    assert all("384Mi" in check.evidence and '"4Gi"' in check.commands[0] for check in checks)

@@ -5,6 +5,7 @@ from typing import Any
 import pytest
 
 from replace_etcd.cluster import Object
+from replace_etcd.diagnosis.released_rollout import KEEP_STOPPED
 from replace_etcd.kubernetes.objects import Pod, StatefulSet
 from replace_etcd.kubernetes.shapes.pod_template import template_digest
 from replace_etcd.models.commands import ours
@@ -15,11 +16,15 @@ from replace_etcd.models.plan import Check, Verdict
 from replace_etcd.models.remedy import Remedy
 from replace_etcd.models.target import Survivor
 from replace_etcd.preflight.facts import Manifest, Product, ReplacedMember, Resumption
+from replace_etcd.preflight.procedures.in_place import PlannedInPlace
 from replace_etcd.preflight.procedures.runbook import PlannedRunbook
+from replace_etcd.preflight.stages.members import IdentifiedEtcd
+from replace_etcd.preflight.stages.template import examine_template
 from replace_etcd.preflight.stateful_set.rollout import check_rollout
-from tests.support.doubles.planning import resumed
+from tests.support.doubles.planning import Cluster, attempt_on, resumed
 from tests.support.doubles.records import record
 from tests.support.scripted.script import TARGET
+from tests.unit.diagnosis.test_released_rollout import OLD, UNKNOWN, upgraded
 
 ARGS = ["--name=a", "--initial-cluster-state=new"]
 ON_DELETE = {"type": "OnDelete"}
@@ -215,3 +220,51 @@ def test_a_plan_has_one_return_to_the_earlier_template():
         rollback=rollback,
     )
     assert (check.verdict, check.commands) == ("refuse", ["replace-etcd recover"])
+
+
+LOST = "kube-etcd-2 has the new template, and has lost its member"
+BEGUN = resumed(Phase.CLEANING, record())
+
+
+@pytest.mark.parametrize(
+    ("revisions", "resumption", "damage", "verdict", "words", "stops"),
+    [
+        ("ooN", resumed(Phase.CLEANING), "", "warn", "restarts kube-etcd-0 and kube-etcd-1", False),
+        ("ooN", BEGUN, LOST, "warn", "restarts kube-etcd-0 and kube-etcd-1", False),
+        ("ooN", resumed(Phase.CLEANING), LOST, "refuse", "may do the same to kube-etcd-0 and", True),
+        ("ooN", Resumption(), LOST, "refuse", "may do the same to kube-etcd-0 and", True),
+        ("Oon", resumed(Phase.CLEANING), "", "refuse", "still moves", True),
+        ("Oon", BEGUN, "", "warn", "still moves", True),
+    ],
+)
+def test_replacement_in_place_releases_the_rollout(revisions, resumption, damage, verdict, words, stops):
+    manifest, replaced = in_rollout(UPGRADE, ROLLING, revisions)
+    check = check_rollout(
+        manifest, PlannedInPlace(), replaced, resumption, cause=Cause.REMOVED, original=FLAG, damage=damage
+    )
+    assert (check.verdict, words in check.evidence, bool(check.commands)) == (verdict, True, stops)
+
+
+@pytest.mark.parametrize("resumption", [Resumption(), resumed(Phase.CLEANING)])
+def test_stopped_rollout_that_has_cost_a_member_is_not_to_be_continued(resumption):
+    manifest, replaced = in_rollout(UPGRADE, ON_DELETE, "ooN")
+    check = check_rollout(
+        manifest, PlannedInPlace(), replaced, resumption, cause=Cause.REMOVED, original=FLAG, damage=LOST
+    )
+    assert (check.verdict, check.remedy) == ("warn", KEEP_STOPPED)
+
+
+async def test_stage_passes_on_what_the_rollout_has_done(monkeypatch):
+    monkeypatch.setattr("replace_etcd.preflight.stages.template.report_progress", lambda _: None)
+    observed = upgraded(OLD, OLD, UNKNOWN, is_removed=True)
+    procedure = PlannedInPlace()
+    survivors = [Survivor(pod=name, pod_uid=name, member_id=name) for name in ("etcd-0", "etcd-1")]
+    etcd = IdentifiedEtcd(
+        Manifest(observed.stateful_set, "etcd", pods=observed.pods),
+        procedure.members_of(observed),
+        ReplacedMember("etcd-2", survivors=survivors),
+        resumed(Phase.CLEANING),
+        [],
+    )
+    _, (check, *_) = await examine_template(attempt_on(Cluster()), procedure, etcd)
+    assert (check.verdict, "has lost its member" in check.evidence) == ("refuse", True)

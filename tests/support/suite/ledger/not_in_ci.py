@@ -3,11 +3,11 @@
 HARMLESS = {
     "diagnosis.etcd_start.remedy_to_remove_flags",
     "diagnosis.etcd_start.remedy_to_unforce_config_map",
+    "diagnosis.released_rollout.remedy_to_stop",
     "kubernetes.edits.headless_service.remedy_to_restore",
     "preflight.members.last_start.last_start",
     "preflight.pods.placement.check_other_nodes",
     "preflight.stateful_set.image_scripts.remedy_to_set_variable",
-    "preflight.stateful_set.rollout.check_outdated_survivors",
     "recovery.procedures.addition.check_taints",
     "recovery.target.check_empty_dirs",
 }

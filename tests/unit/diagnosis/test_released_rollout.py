@@ -1,0 +1,106 @@
+"""A run that releases a rollout says so, and a rollout that has cost a pod its member is stopped first."""
+
+from dataclasses import replace
+
+import pytest
+
+from replace_etcd.diagnosis.next_action import assess
+from replace_etcd.diagnosis.released_rollout import KEEP_STOPPED
+from replace_etcd.membership.planned_stops import check_released_rollout
+from replace_etcd.models.procedures import InPlace, Runbook
+from replace_etcd.models.recovery import Addition, Procedure
+from replace_etcd.observation.value import MajorityView
+from tests.unit.diagnosis import examples as ex
+from tests.unit.diagnosis.installed import Installed, crashes, serves
+from tests.unit.recovery.targets import target
+
+OLD = serves() | {"revision": 1}
+LED_BY_LAST = serves(leader_id="a2")
+DAMAGED = crashes(ex.DAMAGED)
+EMPTY = crashes(ex.line("fatal", "discovery failed", "member a2 has already been bootstrapped"))
+UNKNOWN = crashes(ex.line("fatal", "something new"))
+HOOK = {"lifecycle": {"preStop": {"exec": {"command": ["/prestop.sh"]}}}}
+ROLLING = {"type": "RollingUpdate"}
+HOOK_POINTER = "/spec/template/spec/containers/0/lifecycle"
+
+
+def upgraded(*states, is_removed=False, hook="", strategy=ROLLING, policy="Parallel"):
+    """An etcd in an upgrade. `is_removed` is about the last pod's member, and `hook` is a preStop script."""
+    etcd = Installed(policy, **(HOOK if hook else {})).change(image="other.example/etcd:3.5.1")
+    etcd.stateful_set["spec"]["updateStrategy"] = strategy
+    observed = etcd.observation(*states, majority=MajorityView(ex.LISTED[: 3 - is_removed]))
+    return replace(observed, hooks={HOOK_POINTER: hook} if hook else {})
+
+
+def stops_rollout(remedy):
+    return remedy.sentence.startswith("stop the rollout") and '"OnDelete"' in remedy.commands[0]
+
+
+@pytest.mark.parametrize("policy", ["Parallel", "OrderedReady"])
+@pytest.mark.parametrize(("is_removed", "hook"), [(False, ""), (True, ""), (True, "sleep 5")])
+def test_replacement_says_which_pods_the_rollout_restarts(policy, is_removed, hook):
+    observed = upgraded(OLD, OLD, DAMAGED, is_removed=is_removed, hook=hook, policy=policy)
+    diagnosis = assess(observed, procedure=InPlace())
+    assert diagnosis.next.kind == "replace"
+    assert "releases a rollout: the StatefulSet restarts etcd-0 and etcd-1" in diagnosis.state
+    assert "has yet to restart etcd-0 and etcd-1" in assess(observed, procedure=Runbook()).state
+
+
+@pytest.mark.parametrize(
+    ("strategy", "restarted"),
+    [
+        ({"type": "OnDelete"}, ""),
+        (ROLLING | {"rollingUpdate": {"partition": 2}}, ""),
+        (ROLLING | {"rollingUpdate": {"partition": 1}}, "etcd-1 once the other pods are Ready."),
+    ],
+)
+def test_only_pods_that_the_strategy_reaches_count(strategy, restarted):
+    diagnosis = assess(upgraded(OLD, OLD, DAMAGED, strategy=strategy), procedure=InPlace())
+    assert diagnosis.summary.partition("the StatefulSet restarts ")[2] == restarted
+    lost = assess(upgraded(OLD, OLD, EMPTY, strategy=strategy))
+    assert stops_rollout(lost.next.remedy) is bool(restarted)
+
+
+@pytest.mark.parametrize(
+    ("observed", "why"),
+    [
+        (
+            upgraded(OLD, OLD, DAMAGED, is_removed=True, hook="etcdctl member remove a2"),
+            "has lost its member",
+        ),
+        (upgraded(OLD, OLD, UNKNOWN, is_removed=True), "has lost its member"),
+        (upgraded(OLD, serves(), UNKNOWN, is_removed=True), "has lost its member"),
+        (upgraded(OLD, OLD, EMPTY, policy="OrderedReady"), "has lost its data"),
+        (upgraded(DAMAGED | {"revision": 1}, OLD | LED_BY_LAST, LED_BY_LAST), "the rollout still moves"),
+    ],
+)
+def test_dangerous_rollout_is_stopped_first(observed, why):
+    diagnosis = assess(observed, procedure=InPlace())
+    remedy = diagnosis.next.remedy
+    assert (diagnosis.next.kind, stops_rollout(remedy), why in diagnosis.summary) == ("repair", True, True)
+    assert (remedy.afterwards == KEEP_STOPPED) is ("lost" in why)
+
+
+def test_rollout_is_not_blamed_for_a_pod_that_it_has_not_reached_or_a_start_that_a_survivor_has_made():
+    for observed in (
+        upgraded(OLD, EMPTY | {"revision": 1}, serves(), policy="OrderedReady"),
+        upgraded(OLD, UNKNOWN, serves()),
+    ):
+        assert assess(observed, procedure=InPlace()).next.kind == "replace"
+
+
+@pytest.mark.parametrize(
+    ("procedure", "joined", "failed", "verdicts"),
+    [
+        (Procedure.ADD_MEMBERS, [], UNKNOWN, ["refuse"]),
+        (Procedure.ADD_MEMBERS, ["etcd-2"], UNKNOWN, ["warn"]),
+        (Procedure.ADD_MEMBERS, [], DAMAGED, ["warn"]),
+        (Procedure.DELETE_OLD_DATA, [], DAMAGED, []),
+    ],
+)
+def test_recovery_that_adds_members_is_judged_in_the_same_way(procedure, joined, failed, verdicts):
+    fields = {"procedure": procedure, "addition": Addition.model_construct(joined=joined)}
+    observed = upgraded(OLD, OLD, failed, is_removed=True)
+    checks = check_released_rollout(observed, target().model_copy(update=fields))
+    assert [check.verdict for check in checks] == verdicts
+    assert all("etcd-0 and etcd-1" in check.evidence for check in checks)
