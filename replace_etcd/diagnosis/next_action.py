@@ -92,11 +92,15 @@ def assess(
     if etcd and etcd.own_remedy and not observed.unfinished_recovery:
         kind = ActionKind.DECIDE
         remedy = advise(f"{etcd.recognised_as} manages it; its own remedy: {etcd.own_remedy}")
-    elif changes_members and not has_other_advice and (before := _edit_before(kind, incident, procedure)):
-        why, remedy = before
-        kind, diagnosis = ActionKind.REPAIR, ending_with(diagnosis, f"But {why}.")
-    if kind in (ActionKind.REPLACE, ActionKind.ADD_MEMBERS) or continuation(observed):
-        diagnosis = _with_rollout(diagnosis, kind, incident, procedure)
+    elif not has_other_advice:
+        # The plan's remedy for an obstacle may end with the return to the update strategy.
+        leads_to_plan = remedy.typed_commands == [ours("plan", **which)] and diagnosis.cure is Cure.REPLACE
+        run = ActionKind.REPLACE if leads_to_plan else kind
+        if (changes_members or leads_to_plan) and (before := _edit_before(run, incident, procedure)):
+            why, remedy = before
+            kind, diagnosis = ActionKind.REPAIR, ending_with(diagnosis, f"But {why}.")
+        elif run in (ActionKind.REPLACE, ActionKind.ADD_MEMBERS) or continuation(observed):
+            diagnosis = _with_rollout(diagnosis, run, incident, procedure)
     if NO_TEMPLATES in observed.unread and not diagnosis.is_healthy:
         diagnosis = with_unread(diagnosis, NO_TEMPLATES)
     action = NextAction(kind=kind, remedy=remedy)

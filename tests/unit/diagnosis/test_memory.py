@@ -184,9 +184,10 @@ def test_resized_members_are_not_restarted_for_a_quota_or_a_halted_rollout():
     halted.stateful_set["spec"]["updateStrategy"] = {"type": "OnDelete"}
     halted.stateful_set["metadata"]["annotations"] = {FORMER: '{"type":"RollingUpdate"}'}
     outdated = halted.observation(*[LARGE | {"revision": 1}] * 3, majority=MajorityView(ex.LISTED))
-    for observed in (full(Installed(**limited("384Mi"))), outdated):
-        obstacle = why_not_repaired(incident_of(resized(observed, "4Gi", "4Gi", "4Gi")))
-        assert '"4Gi"' in obstacle.commands[0]
+    obstacle = why_not_repaired(incident_of(resized(outdated, "4Gi", "4Gi", "4Gi")))
+    assert '"4Gi"' in obstacle.commands[0]
+    without_room = resized(full(Installed(**limited("384Mi"))), "4Gi", "4Gi", "4Gi")
+    assert '"4Gi"' in assess(without_room).next.remedy.commands[0]
 
 
 def test_restore_waits_for_the_limit_to_which_the_failed_pods_were_resized():

@@ -81,6 +81,11 @@ def test_dangerous_rollout_is_stopped_first(observed, why):
     assert (remedy.afterwards == KEEP_STOPPED) is ("lost" in why)
 
 
+def test_rollout_is_stopped_before_an_obstacle_is_removed():
+    diagnosis = assess(upgraded(OLD, OLD, UNKNOWN, is_removed=True), obstacle="a script removes members")
+    assert stops_rollout(diagnosis.next.remedy)
+
+
 def test_rollout_is_not_blamed_for_a_pod_that_it_has_not_reached_or_a_start_that_a_survivor_has_made():
     for observed in (
         upgraded(OLD, EMPTY | {"revision": 1}, serves(), policy="OrderedReady"),
