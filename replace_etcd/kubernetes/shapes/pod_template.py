@@ -60,14 +60,15 @@ def memory_limit(container: Container | PodTemplate) -> int:
 def usable_memory(pod: PodTemplate, container: str) -> float:
     """Return the lower of a container's limit and its pod's limit, in bytes; infinity without a limit.
 
-    The values that the kubelet reports take precedence, because a resize in place may be pending.
+    The values that the kubelet reports take precedence, because a resize in place may be pending. The kubelet
+    rounds a fraction of a byte up.
     """
     reported = Pod(pod.json)
     in_effect = (
         reported.container(container).resources or pod.find_container(container).resources,
         reported.resources_in_effect or pod.resources,
     )
-    limits = [int(quantity(resources.limits.get("memory", 0))) for resources in in_effect]
+    limits = [math.ceil(quantity(resources.limits.get("memory", 0))) for resources in in_effect]
     return min(filter(None, limits), default=math.inf)
 
 

@@ -6,8 +6,10 @@ from dataclasses import replace
 from datetime import timedelta
 
 from replace_etcd.diagnosis.next_action import assess
+from replace_etcd.etcd.etcdctl import Alarm
 from replace_etcd.kubernetes.objects import ControllerRevision, Service, StatefulSet
 from replace_etcd.kubernetes.shapes.config_maps import ConfigMaps
+from replace_etcd.models.hashes import HashKv
 from replace_etcd.models.recovery import RecoveryRequest
 from replace_etcd.observation.value import Logs, MajorityView, MemberEvidence, of_objects
 from replace_etcd.recovery.procedures.repair import advised_repair
@@ -25,6 +27,8 @@ CONTAINER = {
     "volumeMounts": [{"name": "data", "mountPath": "/data"}],
 }
 PUBLISHING = Service({"spec": {"selector": {"app": "etcd"}, "publishNotReadyAddresses": True}})
+HOOK = {"lifecycle": {"preStop": {"exec": {"command": ["/prestop.sh"]}}}}
+HOOK_POINTER = "/spec/template/spec/containers/0/lifecycle"
 KILLED = [ex.event("Killing", "Container etcd failed liveness probe, will be restarted")]
 
 
@@ -157,3 +161,18 @@ class Installed:
             answer = ex.answering(0, **{"member_id": f"a{number}"} | state["status"]).answer
         evidence = {key: state[key] for key in ("logs", "events", "node") if key in state}
         return MemberEvidence(name, "etcd", pod, state.get("answer", answer), claims=claims, **evidence)
+
+
+def full(etcd, revisions=(1, 1, 1), *, has_history=False):
+    member = serves(db_size=2**24, db_size_in_use=2**24, db_size_quota=2**24)
+    hashes = dict.fromkeys(ex.NAMES, HashKv(hash=1, compact_revision=1 if has_history else 5))
+    majority = MajorityView(ex.LISTED, [Alarm(member_id="a0", alarm="NOSPACE")], hashes)
+    return etcd.observation(*(member | {"revision": number} for number in revisions), majority=majority)
+
+
+def upgraded(*states, is_removed=False, hook="", strategy=None, policy="Parallel"):
+    """An etcd in an upgrade. `is_removed` is about the last pod's member, and `hook` is a preStop script."""
+    etcd = Installed(policy, **(HOOK if hook else {})).change(image="other.example/etcd:3.5.1")
+    etcd.stateful_set["spec"]["updateStrategy"] = strategy or {"type": "RollingUpdate"}
+    observed = etcd.observation(*states, majority=MajorityView(ex.LISTED[: 3 - is_removed]))
+    return replace(observed, hooks={HOOK_POINTER: hook} if hook else {})

@@ -21,8 +21,7 @@ from replace_etcd.models.repair import Repair
 from replace_etcd.observation.value import MajorityView
 from replace_etcd.recovery.procedures.memory import with_limit_that_fits
 from tests.unit.diagnosis import examples as ex
-from tests.unit.diagnosis.installed import Installed, crashes, repair_for, serves
-from tests.unit.diagnosis.test_pending import full
+from tests.unit.diagnosis.installed import Installed, crashes, full, repair_for, serves
 from tests.unit.recovery.targets import target
 
 MI = 2**20
@@ -62,6 +61,7 @@ def limit_after(observed, edits):
         ("", (None, None, None), LARGE, None),
         ("384Mi", (None, None, None), LARGE, None),
         ("1Gi", ("1024Mi", None, "1073741824"), LARGE, None),
+        ("1288490188800m", ("1288490189", None, "1288490189"), LARGE, None),
         ("", ("4Gi", None, "4Gi"), LARGE, None),
         ("384Mi", ("4Gi", "4Gi", None), LARGE, None),
         ("384Mi", (None, "4Gi", None), LARGE, None),

@@ -11,7 +11,6 @@ from replace_etcd.diagnosis.causes.table import incident_of
 from replace_etcd.diagnosis.next_action import assess
 from replace_etcd.diagnosis.pending import UNREAD, pending_changes
 from replace_etcd.diagnosis.repair import repair_of, why_not_repaired
-from replace_etcd.etcd.etcdctl import Alarm
 from replace_etcd.kubernetes.edits.halted_rollout import FORMER
 from replace_etcd.kubernetes.objects import ConfigMap, Container, Node, PodTemplate
 from replace_etcd.kubernetes.shapes.pod_template import memory_limit
@@ -19,14 +18,21 @@ from replace_etcd.kubernetes.shapes.template_edits import applied
 from replace_etcd.membership import planned_repair
 from replace_etcd.membership.planned_stops import check_untried_changes
 from replace_etcd.models.failure import Failure
-from replace_etcd.models.hashes import HashKv
 from replace_etcd.models.recovery import RecoveryTarget
 from replace_etcd.models.repair import Repair
-from replace_etcd.observation.value import CertificatesInPods, MajorityView
+from replace_etcd.observation.value import CertificatesInPods
 from replace_etcd.recovery.planned_template import with_planned_template
 from replace_etcd.recovery.procedures.memory import with_limit_that_fits
 from tests.unit.diagnosis import examples as ex
-from tests.unit.diagnosis.installed import CONTAINER, NEEDS_QUORUM, Installed, crashes, repair_for, serves
+from tests.unit.diagnosis.installed import (
+    CONTAINER,
+    NEEDS_QUORUM,
+    Installed,
+    crashes,
+    full,
+    repair_for,
+    serves,
+)
 from tests.unit.membership.cluster import target_with
 from tests.unit.recovery.targets import target as recovery_target
 
@@ -42,13 +48,6 @@ def variable(name, value):
 
 def words(*added):
     return {"args": [*CONTAINER["args"], *added]}
-
-
-def full(etcd, revisions=(1, 1, 1), *, has_history=False):
-    member = serves(db_size=2**24, db_size_in_use=2**24, db_size_quota=2**24)
-    hashes = dict.fromkeys(ex.NAMES, HashKv(hash=1, compact_revision=1 if has_history else 5))
-    majority = MajorityView(ex.LISTED, [Alarm(member_id="a0", alarm="NOSPACE")], hashes)
-    return etcd.observation(*(member | {"revision": number} for number in revisions), majority=majority)
 
 
 def shown(observed, edits=()):

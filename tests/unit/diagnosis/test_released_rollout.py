@@ -1,7 +1,5 @@
 """A run that releases a rollout says so, and a rollout that has cost a pod its member is stopped first."""
 
-from dataclasses import replace
-
 import pytest
 
 from replace_etcd.diagnosis.next_action import assess
@@ -9,9 +7,8 @@ from replace_etcd.diagnosis.released_rollout import KEEP_STOPPED
 from replace_etcd.membership.planned_stops import check_released_rollout
 from replace_etcd.models.procedures import InPlace, Runbook
 from replace_etcd.models.recovery import Addition, Procedure
-from replace_etcd.observation.value import MajorityView
 from tests.unit.diagnosis import examples as ex
-from tests.unit.diagnosis.installed import Installed, crashes, serves
+from tests.unit.diagnosis.installed import crashes, serves, upgraded
 from tests.unit.recovery.targets import target
 
 OLD = serves() | {"revision": 1}
@@ -19,17 +16,7 @@ LED_BY_LAST = serves(leader_id="a2")
 DAMAGED = crashes(ex.DAMAGED)
 EMPTY = crashes(ex.line("fatal", "discovery failed", "member a2 has already been bootstrapped"))
 UNKNOWN = crashes(ex.line("fatal", "something new"))
-HOOK = {"lifecycle": {"preStop": {"exec": {"command": ["/prestop.sh"]}}}}
 ROLLING = {"type": "RollingUpdate"}
-HOOK_POINTER = "/spec/template/spec/containers/0/lifecycle"
-
-
-def upgraded(*states, is_removed=False, hook="", strategy=ROLLING, policy="Parallel"):
-    """An etcd in an upgrade. `is_removed` is about the last pod's member, and `hook` is a preStop script."""
-    etcd = Installed(policy, **(HOOK if hook else {})).change(image="other.example/etcd:3.5.1")
-    etcd.stateful_set["spec"]["updateStrategy"] = strategy
-    observed = etcd.observation(*states, majority=MajorityView(ex.LISTED[: 3 - is_removed]))
-    return replace(observed, hooks={HOOK_POINTER: hook} if hook else {})
 
 
 def stops_rollout(remedy):

@@ -24,7 +24,7 @@ from replace_etcd.preflight.stateful_set.rollout import check_rollout
 from tests.support.doubles.planning import Cluster, attempt_on, resumed
 from tests.support.doubles.records import record
 from tests.support.scripted.script import TARGET
-from tests.unit.diagnosis.test_released_rollout import OLD, UNKNOWN, upgraded
+from tests.unit.diagnosis.installed import crashes, serves, upgraded
 
 ARGS = ["--name=a", "--initial-cluster-state=new"]
 ON_DELETE = {"type": "OnDelete"}
@@ -256,7 +256,8 @@ def test_stopped_rollout_that_has_cost_a_member_is_not_to_be_continued(resumptio
 
 async def test_stage_passes_on_what_the_rollout_has_done(monkeypatch):
     monkeypatch.setattr("replace_etcd.preflight.stages.template.report_progress", lambda _: None)
-    observed = upgraded(OLD, OLD, UNKNOWN, is_removed=True)
+    old = serves() | {"revision": 1}
+    observed = upgraded(old, old, crashes(), is_removed=True, hook="etcdctl member remove a2")
     procedure = PlannedInPlace()
     survivors = [Survivor(pod=name, pod_uid=name, member_id=name) for name in ("etcd-0", "etcd-1")]
     etcd = IdentifiedEtcd(
@@ -267,4 +268,4 @@ async def test_stage_passes_on_what_the_rollout_has_done(monkeypatch):
         [],
     )
     _, (check, *_) = await examine_template(attempt_on(Cluster()), procedure, etcd)
-    assert (check.verdict, "has lost its member" in check.evidence) == ("refuse", True)
+    assert (check.verdict, "may do the same to etcd-0" in check.evidence) == ("refuse", True)
