@@ -10,8 +10,7 @@ from temporalio import activity
 
 from activities import Activities
 from replace_etcd.cluster import POD
-from replace_etcd.diagnosis.lost_quorum import unless_quorum_is_lost, while_quorum_may_return
-from replace_etcd.diagnosis.waiting import with_diagnosis
+from replace_etcd.diagnosis.waiting import unless_quorum_is_lost, with_diagnosis
 from replace_etcd.errors import (
     NotSent,
     NotStarted,
@@ -20,6 +19,7 @@ from replace_etcd.errors import (
     PreconditionFailed,
     RemovalDidNotStart,
     ReplacementError,
+    SnapshotGone,
     Unreachable,
 )
 from replace_etcd.etcd import removal
@@ -65,6 +65,7 @@ from replace_etcd.record.fence import Attempt, fenced
 from replace_etcd.record.template_guard import delete_pod_without_existing, guarded_edit
 from replace_etcd.record.traces import traces_of
 from replace_etcd.runtime.gather import gather
+from replace_etcd.snapshot.presence import why_not_in_pod, why_not_on_worker
 from replace_etcd.step import FIRST, MONTH, report_progress, reporting, step
 
 LATE_REMOVAL = "watching the member list, because a removal that was sent earlier may still be applied"
@@ -87,6 +88,8 @@ class EtcdMemberActivities(Activities):
         possible. The phase `removing` is written to the record before the command is sent; from then on only a member
         list that all survivors confirm decides the outcome. All checks are repeated before the command is sent again,
         and a deviation then raises `OutcomeUnknown`.
+
+        `SnapshotGone` is raised only while no command can have been sent. Afterwards the result reports that loss.
         """
         input = RemovalInput.model_validate(dict(input))  # a caller of release 0.5.0 passes a `StepInput`
         target = input.target
@@ -104,24 +107,28 @@ class EtcdMemberActivities(Activities):
             if not is_listed(members, target.member_id):
                 if not target.joining.workflow_adds_member and not is_sent:
                     await self._must_not_be_replaced(members, target, attempt)
-                return await self._accept_removal(members, target, attempt)
+                return await self._accept_removal(members, input, attempt)
         may_be_sent, alarm_stands = await self._check_before_removal(input, attempt, record, checked)
         await self._send_removal(target, attempt, sent_before=may_be_sent)
         with reporting(f"waiting until no survivor lists member {target.member_id}"):
             members = await removal.wait_until_applied(self._survivors, target)
         await attempt.end_with_result()
         note = f"member {target.member_id} ({target.member_name})"
-        return MemberRemoved(members=members, note=note, alarm_stands=alarm_stands)
+        loss = await why_not_on_worker(input.snapshot, trusts_other_hosts=True)
+        return MemberRemoved(members=members, note=note, alarm_stands=alarm_stands, snapshot_loss=loss)
 
     async def _accept_removal(
-        self, members: list[Member], target: ReplacementTarget, attempt: Attempt
+        self, members: list[Member], input: RemovalInput, attempt: Attempt
     ) -> MemberRemoved:
         """Record that the member is removed, whoever removed it. No rollback is possible from here on."""
+        target = input.target
         await attempt.check_before_change(Phase.REMOVING)
         await attempt.end()
         removal.must_have_no_successor(members, target)
         alarms = await self._survivors.alarms(target)
-        return MemberRemoved(members=members, note="no survivor lists the member", alarm_stands=bool(alarms))
+        note = "no survivor lists the member"
+        loss = await why_not_on_worker(input.snapshot, trusts_other_hosts=True)
+        return MemberRemoved(members=members, note=note, alarm_stands=bool(alarms), snapshot_loss=loss)
 
     async def _must_not_be_replaced(
         self, members: list[Member], target: ReplacementTarget, attempt: Attempt
@@ -157,6 +164,8 @@ class EtcdMemberActivities(Activities):
             checked = checked or await answer_of(partial(self._must_be_safe, input, attempt))
             if checked.error is not None:
                 raise checked.error
+            if not may_be_sent:
+                await self._must_have_snapshot(input)
         except ReplacementError as error:  # this attempt sent nothing, so the next attempt need not wait
             await attempt.end()
             if isinstance(error, PreconditionFailed):
@@ -167,6 +176,11 @@ class EtcdMemberActivities(Activities):
         except PreconditionFailed as error:  # the record is gone since this attempt began
             raise _not_removed(error, may_be_sent=may_be_sent) from error
         return may_be_sent, bool(checked.value)
+
+    async def _must_have_snapshot(self, input: RemovalInput) -> None:
+        on_worker = await why_not_on_worker(input.snapshot, trusts_other_hosts=input.is_snapshot_retaken)
+        if why := on_worker or await why_not_in_pod(self._tools, input.snapshot_in_pod):
+            raise SnapshotGone(f"the member was not removed, because {why}")
 
     async def _must_be_lost(self, target: ReplacementTarget, attempt: Attempt) -> None:
         """Raise `NotYet` while a removal that was sent by an earlier run, or before a hold, may still be applied.
@@ -379,8 +393,9 @@ class EtcdMemberActivities(Activities):
                     if await new.promote_when_it_answers():
                         return done
             reached = with_raft_entries(new.promote, new.list_alarms)
-            reached = with_diagnosis(reached, self._tools, target, target.replica)
-            reached = while_quorum_may_return(reached, self._tools, target)
+            reached = with_diagnosis(
+                reached, self._tools, target, target.replica, is_learner=target.join_as_learner
+            )
             await wait_until(
                 reached,
                 f"learner {new_id}",
@@ -391,7 +406,7 @@ class EtcdMemberActivities(Activities):
 
     @step("wait for voter {new_member_id}", attempt=MONTH, total=MONTH, waits=True)
     async def wait_for_voter(self, input: NewMemberInput) -> MembersSeen:
-        """Wait until the new member is a started voter that answers requests, in a Ready pod with `existing`.
+        """Wait until the new member is a healthy voter of a quorum, in a Ready pod with `existing`.
 
         Changes nothing, except to repeat the edit of the template if somebody reverts it. Raises `NoProgress` if the
         member makes no progress for too long.

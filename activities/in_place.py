@@ -4,7 +4,6 @@ import time
 
 from activities import Activities
 from replace_etcd.cluster import POD, STATEFUL_SET
-from replace_etcd.diagnosis.lost_quorum import while_quorum_may_return
 from replace_etcd.diagnosis.safe_start import remedy_to_turn_off
 from replace_etcd.errors import (
     NotYet,
@@ -16,12 +15,13 @@ from replace_etcd.etcd import removal
 from replace_etcd.etcd.failure_watch import seconds_to_watch
 from replace_etcd.etcd.joining import NewMember
 from replace_etcd.etcd.learner import Learner
-from replace_etcd.etcd.progress import wait_until
+from replace_etcd.etcd.progress import Progress, wait_until
 from replace_etcd.etcd.survivors import GONE_PROBE_SECONDS, LAST_PROBE_SECONDS
 from replace_etcd.kubernetes.edits import held_pod
 from replace_etcd.kubernetes.edits.headless_service import publish_all_pods, restore_headless_service
 from replace_etcd.kubernetes.edits.stateful_set import read_stateful_set
 from replace_etcd.kubernetes.held_back_pods import create_held_back_pods, without_owner
+from replace_etcd.kubernetes.objects import Pod
 from replace_etcd.kubernetes.shapes.disaster_recovery import DELETES, may_be_on
 from replace_etcd.membership.learner_pod import becomes_voter, hand_over
 from replace_etcd.models.commands import ours
@@ -101,19 +101,21 @@ class InPlaceActivities(Activities):
         target, new_id = input.target, input.new_member_id
         async with fenced(self._tools, input) as attempt:
             learner = self._learner(attempt, target)
-            own = await learner.own_pod(await read_stateful_set(self._tools, target))
+            seconds = input.patience_seconds + self._survivors.seconds_to_read(target)
+            own = Pod()
+
+            async def has_template(_: Progress) -> bool:  # Temporal would retry this step for a month
+                nonlocal own
+                own = await learner.own_pod(await read_stateful_set(self._tools, target))
+                return True
+
+            await wait_until(has_template, "the pod template", tools=self._tools, seconds=seconds)
 
             async def find() -> NewMember:
                 return NewMember.of(self._survivors, attempt, target, new_id)
 
             reached = becomes_voter(learner, own, find, has_scripts=target.has_start_scripts)
-            reached = while_quorum_may_return(reached, self._tools, target)
-            await wait_until(
-                reached,
-                f"the new member {new_id}",
-                tools=self._tools,
-                seconds=input.patience_seconds + self._survivors.seconds_to_read(target),
-            )
+            await wait_until(reached, f"the new member {new_id}", tools=self._tools, seconds=seconds)
         return StepResult(note=f"{new_id} is a voter")
 
     @step("hand over to the StatefulSet's pod {target.replica}", attempt=120, total=900, waits=True)

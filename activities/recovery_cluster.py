@@ -12,6 +12,7 @@ from activities import RecoveryActivities
 from replace_etcd.cluster import CLAIM, POD, STATEFUL_SET, VOLUME
 from replace_etcd.diagnosis.etcd_log import logged_cluster_ids
 from replace_etcd.diagnosis.judge import diagnose
+from replace_etcd.diagnosis.waiting import EtcdWatch
 from replace_etcd.errors import NoProgress, NotYet, PreconditionFailed
 from replace_etcd.etcd.client import output_of
 from replace_etcd.etcd.command_results import denial_in
@@ -192,7 +193,7 @@ class RecoveryVerificationActivities(RecoveryActivities):
         self, target: RecoveryTarget
     ) -> tuple[RecoveryTarget, ClusterHealth]:
         """Return the target with the `etcdctl` options that work, which no member could confirm before."""
-        refusals = Refusals()
+        refusals, watch = Refusals(), EtcdWatch(self._tools, target)
         deadline = time.monotonic() + START_SECONDS + self._tools.seconds_to_read(target.user_cluster)
         while True:
             objects = await read_objects(self._tools, await read_stateful_set(self._tools, target))
@@ -211,7 +212,9 @@ class RecoveryVerificationActivities(RecoveryActivities):
             if time.monotonic() > deadline:
                 raise NoProgress(why_no_leader(diagnose(await observe(self._tools, objects))))
             report_progress(
-                f"{len(running)} of {len(target.members)} members run; waiting until all follow one leader"
+                await watch.describe(
+                    f"{len(running)} of {len(target.members)} members run; waiting until all follow one leader"
+                )
             )
             await asyncio.sleep(PAUSE_SECONDS)
 

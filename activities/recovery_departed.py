@@ -13,6 +13,7 @@ from activities import RecoveryActivities
 from replace_etcd.cluster import POD
 from replace_etcd.diagnosis.remedies import ASK_FOR_SECRET
 from replace_etcd.diagnosis.unfinished import remedy_to_hand_over
+from replace_etcd.diagnosis.waiting import VotersOfQuorum
 from replace_etcd.errors import (
     CommandFailed,
     NoProgress,
@@ -327,23 +328,26 @@ class RecoveryLearnerActivities(RecoveryActivities):
         reads_data=True,
     )
     async def verify_added_members(self, input: RecoveryInput) -> Verified:
-        """Wait until every pod is Ready and has a healthy voter with the same data. It changes nothing."""
-        tools, target = self._tools, input.target
-        pods = [member.pod for member in target.members]
+        """Wait until each added member is a Ready, healthy voter of a quorum with the same data. It changes nothing."""
+        tools, target, added = self._tools, input.target, addition_of(input.target).departed
+        voters = VotersOfQuorum(tools, target, added)
         health = ClusterHealth({})
 
         async def is_whole(progress: Progress) -> bool:
             nonlocal health
+            if not await voters.reached(progress):
+                return False
             found = await pods_of(tools, await read_stateful_set(tools, target))
-            if waiting := sorted({*pods} - {pod.name for pod in found if pod.is_ready}):
+            if waiting := sorted({*added} - {pod.name for pod in found if pod.is_ready}):
                 raise NotYet(f"not Ready: {', '.join(waiting)}")
+            pods = [pod for pod in target.member_pods if pod not in voters.etcd.failed]
             health = await read_health(self._survivors, target, pods, listed_by=pods)
             if health.has_different_sample:
                 raise NoProgress(health.difference)
             members = health.members or []
             problems = [f"{pod}: {why}" for pod, why in health.not_healthy.items()]
             problems += [*health.unanswered, *map(str, health.alarms or []), health.difference]
-            if health.leader is None or len(members) != len(pods):
+            if health.leader is None or not len(pods) <= len(members) <= len(target.members):
                 problems.append(f"{len(members)} members are listed, and the pods follow {health.followed}")
             progress.report(Failure.of(*problems))
             return not any(problems)
@@ -355,8 +359,10 @@ class RecoveryLearnerActivities(RecoveryActivities):
                 tools=tools,
                 seconds=READY_SECONDS + tools.seconds_to_read(target.user_cluster),
             )
-        note = f"{counted(len(pods), 'voter')}, {health.comparison}, no alarm"
-        return Verified.of(members=health.members, note=note)
+        note = f"{counted(len(health.statuses), 'voter')}, {health.comparison}, no alarm"
+        return Verified.of(
+            members=health.members, note=note, etcd=voters.etcd if voters.etcd.failed else None
+        )
 
     @step("remove the learner, and put its old data back", attempt=600, gives_back=True, priority=FIRST)
     async def remove_learner(self, input: RecoveryInput) -> LeftInPlace:

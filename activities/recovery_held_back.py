@@ -8,6 +8,7 @@ from functools import partial
 from activities import RecoveryActivities
 from replace_etcd.cluster import POD, STATEFUL_SET
 from replace_etcd.diagnosis.next_action import assess
+from replace_etcd.diagnosis.waiting import EtcdWatch
 from replace_etcd.errors import NoProgress, PreconditionFailed
 from replace_etcd.etcd.etcdctl import alarms_in
 from replace_etcd.kubernetes.edits.halted_rollout import disowning
@@ -97,6 +98,7 @@ class RecoveryHeldBackActivities(RecoveryActivities):
         """Return once there is a leader, or too few pods exist for one, or the doubtful voters give no vote in time."""
         to_start = self._tools.seconds_to_read(target.user_cluster)
         deadline = time.monotonic() + QUORUM_SECONDS + to_start
+        watch = EtcdWatch(self._tools, target)
         while (
             not _has_quorum(observed := await self._observe(target)) and len(observed.pods) >= observed.quorum
         ):
@@ -110,7 +112,9 @@ class RecoveryHeldBackActivities(RecoveryActivities):
                 deadline = min(deadline, time.monotonic() + TURN_SECONDS + to_start)
                 if time.monotonic() > deadline:
                     return
-            report_progress("waiting until the members with the newest data have elected a leader")
+            report_progress(
+                await watch.describe("waiting until the members with the newest data have elected a leader")
+            )
             await asyncio.sleep(PAUSE_SECONDS)
 
     async def _until_settled(self, attempt: Attempt, target: RecoveryTarget) -> Observation:
@@ -118,7 +122,7 @@ class RecoveryHeldBackActivities(RecoveryActivities):
         planned = _held_back_of(target)
         to_start = self._tools.seconds_to_read(target.user_cluster)
         deadline = time.monotonic() + QUORUM_SECONDS + to_start
-        refusals = Refusals()
+        refusals, watch = Refusals(), EtcdWatch(self._tools, target)
         while True:
             observed = await self._observe(target)
             if _has_quorum(observed):
@@ -134,7 +138,11 @@ class RecoveryHeldBackActivities(RecoveryActivities):
             if time.monotonic() > deadline:
                 return observed
             await self._create(attempt, target, *planned.pods)  # a rollout may have deleted a pod again
-            report_progress(f"{len(observed.following)} of {len(target.members)} members follow a leader")
+            report_progress(
+                await watch.describe(
+                    f"{len(observed.following)} of {len(target.members)} members follow a leader"
+                )
+            )
             await asyncio.sleep(PAUSE_SECONDS)
 
     async def _observe(self, target: RecoveryTarget) -> Observation:

@@ -12,6 +12,7 @@ from replace_etcd.diagnosis.next_action import assess
 from replace_etcd.diagnosis.repair import why_members_would_not_return
 from replace_etcd.diagnosis.rollout import remedy_to_undo, why_not_restarted
 from replace_etcd.diagnosis.safe_start import pods_with_option
+from replace_etcd.diagnosis.waiting import EtcdWatch
 from replace_etcd.errors import CommandFailed, NoProgress, NotYet, PreconditionFailed, RecordGone
 from replace_etcd.etcd.client import EtcdClient, output_of
 from replace_etcd.etcd.etcdctl import MEMBER_LIST, etcdctl, parse_members
@@ -371,7 +372,7 @@ class RecoveryPasswordActivities(_PasswordActivities):
 
     async def _until_answered(self, target: RecoveryTarget, pods: Collection[str]) -> dict[str, Login]:
         """Return the answers to the pods' own logins, once waiting for the members no longer helps."""
-        refusals = Refusals()
+        refusals, watch = Refusals(), EtcdWatch(self._tools, target)
         deadline = time.monotonic() + START_SECONDS + self._tools.seconds_to_read(target.user_cluster)
         while True:
             objects = await self._objects(target)
@@ -389,7 +390,7 @@ class RecoveryPasswordActivities(_PasswordActivities):
             await refusals.observe(self._tools, objects.stateful_set, objects.pods, waiting)
             if {*waiting} <= {*refusals.lasting} or time.monotonic() > deadline:
                 return logins
-            report_progress(f"waiting until etcd serves in {', '.join(waiting)}")
+            report_progress(await watch.describe(f"waiting until etcd serves in {', '.join(waiting)}"))
             await asyncio.sleep(PAUSE_SECONDS)
 
 

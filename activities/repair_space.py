@@ -23,6 +23,7 @@ from replace_etcd.diagnosis.defragmentation import (
 from replace_etcd.diagnosis.quota import in_mebibytes
 from replace_etcd.diagnosis.remedies import ASK_FOR_SECRET
 from replace_etcd.diagnosis.restarts import COMMAND_SECONDS
+from replace_etcd.diagnosis.waiting import EtcdWatch
 from replace_etcd.errors import NotYet, PreconditionFailed
 from replace_etcd.etcd.administration import administer
 from replace_etcd.etcd.client import output_of
@@ -83,9 +84,16 @@ class RepairSpaceActivities(RecoveryActivities):
         async with with_few_attempts(), fenced(tools, input) as attempt:
             await publish_all_pods(tools, attempt, target)  # the alarm makes the pods unready
 
-            async def all_serve(_: Progress) -> bool:  # this run may just have started a member
+            watch = EtcdWatch(tools, target)
+
+            async def all_serve(progress: Progress) -> bool:  # this run may just have started a member
                 serving = await read_serving(tools, target)
-                return all(pod in (*serving.pods, *repair_in(target).down) for pod in target.member_pods)
+                absent = [
+                    pod for pod in target.member_pods if pod not in (*serving.pods, *repair_in(target).down)
+                ]
+                if absent:
+                    progress.report(await watch.explained(f"waiting for {', '.join(absent)}"))
+                return not absent
 
             await wait_until(all_serve, "every member", tools=tools, seconds=NAME_SECONDS)
             members = await self._leader_last(target)

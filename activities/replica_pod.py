@@ -11,7 +11,7 @@ from replace_etcd.etcd.removal import is_listed, must_leave_no_member
 from replace_etcd.kubernetes.edits.cordon import keep_cordoned
 from replace_etcd.kubernetes.edits.headless_service import publish_all_pods
 from replace_etcd.kubernetes.edits.node_pin import recreate_on_node, selected_hostname, unpin_when_created
-from replace_etcd.kubernetes.edits.patches import guarded_patch, replaced, tested
+from replace_etcd.kubernetes.edits.patches import replaced
 from replace_etcd.kubernetes.edits.stateful_set import (
     flag_in_pod,
     has_other_revision,
@@ -25,8 +25,6 @@ from replace_etcd.models.variants import ON_DELETE
 from replace_etcd.record.fence import fenced
 from replace_etcd.record.template_guard import guarded_edit
 from replace_etcd.step import step
-
-REVISION = "/metadata/labels/controller-revision-hash"
 
 
 class ReplicaPodActivities(Activities):
@@ -113,12 +111,7 @@ class ReplicaPodActivities(Activities):
                 )
                 return LeftInPlace.of(left, note=left)
 
-            def decide(found: Pod | None) -> Patch:
-                if found is None or not has_other_revision(found, stateful_set):
-                    return []
-                return [tested("/metadata/uid", pod.uid), replaced(REVISION, revision)]
-
-            await guarded_patch(self._tools, attempt, POD, target.replica, target.user_cluster, change=decide)
+            await self._template.adopt(attempt, pod, stateful_set)
         return LeftInPlace(note=revision)
 
 

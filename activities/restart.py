@@ -5,18 +5,16 @@ replaced pod has `existing`; a survivor has it if its node rebooted during the r
 In a rollback, the pod to restart is the one that was re-created after the eviction, and is normally not scheduled yet.
 
 Without a claim a restart may cost a pod its data. So only the replaced pod on a hostPath is restarted, on its own node.
+While a survivor is down, a restart would cost the quorum. The pods then keep `existing`, which does no harm.
 """
 
 import asyncio
 import time
-from collections.abc import Sequence
 
 from activities import Activities
 from replace_etcd.cluster import CLAIM, POD
-from replace_etcd.diagnosis.waiting import PodWatch, explaining_timeout
+from replace_etcd.diagnosis.waiting import VotersOfQuorum, explaining_timeout
 from replace_etcd.errors import CannotStart, NotYet, PreconditionFailed
-from replace_etcd.etcd.etcdctl import ENDPOINT_STATUS
-from replace_etcd.etcd.health import read_statuses
 from replace_etcd.kubernetes.edits.cordon import release_node
 from replace_etcd.kubernetes.edits.node_pin import recreate_on_node, unpin_when_created
 from replace_etcd.kubernetes.edits.patches import guarded_delete
@@ -33,9 +31,9 @@ from replace_etcd.kubernetes.waits import wait_for
 from replace_etcd.membership.stop_guard import prepare_stop
 from replace_etcd.membership.stop_rules import Stop
 from replace_etcd.models.failure import Failure
-from replace_etcd.models.in_words import in_words
+from replace_etcd.models.in_words import enumerated, in_words
 from replace_etcd.models.remedy import Remedy
-from replace_etcd.models.steps import LeftInPlace, NewMemberInput, StepInput, StepResult
+from replace_etcd.models.steps import LeftInPlace, NewMemberInput, StepInput
 from replace_etcd.models.target import ReplacementTarget
 from replace_etcd.record.fence import Attempt, fenced
 from replace_etcd.record.template_guard import guarded_edit
@@ -46,17 +44,18 @@ RECREATED_SECONDS = 120.0
 REPLACED_SECONDS = 60.0
 SAFE_TO_RESTART_SECONDS = 45.0
 ALL_VOTERS_SECONDS = 240.0
-"""Less than an attempt may take, so that the error has the diagnosis as a value; a timeout has only a text."""
+"""How long the guard may object although every voter serves, as while a start script still runs."""
 
 
 class RestartActivities(Activities):
     """Activities that restart etcd pods, one at a time."""
 
     @step("restart {target.replica}", attempt=MONTH, total=1800, waits=True, reads_data=True)
-    async def restart_replaced_pod(self, input: NewMemberInput) -> StepResult:
-        """Delete each pod that has the flag `existing`, by UID, and wait until its member is a healthy voter again.
+    async def restart_replaced_pod(self, input: NewMemberInput) -> LeftInPlace:
+        """Delete each pod that has the flag `existing`, by UID, and wait until its member is a voter of a quorum again.
 
-        Done if no pod has that flag. The node's reservation is then released, because no later step needs the node.
+        Done if no pod has that flag, or if a survivor is down. The node's reservation is then released, because no
+        later step needs the node.
         """
         target = input.target
         restarted = []
@@ -67,26 +66,60 @@ class RestartActivities(Activities):
             stateful_set = await read_stateful_set(self._tools, target)
             if flag_of(stateful_set, target) == target.flag.existing:
                 await release_node(self._tools, attempt, target)
-                return StepResult(note=f"{target.joining.why_no_restart}: nothing to restart")
+                return LeftInPlace(note=f"{target.joining.why_no_restart}: nothing to restart")
             if not target.data_volume.follows_replica:  # an earlier attempt may have ended during the restart
                 await unpin_when_created(self._tools, attempt, target)
             # Until the controller has observed the restored flag, a new pod would get `existing` again.
             stateful_set = await self._template.wait_until_observed(stateful_set, target)
             pods = await pods_of(self._tools, stateful_set)
-            for pod in pods:
-                if flag_in_pod(pod, target) == target.flag.existing and _keeps_data_in_restart(pod, target):
-                    seconds = ALL_VOTERS_SECONDS + self._survivors.seconds_to_read(target)
-                    try:
-                        await self._prepare_stop(attempt, target, pod, seconds)
-                    except CannotStart:
-                        if template_digest(stateful_set, target.flag) == target.template_digest:
-                            raise
-                        continue  # somebody has changed the template, and its rollout restarts this pod
-                    await self._restart(attempt, target, pod)
+            due = [pod for pod in pods if flag_in_pod(pod, target) == target.flag.existing]
+            is_planned = template_digest(stateful_set, target.flag) == target.template_digest
+            patience = input.patience_seconds + self._survivors.seconds_to_read(target)
+            down = list[str]()
+            for pod in due:
+                if down or not _keeps_data_in_restart(pod, target):
+                    continue
+                try:
+                    down = await self._restart_beside_survivors(attempt, target, pod, patience)
+                except CannotStart:
+                    if is_planned:
+                        raise
+                    continue  # somebody has changed the template, and its rollout restarts this pod
+                if not down:
                     restarted.append(pod.name)
-            await self._wait_for_all_voters(target, stateful_set, pods)
+            kept = [pod for pod in due if down and pod.name not in restarted]
+            for pod in kept if is_planned and target.data_volume.follows_replica else ():
+                await self._template.adopt(attempt, pod, stateful_set)  # so that the strategy can be restored
+            if not down:
+                await VotersOfQuorum(self._tools, target, [target.replica]).wait(patience)
             await release_node(self._tools, attempt, target)
-        return StepResult(note=f"restarted: {', '.join(restarted) or 'none'}")
+        left = [
+            f"{pod.name} keeps {target.flag.existing} until its next restart, which does no harm;"
+            f" no pod is restarted without {enumerated(down)}"
+            for pod in kept
+        ]
+        return LeftInPlace.of(*left, note=f"restarted: {', '.join(restarted) or 'none'}")
+
+    async def _restart_beside_survivors(
+        self, attempt: Attempt, target: ReplacementTarget, pod: Pod, patience: float
+    ) -> list[str]:
+        """Restart the pod behind the guard; or leave it running, and return the survivors that are down."""
+        began, seconds = time.monotonic(), ALL_VOTERS_SECONDS + self._survivors.seconds_to_read(target)
+        voters = VotersOfQuorum(self._tools, target, [target.replica])
+        is_in_doubt = pod.name != target.replica  # the guard does not ask whether the pod itself is down
+        while not (is_in_doubt and (await voters.wait(patience)).failed):
+            try:
+                await self._prepare_stop(attempt, target, pod, 0)
+            except NotYet as error:
+                if time.monotonic() - began > seconds:
+                    raise
+                report_progress(error.failure)
+            else:
+                await self._restart(attempt, target, pod)
+                return []
+            is_in_doubt = True
+            await asyncio.sleep(pause_after(time.monotonic() - began))
+        return [*voters.etcd.failed]
 
     @step(
         "restart {target.replica} with its original flag",
@@ -202,32 +235,6 @@ class RestartActivities(Activities):
         place, until = (POD, name, target.user_cluster), f"pod {name} is back with {target.flag.original}"
         async with explaining_timeout(self._tools, target, name):
             await wait_for(self._tools, place, is_back, until, RECREATED_SECONDS, after=pod)
-
-    async def _wait_for_all_voters(
-        self, target: ReplacementTarget, stateful_set: StatefulSet, pods: Sequence[Pod] = ()
-    ) -> None:
-        """Wait until every voter reports itself healthy, and a leader exists.
-
-        The given `pods` are queried first, without listing the pods again: a re-created pod has the same name.
-        """
-        began, watch = time.monotonic(), PodWatch(self._tools, target)
-        while True:
-            pods = pods or await pods_of(self._tools, stateful_set)
-            names = [pod.name for pod in pods]
-            etcd = await self._survivors.prefetch_through(target, target.replica, ENDPOINT_STATUS)
-            health = await read_statuses(etcd, target, names)
-            voters = health.healthy_voters
-            if len(voters) == target.voters and health.leader is not None:
-                return
-            pods = ()
-            others = "".join(f", not {pod}" for pod in names if pod not in voters)
-            found = await watch.failure(next(iter(health.not_healthy), target.replica))
-            healthy = f"{len(voters)} of {target.voters} voters healthy{others}"
-            waiting = found.prefixed(healthy) if found else Failure(cause=healthy)
-            report_progress(waiting)
-            if time.monotonic() - began > ALL_VOTERS_SECONDS + self._survivors.seconds_to_read(target):
-                raise NotYet(waiting)
-            await asyncio.sleep(pause_after(time.monotonic() - began))
 
 
 def _keeps_data_in_restart(pod: Pod, target: ReplacementTarget) -> bool:

@@ -1,11 +1,15 @@
 """The final verification of a replacement, against both the admin cluster and etcd."""
 
+from collections.abc import Collection, Sequence
+
 from temporalio import activity
 
 from activities import Activities
+from replace_etcd.diagnosis.waiting import VotersOfQuorum
 from replace_etcd.errors import NewMemberDiffers, NoProgress, NotYet
-from replace_etcd.etcd.etcdctl import known_to_corrupt
+from replace_etcd.etcd.etcdctl import belongs_to, known_to_corrupt
 from replace_etcd.etcd.health import ClusterHealth, read_health
+from replace_etcd.etcd.joining import find_member
 from replace_etcd.etcd.survivors import Survivors, pods_of_survivors
 from replace_etcd.models.failure import Failure
 from replace_etcd.models.plan import Member
@@ -33,30 +37,42 @@ class VerificationActivities(Activities):
         reads_data=True,
     )
     async def verify_replacement(self, input: NewMemberInput) -> MembersSeen:
-        """Verify that etcd is healthy with the new member, and that the temporary changes are undone.
+        """Verify that the new member is a healthy voter of a quorum, and that the temporary changes are undone.
+
+        A survivor that has gone down is no obstacle: the result has its cause, and the next step.
 
         Raises `NotYet` with every unmet condition. Raises `NewMemberDiffers` if only the new member has different
         data: clients read from that member, so people must be notified at once.
 
         The step takes the record although it changes nothing else, so that the record's instructions match this phase.
         """
-        target = input.target
+        target, survivors = input.target, pods_of_survivors(input.target)
+        etcd = EtcdNow(voters=target.voters, healthy=target.voters)
         async with fenced(self._tools, input, changes=False):
-            survivors = await self._survivors.without_evicted(target)
             health, objects = await gather(
-                read_health(self._survivors, target, [target.replica, *survivors], listed_by=survivors),
-                traces_of(target).leftovers(self._tools, target),
+                self._health_with(target, survivors), traces_of(target).leftovers(self._tools, target)
             )
+            if health.members:
+                find_member(health.members, input.new_member_id)
+            if health.silent or health.leader is None:
+                etcd = await VotersOfQuorum(self._tools, target, [target.replica]).wait(
+                    input.patience_seconds
+                )
+                health = await self._health_with(target, [pod for pod in survivors if pod not in etcd.failed])
         if health.has_different_sample or activity.info().attempt >= HASH_ATTEMPTS:
             must_have_data_of_survivors(self._survivors, target, health)
-        if problems := [*health_problems(health, target, input.new_member_id), *objects]:
+        if problems := [*health_problems(health, target, input.new_member_id, down=etcd.failed), *objects]:
             raise NotYet(Failure.of(*problems))
-        note = f"{target.voters} started voters, {health.comparison}, nothing left behind"
-        if evicted := [pod for pod in pods_of_survivors(target) if pod not in survivors]:
-            note += f"; {', '.join(evicted)} was evicted by somebody else, and waits for a node"
-        failed = dict.fromkeys(evicted, "waits for a node")
-        now = EtcdNow(voters=target.voters, healthy=target.voters - len(failed), failed=failed)
-        return MembersSeen(members=health.members or [], note=note, etcd=now)
+        voters = (
+            f"{etcd.healthy} of {etcd.voters} voters serve"
+            if etcd.failed
+            else f"{target.voters} started voters"
+        )
+        note = f"{voters}, {health.comparison}, nothing left behind"
+        return MembersSeen(members=health.members or [], note=note, etcd=etcd)
+
+    async def _health_with(self, target: ReplacementTarget, survivors: Sequence[str]) -> ClusterHealth:
+        return await read_health(self._survivors, target, [target.replica, *survivors], listed_by=survivors)
 
 
 def must_have_data_of_survivors(etcd: Survivors, target: ReplacementTarget, health: ClusterHealth) -> None:
@@ -86,8 +102,13 @@ def remedy_to_remove(etcd: Survivors, target: ReplacementTarget, member_id: str)
     )
 
 
-def health_problems(health: ClusterHealth, target: ReplacementTarget, new_id: str) -> list[str]:
-    """Return every problem in the members' answers that contradicts a finished replacement."""
+def health_problems(
+    health: ClusterHealth, target: ReplacementTarget, new_id: str, *, down: Collection[str] = ()
+) -> list[str]:
+    """Return every problem in the members' answers that contradicts a finished replacement.
+
+    The survivors that are `down` do not count, whether they are listed or a preStop hook has removed them.
+    """
     problems = [f"{pod} does not answer: {answer.words}" for pod, answer in health.silent.items()]
     problems += [f"{pod} reports {', '.join(s.errors)}" for pod, s in health.statuses.items() if s.errors]
     if health.statuses and health.leader is None:
@@ -97,15 +118,23 @@ def health_problems(health: ClusterHealth, target: ReplacementTarget, new_id: st
     if health.difference:
         problems.append(health.difference)
     if health.members is not None:
-        problems += _membership_problems(health.members, target, new_id)
+        down_ids = {each.member_id for each in target.survivors if each.pod in down}
+        members = [
+            member
+            for member in health.members
+            if member.id not in down_ids and not any(belongs_to(member, pod) for pod in down)
+        ]
+        problems += _membership_problems(members, target.voters - len(down), target, new_id)
     return [*problems, *health.unanswered]
 
 
-def _membership_problems(members: list[Member], target: ReplacementTarget, new_id: str) -> list[str]:
+def _membership_problems(
+    members: list[Member], wanted: int, target: ReplacementTarget, new_id: str
+) -> list[str]:
     voters = [member for member in members if member.started and not member.learner]
     problems = []
-    if len(voters) != target.voters or len(members) != target.voters:
-        problems.append(f"{len(voters)} started voters of {len(members)} members, not {target.voters}")
+    if len(voters) != wanted or len(members) != wanted:
+        problems.append(f"{len(voters)} started voters of {len(members)} members, not {wanted}")
     if any(member.id == target.member_id for member in members):
         problems.append(f"the removed member {target.member_id} is listed")
     if not any(member.id == new_id for member in members):

@@ -191,6 +191,10 @@ class SnapshotRefused(ReplacementError):
     """No snapshot can be taken or stored; the member was not removed."""
 
 
+class SnapshotGone(ReplacementError):
+    """The snapshot no longer exists, so the member was not removed; the workflow takes another snapshot."""
+
+
 class RemovalDidNotStart(ReplacementError):
     """The member was not removed, and no command to remove it was started."""
 
@@ -200,6 +204,7 @@ FINAL = [
     for error in (
         *(Forbidden, Invalid, PreconditionFailed, RecordGone, Recovered, LockLost, RemovalForgotten),
         *(DrainBlocked, SnapshotRefused, RemovalDidNotStart, Defect, PodRefused, ChangeReverted, NotPaused),
+        SnapshotGone,
     )
 ]
 # These errors are not retried even in compensations and in steps after the member's removal.

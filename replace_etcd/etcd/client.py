@@ -422,6 +422,17 @@ class EtcdClient:
         return parse_alarms(output_of("etcdctl alarm list", answer))
 
 
+async def read_from_any(
+    etcd: EtcdClient, target: Target, pods: Sequence[str], question: list[str]
+) -> CommandResult:
+    """Return the first answer to a read-only command, or the last error. A member that hangs is passed over."""
+    for turn in range(len(pods) - 1):
+        answer = await etcd.run_in_first(target, pods, question, turn=turn)
+        if not answer.exit_code or denial_in(answer.stderr):
+            return answer
+    return await etcd.run_in_first(target, pods, question, turn=len(pods) - 1)
+
+
 def may_be_hashed(status: MemberStatus) -> bool:
     """Whether this member's hash harms no client. During the alarm CORRUPT, etcd serves no client anyway."""
     return is_hashed_quickly(status.db_size) or any(CORRUPT in error for error in status.errors)

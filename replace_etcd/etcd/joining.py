@@ -16,7 +16,7 @@ from replace_etcd.errors import (
     PreconditionFailed,
     RecordGone,
 )
-from replace_etcd.etcd.client import EtcdClient, output_of
+from replace_etcd.etcd.client import EtcdClient, output_of, read_from_any
 from replace_etcd.etcd.command_results import answer_of, error_message
 from replace_etcd.etcd.etcdctl import (
     ALARM_LIST,
@@ -28,7 +28,9 @@ from replace_etcd.etcd.etcdctl import (
 )
 from replace_etcd.etcd.idle import with_raft_entries
 from replace_etcd.etcd.progress import TRANSIENT_ERRORS, Progress, Reached, wait_until
-from replace_etcd.etcd.survivors import Survivors, pods_of_survivors
+from replace_etcd.etcd.quorum import quorum
+from replace_etcd.etcd.removal import is_listed
+from replace_etcd.etcd.survivors import Survivors
 from replace_etcd.kubernetes.edits.patches import ChangePermit
 from replace_etcd.kubernetes.objects import Pod
 from replace_etcd.models.plan import Member
@@ -36,6 +38,7 @@ from replace_etcd.models.recovery import Target
 from replace_etcd.models.remedy import Remedy
 from replace_etcd.models.steps import MemberAdded
 from replace_etcd.models.target import ReplacementTarget
+from replace_etcd.runtime.gather import gather
 from replace_etcd.step import report_progress
 from replace_etcd.toolbox import Toolbox
 
@@ -117,11 +120,11 @@ class NewMember:
 
     async def members_by_any(self) -> list[Member]:
         """Return one voter's member list. Use it only where an outdated list does no harm."""
-        return parse_members(output_of("etcdctl member list", await self._run(MEMBER_LIST)))
+        return parse_members(output_of("etcdctl member list", await self._read(MEMBER_LIST)))
 
     async def list_alarms(self) -> None:
         """Make the voters append an entry to their log."""
-        output_of("etcdctl alarm list", await self._run(ALARM_LIST))
+        output_of("etcdctl alarm list", await self._read(ALARM_LIST))
 
     async def promote(self, progress: Progress) -> bool:
         """Promote the learner if etcd considers it in sync. Return whether the member is a voter now.
@@ -172,14 +175,14 @@ class NewMember:
     async def _change(self, words: list[str], *, turn: int) -> str:
         """Run `etcdctl member`, and return etcd's refusal, if any. A change that has timed out may still be applied."""
         await self.permit.check_before_change()
-        answer = await self._run(["member", *words], turn=turn)
+        answer = await self.etcd.run_in_first(self.target, [*self.voters], ["member", *words], turn=turn)
         said = (error_message(answer.stderr) or f"exit code {answer.exit_code}") if answer.exit_code else ""
         if not said or _CERTAIN_REFUSAL.search(said):
             self.permit.settled()
         return said
 
-    async def _run(self, arguments: list[str], *, turn: int = 0) -> CommandResult:
-        return await self.etcd.run_in_first(self.target, [*self.voters], arguments, turn=turn)
+    async def _read(self, question: list[str]) -> CommandResult:
+        return await read_from_any(self.etcd, self.target, [*self.voters], question)
 
 
 async def wait_for_image(
@@ -194,7 +197,9 @@ async def wait_for_image(
 
     async def has_started(progress: Progress) -> bool:
         nonlocal found
-        members = await survivors.members(target)
+        lists = await _member_lists(survivors, target)
+        started = [each for each in lists if (new := successor_of(each, target)) and new.started]
+        members = (started or lists)[0]
         added = successor_of(members, target)
         progress.report(f"the image of {target.replica} has {'added it' if added else 'not added it yet'}")
         if added is None or not added.started:
@@ -236,24 +241,38 @@ async def watch_new_pod(
 
 
 def find_member(members: list[Member], member_id: str) -> Member:
-    """Return the new member from the list; `PreconditionFailed` if somebody has removed it."""
+    """Return the new member from the list; `CannotStart` if somebody has removed it, since no ID ever returns."""
     for member in members:
         if member.id == member_id:
             return member
-    raise PreconditionFailed(f"the new member {member_id} is not listed any more")
+    raise CannotStart(f"somebody has removed the new member {member_id}, so there is nothing to wait for")
+
+
+async def _member_lists(etcd: EtcdClient, target: ReplacementTarget) -> list[list[Member]]:
+    """Return the list of each survivor that answers; if none does, raise the error of the first."""
+    asked = (answer_of(partial(etcd.members_by, target, each.pod)) for each in target.survivors)
+    answers = await gather(*asked)
+    lists = [each.value for each in answers if each.value is not None]
+    if not lists and answers[0].error:
+        raise answers[0].error
+    return lists
+
+
+def _votes(member: Member) -> bool:
+    return member.started and not member.learner
 
 
 async def serving_members(
     survivors: Survivors, target: ReplacementTarget, member_id: str, progress: Progress
 ) -> list[Member]:
-    """Return the agreed member list once the new member is a started, healthy voter; until then an empty list."""
+    """Return the member list once the new member is a healthy voter of a quorum; until then an empty list.
+
+    A survivor that is down, or cut off with an outdated list, is not waited for.
+    """
     etcd = await survivors.prefetch_through(target, target.replica, MEMBER_LIST, own=ENDPOINT_STATUS)
-    asked = (
-        pods_of_survivors(target)
-        if target.procedure.blocks_evictions
-        else await survivors.without_evicted(target)
-    )
-    members = await etcd.agreed_members(target, asked)
+    lists = await _member_lists(etcd, target)
+    confirming = [listed for listed in lists if any(each.id == member_id and _votes(each) for each in listed)]
+    members = (confirming or [listed for listed in lists if is_listed(listed, member_id)] or lists)[0]
     member = find_member(members, member_id)
     # This counts as progress even if the status query fails.
     progress.see("started" if member.started else "listed")
@@ -265,7 +284,8 @@ async def serving_members(
     if status.member_id != member_id or not status.is_healthy_voter:
         progress.see_lag(_lag(status, await survivors.status_by_any(target)))
         return []
-    return members if member.started and not member.learner else []
+    has_quorum = len(confirming) + 1 >= quorum(sum(not each.learner for each in members))
+    return members if confirming and has_quorum else []
 
 
 def _lag(member: MemberStatus, survivor: MemberStatus) -> int:

@@ -10,7 +10,6 @@ import re
 import time
 from datetime import datetime
 
-from replace_etcd.cluster import POD
 from replace_etcd.errors import (
     CommandFailed,
     NotSent,
@@ -19,7 +18,7 @@ from replace_etcd.errors import (
     Recovered,
     ReplacementError,
 )
-from replace_etcd.etcd.client import EtcdClient, Place, output_of
+from replace_etcd.etcd.client import EtcdClient, Place, output_of, read_from_any
 from replace_etcd.etcd.command_results import OutcomeKind, denial_in
 from replace_etcd.etcd.etcdctl import (
     ALARM_LIST,
@@ -67,7 +66,8 @@ class Survivors(EtcdClient):
 
     async def members_by_any(self, target: ReplacementTarget) -> list[Member]:
         """Return one survivor's member list. Use it only where an outdated list does no harm."""
-        return parse_members(output_of("etcdctl member list", await self.run_in_any(target, MEMBER_LIST)))
+        answer = await read_from_any(self, target, pods_of_survivors(target), MEMBER_LIST)
+        return parse_members(output_of("etcdctl member list", answer))
 
     async def status_by_any(self, target: ReplacementTarget) -> MemberStatus:
         """Return the status of the first survivor that gives one."""
@@ -75,17 +75,8 @@ class Survivors(EtcdClient):
 
     async def alarms(self, target: ReplacementTarget) -> list[Alarm]:
         """Return the alarms of the whole cluster, according to one survivor."""
-        return parse_alarms(output_of("etcdctl alarm list", await self.run_in_any(target, ALARM_LIST)))
-
-    async def without_evicted(self, target: ReplacementTarget) -> list[str]:
-        """Return the survivors' pods without those that wait for a node, if the new member has a quorum with them.
-
-        A drain may evict a survivor as soon as the new member is Ready. The replacement cannot bring that pod back.
-        """
-        names = pods_of_survivors(target)
-        pods = await gather(*(self.tools.cluster.get(POD, name, target.user_cluster) for name in names))
-        placed = [name for name, pod in zip(names, pods, strict=True) if not pod or pod.node_name]
-        return placed if len(placed) >= max(1, target.voters // 2) else names
+        answer = await read_from_any(self, target, pods_of_survivors(target), ALARM_LIST)
+        return parse_alarms(output_of("etcdctl alarm list", answer))
 
     async def health_now(self, target: Target) -> EtcdNow:
         """Ask every member once, so that a run can say how etcd is when it holds or ends. No answer is an error."""

@@ -2,11 +2,12 @@
 
 from collections.abc import Callable
 
-from replace_etcd.cluster import STATEFUL_SET, Patch
+from replace_etcd.cluster import POD, STATEFUL_SET, Patch
 from replace_etcd.etcd.survivors import Survivors
-from replace_etcd.kubernetes.edits.patches import ChangePermit, guarded_patch
+from replace_etcd.kubernetes.edits.patches import ChangePermit, guarded_patch, replaced, tested
 from replace_etcd.kubernetes.edits.stateful_set import (
     flag_in_pod,
+    has_other_revision,
     must_match_target,
     noting_strategy,
     pods_of,
@@ -21,6 +22,7 @@ from replace_etcd.models.target import ReplacementTarget
 from replace_etcd.toolbox import Toolbox
 
 OBSERVED_SECONDS = 30.0
+REVISION = "/metadata/labels/controller-revision-hash"
 
 
 class StatefulSetTemplate:
@@ -49,6 +51,16 @@ class StatefulSetTemplate:
         patch = noting_strategy if serving else strategy_restoring_patch
         await self.edit(permit, target, lambda found: patch(found, target), found=stateful_set)
         return serving
+
+    async def adopt(self, permit: ChangePermit, pod: Pod, stateful_set: StatefulSet) -> None:
+        """Label the pod with the template's revision, so that no rollout restarts it. Done if it has that label."""
+
+        def decide(found: Pod | None) -> Patch:
+            if found is None or not has_other_revision(found, stateful_set):
+                return []
+            return [tested("/metadata/uid", pod.uid), replaced(REVISION, stateful_set.update_revision)]
+
+        await guarded_patch(self._tools, permit, POD, pod.name, pod.namespace, change=decide)
 
     async def _may_serve(self, target: ReplacementTarget, pod: Pod) -> bool:
         if pod.name != target.replica:

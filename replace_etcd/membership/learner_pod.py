@@ -2,10 +2,10 @@
 
 from collections.abc import Awaitable, Callable
 
-from replace_etcd.diagnosis.waiting import with_diagnosis
-from replace_etcd.errors import CannotStart, NoProgress, NotYet
+from replace_etcd.diagnosis.waiting import EtcdWatch, with_diagnosis
+from replace_etcd.errors import CannotStart, NotYet
 from replace_etcd.etcd.idle import with_raft_entries
-from replace_etcd.etcd.joining import NewMember
+from replace_etcd.etcd.joining import NewMember, find_member
 from replace_etcd.etcd.learner import Learner
 from replace_etcd.etcd.progress import Progress, Reached
 from replace_etcd.kubernetes.edits.headless_service import publish_all_pods
@@ -40,8 +40,7 @@ def becomes_voter(
     async def votes(progress: Progress) -> bool:
         new = await find()
         members, _ = await gather(new.members_by_any(), publish_all_pods(tools, learner.permit, target))
-        if (listed := next((each for each in members if each.id == new.id), None)) is None:
-            raise NoProgress(f"somebody has removed the new member of {new.replica}")
+        listed = find_member(members, new.id)
         pod = await learner.start(own, listed, members, has_scripts=has_scripts)
         progress.see(listed.started)
         if not await learner.serves(pod):
@@ -51,22 +50,29 @@ def becomes_voter(
     async def list_alarms() -> None:
         await (await find()).list_alarms()
 
-    return with_diagnosis(with_raft_entries(votes, list_alarms), tools, target, learner.name)
+    is_learner = not isinstance(target, ReplacementTarget) or target.join_as_learner
+    reached = with_raft_entries(votes, list_alarms)
+    return with_diagnosis(reached, tools, target, learner.name, is_learner=is_learner)
 
 
 async def hand_over(learner: Learner, *, seconds: float = 0, creates_pod: bool = True) -> Creation:
     """Delete the learner Pod once the guard allows that, and let the member's own pod start. Idempotent.
 
     `seconds` is how long the other voters may take to serve. With `creates_pod`, the own pod is created if
-    `OrderedReady` holds it back.
+    `OrderedReady` holds it back. The hand-over stops a voter, so it does need the other voters: the error names those
+    that are down first, and is `CannotStart` if one of them does not come back without a person.
     """
     tools, target, replica = learner.tools, learner.target, learner.replica
     if await learner.runs():
+        stays = f"the new member stays a voter in Pod {learner.name}"
         try:
             await prepare_stop(tools, learner.permit, target, replica, Stop.HAND_OVER, seconds=seconds)
-        except (CannotStart, NotYet) as error:
-            stays = f"the new member stays a voter in Pod {learner.name}"
-            raise type(error)(error.failure.prefixed(stays)) from error
+        except CannotStart as error:
+            raise CannotStart(error.failure.prefixed(stays)) from error
+        except NotYet as error:
+            watch = EtcdWatch(tools, target)
+            failure = await watch.explained(error.failure.prefixed(stays), at_once=True)
+            raise (CannotStart if watch.lost else NotYet)(failure) from error
     orphans = await without_owner(tools, target.user_cluster, [replica])
     await learner.delete_and_release()
     return await create_held_back_pods(

@@ -15,7 +15,7 @@ from replace_etcd.diagnosis.hooks import has_hook
 from replace_etcd.diagnosis.never_formed import has_history
 from replace_etcd.diagnosis.owners import remedy_to_pause
 from replace_etcd.diagnosis.pod import IMAGE_REASONS
-from replace_etcd.diagnosis.waiting import PodWatch
+from replace_etcd.diagnosis.waiting import EtcdWatch, PodWatch
 from replace_etcd.errors import CannotStart, ChangeReverted, Conflict, NoProgress, NotYet, PreconditionFailed
 from replace_etcd.etcd.command_results import OutcomeKind
 from replace_etcd.etcd.etcdctl import NOBODY, alarms_in, belongs_to
@@ -235,7 +235,7 @@ class Restarts:
 
         Its start script would find no healthy peer, and several such pods would form an empty cluster.
         """
-        began = time.monotonic()
+        began, watch = time.monotonic(), EtcdWatch(self.tools, self.target)
         deadline = began + seconds + self.tools.seconds_to_read(self.target.user_cluster)
         while True:
             look = await look_at(self.tools, self.target)
@@ -270,7 +270,7 @@ class Restarts:
             waiting = [pod for pod in waiting if pod not in refused]
             if not waiting or time.monotonic() > deadline:
                 return look
-            report_progress(f"waiting for {', '.join(waiting)}")
+            report_progress(await watch.describe(f"waiting for {', '.join(waiting)}"))
             await asyncio.sleep(max(PAUSE_SECONDS, pause_after(time.monotonic() - began)))
 
     async def until_ready(self, seconds: float) -> None:
@@ -279,13 +279,14 @@ class Restarts:
         A restarted member that has lost its leader again is awaited too, or an election would be diagnosed as a fault.
         """
         began, served = time.monotonic(), repair_in(self.target).served
+        watch = EtcdWatch(self.tools, self.target)
         while time.monotonic() - began < seconds:
             look = await look_at(self.tools, self.target)
             unready = [name for name, pod in look.pods.items() if look.serves(name) and not pod.is_ready]
             unready += [name for name in served if look.answers(name) and look.is_down(name)]
             if not unready or look.has_alarm:
                 return
-            report_progress(f"waiting until {', '.join(unready)} is Ready")
+            report_progress(await watch.describe(f"waiting until {', '.join(unready)} is Ready"))
             await asyncio.sleep(max(PAUSE_SECONDS, pause_after(time.monotonic() - began)))
 
     @property
@@ -303,9 +304,9 @@ class Restarts:
         must_be_as_changed(await read_stateful_set(tools, target), self._revision)
         if look.still_has({pod: uid}):
             await self._delete_pod(look.pods[pod])
-        began = time.monotonic()
+        began, watch = time.monotonic(), EtcdWatch(tools, target)
         while time.monotonic() - began < seconds + tools.seconds_to_read(target.user_cluster):
-            report_progress(f"waiting until {pod} runs with the pod template")
+            report_progress(await watch.describe(f"waiting until {pod} runs with the pod template"))
             await asyncio.sleep(max(PAUSE_SECONDS, pause_after(time.monotonic() - began)))
             look = await look_at(tools, target)
             await self._create_held_back(look, [pod])

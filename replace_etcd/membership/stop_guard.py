@@ -13,6 +13,7 @@ from functools import partial
 
 from replace_etcd.cluster import POD, STATEFUL_SET
 from replace_etcd.diagnosis.hooks import why_hook_may_remove
+from replace_etcd.diagnosis.waiting import EtcdWatch
 from replace_etcd.errors import CannotStart, NotYet, PreconditionFailed
 from replace_etcd.etcd.administration import administer
 from replace_etcd.etcd.client import EtcdClient
@@ -73,6 +74,7 @@ async def until_safe_to_stop(
     next start lasts.
     """
     began, obstructed_since, has_passed_trials = time.monotonic(), None, False
+    watch = EtcdWatch(tools, target)
     while True:
         serving = await read_serving(tools, target)
         asked_at = time.monotonic()
@@ -85,6 +87,7 @@ async def until_safe_to_stop(
             has_passed_trials = False
             if asked_at - began >= seconds:
                 raise NotYet(objection)
+            objection = await watch.explained(objection)
         elif not has_passed_trials and (objection := await _obstacle_to(tools, facts)):
             obstructed_since = obstructed_since or asked_at
             if time.monotonic() - obstructed_since >= OBSTACLE_SECONDS:

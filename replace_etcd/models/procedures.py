@@ -66,8 +66,6 @@ class Runbook:
     """Whether a finalizer keeps the failed pod's name, so that the StatefulSet creates no successor."""
     runs_learner_pod = False
     """Whether the new member runs in a Pod of replace-etcd until the member is a voter."""
-    blocks_evictions = True
-    """Whether the survivors stay where they are until the new member is a voter."""
 
     def edit_policy(self, *, is_reconciled: bool) -> EditPolicy:
         """Return whether the StatefulSet and the PodDisruptionBudget are edited."""
@@ -139,7 +137,6 @@ class InPlace:
     cordons_node = False
     holds_pod = True
     runs_learner_pod = True
-    blocks_evictions = False
 
     def edit_policy(self, **_: bool) -> EditPolicy:
         """Return the policy without edits, whether or not a controller would revert edits."""

@@ -87,6 +87,8 @@ class EtcdNow(Message):
     """The state of each pod without a healthy voter, such as "does not answer"."""
     missing: IfSet[list[str]] = []
     """The failed pods that served before a rollback or after a restart, or whose quorum a recovery has promised."""
+    typed_failure: Internal[Failure | None] = None
+    """Why the failed members are down, with the next step of `diagnose`; only from a step that has diagnosed them."""
 
     @property
     def tolerance(self) -> int:

@@ -161,6 +161,12 @@ class RemovalInput(StepInput):
 
     utility_uid: IfSet[str] = ""
     member_inode: IfSet[str] = ""
+    snapshot: IfSet[Snapshot | None] = None
+    """The snapshot on a worker, which has to exist right before the removal."""
+    snapshot_in_pod: IfSet[SnapshotToCopy | None] = None
+    """The same for a snapshot that only our Pod has so far."""
+    is_snapshot_retaken: IfSet[bool] = False
+    """Whether a file on another worker's disk counts. Workers with local disks could otherwise take turns for ever."""
 
 
 class UtilityPodInput(StepInput):
@@ -263,6 +269,8 @@ class MemberRemoved(MembersSeen):
     """The result of the removal. `alarm_stands` is true if an alarm of the removed member is still active."""
 
     alarm_stands: bool = False
+    snapshot_loss: IfSet[str] = ""
+    """Why the snapshot is gone, if that was found only after the removal had been sent."""
 
 
 class MemberAdded(MembersSeen):

@@ -3,7 +3,13 @@
 from replace_etcd.cluster import NODE, POD, STATEFUL_SET
 from replace_etcd.kubernetes.edits.cordon import HOLDER_PREFIX, cordon_holders
 from replace_etcd.kubernetes.edits.held_pod import has_finalizer
-from replace_etcd.kubernetes.edits.stateful_set import flag_in_pod, flag_of, owned_pods, read_stateful_set
+from replace_etcd.kubernetes.edits.stateful_set import (
+    flag_in_pod,
+    flag_of,
+    has_other_revision,
+    owned_pods,
+    read_stateful_set,
+)
 from replace_etcd.kubernetes.pods.learner_pod import learner_pod_name
 from replace_etcd.kubernetes.pods.utility_pod import utility_pod_name
 from replace_etcd.kubernetes.shapes.pod_template import template_digest
@@ -31,10 +37,11 @@ class RunbookTraces:
             problems.append(f"the flag of the template is {flag!r}")
         pods = await tools.cluster.find(POD, target.user_cluster)
         # A pod keeps `existing` where a restart could cost its data, or would give it somebody else's template.
+        # A pod that was not restarted beside a failed survivor is labelled with the template's revision.
         is_planned = template_digest(stateful_set, target.flag) == target.template_digest
         is_restarted = target.data_volume.follows_replica and is_planned
         for pod in owned_pods(pods, stateful_set) if is_restarted else ():
-            if (in_pod := flag_in_pod(pod, target)) != flag:
+            if (in_pod := flag_in_pod(pod, target)) != flag and has_other_revision(pod, stateful_set):
                 problems.append(f"pod {pod.name} still has the flag {in_pod!r}")
         utility = utility_pod_name(target, tools.settings)
         if any(pod.name == utility for pod in pods):

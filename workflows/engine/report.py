@@ -69,6 +69,8 @@ class RunReport(Generic[RequestT]):
         self._reason = ""
         self._excerpt: Excerpt | None = None
         self._ending = Situation()
+        self._why_down: Failure | None = None
+        """From the last step that has diagnosed members which the run did not wait for. Later steps only count."""
         audit.situation = self.situation
         audit.plan = lambda: self.plan
 
@@ -98,6 +100,8 @@ class RunReport(Generic[RequestT]):
 
     def show(self, tells_phase: bool = True) -> None:
         """Update the page in the Web UI, and with `tells_phase` the search attribute of the phase."""
+        if self._steps.etcd and self._steps.etcd.typed_failure:
+            self._why_down = self._steps.etcd.typed_failure
         if tells_phase:
             workflow.upsert_search_attributes([PHASE.value_set(self._steps.phase.value)])
         show_page(details(workflow.info().workflow_id, self.request, self.plan, self.progress()))
@@ -171,12 +175,14 @@ class RunReport(Generic[RequestT]):
 
         `reason` is the cause of the end, and `stays` says what the run has undone or leaves. If the last
         observation of etcd contradicts the outcome, the run fails as incomplete instead: `etcd.missing` has those
-        failed pods that ought to serve by now.
+        failed pods that ought to serve by now. A success begins with the members that have gone down meanwhile.
         """
         etcd = self._steps.etcd
         if etcd and etcd.missing and outcome in CLAIM_SERVICE:
             cause = f"{enumerated(etcd.missing)} {'does' if len(etcd.missing) == 1 else 'do'} not serve"
             self.fail(Outcome.LEFT_INCOMPLETE, cause, reason, *stays)
+        if outcome is self.kind.success and self._why_down and etcd and etcd.failed:
+            reason = Failure.of(self._why_down, reason)
         self.outcome = outcome
         self._reason = reason_from(reason, *stays)
         self._excerpt = excerpt_of(reason, *stays)
@@ -231,7 +237,12 @@ class RunReport(Generic[RequestT]):
         if outcome is self.kind.success:
             told = self._after_success(told)
         is_whole = etcd is not None and not etcd.failed and etcd.healthy == etcd.voters
-        if outcome is Outcome.PLANNED or (is_whole and outcome is not Outcome.LEFT_INCOMPLETE):
+        has_next_step = outcome is self.kind.success and self._why_down is not None
+        if (
+            outcome is Outcome.PLANNED
+            or has_next_step
+            or (is_whole and outcome is not Outcome.LEFT_INCOMPLETE)
+        ):
             return told
         return situations.with_diagnose(told, self.request.user_cluster)
 

@@ -3,6 +3,7 @@
 from typing import Any
 
 from temporalio import workflow
+from temporalio.exceptions import ApplicationError
 
 from workflows.engine.errors import StepFailed, Stopped
 from workflows.engine.report import RunReport
@@ -10,6 +11,7 @@ from workflows.engine.steps import StepRunner
 
 with workflow.unsafe.imports_passed_through():
     from activities.snapshot import SnapshotActivities as Snapshots
+    from replace_etcd.errors import PreconditionFailed
     from replace_etcd.models.failure import Failure
     from replace_etcd.models.plan import SNAPSHOT, Check
     from replace_etcd.models.steps import SnapshotTaken, SnapshotToCopy
@@ -25,12 +27,14 @@ class SnapshotCopy:
         self._source: SnapshotToCopy | None = None
         self._copying: workflow.ActivityHandle[SnapshotTaken] | None = None
         self.warning: Failure | str = ""
-        """Why there is no copy, once the Pod is gone."""
+        """Why the result has no snapshot."""
+        self._is_pod_gone = False
 
     @property
     def whereabouts(self) -> str:
         """Where the snapshot is while no copy exists."""
-        return snapshot_in_pod(self._source) if self._source and not self._report.snapshot else ""
+        has_other_state = self._report.snapshot or self._is_pod_gone
+        return snapshot_in_pod(self._source) if self._source and not has_other_state else ""
 
     @property
     def left(self) -> Failure | str:
@@ -48,7 +52,7 @@ class SnapshotCopy:
         if source is None:
             return
         self.cancel()
-        self._source = source
+        self._source, self._is_pod_gone = source, False
         self._copying = self._steps.start_beside(Snapshots.copy_snapshot, source)
         self._copying.add_done_callback(self._note_end)
 
@@ -71,12 +75,19 @@ class SnapshotCopy:
     def do_without(self, why: Failure) -> None:
         """Warn that the result has no snapshot."""
         not_copied = f"warning: the snapshot {self._report.kind.snapshot_origin} was not copied"
-        self.warning = why.prefixed(not_copied).model_copy(update={"step": ""})
+        warning = why.prefixed(not_copied).model_copy(update={"step": ""})
+        self._warn(warning, f"there is no copy: {why.description}")
+
+    def note_loss(self, why: str) -> None:
+        """Warn that the snapshot on a worker is gone, and keep the result from offering that file."""
+        self._report.snapshot = None
+        self._warn(Failure(cause=f"warning: {why}"), why)
+
+    def _warn(self, warning: Failure, evidence: str) -> None:
+        self.warning = warning
         if plan := self._report.plan:
             remedy = "if you need a backup, take a snapshot of the healthy etcd"
-            self._report.plan = plan.with_checks(
-                [Check.warn(SNAPSHOT, f"there is no copy: {why.description}", remedy)]
-            )
+            self._report.plan = plan.with_checks([Check.warn(SNAPSHOT, evidence, remedy)])
 
     def cancel(self) -> None:
         """End a copy that still runs."""
@@ -86,5 +97,7 @@ class SnapshotCopy:
     def _note_end(self, copying: Any) -> None:
         if not copying.cancelled() and copying.exception() is None:
             self._report.snapshot = copying.result().snapshot
+        elif not copying.cancelled() and isinstance(cause := copying.exception().__cause__, ApplicationError):
+            self._is_pod_gone = cause.type == PreconditionFailed.type_name
         if self._report.outcome is None:
             self._report.show()

@@ -3,6 +3,7 @@
 from temporalio import workflow
 
 from workflows.engine import versions
+from workflows.engine.errors import StepFailed
 from workflows.replacement.planning import plan_again
 from workflows.replacement.run import Run
 
@@ -17,9 +18,14 @@ with workflow.unsafe.imports_passed_through():
     from activities.snapshot import SnapshotActivities as Snapshots
     from activities.stateful_set import StatefulSetActivities as Template
     from activities.utility_pod import UtilityPodActivities as Utility
+    from replace_etcd.errors import SnapshotGone
     from replace_etcd.models.in_words import counted
     from replace_etcd.models.phase import Phase
     from replace_etcd.models.request import PdbMode
+    from replace_etcd.models.steps import MemberRemoved
+
+SNAPSHOTS = 3
+"""If this many snapshots are gone right before the removal, the run fails without it."""
 
 
 async def evict_and_mount_volume(run: Run) -> None:
@@ -57,21 +63,42 @@ async def _evict_failed_pod(run: Run) -> None:
 
 async def remove_member(run: Run) -> None:
     """Take a snapshot of a survivor, and remove the failed member: the point of no return."""
+    lost = 0
+    while True:
+        try:
+            removed = await _remove_after_snapshot(run, is_retaken=lost > 0)
+            break
+        except StepFailed as error:
+            lost += 1
+            may_be_removed = run.steps.member_removal.may_be_applied
+            if error.kind != SnapshotGone.type_name or may_be_removed or lost == SNAPSHOTS:
+                raise
+    if removed.snapshot_loss:
+        run.snapshot_copy.note_loss(removed.snapshot_loss)
+    if removed.alarm_stands:  # etcd keeps the alarm of a removed member, and refuses every write
+        await run.step(Members.disarm_alarm_of_removed_member)
+
+
+async def _remove_after_snapshot(run: Run, *, is_retaken: bool) -> MemberRemoved:
     run.enter(Phase.SNAPSHOTTING)
     taken = await run.step(Snapshots.take_snapshot)
     if run.target.moves_on_request:
         await run.step(NewVolume.move_leadership)
     run.audit.deliver()
     summary = "removing the member that moves" if run.target.moves_on_request else ""
+    to_copy = taken.to_copy
+    snapshot = {"snapshot": taken.snapshot, "snapshot_in_pod": to_copy, "is_snapshot_retaken": is_retaken}
     try:
-        removed = await run.steps.run_point_of_no_return(
-            Members.remove_member, summary, **run.fields_of(Members.remove_member)
+        return await run.steps.run_point_of_no_return(
+            Members.remove_member, summary, **run.fields_of(Members.remove_member) | snapshot
         )
+    except StepFailed as error:
+        if error.kind == SnapshotGone.type_name:
+            run.report.snapshot = to_copy = None
+        raise
     finally:
         if not run.steps.can_roll_back:
-            run.snapshot_copy.begin(taken.to_copy)
-    if removed.alarm_stands:  # etcd keeps the alarm of a removed member, and refuses every write
-        await run.step(Members.disarm_alarm_of_removed_member)
+            run.snapshot_copy.begin(to_copy)
 
 
 async def remove_member_then_pod(run: Run) -> None:

@@ -158,3 +158,13 @@ async def test_a_rollback_begins_no_copy(copying):
     copying.script.fail("remove_member", "RemovalDidNotStart")
     assert (await copying.failure(await copying.start()))[1].outcome is Outcome.ROLLED_BACK
     assert "copy_snapshot" not in copying.script.calls
+
+
+async def test_a_hold_does_not_offer_a_snapshot_whose_pod_is_gone(copying):
+    copying.script.fail("copy_snapshot", "Moved")
+    handle = await held(copying, "run_learner")
+    await asked(handle)
+    await handle.execute_update("resolve", {"choice": "abandon", "by": "ann"})
+    _, result = await copying.failure(handle)
+    assert "/snapshot/a.db" not in result.reason
+    assert copying.script.inputs["remove_member"]["snapshot_in_pod"]["pod"] == "learner"

@@ -76,7 +76,7 @@ class UnderWrites:
     async def members_by_any(self, _target):
         return [Member(id="b", name="kube-etcd-1", peer_urls=[], learner=True)]
 
-    async def agreed_members(self, target, _pods):
+    async def members_by(self, target, _pod):
         return await self.members_by_any(target)
 
     async def prefetch_through(self, *_, **__):

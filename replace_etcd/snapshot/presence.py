@@ -1,0 +1,48 @@
+"""Checks that a snapshot still exists: a worker's disk can be lost, and so can a file in a Pod."""
+
+import asyncio
+from pathlib import Path
+
+from replace_etcd.cluster import POD
+from replace_etcd.etcd.client import output_of
+from replace_etcd.kubernetes.pods.utility_pod import CONTAINER
+from replace_etcd.models.result import Snapshot
+from replace_etcd.models.steps import SnapshotToCopy
+from replace_etcd.snapshot.in_pod import PREPARE_SECONDS, SIZE
+from replace_etcd.snapshot.on_worker import host
+from replace_etcd.toolbox import Toolbox
+
+
+async def why_not_on_worker(snapshot: Snapshot | None, *, trusts_other_hosts: bool) -> str:
+    """Return why this worker cannot confirm the file; empty if it can, or if there is no snapshot.
+
+    A file on the local disk of another worker looks the same as a file that was lost with that worker.
+    """
+    if snapshot is None or await asyncio.to_thread(_size_of, Path(snapshot.path)) == snapshot.size:
+        return ""
+    if snapshot.host == host():
+        return f"the snapshot {snapshot.path} on {snapshot.host} is gone or incomplete"
+    unseen = f"the snapshot {snapshot.path} of {snapshot.host} cannot be found from {host()}"
+    return "" if trusts_other_hosts else unseen
+
+
+async def why_not_in_pod(tools: Toolbox, source: SnapshotToCopy | None) -> str:
+    """Return why the Pod no longer has the file; empty if it has. The Pod's utility container must still run."""
+    if source is None:
+        return ""
+    pod = await tools.cluster.get(POD, source.pod, source.user_cluster)
+    if pod is None or pod.uid != source.pod_uid or pod.is_terminating:
+        return f"pod {source.pod} was deleted, and the snapshot with that Pod"
+    command = ["/bin/sh", "-c", SIZE, "sh", source.path_in_pod]
+    answer = await tools.cluster.execute(
+        source.user_cluster, source.pod, CONTAINER, command, seconds=PREPARE_SECONDS
+    )
+    is_whole = int(output_of("stat", answer)) == source.snapshot.size
+    return "" if is_whole else f"the snapshot {source.path_in_pod} in pod {source.pod} is gone or incomplete"
+
+
+def _size_of(path: Path) -> int | None:
+    try:
+        return path.stat().st_size
+    except OSError:  # also a volume that has failed, or that this worker may not read
+        return None

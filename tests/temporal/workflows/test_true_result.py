@@ -1,0 +1,78 @@
+"""A result begins with a member that has gone down meanwhile, and offers no snapshot that is gone."""
+
+from temporalio.exceptions import ApplicationError
+
+from replace_etcd.models.failure import Failure
+from replace_etcd.models.remedy import Remedy
+from replace_etcd.models.result import EtcdNow, Outcome, Snapshot
+from replace_etcd.models.steps import MemberRemoved, MembersSeen, RemovalSettled, SnapshotTaken, StepResult
+from tests.support.remedies.commands import check_of
+from tests.support.scripted.holds import asked
+from tests.support.scripted.script import VOTERS
+
+SNAPSHOT = Snapshot(host="worker", path="/snapshots/a.db", size=1, sha256="0", revision=5)
+GONE = ApplicationError("the snapshot is gone", type="SnapshotGone")
+
+
+async def test_survivor_that_has_gone_down_comes_first_with_the_next_step(scripted):
+    counted = EtcdNow(voters=3, healthy=2, failed={"kube-etcd-0": "does not answer"})
+    failure = Failure(
+        cause="kube-etcd-0 cannot pull its image", remedies=[Remedy.of("roll the template back")]
+    )
+    diagnosed = counted.model_copy(update={"typed_failure": failure})
+    scripted.script.answers["verify_replacement"] = MembersSeen(members=VOTERS, etcd=diagnosed)
+    scripted.script.answers["delete_replacement_record"] = StepResult(etcd=counted)
+    result = await scripted.run()
+    assert (result.outcome, result.reason) == (Outcome.REPLACED, str(failure))
+    assert (result.situation.cause, result.situation.remedy) == (failure.cause, failure.remedies)
+
+    scripted.script.answers["delete_replacement_record"] = StepResult(etcd=EtcdNow(voters=3, healthy=3))
+    assert (await scripted.run()).reason == ""
+
+
+def with_snapshot(script):
+    script.answers["take_snapshot"] = SnapshotTaken(snapshot=SNAPSHOT)
+    script.answers["settle_removal"] = RemovalSettled(may_be_sent=False)
+    return script
+
+
+async def test_snapshot_that_is_gone_is_taken_again(scripted):
+    script = with_snapshot(scripted.script)
+    script.errors["remove_member"] = GONE
+    result = await scripted.run()
+    assert (result.outcome, result.snapshot, script.calls.count("take_snapshot")) == (
+        Outcome.REPLACED,
+        SNAPSHOT,
+        2,
+    )
+    removal = script.inputs["remove_member"]
+    assert (removal["snapshot"]["path"], removal["is_snapshot_retaken"]) == (SNAPSHOT.path, True)
+
+
+async def test_run_rolls_back_if_no_snapshot_lasts(scripted):
+    script = with_snapshot(scripted.script)
+    script.always["remove_member"] = GONE
+    _, result = await scripted.failure(await scripted.start())
+    assert (result.outcome, result.snapshot, script.calls.count("take_snapshot")) == (
+        Outcome.ROLLED_BACK,
+        None,
+        3,
+    )
+
+
+async def test_no_snapshot_is_taken_again_if_a_removal_may_have_been_sent(scripted):
+    script = with_snapshot(scripted.script)
+    script.errors["remove_member"] = GONE
+    script.answers["settle_removal"] = RemovalSettled(may_be_sent=True)
+    handle = await scripted.start()
+    await asked(handle)
+    await handle.execute_update("resolve", {"choice": "abandon", "by": "ann"})
+    assert ((await scripted.failure(handle))[1].snapshot, script.calls.count("take_snapshot")) == (None, 1)
+
+
+async def test_loss_after_the_removal_is_a_warning(scripted):
+    script = with_snapshot(scripted.script)
+    script.answers["remove_member"] = MemberRemoved(members=VOTERS, snapshot_loss="the snapshot is gone")
+    result = await scripted.run()
+    assert (result.snapshot, result.reason) == (None, "warning: the snapshot is gone")
+    assert check_of(result.plan, "snapshot").evidence == "the snapshot is gone"
