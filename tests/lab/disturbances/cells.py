@@ -30,7 +30,12 @@ class Cell:
 
     @property
     def name(self):
-        return f"{name_of(self.procedure)}/{self.disturbance.name}/{self.moment}"
+        return f"{name_of(self.procedure)}/{self.disturbance.name}/{self._step_after_vote or self.moment}"
+
+    @property
+    def begins(self):
+        """When the disturbance begins. After the vote, the cell's `moment` only selects the step."""
+        return Moment.IN_MID_RUN if self.disturbance.follows_vote else self.moment
 
     @property
     def is_replacement(self):
@@ -44,17 +49,24 @@ class Cell:
     @property
     def why_not(self):
         """Why the cell does not apply; empty if it applies."""
-        return self.disturbance.why_not(self.trouble)
+        lacks_step = self.disturbance.follows_vote and not self._step_after_vote
+        return self.disturbance.why_not(self.trouble) or "no third step waits after the vote" * lacks_step
+
+    @property
+    def _step_after_vote(self):
+        steps = self.trouble.steps_after_vote if self.disturbance.follows_vote else ()
+        return dict(zip(Moment, steps, strict=False)).get(self.moment)
 
     @property
     def step(self):
         """The step before which a disturbance in mid-run comes."""
-        return (self.disturbance.is_cure and self.trouble.step_for_cure) or self.trouble.step
+        for_cure = self.disturbance.is_cure and self.trouble.step_for_cure
+        return self._step_after_vote or for_cure or self.trouble.step
 
 
 CELLS = list(itertools.starmap(Cell, itertools.product(PROCEDURES, DISTURBANCES, Moment)))
 IN_CI = (
-    "in place/cordon/before",
+    "in place/survivor down after the vote/verify_replacement",
     "runbook/quota/before",
     "restore/ends by itself/approval",
     "undo/admission/approval",

@@ -88,9 +88,9 @@ class Director:
         return early_writes
 
     async def _direct(self):
-        if self._cell.moment is Moment.BEFORE_THE_PLAN:
+        if self._cell.begins is Moment.BEFORE_THE_PLAN:
             await self._disturb()
-        elif self._cell.moment is Moment.IN_MID_RUN:
+        elif self._cell.begins is Moment.IN_MID_RUN:
             self._product.set_proxy_rules(Rule(on(self._cell.step), self._delay, times=None))
         self._handle = await self._start()
         progress = await self._until_rest(PATIENCE)
@@ -98,6 +98,8 @@ class Director:
         if not progress.outcome:
             self.verdict.waited_in = "a hold" if progress.waiting_for else progress.current
         await self._judge_rest(progress.outcome)
+        if self._disturbance.follows_vote:
+            self.verdict.harm += judge.after_vote(progress, self._trouble.other_member)
         if self.verdict.harm:
             return
         await self._disturbance.end()
@@ -124,11 +126,13 @@ class Director:
         async with self._probing:
             await self._disturbance.begin()
             self._promise = replace(self._promise, cost=self._disturbance.cost)
+            if self._disturbance.follows_vote:
+                self._promise = replace(self._promise, new_voters=frozenset(self._trouble.pods[-1:]))
             if self._disturbance.is_cure:
                 healthy = Probe(reading=self._promise.members, accepts_writes=True)
                 await self._until_client_gets(healthy)
                 assert not await self._trouble.remains(), "the cure has not helped"
-                is_outdated = self._cell.moment is Moment.DURING_THE_APPROVAL
+                is_outdated = self._cell.begins is Moment.DURING_THE_APPROVAL
                 self._promise = replace(self._promise, before=healthy, is_outdated=is_outdated)
         self._is_disturbed.set()
 
@@ -159,7 +163,7 @@ class Director:
         if self._is_approved:
             await self._handle.execute_update("decline", {"approver": PERSON})
             return
-        if self._cell.moment is Moment.DURING_THE_APPROVAL:
+        if self._cell.begins is Moment.DURING_THE_APPROVAL:
             await self._disturb()
         self._promise, self._is_approved = replace(self._promise, plan=tuple(plan)), True
         confirmation = {} if self._cell.is_replacement else {"confirm": self._trouble.stateful_set}
@@ -189,7 +193,7 @@ class Director:
         if result.outcome not in judge.SUCCESSES:
             return None
         is_own = self._cell.is_replacement or result.plan.recovery.procedure is self._cell.procedure
-        assert is_own or self._cell.moment is Moment.BEFORE_THE_PLAN, (
+        assert is_own or self._cell.begins is Moment.BEFORE_THE_PLAN, (
             "the trouble calls for another procedure"
         )
         return self._trouble if is_own else self._disturbance

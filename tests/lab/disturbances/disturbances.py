@@ -16,6 +16,8 @@ class Disturbance:
     name: str
     is_cure = False
     """Whether etcd is healthy afterwards."""
+    follows_vote = False
+    """Whether its three moments are the trouble's `steps_after_vote`."""
 
     def __init__(self, trouble):
         self.trouble, self.lab, self.kube = trouble, trouble.lab, trouble.kube
@@ -78,6 +80,16 @@ class MemberFails(Disturbance):
     async def end(self):
         with suppress(LabError):  # the run has deleted the pod
             await self.lab.signal_member(self.trouble.other_member, "cont")
+
+
+class SurvivorGoesDown(MemberFails):
+    """The same once the new member votes, when the run needs that survivor at most for a hand-over."""
+
+    name, follows_vote = "survivor down after the vote", True
+
+    @staticmethod
+    def why_not(trouble):
+        return "" if trouble.steps_after_vote else "the procedure adds no member"
 
 
 class Rejection(Disturbance):
@@ -223,4 +235,12 @@ class StagedTemplate(BadTemplate):
 
 
 NEW_POD_CANNOT_START = (Admission, Quota, Cordon, MissingImage, MissingMount)
-DISTURBANCES = (EndsByItself, CuredByHand, MemberFails, *NEW_POD_CANNOT_START, BadTemplate, StagedTemplate)
+DISTURBANCES = (
+    EndsByItself,
+    CuredByHand,
+    MemberFails,
+    SurvivorGoesDown,
+    *NEW_POD_CANNOT_START,
+    BadTemplate,
+    StagedTemplate,
+)

@@ -12,6 +12,7 @@ from lab.models import Probe
 from replace_etcd.models.result import Outcome
 
 SUCCESSES = (Outcome.RECOVERED, Outcome.REPLACED)
+HAND_OVERS = ("hand_over_member", "hand_over_added_member")
 PAUSE = "etcd pauses|with a pause|pause etcd|stop .*every member"
 EXPIRY = "a lease .* can expire"
 RETURN_OF_ALARM = "a member that returns .* can raise the alarm again"
@@ -33,6 +34,8 @@ class Promise:
     """The clauses that were approved."""
     is_outdated: bool = False
     """Whether the trouble was gone when the plan was approved. Such a plan excuses nothing."""
+    new_voters: frozenset[str] = frozenset()
+    """The members that the run has given a vote. The client does not reach such a member in a learner Pod."""
 
     def announces(self, pattern):
         return not self.is_outdated and any(re.search(pattern, clause) for clause in self.plan)
@@ -44,7 +47,7 @@ class Promise:
     def serving(self):
         """The members that would serve without the run."""
         spared = self.before.reading - self.cost
-        return spared if self.is_quorum(spared) else frozenset()
+        return spared if self.is_quorum(spared | self.new_voters) else frozenset()
 
 
 def at_rest(promise, probe, outcome=None):
@@ -57,6 +60,19 @@ def at_rest(promise, probe, outcome=None):
     if silent := owed - probe.reading:
         return [f"{state}, but reads fail on {_listed(silent)}"]
     return [f"{state}, but writes fail"] if owes_writes and not probe.accepts_writes else []
+
+
+def after_vote(progress, survivor):
+    """Judge a run at rest whose survivor has gone down after the vote. Only a hand-over may wait for that survivor."""
+    if progress.outcome not in SUCCESSES:
+        is_needed = progress.current in HAND_OVERS
+        return (
+            []
+            if is_needed
+            else [f"the new member votes, but the run is {progress.outcome or progress.phase}"]
+        )
+    is_named = progress.reason.startswith(survivor) and progress.situation.remedy
+    return [] if is_named else [f"the result does not begin with {survivor}, or has no next step"]
 
 
 def meanwhile(timeline):

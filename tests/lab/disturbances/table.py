@@ -21,7 +21,7 @@ from tests.support.product import running_product
 CELL_WITHIN = 480
 SIGNS = {"recovered": "+", "replaced": "+", "refused": "r", "declined": "r", "rolled_back": "b"}
 LEGEND = """\
-Each cell has three signs: before the plan, during the approval, in mid-run.
+Each cell has three signs: before the plan, during the approval, in mid-run; after the vote, before three steps.
 Clean: + succeeded, w succeeded once the disturbance had ended, r refused, b rolled back, i left incomplete.
 Otherwise: X harm, ? not judged, . not run, - does not apply."""
 

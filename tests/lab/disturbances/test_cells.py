@@ -24,7 +24,7 @@ def test_ci_has_each_procedure_each_disturbance_and_each_moment():
     assert len(cells) == len(IN_CI)
     assert {cell.procedure for cell in cells} == set(PROCEDURES)
     assert {cell.disturbance for cell in cells} == set(DISTURBANCES)
-    assert {cell.moment for cell in cells} == set(Moment)
+    assert {cell.begins for cell in cells} == set(Moment)
 
 
 def test_table_continues_from_its_file_and_shows_what_is_not_clean(tmp_path):

@@ -1,12 +1,13 @@
 """Each rule of the judge, with a case that breaks it and a case that keeps it. The members are a, b and c."""
 
 from dataclasses import replace
+from unittest.mock import Mock
 
 import pytest
 
 from lab.models import ClientHarm, Evidence, Probe
 from replace_etcd.diagnosis.alarms import why_alarm_may_return
-from tests.lab.disturbances.judge import LONGEST_ELECTION, Promise, at_rest, losses, meanwhile
+from tests.lab.disturbances.judge import LONGEST_ELECTION, Promise, after_vote, at_rest, losses, meanwhile
 
 
 def probe(reading="", stopped="", *, writes=True):
@@ -31,6 +32,8 @@ def assert_finds(found, words):
 @pytest.mark.parametrize(
     ("promise", "now", "outcome", "words"),
     [
+        (replace(DEGRADED, cost=frozenset("a")), probe(), None, ""),
+        (replace(DEGRADED, cost=frozenset("a"), new_voters=frozenset("c")), probe(), None, "reads fail on b"),
         (FULL, probe("abc", writes=False), "rolled_back", ""),
         (FULL, probe(), "rolled_back", "reads fail on a, b, c"),
         (FULL, probe("ab", writes=False), "left_incomplete", "reads fail on c"),
@@ -102,3 +105,18 @@ def evidence(read, **harm):
 )
 def test_losses(promise, seen, reading, words):
     assert_finds(losses(promise, seen, frozenset(reading), early_writes=["1"]), words)
+
+
+@pytest.mark.parametrize(
+    ("outcome", "current", "reason", "remedy", "words"),
+    [
+        ("replaced", None, "a hangs", ["replace a"], ""),
+        ("replaced", None, "c was replaced; a hangs", ["replace a"], "does not begin with a"),
+        ("replaced", None, "a hangs", [], "has no next step"),
+        (None, "hand_over_member", "", [], ""),
+        (None, "wait_for_voter", "", [], "the new member votes, but"),
+    ],
+)
+def test_run_whose_survivor_has_gone_down_after_the_vote(outcome, current, reason, remedy, words):
+    progress = Mock(outcome=outcome, current=current, reason=reason, situation=Mock(remedy=remedy))
+    assert_finds(after_vote(progress, "a"), words)

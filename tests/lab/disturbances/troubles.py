@@ -47,6 +47,8 @@ class Trouble:
     """In mid-run, the disturbance comes before the first request of this step."""
     step_for_cure = ""
     """An earlier step, if the trouble can no longer end at `step`."""
+    steps_after_vote = ()
+    """Up to three steps that wait while the new member of the last pod votes, if the procedure adds that member."""
     request = MappingProxyType({})
     stateful_set, shape, patch = STATEFUL_SET, None, ()
     reading, accepts_writes = REPLICAS, True
@@ -88,9 +90,14 @@ class Trouble:
 class DamagedMember(Trouble):
     step, reading = "remove_member", (FIRST, SECOND)
     end_by_itself = cure_by_hand = "a damaged log stays damaged"
+    steps_after_vote = ("hand_over_member", "wait_for_voter", "verify_replacement")
 
     async def begin(self):
         await self.lab.destroy(LAST, "corrupt-wal")
+
+
+class DamagedMemberOfRunbook(DamagedMember):
+    steps_after_vote = ("wait_for_voter", "restart_replaced_pod", "verify_replacement")
 
 
 class HungMember(Trouble):
@@ -175,6 +182,7 @@ class KeptData(Trouble):
 class DepartedMember(Trouble):
     step, step_for_cure, reading = "add_learner", "stop_departed_pods", (FIRST, SECOND)
     end_by_itself = "etcd never admits a removed member again"
+    steps_after_vote = ("hand_over_added_member", "verify_added_members")
 
     async def begin(self):
         await leave(self.product, FIRST, LAST)
@@ -340,7 +348,7 @@ class LateImage(Trouble):
 
 TROUBLES = {
     Replacement.IN_PLACE: (DamagedMember, HungMember),
-    Replacement.RUNBOOK: (DamagedMember, HungMemberOfRunbook),
+    Replacement.RUNBOOK: (DamagedMemberOfRunbook, HungMemberOfRunbook),
     Recovery.RESTORE: (DamagedMajority, Partition),
     Recovery.UNDO: (UnwantedRestore,),
     Recovery.DELETE_OLD_DATA: (KeptData,),
