@@ -20,6 +20,7 @@ from replace_etcd.models.target import ReplacementTarget
 from replace_etcd.record.fence import fenced
 from replace_etcd.record.traces import traces_of
 from replace_etcd.runtime.gather import gather
+from replace_etcd.snapshot.presence import why_not_on_worker
 from replace_etcd.step import MONTH, step
 
 HASH_ATTEMPTS = 4
@@ -69,7 +70,8 @@ class VerificationActivities(Activities):
             else f"{target.voters} started voters"
         )
         note = f"{voters}, {health.comparison}, nothing left behind"
-        return MembersSeen(members=health.members or [], note=note, etcd=etcd)
+        loss = await why_not_on_worker(input.snapshot, trusts_other_hosts=True)
+        return MembersSeen(members=health.members or [], note=note, etcd=etcd, snapshot_loss=loss)
 
     async def _health_with(self, target: ReplacementTarget, survivors: Sequence[str]) -> ClusterHealth:
         return await read_health(self._survivors, target, [target.replica, *survivors], listed_by=survivors)

@@ -182,6 +182,8 @@ class NewMemberInput(StepInput):
 
     new_member_id: str
     patience_seconds: float = 1800.0
+    snapshot: IfSet[Snapshot | None] = None
+    """The snapshot that the result would name. The verification checks that it still exists."""
 
 
 class NodeDownInput(StepInput):
@@ -263,14 +265,14 @@ class MembersSeen(StepResult):
     """A result with the member list."""
 
     members: list[Member]
+    snapshot_loss: IfSet[str] = ""
+    """Why the snapshot is gone, if that was found only after the removal had been sent."""
 
 
 class MemberRemoved(MembersSeen):
     """The result of the removal. `alarm_stands` is true if an alarm of the removed member is still active."""
 
     alarm_stands: bool = False
-    snapshot_loss: IfSet[str] = ""
-    """Why the snapshot is gone, if that was found only after the removal had been sent."""
 
 
 class MemberAdded(MembersSeen):

@@ -19,8 +19,10 @@ from replace_etcd.etcd.survivors import Survivors
 from replace_etcd.kubernetes.objects import Node
 from replace_etcd.kubernetes.shapes.pod_template import template_digest
 from replace_etcd.membership.learner_pod import hand_over
+from replace_etcd.models.result import Snapshot
 from replace_etcd.models.steps import StepResult
 from replace_etcd.models.target import Survivor
+from replace_etcd.snapshot.on_worker import host
 from replace_etcd.step import step
 from tests.support.doubles.stateful_sets import stateful_set
 from tests.support.doubles.three_pods import FakeAdminCluster, FakeAttempt, pod
@@ -45,6 +47,8 @@ WRONG_IMAGE = {"reason": "InvalidImageName", "message": 'Failed to apply default
 
 class Etcd(FakeAdminCluster):
     """Three voters after a replacement by the runbook. Only the new member's pod has `existing`."""
+
+    snapshot = None
 
     def __init__(self):
         super().__init__()
@@ -113,7 +117,9 @@ async def in_step(work):
 
 
 def run(method, etcd, new_id="b"):
-    input = SimpleNamespace(target=etcd.target, new_member_id=new_id, patience_seconds=1, fence=None)
+    input = SimpleNamespace(
+        target=etcd.target, new_member_id=new_id, patience_seconds=1, snapshot=etcd.snapshot
+    )
     return ActivityEnvironment().run(method, input)
 
 
@@ -293,3 +299,9 @@ async def test_addition_by_a_recovery_is_verified_without_a_member_that_is_down(
     verified = await run(recovery_departed.RecoveryLearnerActivities(etcd.tools()).verify_added_members, etcd)
     assert verified.etcd.typed_failure.cause.startswith(FIRST)
     assert "etcd:next" in await waiting.EtcdWatch(etcd.tools(), etcd.target).describe("waiting")
+
+
+async def test_verification_reports_a_snapshot_that_was_lost_after_the_removal(etcd, tmp_path):
+    etcd.of(POD, NEW)["metadata"]["labels"]["controller-revision-hash"] = "restored"
+    etcd.snapshot = Snapshot(host=host(), path=str(tmp_path / "lost.db"), size=1, sha256="", revision=1)
+    assert "lost.db on" in (await verify(etcd)).snapshot_loss
