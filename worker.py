@@ -70,12 +70,13 @@ from replace_etcd.models.invalid import invalid_setting
 from replace_etcd.monitoring.collector import collecting
 from replace_etcd.monitoring.gauges import serve_metrics
 from replace_etcd.runtime import logs
+from replace_etcd.runtime.gather import first_of
 from replace_etcd.runtime.process import YOUNG_OBJECTS, run_and_exit
 from replace_etcd.runtime.token_bucket import TokenBucket
 from replace_etcd.runtime.worker_probe import WorkerProbe
 from replace_etcd.settings import Settings
 from replace_etcd.step import options_of
-from replace_etcd.temporal import replacements, service
+from replace_etcd.temporal import replacements, service, upkeep
 from replace_etcd.temporal.task_queues import waits_of
 from replace_etcd.toolbox import TemporalIdentity, Toolbox
 from replace_etcd.version import __version__
@@ -206,8 +207,11 @@ async def toolbox_of(client: Client, cluster: AdminCluster, settings: Settings, 
     return Toolbox(cluster, settings, identity, runs, AuditKeeper.of(settings), Receivers.of(settings))
 
 
-async def ensure_schedule(client: Client, settings: Settings, stop: asyncio.Event) -> None:
-    """Create or update the janitor's Schedule, with retries: Temporal rejects Schedules in its first minute."""
+async def ensure_schedule(client: Client, settings: Settings, stop: asyncio.Event) -> bool:
+    """Create or update the janitor's Schedule, with retries: Temporal rejects Schedules in its first minute.
+
+    Return whether this worker has a Schedule to keep.
+    """
     log, problem = structlog.get_logger(), None
     while not stop.is_set():
         try:
@@ -221,10 +225,50 @@ async def ensure_schedule(client: Client, settings: Settings, stop: asyncio.Even
             await asyncio.wait_for(stop.wait(), SCHEDULE_RETRY_SECONDS)
     if problem:
         log.warning("no janitor looks after interrupted replacements", reason=problem)
+    return bool(settings.janitor_interval_seconds) and not problem
 
 
 see_to_schedule = ensure_schedule
 """The name in 0.2.0. `compat/` cannot add it, because this module is imported before the package."""
+
+
+async def serve(
+    client: Client,
+    cluster: AdminCluster,
+    settings: Settings,
+    stop: asyncio.Event,
+    interceptors: Sequence[Interceptor] = (),
+    *,
+    kubernetes: str = "",
+) -> None:
+    """Work in a prepared namespace until `stop` is set, and begin again if Temporal loses that namespace.
+
+    The workers and their tools are then built again: the steps of lost runs have to end, and new records have to name
+    the new Temporal, or no other worker would recognize their runs.
+    """
+    log = structlog.get_logger()
+    keeper = upkeep.Upkeep(client, settings)
+    while not stop.is_set():
+        known_id = await upkeep.namespace_id(client)
+        tools = await toolbox_of(client, cluster, settings)
+        async with working(client, tools, interceptors):
+            has_schedule = await ensure_schedule(client, settings, stop)
+            log.info(
+                "worker ready",
+                task_queue=settings.task_queue,
+                kubernetes=kubernetes,
+                namespace=client.namespace,
+            )
+            await first_of(stop.wait(), keeper.until_lost(known_id, has_schedule=has_schedule))
+            if stop.is_set():
+                log.info("worker stops", grace_seconds=settings.graceful_shutdown_seconds)
+                return
+            log.error(
+                "Temporal has lost the namespace with its runs",
+                namespace=client.namespace,
+                remedy="run `replace-etcd diagnose`, which names the runs that have to be taken over",
+            )
+        await first_of(stop.wait(), keeper.until_prepared())
 
 
 async def run(settings: Settings, interceptors: Sequence[Interceptor] = ()) -> None:
@@ -238,23 +282,13 @@ async def run(settings: Settings, interceptors: Sequence[Interceptor] = ()) -> N
     cluster = await admin_cluster.connect(os.environ.get("KUBECONFIG"), settings.context, limit)
     try:
         version = await cluster.version_for_identity()
-        tools = await toolbox_of(client, cluster, settings)
         stop = asyncio.Event()
         for number in (signal.SIGTERM, signal.SIGINT):
             asyncio.get_running_loop().add_signal_handler(number, stop.set)
         has_worker = partial(replacements.has_worker, client, settings.task_queue)
         probe = WorkerProbe({"api_server": cluster.version_for_identity, "temporal": has_worker})
-        async with (
-            probe.serving(settings.probe_address),
-            working(client, tools, interceptors),
-            collecting(client, settings.task_queue, runtime),
-        ):
-            await ensure_schedule(client, settings, stop)
-            log.info(
-                "worker ready", task_queue=settings.task_queue, kubernetes=version, namespace=client.namespace
-            )
-            await stop.wait()
-            log.info("worker stops", grace_seconds=settings.graceful_shutdown_seconds)
+        async with probe.serving(settings.probe_address), collecting(client, settings.task_queue, runtime):
+            await serve(client, cluster, settings, stop, interceptors, kubernetes=version)
     finally:
         await cluster.close()
 

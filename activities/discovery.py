@@ -3,9 +3,11 @@
 from activities import Activities
 from replace_etcd.kubernetes.cluster_identity import identify
 from replace_etcd.models.discovery import DiscoveryRequest, DiscoveryResult
+from replace_etcd.observation.reading import if_permitted
 from replace_etcd.preflight.template import describe
 from replace_etcd.step import FIRST, step
 from replace_etcd.survey.hosted_etcds import find_etcds
+from replace_etcd.survey.unfinished import find_unfinished
 
 MOST = 500  # results listed; Temporal limits a result to 2 MB
 MOST_TO_COMPARE = 20
@@ -24,4 +26,12 @@ class DiscoveryActivities(Activities):
         compared = found[:MOST_TO_COMPARE]
         uids = {f"{etcd.namespace}/{etcd.name}": stateful_set.uid for etcd, stateful_set in compared}
         cluster = cluster.model_copy(update={"stateful_sets": uids})
-        return DiscoveryResult(etcds=[etcd for etcd, _ in found[:MOST]], not_seen=not_seen, cluster=cluster)
+        unfinished = None
+        if request.with_unfinished and request.user_cluster:
+            unfinished = await if_permitted(find_unfinished(self._tools, request.user_cluster))
+        return DiscoveryResult(
+            etcds=[etcd for etcd, _ in found[:MOST]],
+            not_seen=not_seen,
+            cluster=cluster,
+            unfinished=unfinished.to_show if unfinished else None,
+        )

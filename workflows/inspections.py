@@ -34,7 +34,11 @@ class DiscoverEtcd:
         summary = f"etcd in {request.user_cluster or 'the cluster'}"
         seen = await start(DiscoveryActivities.discover_etcd, request, summary)
         return Discovery(
-            etcds=seen.etcds, not_seen=seen.not_seen, cluster=seen.cluster, made_at=seen.finished_at
+            etcds=seen.etcds,
+            not_seen=seen.not_seen,
+            cluster=seen.cluster,
+            unfinished=seen.unfinished,
+            made_at=seen.finished_at,
         )
 
 

@@ -84,8 +84,7 @@ class RestoreInterruptedReplacement:
 
     async def _work(self, request: RestoreRequest) -> RestoreResult:
         name = request.user_cluster
-        # A person takes a recovery over with `recover --take-over`.
-        search = Search(user_cluster=name, with_recoveries=request.take_over is None)
+        search = Search(user_cluster=name, with_recoveries=True)
         found = await start(Janitor.find_interrupted_replacements, search, name or "every record")
         self._records = found.records
         let_go = ""
@@ -149,7 +148,11 @@ class RestoreInterruptedReplacement:
 
     async def _restore(self, found: Restored, request: RestoreRequest) -> Restored:
         """Take over the record, and run the compensations for the furthest phase that the interrupted run reached."""
-        by_hand = _takeover_reason(request) if found.verdict in NEEDS_A_PERSON else None
+        # A recovery that has ended has left its record on purpose, and only the next recovery can finish its work.
+        is_ended_recovery = found.action is not None and found.verdict is JanitorAction.CONCLUDED
+        by_hand = (
+            _takeover_reason(request) if found.verdict in NEEDS_A_PERSON and not is_ended_recovery else None
+        )
         if found.verdict is not JanitorAction.INTERRUPTED and by_hand is None:
             return found
         restore = {kinds.REPLACEMENT: self._restore_replacement, kinds.RECOVERY: self._restore_recovery}
@@ -182,13 +185,12 @@ class RestoreInterruptedReplacement:
                 raise StepFailed(step.__name__, "LockLost", failure_of(error.cause)) from error
             raise
 
-    async def _restore_recovery(self, found: Restored, _by_hand: str | None) -> list[Statement]:
+    async def _restore_recovery(self, found: Restored, by_hand: str | None) -> list[Statement]:
         """Roll back before the switch, and otherwise close the record; returns the statements of the reason."""
         steps = RecoverySteps(self._publish)
         self._steps = steps
-        taken = await self._take_over(Janitor.take_over_recovery, found, None)
-        ended = f"{found.workflow_id} was ended from outside while {found.phase.value}"
-        return await roll_back_or_close(steps, taken, ended)
+        taken = await self._take_over(Janitor.take_over_recovery, found, by_hand)
+        return await roll_back_or_close(steps, taken, _how_it_ended(found, by_hand))
 
     async def _restore_replacement(self, found: Restored, by_hand: str | None) -> list[Statement]:
         """Run the same compensations as the replacement itself would; returns the statements of the reason."""
@@ -199,9 +201,7 @@ class RestoreInterruptedReplacement:
         steps.enter(taken.furthest)
         compensations = Compensations(steps, PROCEDURES)
         compensations.expect_everything(taken.backup)
-        ended = f"{found.workflow_id} was ended from outside while {found.phase.value}"
-        if by_hand:
-            ended = f"{found.workflow_id} was taken over by hand while {found.phase.value}: {by_hand}"
+        ended = _how_it_ended(found, by_hand)
         before = f"before that: {found.reason}" if found.reason else ""
         settled = await self._settle_removal(taken)
         if not settled.may_be_sent:
@@ -255,6 +255,12 @@ class RestoreInterruptedReplacement:
         if upserts_phase and self._steps.phase is not Phase.PREFLIGHT:
             workflow.upsert_search_attributes([PHASE.value_set(self._steps.phase.value)])
         show_page(restored_details(self._records, self._steps.done, self._steps.current))
+
+
+def _how_it_ended(found: Restored, by_hand: str | None) -> str:
+    if by_hand:
+        return f"{found.workflow_id} was taken over by hand while {found.phase.value}: {by_hand}"
+    return f"{found.workflow_id} was ended from outside while {found.phase.value}"
 
 
 def _takeover_reason(request: RestoreRequest) -> str | None:

@@ -17,10 +17,11 @@ from replace_etcd.models import BUILT_AT_ONCE, Input, Message, shown_question
 from replace_etcd.models.answers import ARGUMENTS
 from replace_etcd.models.audit import KIND_OF_UPDATE, data_of
 from replace_etcd.models.channel import Channel
+from replace_etcd.models.failure import Failure
 from replace_etcd.models.recovery import RecoveryApproval
 from replace_etcd.models.request import Approval, Choice, FreeText, NodeDown, Who
 from replace_etcd.runs.view import FoundRun
-from replace_etcd.temporal import any_id, replacements, search_attributes
+from replace_etcd.temporal import any_id, replacements, search_attributes, stalls
 
 IGNORED = "ignored: the name of the token is always used"
 
@@ -103,9 +104,9 @@ async def answer(
         await _record_rejected(services, found, update, argument, str(error))
         raise Problem(409, "not-taken", str(error), replacement=found.run_id) from None
     except TimeoutError as error:
-        raise unavailable(
-            f"{error}, but a worker may still accept it; check the replacement before you retry"
-        ) from None
+        unanswered = f"{error}, but a worker may still accept it; check the replacement before you retry"
+        stall = await stalls.why_stalled(services.client, found.described) if found.described else None
+        raise unavailable(Failure.of(unanswered, stall or "")) from None
     return AnswerResponse(replacement=found.run_id, answer=update, by=caller.name)
 
 

@@ -23,7 +23,7 @@ from replace_etcd.api.services import Services, temporal_errors
 from replace_etcd.audit.store import AuditUnavailable, KeyConflict, KeyEntry
 from replace_etcd.models import kinds
 from replace_etcd.models.audit import AuditEvent, EventKind
-from replace_etcd.temporal import replacements
+from replace_etcd.temporal import replacements, stalls
 from replace_etcd.temporal.admin_clusters import prefix_of
 from replace_etcd.temporal.any_id import describe, literal
 
@@ -109,12 +109,14 @@ async def start(
 
 
 async def worker_warnings(services: Services) -> list[str]:
-    """Warnings that a started run may not progress for lack of a worker; an error here does not fail the start."""
+    """Warnings that a started run may not progress, as without a worker; an error here does not fail the start."""
     try:
         if not await replacements.has_worker(services.client, services.task_queue):
             return [str(replacements.no_worker(services.task_queue))]
         if not await replacements.waits_have_worker(services.client, services.task_queue):
             return [replacements.no_worker_for_waits(services.task_queue)]
+        if missing := await stalls.missing_attributes(services.client):
+            return [str(missing)]
     except RPCError as error:
         return [f"cannot check whether a worker polls the task queue: {error.message}"]
     return []

@@ -43,7 +43,7 @@ SECTIONS = {
         "confirm-node-down": Command(
             "answer:confirm_node_down", "Confirm that the machine of the failed member is off."
         ),
-        "take-over": Command("take_over:take_over", "Clean up after a replacement that no longer runs."),
+        "take-over": Command("take_over:take_over", "Clean up after a run that no longer runs."),
     },
     "Inspect": {
         "plan": Command("start:plan", "Show the checks and steps of a replacement; changes nothing."),

@@ -10,23 +10,27 @@ import os
 import time
 from collections.abc import AsyncIterator, Awaitable, Callable
 from contextlib import asynccontextmanager, suppress
-from typing import TYPE_CHECKING, TypeVar
+from typing import TYPE_CHECKING, NoReturn, TypeVar
 
-from pydantic import ValidationError
+from pydantic import TypeAdapter, ValidationError
 from temporalio.api.common.v1 import WorkflowExecution
 from temporalio.api.workflowservice.v1 import DeleteWorkflowExecutionRequest
 from temporalio.client import Client, WorkflowExecutionDescription
-from temporalio.service import RPCError
+from temporalio.service import RPCError, RPCStatusCode
 
 from replace_etcd.cli import invocation, same_cluster
 from replace_etcd.cli.exits import CliError, Exit, print_message
+from replace_etcd.cli.wording import Part
 from replace_etcd.local import LocalError
-from replace_etcd.models import Message
-from replace_etcd.models.commands import ours
+from replace_etcd.models import Message, janitor, kinds
+from replace_etcd.models.commands import OurCommand, ours
 from replace_etcd.models.discovery import DiscoveryRequest
+from replace_etcd.models.failure import Failure
 from replace_etcd.models.invalid import did_you_mean, invalid_setting
+from replace_etcd.models.request import Namespace
 from replace_etcd.models.survey import SurveyRequest
 from replace_etcd.runs.answers import about_run, user_cluster_of
+from replace_etcd.runtime.gather import first_of
 from replace_etcd.runtime.waiting import waiting_for
 from replace_etcd.settings import Settings
 from replace_etcd.temporal import (
@@ -35,6 +39,7 @@ from replace_etcd.temporal import (
     requirements,
     search_attributes,
     service,
+    stalls,
     worker_queries,
 )
 from replace_etcd.temporal.encryption import CannotDecrypt
@@ -46,6 +51,9 @@ if TYPE_CHECKING:
 T = TypeVar("T")
 M = TypeVar("M", bound=Message)
 MAX_OUTAGE_SECONDS = 60.0
+MAX_STALL_SECONDS = 60.0
+"""Long enough for a worker to restart, or to register a search attribute again."""
+STALL_POLL_SECONDS = 5.0
 RETRY_SECONDS = 1.0
 POLL_SECONDS = 0.02
 TAKEN_SECONDS = 20.0
@@ -156,13 +164,34 @@ async def find_run(client: Client, name: str) -> WorkflowExecutionDescription:
     is_id = any_id.UUID.fullmatch(name) or not replacements.is_user_cluster(name)
     workflow_id, known = name if is_id else replacements.workflow_id_of(name, settings().admin_cluster), []
     with suppress(RPCError):  # only a suggestion
-        known = [user_cluster_of(run.id) async for run in client.list_workflows(limit=NAMES_TO_COMPARE)]
+        known = [
+            user_cluster_of(run.id)
+            async for run in client.list_workflows(limit=NAMES_TO_COMPARE)
+            if run.workflow_type in kinds.BY_TYPE
+        ]
     near = did_you_mean(user_cluster_of(workflow_id), known)
     if invocation.is_local():
         missing = f"this machine has no run {workflow_id} for this cluster; the audit keeps older runs"
     else:
         missing = f"Temporal has no workflow {workflow_id} in the namespace {client.namespace}"
-    raise NoSuchRun([f"{missing}{near or ';'} list all replacements with: ", ours("list")])
+    words: list[Part] = [f"{missing}{near or ';'} list all replacements with: ", ours("list")]
+    if namespace := namespace_in(name):
+        words += [
+            "\nif a run was lost, see what it has left with: ",
+            ours("diagnose", user_cluster=namespace),
+        ]
+    raise NoSuchRun(words)
+
+
+def namespace_in(name: str) -> str | None:
+    """The namespace that a user cluster, or the usual ID of a run that can have a record, names."""
+    has_usual_id = name.startswith((kinds.REPLACEMENT.id_prefix, kinds.RECOVERY.id_prefix, janitor.ID_PREFIX))
+    namespace = name.rpartition(".")[2] if has_usual_id else name
+    try:
+        TypeAdapter(Namespace).validate_python(namespace)
+    except ValidationError:
+        return None
+    return None if any_id.UUID.fullmatch(namespace) else namespace
 
 
 async def warn_without_worker(client: Client, task_queue: str) -> bool:
@@ -224,6 +253,58 @@ async def ask_any_worker(request: SurveyRequest | DiscoveryRequest, result: type
         return await worker_queries.ask_worker(client, task_queue(), request, result, summary)
 
 
+async def wait_for_run(
+    run: replacements.Handle, wait: Callable[[], Awaitable[T]], report: Callable[[str], None] = print_message
+) -> T:
+    """Wait for the end of a run of any kind. Every command waits through this function, so that none waits forever.
+
+    Raises `CliError` if Temporal stays unreachable, if it has lost the run, or if the run's next step cannot start.
+    """
+    try:
+        result: T = await first_of(retry_during_outage(run, wait, report), _fail_if_stalled(run, report))
+    except RPCError as error:
+        if error.status is not RPCStatusCode.NOT_FOUND:
+            raise
+        lost = f"Temporal no longer has {run.id}; see what the run has left in the cluster with:\n  "
+        raise CliError([lost, _command_to_check(run.id)], Exit.FAILED) from None
+    return result
+
+
+async def _fail_if_stalled(run: replacements.Handle, report: Callable[[str], None]) -> NoReturn:
+    client = run._client  # the SDK has no public name for a handle's client
+    newest = client.get_workflow_handle(run.id)  # the run may have continued as new
+    stalled_at_event, deadline = None, 0.0
+    while True:
+        await asyncio.sleep(STALL_POLL_SECONDS)
+        try:
+            described = await newest.describe(rpc_timeout=replacements.QUERY_TIMEOUT)
+        except RPCError:  # the wait itself reports an outage, after which the workers need their time again
+            stalled_at_event = None
+            continue
+        if (why := await stalls.why_stalled(client, described)) is None:
+            stalled_at_event = None
+        elif stalled_at_event != described.history_length:
+            if stalled_at_event is None:
+                report(f"{why.description}; waiting for {MAX_STALL_SECONDS:.0f} s")
+            stalled_at_event, deadline = described.history_length, time.monotonic() + MAX_STALL_SECONDS
+        elif time.monotonic() > deadline:
+            raise CliError(_about_stall(run.id, why), Exit.FAILED)
+
+
+def _about_stall(workflow_id: str, why: Failure) -> list[Part]:
+    stalled, check = f"{workflow_id} cannot continue: ", _command_to_check(workflow_id)
+    if invocation.is_local():  # there is no worker that the person could start
+        return [f"{stalled}{why.description}\nsee how to continue it with:\n  ", check]
+    return [stalled, why, "\nthe run stays open, and then continues by itself; check it with:\n  ", check]
+
+
+def _command_to_check(workflow_id: str) -> OurCommand:
+    """`status` does not show the progress of a take-over."""
+    if workflow_id.startswith(janitor.ID_PREFIX):
+        return ours("diagnose", user_cluster=namespace_in(workflow_id))
+    return about_run("status", workflow_id)
+
+
 async def retry_during_outage(
     run: replacements.Handle, call: Callable[[], Awaitable[T]], report: Callable[[str], None] = print_message
 ) -> T:
@@ -250,6 +331,8 @@ async def _wait_for_temporal(
         try:
             await run.describe(rpc_timeout=replacements.QUERY_TIMEOUT)
         except RPCError as latest:
+            if latest.status is RPCStatusCode.NOT_FOUND:  # Temporal is back without the run
+                return
             error = latest
         else:
             if reported:

@@ -8,7 +8,7 @@ from typing import NoReturn
 
 from temporalio.service import RPCError
 
-from replace_etcd.cli.connection import retry_during_outage
+from replace_etcd.cli.connection import wait_for_run
 from replace_etcd.cli.exits import exit_code, print_message
 from replace_etcd.cli.render.progress import ProgressView, ReplicaProgress
 from replace_etcd.models.result import Outcome, Progress
@@ -35,7 +35,7 @@ async def follow(
 
     With `only_approval`, `on_progress` answers no other question, so the view prints the commands for those.
     """
-    end = retry_during_outage(run, lambda: replacements.ending(run), view.say)
+    end = wait_for_run(run, lambda: replacements.ending(run), view.say)
     ending: replacements.Ending = await first_of(end, _poll(run, view, on_progress, only_approval))
     if ending.result is not None:
         view.finished(ending.result.steps)

@@ -1,11 +1,12 @@
-"""Explains what an unfinished replacement does to the pods, and how anybody continues it on any machine. No I/O."""
+"""Explains what an unfinished replacement does to the pods, and how anybody continues a run on any machine. No I/O."""
 
 from replace_etcd.kubernetes.held_back_pods import held_back
-from replace_etcd.models.commands import ours
+from replace_etcd.models.commands import OurCommand, ours
 from replace_etcd.models.etcd_diagnosis import Cause, Trait
 from replace_etcd.models.phase import Phase
 from replace_etcd.models.record import Record
-from replace_etcd.models.remedy import Remedy
+from replace_etcd.models.recovery import Action
+from replace_etcd.models.remedy import Remedy, Sentence
 from replace_etcd.observation.replica import STORAGE
 from replace_etcd.observation.value import MemberEvidence, Observation
 
@@ -14,18 +15,45 @@ REMOVED = (Phase.CLEANING, Phase.ADDING)
 DNS_CACHES = "its peers may have its former address until their DNS cache expires, so do not delete the pod"
 
 
-def remedy_to_continue(
-    namespace: str, replica: str, record: Record | None, *, may_ask_temporal: bool = True
-) -> Remedy:
+def remedy_to_take_over(namespace: str, record: Record) -> Remedy:
+    """Return how a replacement or a recovery is finished whose run the person's Temporal does not have."""
+    stateful_set = record.recovery.stateful_set if record.recovery else record.replica.rpartition("-")[0]
+    driver = f"the command of {record.held_by} still runs" if record.held_by else "another Temporal has it"
+    is_undo = record.action is Action.UNDO
+    return Remedy.of(
+        f"this Temporal does not have the run; unless {driver}, take its record over, and then start again",
+        _take_over(namespace),
+        ours(record.kind.command, user_cluster=namespace, stateful_set=stateful_set, undo=is_undo),
+    )
+
+
+def if_temporal_is_lost(namespace: str, record: Record | None) -> Sentence:
+    """Return what follows the advice about an open run of a shared worker, for somebody who has not asked Temporal."""
+    if record is None or record.outcome or record.held_by:
+        return ""
+    return [
+        "if Temporal has lost that run, take its record over with ",
+        _take_over(namespace),
+        "; if no Temporal is left, that command needs --local",
+    ]
+
+
+def _take_over(namespace: str) -> OurCommand:
+    return ours("take-over", namespace, reason="WHY")
+
+
+def remedy_to_continue(namespace: str, replica: str, record: Record | None) -> Remedy:
     """Return how a replacement is finished. `start` itself names `take-over` if another machine has the run."""
     unfinished = f"the replacement of {replica} has not finished"
-    if record and record.outcome is None and not record.held_by and may_ask_temporal:
+    if record and record.outcome is None and not record.held_by:
         # By its ID, since the newest run may be a refused recovery.
-        return Remedy.of(f"{unfinished}; see where it stands", ours("status", record.workflow_id))
+        status = ours("status", record.workflow_id)
+        return Remedy.of(
+            f"{unfinished}; see where it stands", status, afterwards=if_temporal_is_lost(namespace, record)
+        )
     sentence = f"{unfinished}; continue it"
     if record and record.outcome is None:
-        driver = f"the command of {record.held_by}" if record.held_by else record.workflow_id
-        sentence = f"{unfinished}; unless {driver} still runs, continue it"
+        sentence = f"{unfinished}; unless the command of {record.held_by} still runs, continue it"
     return Remedy.of(sentence, ours("start", user_cluster=namespace, stateful_set=replica.rpartition("-")[0]))
 
 

@@ -7,6 +7,7 @@ from pydantic import Field
 
 from replace_etcd.models import Input, Message
 from replace_etcd.models.cluster_identity import ClusterIdentity
+from replace_etcd.models.failure import Failure
 from replace_etcd.models.request import Namespace
 from replace_etcd.models.shown import Shown
 from replace_etcd.models.steps import StepResult
@@ -92,6 +93,17 @@ class DiscoveryRequest(Input):
     """The input of `DiscoverEtcd`."""
 
     user_cluster: Namespace | None = Field(default=None, description="search this namespace only")
+    with_unfinished: IfSet[bool] = Field(
+        default=False, description="also report the run that has a record in user_cluster"
+    )
+
+
+class UnfinishedRun(Message):
+    """A replacement or a recovery as the cluster shows it, for somebody whose Temporal does not have the run."""
+
+    recorded: dict[str, str | None] = {}
+    """The fields of its record that `status` shows; empty if only a held pod is left."""
+    account: Failure
 
 
 class DiscoveryResult(StepResult):
@@ -101,6 +113,7 @@ class DiscoveryResult(StepResult):
     not_seen: list[str] = []
     """What the worker has no permission to read, each with its remedy."""
     cluster: IfSet[ClusterIdentity | None] = None
+    unfinished: IfSet[UnfinishedRun | None] = None
 
 
 class Discovery(Shown):
@@ -110,4 +123,5 @@ class Discovery(Shown):
     not_seen: list[str] = []
     cluster: IfSet[ClusterIdentity | None] = None
     """The worker's cluster; None from a worker of release 0.3.0 or older."""
+    unfinished: IfSet[UnfinishedRun | None] = None
     made_at: datetime

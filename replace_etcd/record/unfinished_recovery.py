@@ -5,6 +5,7 @@ Its etcd may look merely scaled to 0. Scaled up with only some volumes switched,
 
 from dataclasses import dataclass
 
+from replace_etcd.diagnosis.unfinished import if_temporal_is_lost
 from replace_etcd.errors import Forbidden, UnknownRecord
 from replace_etcd.kubernetes.edits.scale import is_stopped_by_recovery
 from replace_etcd.kubernetes.objects import StatefulSet
@@ -73,4 +74,4 @@ def how_to_continue(namespace: str, name: str, record: Record | None) -> Remedy:
     start = "start the recovery again" if has_ended else "if that run has ended, start the recovery again"
     does = "finish it" if record is None or record.furthest in IRREVERSIBLE else "roll back and plan again"
     sentence = f"do not scale {name} yourself; {start} to {does}"
-    return Remedy.of(sentence, command)
+    return Remedy.of(sentence, command, afterwards=if_temporal_is_lost(namespace, record))

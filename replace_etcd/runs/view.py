@@ -16,6 +16,7 @@ from replace_etcd.audit.year import state_of
 from replace_etcd.models import kinds
 from replace_etcd.models.audit import ANSWERS, AuditEvent, EventKind
 from replace_etcd.models.etcd_diagnosis import NextAction
+from replace_etcd.models.failure import Failure
 from replace_etcd.models.kinds import phases_of
 from replace_etcd.models.notice import unnamed_subject
 from replace_etcd.models.overview import changes_of
@@ -26,7 +27,7 @@ from replace_etcd.models.situation import Situation
 from replace_etcd.runs import situations
 from replace_etcd.runs.advice import NEEDS, instead_of_replacement
 from replace_etcd.runs.answers import needing_token, question_of
-from replace_etcd.temporal import any_id, replacements, search_attributes
+from replace_etcd.temporal import any_id, replacements, search_attributes, stalls
 from replace_etcd.temporal.replacements import AttemptStatus
 
 STOPS = (EventKind.ABORTED, EventKind.STOP_REQUESTED)
@@ -79,6 +80,8 @@ class RunView:
     result: ReplacementResult | None = None
     ending: replacements.Ending | None = None
     """How the run has ended, if that was read from Temporal and not from the audit."""
+    stall: Failure | None = None
+    """Why the run cannot continue, although a worker polls."""
 
     @property
     def phase(self) -> str | None:
@@ -230,7 +233,9 @@ async def read_run(
         return replace(run, outage=str(replacements.no_worker(described.task_queue)))
     progress, attempt = await replacements.progress_and_attempt(found.handle(client))
     if progress is None:
-        return replace(run, outage="no worker answers for this run; check that the worker is running")
+        stall = await stalls.why_stalled(client, described)
+        outage = str(stall or "no worker answers for this run; check that the worker is running")
+        return replace(run, outage=outage, stall=stall)
     return replace(run, progress=progress, attempt=attempt, is_live=True)
 
 

@@ -43,7 +43,7 @@ from replace_etcd.survey.hosted_etcds import Describe, some_of
 from replace_etcd.survey.many_etcds import ExaminedEtcd
 from replace_etcd.survey.ticket import evidence_for_ticket
 from replace_etcd.survey.unfinished import (
-    UnfinishedReplacement,
+    Unfinished,
     find_unfinished,
     records_in,
     remedy_to_finish,
@@ -90,8 +90,8 @@ async def survey_directly(
 
 async def unfinished_directly(
     kubeconfig: str | None, settings: Settings, namespace: str, overrides: Overrides | None = None
-) -> UnfinishedReplacement | None:
-    """Return the unfinished replacement that the cluster shows in a namespace, whichever Temporal has its run."""
+) -> Unfinished | None:
+    """Return the unfinished run that the cluster shows in a namespace, whichever Temporal has its run."""
     async with _tools_of_person(kubeconfig, settings, overrides) as tools:
         return await find_unfinished(tools, namespace)
 

@@ -5,12 +5,13 @@ from contextlib import suppress
 from dataclasses import dataclass
 
 from replace_etcd.cluster import CONFIG_MAP, POD
-from replace_etcd.diagnosis.unfinished import remedy_to_continue
+from replace_etcd.diagnosis.unfinished import if_temporal_is_lost, remedy_to_continue, remedy_to_take_over
 from replace_etcd.errors import Forbidden
 from replace_etcd.kubernetes.edits.held_pod import FINALIZER, has_finalizer
 from replace_etcd.kubernetes.objects import StatefulSet
 from replace_etcd.models import kinds
 from replace_etcd.models.commands import ours
+from replace_etcd.models.discovery import UnfinishedRun
 from replace_etcd.models.failure import Failure
 from replace_etcd.models.phase import Phase
 from replace_etcd.models.record import Record
@@ -18,23 +19,34 @@ from replace_etcd.models.remedy import Remedy
 from replace_etcd.observation.reading import if_permitted
 from replace_etcd.record.letting_go import find_deleted
 from replace_etcd.record.unfinished_recovery import how_to_continue
-from replace_etcd.record.unfinished_replacement import readable_record
 from replace_etcd.runs.situations import remedy_to_let_go
 from replace_etcd.runtime.gather import gather
 from replace_etcd.toolbox import Toolbox
 
+SHOWN_FIELDS = {"workflow_id", "run_id", "started_at", "phase", "outcome", "held_by"}
+
 
 @dataclass(frozen=True)
-class UnfinishedReplacement:
-    """What a replacement has left in a namespace, and the command that continues."""
+class Unfinished:
+    """What a replacement or a recovery has left in a namespace, and the command that continues."""
 
     record: Record | None
     account: Failure
 
+    @property
+    def to_show(self) -> UnfinishedRun:
+        """The same without the plan and the backup of the record."""
+        fields = self.record.model_dump(mode="json", include=SHOWN_FIELDS) if self.record else {}
+        return UnfinishedRun(recorded=fields, account=self.account)
 
-async def find_unfinished(tools: Toolbox, namespace: str) -> UnfinishedReplacement | None:
-    """Return the replacement that has a record in the namespace, or has left a held pod in a deleted etcd."""
-    record = await readable_record(tools, namespace)
+
+async def find_unfinished(tools: Toolbox, namespace: str) -> Unfinished | None:
+    """Return the run that has a record in the namespace, or has left a held pod in a deleted etcd.
+
+    A recovery comes before a replacement, which cannot continue until that recovery has ended.
+    """
+    records = (await records_in(tools, [namespace], are_few=True))[namespace]
+    record = max(records, key=lambda record: record.recovery is not None, default=None)
     pods = await tools.cluster.find(POD, namespace)
     held = ", ".join(pod.name for pod in pods if has_finalizer(pod))
     if not (record or held):
@@ -44,13 +56,16 @@ async def find_unfinished(tools: Toolbox, namespace: str) -> UnfinishedReplaceme
     )
     facts = Failure.of(_state_of(record) if record else "", why_held)
     if deleted := await find_deleted(tools, namespace):
-        return UnfinishedReplacement(
+        return Unfinished(
             record, Failure.of(deleted[0].why, facts).with_remedies(remedy_to_let_go(namespace))
         )
-    replica = record.replica if record else held.partition(",")[0]
-    return UnfinishedReplacement(
-        record, facts.with_remedies(remedy_to_continue(namespace, replica, record, may_ask_temporal=False))
-    )
+    if record and record.outcome is None:
+        remedy = remedy_to_take_over(namespace, record)
+    elif record and record.recovery:
+        remedy = how_to_continue(namespace, record.recovery.stateful_set, record)
+    else:
+        remedy = remedy_to_continue(namespace, record.replica if record else held.partition(",")[0], record)
+    return Unfinished(record, facts.with_remedies(remedy))
 
 
 async def records_in(
@@ -83,7 +98,11 @@ def remedy_to_finish(stateful_set: StatefulSet, records: Collection[Record]) -> 
         if record.outcome is None and not record.held_by:
             run = f"the {record.kind.noun} of {subject}"
             state = "is held, and waits for a decision" if record.phase is Phase.HELD else "has not finished"
-            return Remedy.of(f"{run} {state}; see where it stands", ours("status", record.workflow_id))
+            return Remedy.of(
+                f"{run} {state}; see where it stands",
+                ours("status", record.workflow_id),
+                afterwards=if_temporal_is_lost(namespace, record),
+            )
         if record.recovery:
             return how_to_continue(namespace, name, record)
         return remedy_to_continue(namespace, record.replica, record)
@@ -96,4 +115,4 @@ def _state_of(record: Record) -> str:
         f"has ended as {record.outcome.value}" if record.outcome else f"is in the phase {record.phase.value}"
     )
     when = f"{record.updated_at:%Y-%m-%d %H:%M:%S} UTC"
-    return f"the replacement of {record.replica} {whose} {state}, and last wrote its record at {when}"
+    return f"the {record.kind.noun} of {record.replica} {whose} {state}, and last wrote its record at {when}"

@@ -69,7 +69,7 @@ async def check_namespace(client: Client) -> list[Check]:
 async def check_features(client: Client) -> list[Check]:
     """Check the server's release, the search attributes, updates and queries of a namespace that exists."""
     server, attributes, updates, queries = await asyncio.gather(
-        check_server(client), _check_search_attributes(client), _check_updates(client), _check_queries(client)
+        check_server(client), check_search_attributes(client), _check_updates(client), _check_queries(client)
     )
     return [server, attributes, *updates, *queries]
 
@@ -94,7 +94,8 @@ async def check_server(client: Client) -> Check:
     return Check.ok(name, evidence)
 
 
-async def _check_search_attributes(client: Client) -> Check:
+async def check_search_attributes(client: Client) -> Check:
+    """Refuse search attributes with which a run would hang."""
     try:
         request = ListSearchAttributesRequest(namespace=client.namespace)
         listed = await client.operator_service.list_search_attributes(request, timeout=TIMEOUT)
@@ -123,7 +124,7 @@ async def _refuse_missing(client: Client, missing: Sequence[str], *, keywords: i
     if keywords + len(missing) > KEYWORDS_IN_SQL and await _has_sql_visibility(client):
         room = f"the namespace has {keywords} of the {KEYWORDS_IN_SQL} Keywords that SQL visibility allows by default"
         return Check.refuse(ATTRIBUTES, [evidence, room], remedy_to_move(client))
-    by_worker = "a worker registers them when it starts, if it has permission; otherwise "
+    by_worker = "a worker registers them, if it has permission; otherwise "
     return Check.refuse(ATTRIBUTES, evidence, remedy_to_register(client, missing).introduced(by_worker))
 
 

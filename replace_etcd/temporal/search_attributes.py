@@ -1,4 +1,4 @@
-"""The search attributes of a replacement, all of type Keyword; a worker registers them when it starts."""
+"""The search attributes of a replacement, all of type Keyword; a worker keeps them registered."""
 
 from temporalio.common import SearchAttributeKey
 

@@ -159,6 +159,19 @@ def schedule_id(admin_cluster: str) -> str:
     return f"{SCHEDULE}.{admin_cluster}" if admin_cluster else SCHEDULE
 
 
+async def has_schedule(client: Client, admin_cluster: str) -> bool:
+    """Whether the janitor's Schedule exists; raises `RPCError` if Temporal does not say."""
+    try:
+        await client.get_schedule_handle(schedule_id(admin_cluster)).describe(
+            rpc_timeout=requirements.TIMEOUT
+        )
+    except RPCError as error:
+        if error.status is not RPCStatusCode.NOT_FOUND:
+            raise
+        return False
+    return True
+
+
 async def ensure_schedule(
     client: Client, task_queue: str, every: float, admin_cluster: str = ""
 ) -> str | None:

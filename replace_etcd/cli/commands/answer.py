@@ -12,7 +12,7 @@ from temporalio.service import RPCError
 
 from replace_etcd.cli import attend, completion, connection, invocation, options, requests, same_cluster
 from replace_etcd.cli.console import new_console
-from replace_etcd.cli.exits import CliError, Exit, async_command
+from replace_etcd.cli.exits import CliError, Exit, async_command, print_message
 from replace_etcd.cli.follow import report_ending
 from replace_etcd.cli.options import Text, login_name, run_name
 from replace_etcd.cli.render.progress import Narrator
@@ -24,7 +24,7 @@ from replace_etcd.models.channel import Channel
 from replace_etcd.models.commands import Command, ours
 from replace_etcd.models.request import NodeDown, SignedReason
 from replace_etcd.runs.answers import about_run, command
-from replace_etcd.temporal import replacements, requirements
+from replace_etcd.temporal import replacements, requirements, stalls
 
 if TYPE_CHECKING:
     from replace_etcd.local.session import Session
@@ -181,12 +181,14 @@ async def _send(
     except replacements.AnswerRejected as error:
         raise CliError(f"the answer was rejected: {error}", Exit.REFUSED) from None
     except TimeoutError as error:
+        await _explain_stall(client, described)
         raise CliError(
             [f"{error}, but the run may still accept it; check with: ", about_run("status", described.id)],
             Exit.FAILED,
         ) from None
     except RPCError as error:
         if not requirements.remedy_to_enable(error):
+            await _explain_stall(client, described)
             raise
         raise CliError(
             [
@@ -197,6 +199,11 @@ async def _send(
             ],
             Exit.FAILED,
         ) from None
+
+
+async def _explain_stall(client: Client, run: WorkflowExecutionDescription) -> None:
+    if stall := await stalls.why_stalled(client, run):
+        print_message([f"{run.id} cannot continue: ", stall])
 
 
 def _as_signal(client: Client, run: WorkflowExecutionDescription, update: str, argument: Input) -> Command:

@@ -84,7 +84,7 @@ async def _check_schedule(client: Client) -> Check:
     except RPCError as error:
         is_missing = error.status is RPCStatusCode.NOT_FOUND
         problem = "does not exist" if is_missing else f"failed: {error.message.rstrip('.')}"
-        by_worker = "a worker creates it when it starts, unless REPLACE_ETCD_JANITOR_INTERVAL_SECONDS is 0"
+        by_worker = "a worker creates it, unless REPLACE_ETCD_JANITOR_INTERVAL_SECONDS is 0"
         return Check.warn(name, f"{schedule} {problem}", requirements.remedy_to_enable(error) or by_worker)
     if described.schedule.state.paused:
         evidence = f"{schedule} is paused: {described.schedule.state.note or 'no reason given'}"

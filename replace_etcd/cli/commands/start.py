@@ -37,7 +37,7 @@ from replace_etcd.models.kinds import Request
 from replace_etcd.models.phase import Phase
 from replace_etcd.models.result import Outcome, Progress
 from replace_etcd.runs.answers import APPROVAL, about_run
-from replace_etcd.temporal import any_id, replacements
+from replace_etcd.temporal import any_id, replacements, stalls
 from replace_etcd.temporal.search_attributes import FAILED_REPLICA
 
 if TYPE_CHECKING:
@@ -258,11 +258,13 @@ async def _withdraw(run: Run) -> None:
 
 
 async def start_on_shared_worker(client: Client, request: Request) -> Run:
-    """Start the workflow, and warn if no worker polls its task queue."""
+    """Start the workflow, and warn if it cannot begin."""
     task_queue = connection.task_queue()
     await connection.require_same_cluster(client, getattr(request, "user_cluster", None))
     run = await _start_workflow(client, request, task_queue)
     await retry_during_outage(run, lambda: connection.warn_without_worker(client, task_queue))
+    if missing := await stalls.missing_attributes(client):
+        print_message(["the run cannot begin yet: ", missing])
     return run
 
 
@@ -275,7 +277,7 @@ async def wait_for_plan(request: Request, show: Show) -> int:
         await connection.require_same_cluster(client, getattr(request, "user_cluster", None))
         run = await _start_workflow(client, request, task_queue)
         async with connection.deleted_unless_taken(client, run, task_queue):
-            ending = await retry_during_outage(run, lambda: replacements.ending(run))
+            ending = await connection.wait_for_run(run, lambda: replacements.ending(run))
         return await report(run, request, ending, show)
 
 

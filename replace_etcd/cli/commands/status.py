@@ -1,13 +1,15 @@
 """`replace-etcd watch` and `status`: the progress of a running replacement, or the outcome of an ended one."""
 
+import asyncio
 import os
 from collections.abc import Mapping
-from contextlib import closing
+from contextlib import closing, suppress
 from dataclasses import replace
 from typing import Annotated, Any
 
 import typer
 from temporalio.client import Client, WorkflowExecution, WorkflowExecutionStatus
+from temporalio.service import RPCError
 
 from replace_etcd.audit.views import ReplacementDetails
 from replace_etcd.cli import attend, completion, connection, invocation, options
@@ -18,13 +20,16 @@ from replace_etcd.cli.render import json_output
 from replace_etcd.cli.render.progress import Narrator, ProgressView
 from replace_etcd.cli.render.replacements import print_ending, print_status
 from replace_etcd.cli.render.text import lines_of_failure, print_lines
+from replace_etcd.cli.same_cluster import WORKER_SECONDS_TO_READ
 from replace_etcd.errors import ReplacementError
+from replace_etcd.models.discovery import Discovery, DiscoveryRequest, UnfinishedRun
 from replace_etcd.models.phase import Phase
 from replace_etcd.models.record import Record, may_be_same_temporal
 from replace_etcd.runs.answers import user_cluster_of, who_and_why
 from replace_etcd.runs.view import FoundRun, read_run
 from replace_etcd.temporal import any_id, replacements, service
 from replace_etcd.temporal.search_attributes import PHASE
+from replace_etcd.temporal.worker_queries import NoAnswer, ask_worker
 
 Name = Annotated[str, options.run_name(completion.user_clusters)]
 Verbose = Annotated[
@@ -39,6 +44,7 @@ async def watch(*, name: Name, verbose: Verbose = False, as_json: options.AsJson
 
     The exit code is that of the outcome: 0 replaced, recovered or planned, 2 bad input,
     3 refused or declined, 4 rolled back, 5 cancelled, 6 left incomplete or interrupted.
+    It is 1 if the next step has not been able to start for a minute, as without a worker.
     Ctrl-C (130) stops watching; the replacement continues.
     With --json the result is printed at the end.
     """
@@ -71,17 +77,17 @@ async def watch(*, name: Name, verbose: Verbose = False, as_json: options.AsJson
 async def status(*, name: Name, verbose: Verbose = False, as_json: options.AsJson = False) -> int:
     """Show the state of a replacement or a recovery, or its outcome if it has ended; exit code 0 in both cases.
 
-    An unfinished replacement whose run is on another machine is shown from its record in the cluster.
+    An unfinished run that Temporal has lost, or that is on another machine, is shown from its record in the cluster.
     """
     async with connection.connect_without_worker() as (client, session):
         try:
             described = await connection.describe(client, name)
         except connection.NoSuchRun:
-            if await _show_run_elsewhere(name, as_json=as_json):
+            if await _show_run_elsewhere(client, name, as_json=as_json):
                 return Exit.OK
             raise
         is_history = described.status is not WorkflowExecutionStatus.RUNNING
-        if session and is_history and await _show_run_elsewhere(name, as_json=as_json, besides=client):
+        if session and is_history and await _show_run_elsewhere(client, name, as_json=as_json, is_known=True):
             return Exit.OK
         found = FoundRun(described.id, described.run_id, described, None)
         # A worker that answered a query of a suspended run would also advance that run.
@@ -102,6 +108,8 @@ async def status(*, name: Name, verbose: Verbose = False, as_json: options.AsJso
         print_status(run, described, suspension, verbose=verbose, requested=requested)
         if run.ending:
             report_ending(run.ending)
+    if run.stall:
+        print_message([f"{described.id} cannot continue: ", run.stall])
     return Exit.OK
 
 
@@ -111,12 +119,28 @@ async def _requested(client: Client, run: WorkflowExecution, request: Mapping[st
     return who_and_why(person, request.get("incident"), request.get("reason"))
 
 
-async def _show_run_elsewhere(name: str, *, as_json: bool, besides: Client | None = None) -> bool:
-    """Show the unfinished replacement of the namespace, unless the Temporal `besides` has its run; False if none."""
-    namespace = user_cluster_of(name)
-    has_kubeconfig = invocation.is_local() or invocation.is_kubectl()
-    if not has_kubeconfig or any_id.UUID.fullmatch(namespace) or not replacements.is_user_cluster(namespace):
+async def _show_run_elsewhere(client: Client, name: str, *, as_json: bool, is_known: bool = False) -> bool:
+    """Show the unfinished run of the namespace from its record; False if there is none.
+
+    If Temporal has an ended run of that name (`is_known`), only the record of another Temporal counts.
+    """
+    if (namespace := connection.namespace_in(name)) is None:
         return False
+    if invocation.is_local() or invocation.is_kubectl():
+        run = await _read_with_kubeconfig(namespace, besides=client if is_known else None)
+    else:
+        run = await _read_by_worker(client, namespace)
+    # The ID of another admin cluster's run also ends with the namespace.
+    if run is None or (user_cluster_of(name) != namespace and run.recorded.get("workflow_id") != name):
+        return False
+    if as_json:
+        json_output.print_json(json_output.run_elsewhere(run))
+    else:
+        print_lines(new_console(), lines_of_failure(run.account))
+    return True
+
+
+async def _read_with_kubeconfig(namespace: str, besides: Client | None) -> UnfinishedRun | None:
     from replace_etcd.survey.direct import NoKubeconfig, unfinished_directly  # noqa: PLC0415 - slow to import
 
     try:
@@ -125,16 +149,23 @@ async def _show_run_elsewhere(name: str, *, as_json: bool, besides: Client | Non
             kubeconfig, connection.settings(), namespace, invocation.current.overrides
         )
     except (NoKubeconfig, ReplacementError) as error:
-        print_message(f"the cluster cannot be asked for an unfinished replacement: {error}")
-        return False
-    record = found.record if found else None
-    if found is None or (besides and (record is None or await _has_run(besides, record))):
-        return False
-    if as_json:
-        json_output.print_json(json_output.run_elsewhere(record, found.account))
-    else:
-        print_lines(new_console(), lines_of_failure(found.account))
-    return True
+        print_message(f"the cluster cannot be asked for an unfinished run: {error}")
+        return None
+    if found is None or (besides and (found.record is None or await _has_run(besides, found.record))):
+        return None
+    return found.to_show
+
+
+async def _read_by_worker(client: Client, namespace: str) -> UnfinishedRun | None:
+    """`replace-etcd` has no context. If no worker answers, the error about the missing run names `diagnose`."""
+    task_queue = connection.task_queue()
+    request = DiscoveryRequest(user_cluster=namespace, with_unfinished=True)
+    summary = f"look for an unfinished run in {namespace}"
+    with suppress(RPCError, NoAnswer, TimeoutError):
+        async with asyncio.timeout(WORKER_SECONDS_TO_READ):
+            if await replacements.has_worker(client, task_queue):
+                return (await ask_worker(client, task_queue, request, Discovery, summary)).unfinished
+    return None
 
 
 async def _has_run(client: Client, record: Record) -> bool:

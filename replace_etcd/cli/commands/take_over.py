@@ -1,6 +1,6 @@
 """`replace-etcd take-over`: starts the janitor's workflow for the record of one user cluster."""
 
-from typing import Annotated
+from typing import Annotated, Any
 
 import typer
 from temporalio.client import Client, WorkflowFailureError, WorkflowHandle
@@ -24,10 +24,11 @@ from replace_etcd.runtime.waiting import waiting_for
 from replace_etcd.temporal import replacements
 from replace_etcd.temporal.admin_clusters import prefix_of
 
-Handle = WorkflowHandle[object, RestoreResult]
+Handle = WorkflowHandle[Any, Any]
 REFUSALS = {
     JanitorAction.RUNNING: "it is still running",
     JanitorAction.SUCCEEDED: "a newer run is already continuing it",
+    JanitorAction.CONCLUDED: "it has ended, and `recover` continues it",
     JanitorAction.BY_HAND: "a person has already taken over its record",
     JanitorAction.UNREADABLE: "its record cannot be read",
     JanitorAction.LOST: "another run has just taken over its record",
@@ -43,16 +44,17 @@ async def take_over(
     user_cluster: Annotated[str, typer.Argument(metavar="NAMESPACE", help="Namespace of the etcd pods.")],
     reason: Annotated[
         str,
-        "How you know that the replacement no longer runs, or why it will not be finished; for the audit.",
+        "How you know that the run no longer runs, or why it will not be finished; for the audit.",
     ],
     requested_by: options.RequestedBy = None,
     as_json: options.AsJson = False,
 ) -> int:
-    """Restore the objects that a replacement changed, if its Temporal is lost or it will not be finished.
+    """Restore the objects that a replacement or a recovery changed, if its Temporal is lost or it will not be finished.
 
     If the namespace or the StatefulSet is being deleted, the held pod is released.
-    Otherwise a replacement that Temporal reports as running is refused. Exit codes:
-    0 everything is restored, or left in a safe state; 2 bad input; 3 refused.
+    Otherwise a run that Temporal reports as running is refused. Exit codes:
+    0 everything is restored, or left in a safe state; 1 the take-over cannot continue;
+    2 bad input; 3 refused.
     """
     by = requested_by or options.login_name()
     request = requests.validated(
@@ -66,7 +68,7 @@ async def take_over(
         await connection.warn_without_worker(client, task_queue)
         try:
             with waiting_for("the take-over", lambda: replacements.current_step(handle)):
-                result = await handle.result()
+                result = await connection.wait_for_run(handle, handle.result)
         except WorkflowFailureError as failure:
             raise CliError(f"{handle.id} failed: {failure.cause}", Exit.FAILED) from None
     return _print_result(user_cluster, result, as_json=as_json)
@@ -101,15 +103,16 @@ def _print_result(user_cluster: str, result: RestoreResult, *, as_json: bool) ->
         print_message(result.let_go)
         return Exit.OK
     if not result.records:
-        print_message(f"nothing to take over: {user_cluster} has no record of a replacement")
+        print_message(f"nothing to take over: {user_cluster} has no record of a replacement or a recovery")
         return Exit.REFUSED
-    (record,) = result.records
-    if record.outcome is None:
-        print_message(f"nothing was taken over or changed: {_refusal(record)}")
-        return Exit.REFUSED
-    if not as_json:
-        print_taken_over(record)
-    return Exit.OK
+    is_any_taken = any(record.outcome for record in result.records)
+    for record in result.records:
+        if record.outcome is None:
+            verdict = "not taken over" if is_any_taken else "nothing was taken over or changed"
+            print_message(f"{verdict}: {_refusal(record)}")
+        elif not as_json:
+            print_taken_over(record)
+    return Exit.OK if is_any_taken else Exit.REFUSED
 
 
 def _refusal(record: Restored) -> str:

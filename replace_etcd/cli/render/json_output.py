@@ -6,11 +6,10 @@ from typing import Any
 from temporalio.client import Client, WorkflowExecution
 
 from replace_etcd.cli.render.text import print_json as print_json  # noqa: PLC0414
+from replace_etcd.models.discovery import UnfinishedRun
 from replace_etcd.models.doctor import DoctorReport
 from replace_etcd.models.failed_replicas import FailedReplicasResult
-from replace_etcd.models.failure import Failure
 from replace_etcd.models.plan import Check
-from replace_etcd.models.record import Record
 from replace_etcd.models.situation import Situation
 from replace_etcd.runs.view import RunView, stored_phase
 from replace_etcd.temporal.replacements import Ending, outcome_of
@@ -54,14 +53,13 @@ def status(run: RunView, *, has_worker: bool) -> dict[str, Any]:
     }
 
 
-def run_elsewhere(record: Record | None, account: Failure) -> dict[str, Any]:
+def run_elsewhere(run: UnfinishedRun) -> dict[str, Any]:
     """The document of `status` for a run that this Temporal does not have, so that nobody knows whether it runs."""
-    recorded = {"workflow_id", "run_id", "started_at", "phase", "outcome", "held_by"}
     return {
-        **(record.model_dump(mode="json", include=recorded) if record else {}),
+        **run.recorded,
         "worker": False,
-        "reason": str(account),
-        "situation": Situation.of(account).model_dump(mode="json"),
+        "reason": str(run.account),
+        "situation": Situation.of(run.account).model_dump(mode="json"),
     }
 
 

@@ -119,6 +119,7 @@ async def test_survivor_comes_back_voter_stays_until_its_pod_can_start_and_a_del
         assert f"runs in Pod {LEARNER}" in etcd["summary"]
         elsewhere = await bob.runs(*shlex.split(etcd["next"]["commands"][0])[1:])
         assert f"keeps {FAILED} stopped" in elsewhere.text
+        assert printed(elsewhere, "take-over")
         assert printed(elsewhere, "start")
 
         await paste(question.situation.remedy[0].commands, product.lab.kubeconfig, tmp_path)

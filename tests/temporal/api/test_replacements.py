@@ -108,6 +108,7 @@ async def test_missing_worker_is_reported(apis: Apis, user_cluster: str) -> None
     listed = (await api.get(f"/v1/replacements?user_cluster={user_cluster}")).json()["items"]
     assert [item["run_id"] for item in listed] == [answer.json()["id"]]
     assert told.status_code == 503
+    assert "no worker polls the task queue nobody-polls-this" in told.json()["detail"]
 
 
 async def unreachable(*_: object, **__: object) -> None:

@@ -51,7 +51,24 @@ async def test_a_replacement_on_hold_does_not_hide_the_recovery(scripted):
     assert TAKE not in scripted.script.calls
 
 
-async def test_take_over_is_only_for_replacements(scripted):
-    records(scripted.script)
-    await in_time((await scripted.start_janitor(ONE | {"take_over": "it is gone"})).result())
-    assert not scripted.script.inputs[FIND]["with_recoveries"]
+@pytest.mark.parametrize(
+    ("verdict", "reason", "is_taken"),
+    [
+        (JanitorAction.UNKNOWN, "it is gone", True),
+        (JanitorAction.UNKNOWN, None, False),
+        (JanitorAction.RUNNING, "it is gone", False),
+        (JanitorAction.CONCLUDED, "it is gone", False),
+    ],
+)
+async def test_only_a_person_takes_over_a_recovery_that_temporal_has_lost(
+    scripted, verdict, reason, is_taken
+):
+    script = scripted.script
+    terminated(script, Phase.STOPPING, Phase.STOPPING)
+    records(script, found(verdict, Phase.STOPPING, **RECOVERY))
+    result = await in_time((await scripted.start_janitor(ONE | {"take_over": reason})).result())
+    assert script.inputs[FIND]["with_recoveries"]
+    assert script.calls == [FIND, *(ROLLBACK if is_taken else [])]
+    if is_taken:
+        assert script.inputs["take_over_recovery"]["by_hand"].startswith(reason)
+        assert "was taken over by hand while stopping: it is gone" in result.records[0].reason

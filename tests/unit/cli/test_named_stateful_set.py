@@ -7,13 +7,14 @@ from contextlib import AsyncExitStack, asynccontextmanager
 from pathlib import Path
 from types import SimpleNamespace
 from typing import Any
+from unittest.mock import AsyncMock
 
 import pytest
 from typer.testing import CliRunner
 
 from replace_etcd.cli import app, connection
 from replace_etcd.models.request import ReplacementRequest
-from replace_etcd.temporal import replacements
+from replace_etcd.temporal import replacements, stalls
 from tests.support.clients.api import Api, Apis
 
 NAMED = ("tenant", "kamaji-etcd")
@@ -34,6 +35,7 @@ def sent(monkeypatch: pytest.MonkeyPatch) -> list[tuple[str, str | None]]:
     monkeypatch.setattr(replacements, "start", start)
     monkeypatch.setattr(replacements, "has_worker", polls)
     monkeypatch.setattr(replacements, "waits_have_worker", polls)
+    monkeypatch.setattr(stalls, "missing_attributes", AsyncMock(return_value=None))
     return requests
 
 

@@ -56,7 +56,7 @@ def test_help_names_each_command_under_its_heading_with_a_whole_sentence() -> No
     said = CliRunner().invoke(app, ["--help"]).output
     headings = re.split(r"\n\n(?=\S)", said.partition("\n\nOptions:")[0])[1:]
     assert re.findall(r"^  (\S+)", headings[0], re.MULTILINE) == ["diagnose", "start", "recover"]
-    assert "  take-over          Clean up after a replacement" in headings[1]
+    assert "  take-over          Clean up after a run" in headings[1]
     assert " ".join(headings[-1].split()).endswith("until Ctrl-C or SIGTERM.")
     assert [each.partition(":")[0] for each in headings[1:]] == [
         *("Answer a running replacement", "Inspect", "Try it on this machine", "Serve")

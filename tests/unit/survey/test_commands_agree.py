@@ -267,7 +267,7 @@ async def test_all_commands_name_the_recovery_that_holds_an_etcd(replicas, phase
     (refusal,) = [check for check in found.plan if check.verdict is Verdict.REFUSE]
     assert (words in refusal.evidence, refusal.commands) == (True, [command])
     for survey in found.surveys:
-        assert (words in survey.why, survey.why.endswith(command), len(survey.members)) == (True, True, 3)
+        assert (words in survey.why, command in survey.why, len(survey.members)) == (True, True, 3)
     for namespace in (None, "tenant"):
         (etcd,) = (await direct._survey(cluster.tools(), namespace, describe)).result.etcds
         assert (etcd.state, words in etcd.summary, etcd.next.commands) == (State.UNHEALTHY, True, [command])
