@@ -54,6 +54,7 @@ def lists(monkeypatch: pytest.MonkeyPatch, *answers: list[Member]) -> None:
         return next(found)
 
     monkeypatch.setattr(Survivors, "members", members)
+    monkeypatch.setattr(Survivors, "members_by", members)
     monkeypatch.delattr(EtcdClient, "run_in_any")
 
 

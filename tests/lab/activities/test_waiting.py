@@ -31,7 +31,7 @@ async def test_served_writes_are_no_progress_while_the_pod_is_not_ready(
         index = next(indexes)
         return status_of("b2", index, index)
 
-    monkeypatch.setattr(activities._survivors, "agreed_members", members)
+    monkeypatch.setattr(activities._survivors, "members_by", members)
     monkeypatch.setattr(activities._survivors, "status", status)
     input = harness.input(NewMemberInput, Phase.REJOINING, new_member_id="b2", patience_seconds=0.5)
     with pytest.raises(NoProgress):
