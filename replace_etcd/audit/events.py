@@ -64,7 +64,7 @@ def _columns(event: AuditEvent) -> dict[str, object]:
 def events_of(connection: Connection, run_id: str) -> list[AuditEvent]:
     """The events of one run in their order."""
     query = select(events).where(events.c.run_id == run_id).order_by(events.c.number)
-    return [_event(row._mapping) for row in connection.execute(query)]
+    return _in_order([_event(row._mapping) for row in connection.execute(query)])
 
 
 def events_of_runs(connection: Connection, run_ids: Sequence[str]) -> dict[str, list[AuditEvent]]:
@@ -88,7 +88,13 @@ def _by_run(
     found: dict[str, list[AuditEvent]] = {}
     for row in connection.execute(query):
         found.setdefault(row.run_id, []).append(_event(row._mapping))
-    return found
+    return {run_id: _in_order(stored) for run_id, stored in found.items()}
+
+
+def _in_order(stored: list[AuditEvent]) -> list[AuditEvent]:
+    """A run numbers its own events. After a reset of its workflow, it delivers the early events late."""
+    own = iter(sorted((event for event in stored if event.key.isdecimal()), key=lambda event: int(event.key)))
+    return [next(own) if event.key.isdecimal() else event for event in stored]
 
 
 def _event(row: RowMapping) -> AuditEvent:

@@ -6,7 +6,7 @@ from datetime import datetime
 from replace_etcd.audit.consequences import changes_of, leftovers_of, losses_of
 from replace_etcd.audit.views import NOT_RECORDED, RecordedPlan, ReplacementDetails, StepView
 from replace_etcd.models import Message, kinds
-from replace_etcd.models.audit import IN_PARENT, AuditEvent, EventKind
+from replace_etcd.models.audit import IN_PARENT, KIND_OF_UPDATE, AuditEvent, EventKind
 from replace_etcd.models.channel import provenance_of
 from replace_etcd.models.etcd_diagnosis import ClusterCause, EtcdDiagnosis
 from replace_etcd.models.notice import WaitReason
@@ -165,7 +165,7 @@ def _requested(details: ReplacementDetails) -> list[str]:
         f"{who} at {_moment(view.started_at)}",
         *([f"incident: {view.incident}"] if view.incident else []),
         *([f"reason of the request: {view.request_reason}"] if view.request_reason else []),
-        *map(_reset, (step for step in details.steps if step.name == "examine_reset")),
+        *map(_reset, details.resets),
     ]
 
 
@@ -179,6 +179,8 @@ def _approved(details: ReplacementDetails) -> str:
     approval = next((each for each in reversed(details.events) if each.kind is EventKind.APPROVED), None)
     if approval is None and details.result and details.result.approved_by:  # imported from a run of many
         return f"{details.result.approved_by} ({UNKNOWN_PROVENANCE})"
+    if approval is None and not any(event.kind is EventKind.STARTED for event in details.events):
+        return f"{NOT_RECORDED}: the audit lacks the beginning of this run"
     if approval is None:
         kind = kinds.of_audited(details.request, view.action)
         is_needed = details.request.get("require_approval") or kind.has_children or view.action
@@ -187,9 +189,9 @@ def _approved(details: ReplacementDetails) -> str:
     who = _sender_of(approval)
     if parent := approval.data.get(IN_PARENT):
         return f"{who}, for many replicas at once, in the run {parent}"
-    plan = next((each for each in details.plans if each.approved_by), None)
+    plan = next((each for each in reversed(details.plans) if each.approved_by), None)
     which = f": plan {plan.number} of {_moment(plan.at)}" if plan else ""
-    return f"{who} at {_moment(approval.at)}{which}"
+    return f"{who} at {_moment(_time_of(approval, details))}{which}"
 
 
 def _four_eyes(details: ReplacementDetails) -> list[str]:
@@ -201,8 +203,11 @@ def _four_eyes(details: ReplacementDetails) -> list[str]:
 
 def _other_answers(details: ReplacementDetails) -> list[str]:
     """Every answer but the approval, accepted or not, and each hold that got no answer."""
-    lines, hold = [], None
+    lines, hold, has_ended = [], None, False
     for event in details.events:
+        has_ended = has_ended or event.kind is EventKind.FINISHED
+        if has_ended and event.kind is EventKind.STOP_REQUESTED:
+            continue  # an aborted run cancels its own workflow
         if event.kind is EventKind.ASKED:
             hold = event if event.data.get("waiting_for") == WaitReason.HELD else None
         elif event.kind is EventKind.REJECTED:
@@ -212,11 +217,24 @@ def _other_answers(details: ReplacementDetails) -> list[str]:
             what = OTHER_ANSWERS[event.kind].format(choice=event.data.get("choice"))
             what += ", which ended a hold" if hold and event.kind is not EventKind.RESOLVED else ""
             why = event.data.get("comment") or event.data.get("reason")
-            lines.append(f"{_sender_of(event)} {what} at {_moment(event.at)}" + (f": {why}" if why else ""))
+            at = _moment(_time_of(event, details))
+            lines.append(f"{_sender_of(event)} {what} at {at}" + (f": {why}" if why else ""))
             hold = None
     if hold and details.replacement.outcome:
         lines.append(f"nobody answered the hold that began at {_moment(hold.at)}")
     return lines
+
+
+def _time_of(answer: AuditEvent, details: ReplacementDetails) -> datetime:
+    """A run that was reset notes an earlier answer again, so the examination of the reset has the true time."""
+    name = next((name for name, kind in KIND_OF_UPDATE.items() if kind is answer.kind), "")
+    for reset in details.resets:
+        at = reset.evidence.get("sent_at", {}).get(name) if answer.at <= reset.finished_at else None
+        if answer.kind is EventKind.ABORTED:
+            at = at or reset.evidence.get("stopped_at")
+        if at:
+            return min(answer.at, datetime.fromisoformat(at))
+    return answer.at
 
 
 def _sender_of(answer: AuditEvent) -> str:

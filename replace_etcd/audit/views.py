@@ -21,6 +21,7 @@ from replace_etcd.models.shown import to_show
 
 ENDS = (EventKind.FINISHED, EventKind.INTERRUPTED)
 NOT_RECORDED = "not recorded"
+EXAMINE_RESET = "examine_reset"
 OCCASIONS = {
     EventKind.APPROVED: "after the approval",
     EventKind.RESOLVED: "after a hold",
@@ -183,6 +184,11 @@ class ReplacementDetails(Message):
         return next((each.plan.diagnosis for each in self.plans if each.plan.diagnosis), None)
 
     @property
+    def resets(self) -> list[StepView]:
+        """The examinations of the resets of the run's workflow."""
+        return [step for step in self.steps if step.name == EXAMINE_RESET]
+
+    @property
     def snapshot(self) -> Snapshot | None:
         """The run's snapshot. A recovery without a result may have discarded what only its snapshot has now."""
         if self.result:
@@ -287,7 +293,9 @@ def _plans(events: Sequence[AuditEvent]) -> list[RecordedPlan]:
             occasion = _occasion_after(plan)
         elif event.kind is EventKind.APPROVED and plans:
             plans[-1] = plans[-1].model_copy(update={"approved_by": event.data.get("by")})
-        if plans:
+        if plans and event.kind is EventKind.STEP and event.data.get("name") == EXAMINE_RESET:
+            occasion = "after a reset"
+        elif plans:
             occasion = OCCASIONS.get(event.kind, occasion)
     return plans
 

@@ -4,13 +4,13 @@ from dataclasses import dataclass, field
 
 from replace_etcd.audit.effects import recovery, replacement
 from replace_etcd.audit.effects.effect import Effect, RestoringStep
-from replace_etcd.audit.views import ReplacementDetails, StepView
+from replace_etcd.audit.views import EXAMINE_RESET, ReplacementDetails, StepView
 from replace_etcd.models.audit import EventKind
 from replace_etcd.models.plan import Plan
 from replace_etcd.models.result import Outcome
 from replace_etcd.models.step_words import STEP_WORDS
 
-KNOWN_STEPS = {*STEP_WORDS, "examine_reset"}
+KNOWN_STEPS = {*STEP_WORDS, EXAMINE_RESET}
 """The examination of a reset only reads. It is a step in the audit, but not in the progress of a run."""
 ROLLED_BACK = (Outcome.ROLLED_BACK, Outcome.CANCELLED)
 NOT_RESTORED = "not restored"
@@ -55,7 +55,13 @@ def changes_in(details: ReplacementDetails) -> AuditedChanges:
     changes, earlier = AuditedChanges(), list[StepView]()
     follows_earlier_run = bool(details.plans and details.plans[0].plan.resume)
     for step, plan in _steps_with_plans(details):
-        if step.name not in KNOWN_STEPS:
+        if step.name == EXAMINE_RESET and step.evidence.get("furthest"):
+            follows_earlier_run = True
+        elif step.name == EXAMINE_RESET and not step.evidence.get("is_unknown"):
+            changes = (
+                AuditedChanges()
+            )  # the run before the reset had ended, and its own audit has its changes
+        elif step.name not in KNOWN_STEPS:
             changes.unknown_steps.append(step)
         elif plan and not _had_no_lasting_effect(step, details):
             for each in (

@@ -370,3 +370,10 @@ def test_store_error_gives_the_reason_without_the_password(given: str, words: st
     with refused_address() as address, pytest.raises(AuditUnavailable, match=words) as caught:
         AuditStore.open(given.format(address=address))
     assert "secret" not in str(caught.value)
+
+
+def test_events_that_are_delivered_late_after_a_reset_are_read_in_their_order(store: AuditStore) -> None:
+    events = Run("reset").whole()
+    store.append(events[2:])
+    store.append(events)
+    assert [event.key for event in store.events_of("reset")] == [event.key for event in events]

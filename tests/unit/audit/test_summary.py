@@ -175,6 +175,43 @@ def test_summary_names_a_reset():
     )
 
 
+@pytest.mark.parametrize(("record", "changed"), [({}, "nothing"), ({"furthest": "draining"}, "node node-2")])
+def test_steps_before_a_reset_count_only_if_the_run_had_not_ended(record, changed):
+    run = Run()
+    events = [
+        run.event(EventKind.STARTED),
+        run.event(EventKind.PLANNED, plan=PLAN.model_dump(mode="json")),
+        run.step("cordon_node"),
+        run.step("examine_reset", evidence=record),
+        run.event(EventKind.PLANNED, plan=PLAN.model_dump(mode="json")),
+        run.event(EventKind.FINISHED, Outcome.REFUSED),
+    ]
+    details = details_of(events)
+    (line,) = summary_of(details).changed
+    assert line.lower().startswith(changed)
+    assert details.plans[-1].occasion == "after a reset"
+
+
+def test_answers_that_a_reset_repeats_keep_their_time():
+    run = Run()
+    evidence = {"sent_at": {"approve": "2020-01-01T10:00:00Z"}, "stopped_at": "2020-01-01T11:00:00Z"}
+    events = [
+        run.event(EventKind.STARTED),
+        run.event(EventKind.APPROVED, by="bob"),
+        run.step("examine_reset", evidence=evidence),
+        run.event(EventKind.ABORTED, by="carol"),
+        run.event(EventKind.FINISHED, Outcome.CANCELLED),
+        run.event(EventKind.STOP_REQUESTED, by="a cancel of the workflow"),
+    ]
+    approved, *_, aborted = summary_of(details_of(events)).approved
+    assert approved.endswith("2020-01-01 10:00:00 UTC")
+    assert aborted.endswith("2020-01-01 11:00:00 UTC")
+
+
+def test_audit_without_the_beginning_of_a_run_does_not_say_that_nobody_has_approved():
+    assert summary_of(details_of([Run().step("add_member")])).approved[0].startswith("not recorded")
+
+
 def test_outcome_comes_before_a_leftover(tmp_path, capsys):
     runs = stored(STATE / "0.5.0/audit.db.xz", tmp_path)
     replaced = next(each for each in runs if each.replacement.outcome is Outcome.REPLACED)
