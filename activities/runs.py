@@ -1,6 +1,7 @@
 """The steps that act on Temporal's runs, and not on a cluster."""
 
 import asyncio
+from datetime import UTC, datetime
 
 from temporalio import activity
 from temporalio.client import Client, WorkflowExecution
@@ -11,16 +12,19 @@ from replace_etcd.errors import NotYet
 from replace_etcd.models import kinds
 from replace_etcd.models.ending import reason_fields
 from replace_etcd.models.failed_replicas import ReplacementEnded, RunningQuery, RunningReplacements
+from replace_etcd.models.record import Record
 from replace_etcd.models.reset import ResetExamined, ResetQuestion
 from replace_etcd.models.result import Outcome
 from replace_etcd.models.steps import RunReference, StepResult
+from replace_etcd.record.fence import LEASE
 from replace_etcd.record.node_holders import read_record
-from replace_etcd.step import FIRST, step
+from replace_etcd.step import FIRST, report_progress, step
 from replace_etcd.temporal import any_id, replacements
 from replace_etcd.temporal.admin_clusters import prefix_of
 from replace_etcd.temporal.search_attributes import FAILED_REPLICA, USER_CLUSTER
 
 TURN_SECONDS = 60.0
+RECORD_SECONDS = 1.0
 
 
 class RunActivities(Activities):
@@ -36,17 +40,39 @@ class RunActivities(Activities):
         await self._tools.runs.cancel(question.workflow_id, question.run_id)
         return StepResult()
 
-    @step(attempt=60, total=300, priority=FIRST, only_reads=True)
+    @step(attempt=90, total=300, priority=FIRST, only_reads=True)
     async def examine_reset(self, question: ResetQuestion) -> ResetExamined:
         """Find a request to stop that the reset has left out, and how far the run had come."""
         info = activity.info()
         found = await self._tools.runs.reset_of(info.workflow_id or "", info.workflow_run_id or "")
+        record = await self._own_record(question) if question.user_cluster else None
+        if record is None:
+            return found
+        recorded = {
+            "furthest": record.furthest,
+            "replacement": record.target,
+            "recovery": record.recovery,
+            "previous_run_ids": record.previous_run_ids,
+        }
+        return found.model_copy(update=recorded)
+
+    async def _own_record(self, question: ResetQuestion) -> Record | None:
+        """An attempt of the earlier run continues until its next heartbeat, so wait for the end of its lease."""
+        info = activity.info()
         name = self._tools.settings.record + kinds.BY_TYPE[info.workflow_type or ""].record_suffix
-        record = (
-            await read_record(self._tools, question.user_cluster, name) if question.user_cluster else None
-        )
-        is_own = record and record.workflow_id == info.workflow_id
-        return found.model_copy(update={"furthest": record.furthest if record and is_own else None})
+        deadline = datetime.now(UTC) + LEASE
+        while record := await read_record(self._tools, question.user_cluster, name):
+            is_own = record.workflow_id == info.workflow_id and question.first_run_id in (
+                "",
+                record.first_run_id,
+            )
+            if not is_own:
+                break
+            if datetime.now(UTC) > min(record.until, deadline):
+                return record
+            report_progress("waiting until the earlier run's last step has ended")
+            await asyncio.sleep(RECORD_SECONDS)
+        return None
 
 
 class ReplacementRunActivities:

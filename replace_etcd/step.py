@@ -1,7 +1,7 @@
 """`@step` declares an activity together with its timeouts, its summary and its compensations.
 
 Every step sends heartbeats, and reports its errors under the type names that the retry policies use. The details of
-such an error have its `Failure`.
+such an error have its `Failure`. No step acts on an input from before a reset of the workflow.
 
 Temporal's SDK is imported only where a step is declared or runs: `diagnose` shares code with the steps, and must start
 quickly.
@@ -21,12 +21,12 @@ from typing import Any, ParamSpec, TypeVar
 
 from pydantic import BaseModel
 
-from replace_etcd.errors import Defect, ReplacementError
+from replace_etcd.errors import Defect, LockLost, ReplacementError
 from replace_etcd.models import heartbeat
 from replace_etcd.models.ending import excerpt_of
 from replace_etcd.models.failure import Failure
 from replace_etcd.models.shortening import shortened
-from replace_etcd.models.steps import StepResult
+from replace_etcd.models.steps import Fence, StepResult
 from replace_etcd.models.transfer import TransferProgress
 
 HEARTBEAT_SECONDS = 2.0
@@ -120,6 +120,7 @@ def step(
         @functools.wraps(function)
         async def run(*args: P.args, **kwargs: P.kwargs) -> R:
             try:
+                _must_not_be_from_before_a_reset(args)
                 async with _heartbeats(function.__name__):
                     result = await function(*args, **kwargs)
             except ReplacementError as error:
@@ -160,6 +161,17 @@ def options_of(declared: Callable[..., Any]) -> StepOptions:
     """Return the options that a step was declared with."""
     options: StepOptions = getattr(declared, "step_options")  # noqa: B009
     return options
+
+
+def _must_not_be_from_before_a_reset(arguments: tuple[object, ...]) -> None:
+    """Temporal runs a step that was pending at a reset again, with an input whose fence names the earlier run."""
+    from temporalio import activity  # noqa: PLC0415
+
+    info = activity.info()
+    for argument in arguments:
+        fence: Fence | None = getattr(argument, "fence", None)
+        if fence and fence.workflow_id == info.workflow_id and fence.run_id != info.workflow_run_id:
+            raise LockLost("the workflow was reset, so this step of the earlier run is not repeated")
 
 
 def _seconds_since_first_attempt() -> float:

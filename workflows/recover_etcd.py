@@ -14,8 +14,8 @@ from workflows.engine.errors import StepFailed, Stopped
 from workflows.engine.run import RunWorkflow
 from workflows.recovery.confirmation import confirm_plan
 from workflows.recovery.procedures import Definition, procedure_of
-from workflows.recovery.rollback import roll_back, roll_back_and_end
-from workflows.recovery.run import UNCHANGED, Ended, Run
+from workflows.recovery.rollback import roll_back, roll_back_and_end, take_up
+from workflows.recovery.run import Ended, Run
 
 with workflow.unsafe.imports_passed_through():
     from activities.record import RecoveryRecordActivities as Record
@@ -27,6 +27,7 @@ with workflow.unsafe.imports_passed_through():
     from replace_etcd.models.recovery import RecoveryApproval, RecoveryRequest
     from replace_etcd.models.reset import ResetExamined
     from replace_etcd.models.result import Outcome, ReplacementResult
+    from replace_etcd.recovery.approval import differences
 
 
 @workflow.defn(name=kinds.RECOVERY.workflow_type)
@@ -34,6 +35,7 @@ class RecoverEtcd(RunWorkflow):
     """Recovers one etcd cluster that has lost its quorum."""
 
     ANSWERS = MappingProxyType({**RunWorkflow.ANSWERS, "approve": RecoveryApproval})
+    CLAIM = Record.claim_recovery_record.__name__
 
     def __init__(self) -> None:
         self._run = Run()
@@ -44,13 +46,18 @@ class RecoverEtcd(RunWorkflow):
         """Run the workflow; `submitted` is the JSON of a `RecoveryRequest`."""
         self._run.report.begin(accept(RecoveryRequest, submitted))
         self.listen()
-        return await self._carry_out(self._recover())
+        return await self._carry_out(self._recover)
 
-    async def _recover(self) -> ReplacementResult:
+    async def _recover(self, unfinished: ResetExamined | None) -> ReplacementResult:
         run = self._run
         try:
+            if unfinished:
+                await take_up(run, unfinished)
             await self._plan()
-            await self._wait_for_approval()
+            if not self._is_still_approved():
+                await self._wait_for_approval()
+            run.steps.is_plan_outdated = True
+            await run.steps.confirm_plan()
             if run.plan.resume:
                 await self._take_over()
             success = await self._procedure.carry_out(run)
@@ -67,6 +74,10 @@ class RecoverEtcd(RunWorkflow):
         run = self._run
         await self._plan_from_objects()
         resume = run.plan.resume
+        if not (resume or run.steps.can_roll_back):
+            raise Ended(
+                Outcome.REFUSED, "the recovery had ended before the reset", "this run changed nothing"
+            )
         if resume and resume.step not in IRREVERSIBLE and not run.request.dry_run:
             await self._take_over()
             await roll_back(run, after=resume.step)
@@ -105,7 +116,7 @@ class RecoverEtcd(RunWorkflow):
 
     def _must_not_be_refused(self) -> None:
         if self._run.plan.refusals:
-            raise Ended(Outcome.REFUSED, Refusal.by(self._run.plan.refusals), UNCHANGED)
+            raise Ended(Outcome.REFUSED, Refusal.by(self._run.plan.refusals), self._run.unchanged)
 
     async def _take_over(self) -> None:
         """Claim the record of the unfinished run. Past the switch, no failure may lead to that run's rollback."""
@@ -120,14 +131,24 @@ class RecoverEtcd(RunWorkflow):
         run.steps.enter(resume.step if is_switched else Phase.EXAMINING)
         await run.compensate(Record.claim_recovery_record)
 
+    def _is_still_approved(self) -> bool:
+        """Whether an approval from before a reset covers the new plan. A new examination may find another loss."""
+        run = self._run
+        if not (run.shown and run.questions.approved):
+            return False
+        if not run.steps.can_roll_back:
+            return True
+        return not (run.target.procedure.touches_data or differences(run.shown, run.target, has_begun=False))
+
     async def _wait_for_approval(self) -> None:
         run = self._run
-        declined = await run.ask_for_approval(run.request.limits.approval, UNCHANGED)
+        run.shown = run.target
+        run.questions.approved = None
+        declined = await run.ask_for_approval(run.request.limits.approval, run.unchanged)
         if run.steps.stop_requested:
             raise Stopped
         if declined:
             raise Ended(Outcome.DECLINED, *declined)
-        await run.steps.confirm_plan()
 
     async def _confirm_plan(self, reset: ResetExamined | None) -> None:
         await confirm_plan(self._run, reset)

@@ -5,6 +5,7 @@ The procedures are `replacement/in_place.py` and `runbook.py`. The updates and s
 
 from collections.abc import Iterator
 from contextlib import contextmanager
+from functools import partial
 from typing import Any
 
 from temporalio import workflow
@@ -22,9 +23,11 @@ from workflows.replacement.whole_etcd import let_go, looking_after_etcd
 
 with workflow.unsafe.imports_passed_through():
     from activities.node import NodeActivities as Node
+    from activities.record import RecordActivities as Record
     from replace_etcd.models import kinds
     from replace_etcd.models.failed_replicas import ApprovedPlan
     from replace_etcd.models.failure import Failure
+    from replace_etcd.models.phase import REVERSIBLE
     from replace_etcd.models.request import ReplacementRequest
     from replace_etcd.models.reset import ResetExamined
     from replace_etcd.models.result import Outcome, ReplacementResult
@@ -42,6 +45,8 @@ MAX_UTILITY_POD_RECREATIONS = 3
 class ReplaceEtcdReplica(RunWorkflow):
     """Replaces one failed etcd replica of one user cluster."""
 
+    CLAIM = Record.claim_replacement_record.__name__
+
     def __init__(self) -> None:
         self._run = Run(PROCEDURES)
         super().__init__(self._run)
@@ -58,9 +63,26 @@ class ReplaceEtcdReplica(RunWorkflow):
         parent = Parent(approved) if approved else None
         self._run.audit.parent = parent
         self._run.rollback.parent = parent
-        return await self._carry_out(self._replace(parent))
+        return await self._carry_out(partial(self._replace, parent))
 
-    async def _replace(self, parent: Parent | None) -> ReplacementResult:
+    async def _replace(self, parent: Parent | None, unfinished: ResetExamined | None) -> ReplacementResult:
+        run = self._run
+        # After a reset, a run that has lost its approval may still roll back for a stop.
+        must_roll_back = run.steps.stop_requested and unfinished and unfinished.furthest in REVERSIBLE
+        may_take_up = unfinished and (run.has_begun or must_roll_back)
+        if unfinished and may_take_up:
+            run.take_up(unfinished)
+        elif planned := await self._plan_and_approve(parent):
+            return planned
+        run.has_begun = True
+        try:
+            with _letting_survivors_start(run), looking_after_etcd(run):
+                return await self._replace_members(is_planned=not may_take_up)
+        except Halted as deletion:
+            await let_go(run, str(deletion))
+
+    async def _plan_and_approve(self, parent: Parent | None) -> ReplacementResult | None:
+        """Returns only if the replacement may begin, or with the result of a dry run."""
         run = self._run
         try:
             await planning.make_plan(run)
@@ -78,18 +100,13 @@ class ReplaceEtcdReplica(RunWorkflow):
             run.report.fail(Outcome.REFUSED, error.failure, planning.nothing_changed())
         if run.steps.stop_requested and not run.steps.can_roll_back:  # an earlier run has removed a member
             await run.report.end_as_cancelled(planning.nothing_changed())
+        return None
 
-        try:
-            with _letting_survivors_start(run), looking_after_etcd(run):
-                return await self._replace_members()
-        except Halted as deletion:
-            await let_go(run, str(deletion))
-        finally:
-            run.snapshot_copy.cancel()
-
-    async def _replace_members(self) -> ReplacementResult:
+    async def _replace_members(self, *, is_planned: bool) -> ReplacementResult:
         run = self._run
         replicas = run.target.replicas
+        if not is_planned:
+            await self._plan_after_reset()
         while True:
             try:
                 await PROCEDURES[run.target.procedure.name].replace_member(run)
@@ -115,6 +132,14 @@ class ReplaceEtcdReplica(RunWorkflow):
             await run.rollback.roll_back(error)
         await run.rollback.hold(error, run.request.limits)
 
+    async def _plan_after_reset(self) -> None:
+        """Continue what the record shows. If the new plan refuses or is not approved, roll back or hold."""
+        try:
+            await planning.plan_again(self._run)
+        except (Stopped, StepFailed) as error:
+            await self._recover(error)
+            await self._plan_again_or_hold()
+
     async def _plan_again_or_hold(self) -> None:
         while True:
             try:
@@ -126,6 +151,10 @@ class ReplaceEtcdReplica(RunWorkflow):
 
     async def _confirm_plan(self, reset: ResetExamined | None) -> None:
         await planning.confirm_plan(self._run, reset)
+
+    async def _conclude_audit(self) -> None:
+        self._run.snapshot_copy.cancel()  # not at a reset, because the copy may be the only snapshot
+        await super()._conclude_audit()
 
     def _publish_stop(self) -> None:
         versions.mark_command_after_background_task()

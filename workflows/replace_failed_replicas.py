@@ -115,6 +115,7 @@ class ReplaceFailedReplicas(TakesAnswers):
             return Outcome.PLANNED if planned else Outcome.REFUSED, ""
         if planned and not replicas.state.approved and (why := await self._approval.why_not_approved()):
             return Outcome.DECLINED, f"{why}; nothing was changed"
+        self._resets.note_approval()
         reason = await self._replace_all()
         return worst_outcome(replicas.state.replicas), reason
 

@@ -123,7 +123,7 @@ class FailedReplica(Message):
     approved_digest: str = ""
     """The digest of the target in the plan that is submitted for approval."""
     digest_without_node: str = ""
-    """The digest that applies if the node is deleted in the meantime; empty if the node is Ready."""
+    """The digest of the plan's effects, which stays the same if the node is deleted or the pod is re-created."""
     lost_lease: str | None = None
     """When the replica's node last renewed its Lease; None if the node is Ready."""
     is_held: bool = False
@@ -251,7 +251,7 @@ class ApprovedPlan(Message):
     """A plan that was approved together with other plans. The replacement that receives it may run only this plan.
 
     `node_down` is a person's confirmation that the node is off. It is void if the node has renewed its Lease since
-    `lost_lease`. `digest_without_node` identifies the plan if a node that was not Ready is deleted in the meantime.
+    `lost_lease`. `digest_without_node` identifies the plan's effects; up to release 0.7.0, its target without the node.
     """
 
     digest: str

@@ -24,6 +24,7 @@ NAMES = frozenset(
         "typed_excerpt",
         "typed_failure",
         "typed_good_news",
+        "typed_has_ended",
         "typed_news",
         "typed_hold",
         "typed_impact",
@@ -36,6 +37,7 @@ NAMES = frozenset(
         "typed_user_cluster",
         "typed_volume",
         "typed_words",
+        "typed_workload",
     }
 )
 

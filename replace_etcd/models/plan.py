@@ -189,6 +189,9 @@ class DrainedPod(Message):
     reason: str = ""
     typed_is_worker: Internal[bool] = False
     """Whether the pod stays only because it runs a worker of replace-etcd."""
+    typed_workload: Internal[str] = ""
+    """The controller that re-creates the pod under another name, such as `Deployment/web`; empty if there is none."""
+    typed_has_ended: Internal[bool] = False
 
 
 class Resume(Successor):

@@ -14,7 +14,7 @@ from replace_etcd.models.internal import Excerpt, Internal
 from replace_etcd.models.kept_data import KeptDirectory
 from replace_etcd.models.notice import Notice
 from replace_etcd.models.phase import Phase
-from replace_etcd.models.plan import Backup, Check, Member, Plan
+from replace_etcd.models.plan import Backup, Check, DrainedPod, Member, Plan
 from replace_etcd.models.result import EtcdNow, Outcome, Snapshot
 from replace_etcd.models.target import IfSet, ReplacementTarget
 
@@ -154,6 +154,8 @@ class DrainInput(StepInput):
     delete_emptydir_data: bool
     force: bool
     skip_uids: list[str]
+    approved: list[DrainedPod] | None = None
+    """The evictions that a person has approved; None if the run needs no approval."""
 
 
 class RemovalInput(StepInput):

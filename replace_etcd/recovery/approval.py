@@ -1,15 +1,11 @@
-"""Lists the differences between the approved plan of a recovery and a fresh plan. No I/O.
+"""The effects of a recovery's plan, which `runs/approval.py` compares. No I/O."""
 
-An approval is valid for one plan, and the cluster may change while the run waits. So the run plans again after the
-approval, and refuses if there is a difference. Plans are compared as *clauses*, such as "restart all members at
-once".
-"""
-
-from collections.abc import Iterator
+from collections.abc import Collection, Iterator
 
 from replace_etcd.kubernetes.shapes.template_edits import diff_of
 from replace_etcd.models.recovery import Procedure, RecoveryTarget
 from replace_etcd.models.repair import Repair
+from replace_etcd.runs import approval
 
 PURPOSES = {
     Procedure.RESTORE: "restore the data",
@@ -29,28 +25,22 @@ def differences(approved: RecoveryTarget, now: RecoveryTarget, *, has_begun: boo
 
     A run that `has_begun` has done a part of its plan, so dropped clauses and newly failed members do not count.
     """
-    if now.stateful_set_uid != approved.stateful_set_uid:
-        return [f"somebody has created StatefulSet {now.stateful_set} again"]
-    if now.procedure is not approved.procedure:
-        return [f"the plan would now {PURPOSES[now.procedure]}, and not {PURPOSES[approved.procedure]}"]
-    before, after = [*_clauses_of(approved)], [*_clauses_of(now)]
-    added = [f"the plan would now {clause}" for clause in after if clause not in before]
-    dropped = [f"the plan would no longer {clause}" for clause in before if clause not in after]
-    added += _changed_config_maps(approved, now, has_begun=has_begun)
-    return added if has_begun else [*added, *dropped, *_failed_since(approved.repair, now.repair)]
-
-
-def _changed_config_maps(approved: RecoveryTarget, now: RecoveryTarget, *, has_begun: bool) -> list[str]:
-    """Return a statement for each changed ConfigMap with etcd's options, unless the run may have edited it."""
-    if not (approved.template and now.template):
-        return []
     edits = approved.repair.all_edits if approved.repair and has_begun else []
-    return [
-        f"somebody has changed ConfigMap {name}, which has etcd's options"
-        for name, digest in approved.template.config_maps.items()
-        if now.template.config_maps.get(name, digest) != digest
-        and all(edit.config_map != name for edit in edits)
-    ]
+    edited = {edit.config_map for edit in edits}
+    found = approval.differences(_effects_of(approved, edited), _effects_of(now, edited), has_begun=has_begun)
+    return found if has_begun else [*found, *_failed_since(approved.repair, now.repair)]
+
+
+def _effects_of(target: RecoveryTarget, edited: Collection[str]) -> approval.Effects:
+    """`edited` are the ConfigMaps with etcd's options that the run itself may have changed."""
+    config_maps = target.template.config_maps if target.template else {}
+    identities = {f"somebody has created StatefulSet {target.stateful_set} again": target.stateful_set_uid}
+    identities |= {
+        f"somebody has changed ConfigMap {name}, which has etcd's options": digest
+        for name, digest in config_maps.items()
+        if name not in edited
+    }
+    return approval.Effects(PURPOSES[target.procedure], [*_clauses_of(target)], identities=identities)
 
 
 def _failed_since(approved: Repair | None, now: Repair | None) -> list[str]:

@@ -4,10 +4,11 @@ A reset may leave out the updates and signals after its point, and always leaves
 """
 
 from collections.abc import Sequence
-from datetime import UTC, timedelta
+from datetime import UTC, datetime, timedelta
 
 from pydantic import ValidationError
 from temporalio.api.history.v1 import HistoryEvent
+from temporalio.api.update.v1 import Request
 from temporalio.client import Client
 
 from replace_etcd.models.request import SignedReason
@@ -27,11 +28,20 @@ async def read_reset(client: Client, workflow_id: str, run_id: str) -> ResetExam
     since = own[0].event_time.ToDatetime(UTC) - timedelta(seconds=1)
     query = f"WorkflowId = {literal(workflow_id)} AND StartTime >= '{since.isoformat()}'"
     listed = [run.run_id async for run in client.list_workflows(query)]
-    for other in sorted({*listed, *(reset.base_run_id for reset in resets)} - {run_id}):
+    earlier: list[HistoryEvent] = []
+    for other in {*listed, *(reset.base_run_id for reset in resets)} - {run_id}:
         events = await _events_of(client, workflow_id, other)
-        if _first_run_of(events) == _first_run_of(own) and (stop := await _stop_in(client, events)):
-            return ResetExamined(stop=stop, note=f"{note}; the stop by {stop.by} still applies")
-    return ResetExamined(note=note)
+        if _first_run_of(events) == _first_run_of(own):
+            earlier += events
+    earlier.sort(key=_time_of)
+    first_times = {_update_in(event).meta.update_id: _time_of(event) for event in reversed(earlier)}
+    updates = [update for update in map(_update_in, own) if update.input.name]
+    sent_at = {each.input.name: at for each in updates if (at := first_times.get(each.meta.update_id))}
+    for event in earlier:
+        if stop := await _stop_in(client, event):
+            note = f"{note}; the stop by {stop.by} still applies"
+            return ResetExamined(stop=stop, stopped_at=_time_of(event), sent_at=sent_at, note=note)
+    return ResetExamined(sent_at=sent_at, note=note)
 
 
 async def _events_of(client: Client, workflow_id: str, run_id: str) -> Sequence[HistoryEvent]:
@@ -42,16 +52,26 @@ def _first_run_of(events: Sequence[HistoryEvent]) -> str:
     return events[0].workflow_execution_started_event_attributes.first_execution_run_id
 
 
-async def _stop_in(client: Client, events: Sequence[HistoryEvent]) -> SignedReason | None:
-    for event in events:
-        if event.HasField("workflow_execution_cancel_requested_event_attributes"):
-            return CANCELLATION
-        update = event.workflow_execution_update_accepted_event_attributes.accepted_request.input
-        signal = event.workflow_execution_signaled_event_attributes
-        if "abort" in (update.name, signal.signal_name):
-            data = await client.data_converter.decode([*update.args.payloads, *signal.input.payloads])
-            try:
-                return SignedReason.model_validate(data[0] if data else {})
-            except ValidationError:
-                continue  # the run has rejected this signal
-    return None
+def _time_of(event: HistoryEvent) -> datetime:
+    return event.event_time.ToDatetime(UTC)
+
+
+def _update_in(event: HistoryEvent) -> Request:
+    """Return the update that the event accepts, or that a reset repeats; an empty request for any other event."""
+    if event.HasField("workflow_execution_update_admitted_event_attributes"):
+        return event.workflow_execution_update_admitted_event_attributes.request
+    return event.workflow_execution_update_accepted_event_attributes.accepted_request
+
+
+async def _stop_in(client: Client, event: HistoryEvent) -> SignedReason | None:
+    if event.HasField("workflow_execution_cancel_requested_event_attributes"):
+        return CANCELLATION
+    update = _update_in(event).input
+    signal = event.workflow_execution_signaled_event_attributes
+    if "abort" not in (update.name, signal.signal_name):
+        return None
+    data = await client.data_converter.decode([*update.args.payloads, *signal.input.payloads])
+    try:
+        return SignedReason.model_validate(data[0] if data else {})
+    except ValidationError:
+        return None  # the run has rejected this signal

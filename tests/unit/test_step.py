@@ -1,5 +1,6 @@
 """`@step` gives Temporal the type names that decide about retries, without any interceptor."""
 
+from contextlib import nullcontext
 from dataclasses import replace
 
 import pytest
@@ -8,15 +9,24 @@ from temporalio.common import RetryPolicy
 from temporalio.converter import DataConverter
 from temporalio.testing import ActivityEnvironment
 
-from replace_etcd.errors import ALWAYS_FINAL, FINAL, Defect, EarlierChangesUnknown, Forbidden, NotYet
+from replace_etcd.errors import (
+    ALWAYS_FINAL,
+    FINAL,
+    Defect,
+    EarlierChangesUnknown,
+    Forbidden,
+    LockLost,
+    NotYet,
+)
 from replace_etcd.models import failure as failures
 from replace_etcd.models.commands import ours
 from replace_etcd.models.remedy import Remedy
-from replace_etcd.models.steps import RunReference, StepResult
+from replace_etcd.models.steps import Fence, RunReference, StepInput, StepResult
 from replace_etcd.runs.situations import remedy_to_diagnose
 from replace_etcd.step import options_of, step
 from replace_etcd.temporal.encryption import Encryption, data_converter
 from replace_etcd.temporal.encryption_keys import KeyFile
+from tests.support.scripted.script import TARGET
 from tests.support.temporal.encryption import line
 from workflows.engine import errors
 
@@ -144,3 +154,20 @@ def test_the_summary_is_filled_from_the_input(summary):
         return StepResult()
 
     assert options_of(cancel).summary_of(RUN) == "cancel replace-etcd.a"
+
+
+@pytest.mark.parametrize("run_id", ["before the reset", "this run"])
+async def test_a_step_does_not_act_on_an_input_from_before_a_reset(run_id):
+    acted = []
+
+    @step(attempt=1)
+    async def changing(input: StepInput) -> StepResult:
+        acted.append(input)
+        return StepResult()
+
+    environment = ActivityEnvironment()
+    environment.info = replace(environment.info, workflow_id="w", workflow_run_id="this run")
+    fence = Fence(workflow_id="w", first_run_id="first", run_id=run_id, generation=1, phase="draining")
+    with nullcontext() if run_id == "this run" else pytest.raises(LockLost, match="was reset"):
+        await environment.run(changing, StepInput(target=TARGET, fence=fence))
+    assert bool(acted) is (run_id == "this run")

@@ -73,6 +73,7 @@ class AuditTrail:
         self._sending: asyncio.Task[None] | None = None
         self._last_notice: Notice | None = None
         self._earlier_events = 0
+        self.has_noted_a_reset = False
         self.parent: Parent | None = None
         """The parent workflow, if there is one; the parent sends the notification of the outcome."""
         self.first_diagnosis: EtcdDiagnosis | None = None
@@ -203,6 +204,18 @@ class AuditTrail:
         if self._delivery is None or self._delivery.done():
             self._delivery = asyncio.create_task(self._try_to_deliver())
 
+    def deliver_again(self) -> None:
+        """After a reset, the database has the events so far only under the ID of the earlier run."""
+        if not self._dry_run:
+            self._due = len(self._events)
+            self._delivery = asyncio.create_task(self._deliver_all_after(self._delivery))
+
+    async def _deliver_all_after(self, running: asyncio.Task[None] | None) -> None:
+        if running:
+            await running
+        self._delivered = 0
+        await self._try_to_deliver()
+
     async def conclude(self) -> None:
         """Deliver the remaining events. If that takes more than a few seconds, a `DeliverAudit` workflow takes over."""
         if self._delivery is not None:
@@ -210,6 +223,7 @@ class AuditTrail:
         notices = [self._last_notice] if self._last_notice else []
         if self.parent and (last := self._last_notice) and last.event is not Outcome.LEFT_INCOMPLETE:
             notices = [] if await self.parent.notify(last.event, last.reason) else notices
+        self._last_notice = None  # after a reset, the run concludes again
         await delivery.hand_over(self._undelivered(), notices)
 
     async def _try_to_deliver(self) -> None:
@@ -231,7 +245,8 @@ class AuditTrail:
     def _undelivered(self) -> Sequence[AuditEvent]:
         """After a workflow reset all events are delivered again, since the early ones had the previous run's ID."""
         info = workflow.info()
-        return self._events if info.run_id != info.first_execution_run_id else self._events[self._delivered :]
+        is_reset = self.has_noted_a_reset or info.run_id != info.first_execution_run_id
+        return self._events if is_reset else self._events[self._delivered :]
 
     def _notice(self, event: WaitReason | Outcome, reason: str, **fields: Any) -> Notice:
         info = workflow.info()

@@ -1,4 +1,4 @@
-"""The exceptions that interrupt a run: a requested stop, a step that has failed after all retries, and a halt."""
+"""The exceptions that interrupt a run: a requested stop, a step that has failed for good, a halt, and a reset."""
 
 from contextlib import suppress
 
@@ -24,6 +24,10 @@ class Stopped(Exception):
 
 class Halted(Exception):
     """The run has nothing left to act on, so it neither rolls back nor holds. The message says why."""
+
+
+class WasReset(Exception):
+    """Somebody has reset the workflow, so the run's plan and its place in the procedure are void."""
 
 
 class StepFailed(Exception):

@@ -137,6 +137,11 @@ class Questions(Asker):
         self._audit.note(EventKind.ABORTED, **data_of(reason))
         self._steps.request_stop()
 
+    def forget_answers_to_holds(self) -> None:
+        """Temporal repeats the answers after a reset, but a hold's answer was for an earlier state of the cluster."""
+        self._resolved = None
+        self._node_down = None
+
     def must_wait_for(self, choice: str) -> None:
         """Reject an answer unless its question is open and still unanswered."""
         answers: dict[str, object] = {
@@ -177,11 +182,14 @@ class Questions(Asker):
     async def _ask(
         self, waiting_for: str, choices: list[str], limit: timedelta, why: Why, until: Callable[[], bool]
     ) -> bool:
+        self._steps.raise_if_reset()
         in_time = await super()._ask(waiting_for, choices, limit, why, until)
+        self._steps.raise_if_reset()
         self._steps.is_plan_outdated = True
         return in_time
 
     def _or_stopped(self, answered: Callable[[], bool]) -> Callable[[], bool]:
-        """A halt also ends a wait, and so does a request to stop, unless that request is older than the question."""
-        before = self._steps.stops
-        return lambda: answered() or self._steps.stops > before or self._steps.halted is not None
+        """A halt or a reset also ends a wait, and so does a request to stop that is newer than the question."""
+        steps = self._steps
+        before = steps.stops
+        return lambda: answered() or steps.stops > before or steps.halted is not None or steps.is_reset()

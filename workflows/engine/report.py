@@ -159,9 +159,8 @@ class RunReport(Generic[RequestT]):
         """End the workflow as cancelled. Temporal requires a cancellation for that, so `abort` requests one here."""
         point = self.kind.point_of_no_return
         self.finish(Outcome.CANCELLED, f"stopped before the {point}{self._questions.stopped_by}", what)
-        if workflow.cancellation_reason() is None:
-            await request_cancellation()
-            await workflow.wait_condition(lambda: workflow.cancellation_reason() is not None)
+        while workflow.cancellation_reason() is None:
+            await _wait_for_own_cancellation()
         raise asyncio.CancelledError
 
     def fail(self, outcome: Outcome, reason: Failure | str, *stays: Statement) -> NoReturn:
@@ -245,6 +244,15 @@ class RunReport(Generic[RequestT]):
         ):
             return told
         return situations.with_diagnose(told, self.request.user_cluster)
+
+
+async def _wait_for_own_cancellation() -> None:
+    """A reset changes the random seed, and forgets a cancellation that was requested."""
+    seed = workflow.random_seed()
+    await request_cancellation()
+    await workflow.wait_condition(
+        lambda: workflow.cancellation_reason() is not None or workflow.random_seed() != seed
+    )
 
 
 async def request_cancellation() -> None:

@@ -1,5 +1,7 @@
 """Notices that the workflow was reset, finds out what the run has forgotten, and adds that to the audit."""
 
+import asyncio
+
 from temporalio import workflow
 from temporalio.exceptions import ActivityError
 
@@ -32,11 +34,24 @@ class Resets:
         self.latest: ResetExamined | None = None
 
     def begin(self) -> None:
-        """Notice every reset to a later point than this one."""
-        self._known_seed = workflow.random_seed()
+        """Notice every reset. A reset to the first task has changed the seed already, so only the run ID shows it."""
+        is_reset = _may_be_reset() and versions.first_task_is_reset()
+        self._known_seed = None if is_reset else workflow.random_seed()
+        # The SDK checks the conditions of a workflow only if its event loop has something to run.
+        loop = asyncio.get_running_loop()
+        workflow.register_random_seed_callback(lambda _: _wake(loop))
+
+    def note_approval(self) -> None:
+        """The SDK delivers a repeated approval before the new seed, so only the run ID shows the reset by then."""
+        if not self.latest and _may_be_reset() and versions.approval_follows_a_reset():
+            self._known_seed = None
+
+    def has_happened(self) -> bool:
+        """Whether there is a reset that is not examined yet, after which the run starts again."""
+        return self._known_seed != workflow.random_seed() and versions.reset_restarts_the_run()
 
     def note_planned_in(self, run_id: str) -> None:
-        """A reset to the first task changes the seed before `begin`, so only the run ID in a plan shows that reset."""
+        """In a history of release 0.7.0, only the run ID in a plan shows a reset to the first task."""
         if not self.latest and run_id not in ("", workflow.info().original_execution_run_id):
             self._known_seed = None
 
@@ -44,7 +59,7 @@ class Resets:
         """Examine the reset that has happened since the last call; None if there was no reset."""
         found = None
         while self._known_seed != workflow.random_seed() and versions.reset_is_examined():
-            self.begin()
+            self._known_seed = workflow.random_seed()
             self.latest = found = await _examine(user_cluster)
             times = found.model_dump(include={"started_at", "finished_at", "attempts"})
             step = Step(
@@ -55,16 +70,30 @@ class Resets:
                 **times,
             )
             self._audit.step(step, phase, found)
+            self._audit.has_noted_a_reset = True
             self._audit.deliver()
         return found
+
+
+def _wake(loop: asyncio.AbstractEventLoop) -> None:
+    loop.call_soon(lambda: None)
+
+
+def _may_be_reset() -> bool:
+    """Ask a patch next. A replay has the ID of the newest run, or none, so only the patch's marker can decide then."""
+    info = workflow.info()
+    return info.run_id != info.original_execution_run_id or workflow.unsafe.is_replaying()
 
 
 async def _examine(user_cluster: str) -> ResetExamined:
     """A run stops if it cannot find out whether somebody has stopped it before."""
     began = workflow.now()
+    question = ResetQuestion(user_cluster=user_cluster, first_run_id=workflow.info().first_execution_run_id)
     try:
-        return await start(RunActivities.examine_reset, ResetQuestion(user_cluster=user_cluster), SUMMARY)
+        return await start(RunActivities.examine_reset, question, SUMMARY)
     except ActivityError as error:
         stop = SignedReason(by="replace-etcd", reason="the run before the reset cannot be examined")
         note = f"{stop.reason}: {failure_of(error).description}"
-        return ResetExamined(stop=stop, note=note, started_at=began, finished_at=workflow.now())
+        return ResetExamined(
+            stop=stop, is_unknown=True, note=note, started_at=began, finished_at=workflow.now()
+        )

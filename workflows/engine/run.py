@@ -1,10 +1,11 @@
 """What a replacement and a recovery share: the state of one run, and the workflow around that run."""
 
 import asyncio
-from collections.abc import Callable, Coroutine
+from collections.abc import Awaitable, Callable, Coroutine
+from contextlib import suppress
 from datetime import timedelta
 from types import MappingProxyType
-from typing import Any, Generic, TypeVar, cast
+from typing import Any, ClassVar, Generic, NoReturn, TypeVar, cast
 
 from temporalio import workflow
 from temporalio.exceptions import ApplicationError
@@ -13,6 +14,7 @@ from workflows.engine import versions
 from workflows.engine.activities import Activity, InputT, ResultT
 from workflows.engine.answers import TakesAnswers, update
 from workflows.engine.audit import AuditTrail
+from workflows.engine.errors import GIVES_UP, WasReset
 from workflows.engine.questions import Questions
 from workflows.engine.report import RequestT, RunReport
 from workflows.engine.resets import Resets
@@ -25,13 +27,15 @@ with workflow.unsafe.imports_passed_through():
     from replace_etcd.models.plan import Plan
     from replace_etcd.models.request import SignedReason
     from replace_etcd.models.reset import ResetExamined
-    from replace_etcd.models.result import Progress, ReplacementResult
+    from replace_etcd.models.result import Outcome, Progress, ReplacementResult
     from replace_etcd.models.steps import PreflightResult, StepResult
     from replace_etcd.step import options_of
 
 T = TypeVar("T")
 StepsT = TypeVar("StepsT", bound=StepRunner)
 ReportT_co = TypeVar("ReportT_co", bound=RunReport[Any], covariant=True)
+Work = Callable[[ResetExamined | None], Awaitable[ReplacementResult]]
+"""A whole run. After a reset, the argument says what the run's record shows."""
 
 
 class BaseRun(Generic[RequestT, StepsT, ReportT_co]):
@@ -47,8 +51,9 @@ class BaseRun(Generic[RequestT, StepsT, ReportT_co]):
         self.questions = Questions(self.steps, self.audit, self.publish)
         self.report = report(self.steps, self.questions, self.audit)
         self.resets = Resets(self.audit)
+        self.steps.is_reset = self.resets.has_happened
         self.new_reset: ResetExamined | None = None
-        """The reset that has outdated the plan."""
+        """In a history of release 0.7.0, the reset that has outdated the plan."""
 
     @property
     def request(self) -> RequestT:
@@ -81,13 +86,24 @@ class BaseRun(Generic[RequestT, StepsT, ReportT_co]):
         return result.plan
 
     async def notice_reset(self) -> None:
-        """After a reset the plan is outdated, and a run that somebody has stopped stays stopped."""
-        if reset := await self.resets.examine_new(self.steps.phase, self.request.user_cluster):
+        """Raise `WasReset` after a reset. In a history of release 0.7.0, a reset only outdates the plan."""
+        self.steps.raise_if_reset()
+        if reset := await self.examine_reset():
             self.steps.is_plan_outdated = True
             self.new_reset = reset
+
+    async def examine_reset(self) -> ResetExamined | None:
+        """Examine a new reset, if there is one. A run that somebody has stopped stays stopped."""
+        if reset := await self.resets.examine_new(self.steps.phase, self.request.user_cluster):
             if reset.stop and not self.steps.stop_requested:
                 self.questions.recall_abort(reset.stop)
             self.publish()
+        return reset
+
+    def forget_progress(self) -> None:
+        """Forget all that the procedure has found and done. The approval and a request to stop stay."""
+        self.steps.forget_progress()
+        self.questions.forget_answers_to_holds()
 
     async def ask_for_approval(self, limit: timedelta, unchanged: str) -> list[str]:
         """Wait for `approve`, and return the statements of why the plan is declined; none after an approval or a stop.
@@ -123,10 +139,13 @@ class RunWorkflow(TakesAnswers):
 
     ANSWERS = MappingProxyType({**TakesAnswers.ANSWERS, "abort": SignedReason})
     abort = update("abort")
+    CLAIM: ClassVar[str]
+    """The name of the step that creates the run's record."""
 
     def __init__(self, run: BaseRun[Any, Any, RunReport[Any]]) -> None:
         super().__init__(run.questions, run.report.rejections)
         self._base = run
+        self._had_record_at_a_reset = False
         run.steps.confirm_plan = self._confirm_outdated_plan
 
     @property
@@ -160,11 +179,49 @@ class RunWorkflow(TakesAnswers):
         """Observe and plan again. Raise if the cause is gone, or if the plan would now do something else."""
         raise NotImplementedError
 
-    async def _carry_out(self, work: Coroutine[Any, Any, ReplacementResult]) -> ReplacementResult:
+    async def _carry_out(self, work: Work) -> ReplacementResult:
         self._base.resets.begin()
-        done = await outlast_cancellation(self._conclude_audit_after(work), self._handle_cancellation)
+        concluded = self._conclude_audit_after(self._restart_after_resets(work))
+        done = await outlast_cancellation(concluded, self._handle_cancellation)
         await workflow.wait_condition(workflow.all_handlers_finished)
         return done.result()
+
+    async def _restart_after_resets(self, work: Work) -> ReplacementResult:
+        """The history after the point of a reset is lost, so nothing of the old plan may continue, not even a rollback.
+
+        The run starts again from the top, and its record says what the workflow has changed so far.
+        """
+        run = self._base
+        unfinished = None
+        while True:
+            with suppress(WasReset), run.steps.interrupted_by_a_reset():
+                return await work(unfinished)
+            run.forget_progress()
+            run.audit.deliver_again()
+            unfinished = await self._find_unfinished_work()
+
+    async def _find_unfinished_work(self) -> ResetExamined | None:
+        """Return what the record shows; None if the run has never had a record. End a run whose record is gone."""
+        reset = await self._base.examine_reset()
+        assert reset is not None  # noqa: S101 - `WasReset` was raised
+        if reset.furthest:
+            self._had_record_at_a_reset = True
+            return reset
+        has_claimed = any(step.name == self.CLAIM and not step.error for step in self._base.steps.done)
+        if has_claimed or self._had_record_at_a_reset:
+            await self._end_without_record(reset)
+        return None
+
+    async def _end_without_record(self, reset: ResetExamined) -> NoReturn:
+        """A run deletes its record last, so the earlier run has finished or rolled back."""
+        report = self._base.report
+        if reset.is_unknown:
+            report.fail(Outcome.LEFT_INCOMPLETE, reset.note, GIVES_UP)
+        report.members = []
+        ended = f"the {report.kind.noun} had ended before the reset"
+        if self._base.steps.stop_requested:
+            await report.end_as_cancelled(f"{ended}, and this run changed nothing")
+        report.fail(Outcome.REFUSED, ended, "this run changed nothing")
 
     async def _conclude_audit_after(self, work: Coroutine[Any, Any, T]) -> T:
         try:
@@ -176,8 +233,11 @@ class RunWorkflow(TakesAnswers):
         return result
 
     async def _conclude_audit(self) -> None:
-        await self._base.notice_reset()
-        await self._base.audit.conclude()
+        while True:
+            await self._base.examine_reset()
+            await self._base.audit.conclude()
+            if not self._base.resets.has_happened():
+                return
 
     def _handle_cancellation(self) -> None:
         self._base.audit.note(EventKind.STOP_REQUESTED, by="a cancel of the workflow")

@@ -1,7 +1,8 @@
 """Runs the steps of a run as activities, one at a time, and remembers the result of each."""
 
 import asyncio
-from collections.abc import Awaitable, Callable, Sequence
+from collections.abc import Awaitable, Callable, Iterator, Sequence
+from contextlib import contextmanager
 from datetime import datetime, timedelta
 from itertools import chain
 from typing import Any, Protocol
@@ -12,7 +13,7 @@ from temporalio.workflow import ActivityCancellationType
 
 from workflows.engine import versions
 from workflows.engine.activities import Activity, InputT, ResultT, Timeouts, config_of, timeouts_of
-from workflows.engine.errors import Halted, StepFailed, Stopped, failure_of
+from workflows.engine.errors import Halted, StepFailed, Stopped, WasReset, failure_of
 
 with workflow.unsafe.imports_passed_through():
     from replace_etcd.errors import ALWAYS_FINAL, FINAL
@@ -77,6 +78,8 @@ class StepRunner:
         """Whether the run has waited for a person, or was reset, since it has last planned."""
         self.confirm_plan: Callable[[], Awaitable[None]] = _without_a_plan
         """Runs before and after each step, and raises if the run may not continue on its plan."""
+        self.is_reset: Callable[[], bool] = lambda: False
+        """Whether the workflow was reset since the run has last started."""
         self._point_of_no_return = point_of_no_return
         self._changed = changed
         self._noted = noted
@@ -123,6 +126,16 @@ class StepRunner:
         self._limits = limits
         self._previous_run_ids = list(previous_run_ids)
 
+    def forget_progress(self) -> None:
+        """After a reset, only the record knows how far the run has come, and what has to be rolled back."""
+        self.phase = Phase.PREFLIGHT
+        self.furthest = Phase.PREFLIGHT
+        self.etcd = None
+        self.halted = None
+        self.is_plan_outdated = False
+        self.to_undo.clear()
+        self.restored.clear()
+
     def enter(self, phase: Phase) -> None:
         """Begin a phase."""
         self.phase = phase
@@ -142,6 +155,25 @@ class StepRunner:
         self.etcd = None
         if self._running is not None:
             self._running.cancel()
+
+    @contextmanager
+    def interrupted_by_a_reset(self) -> Iterator[None]:
+        """During the block, cancel the running step as soon as a reset shows.
+
+        The SDK delivers the answers that a reset repeats before it shows the reset. A step that such an answer has
+        started is cancelled within the same workflow task, so Temporal never schedules that step.
+        """
+
+        async def interrupt() -> None:
+            await workflow.wait_condition(self.is_reset)
+            if self._running is not None and self._running is not self._joined:
+                self._running.cancel()
+
+        watching = asyncio.create_task(interrupt())
+        try:
+            yield
+        finally:
+            watching.cancel()
 
     async def run_read_only(
         self, activity: Activity[InputT, ResultT], question: InputT, summary: str
@@ -199,6 +231,11 @@ class StepRunner:
         if self.stop_requested and self.can_roll_back:
             raise Stopped
 
+    def raise_if_reset(self) -> None:
+        """Raise `WasReset` after a reset. Every step and every question begins and ends with this check."""
+        if self.is_reset():
+            raise WasReset
+
     async def _run_forward(self, activity: Activity[InputT, ResultT], input: InputT, summary: str) -> ResultT:
         self.raise_if_stopped()
         is_afterwards = self._point_of_no_return.may_be_applied
@@ -239,6 +276,7 @@ class StepRunner:
         words: str = "",
         started: workflow.ActivityHandle[ResultT] | None = None,
     ) -> ResultT:
+        self.raise_if_reset()
         if self.halted:
             raise self.halted
         name = activity.__name__
@@ -258,8 +296,10 @@ class StepRunner:
             result: ResultT = await self._running
         except ActivityError as error:
             failure = self._note_failure(name, summary, words, error)
+            self.raise_if_reset()
             raise self.halted or failure from error
         except asyncio.CancelledError:  # the activity was cancelled before Temporal had scheduled it
+            self.raise_if_reset()
             if self.halted or self.stop_requested:
                 raise self.halted or Stopped from None
             raise
@@ -269,6 +309,7 @@ class StepRunner:
         if isinstance(input, FencedInput):
             self._unsettled.remove(input.fence.generation)
         self._note_success(name, summary, words, result, restores=options.gives_back)
+        self.raise_if_reset()
         return result
 
     def _start(

@@ -140,6 +140,26 @@ def reset_is_examined() -> bool:
     return workflow.patched("a-reset-is-examined")
 
 
+def reset_restarts_the_run() -> bool:
+    """Whether a run that was reset leaves its procedure, and starts again from what it observes."""
+    return workflow.patched("a-reset-restarts-the-run")
+
+
+def first_task_is_reset() -> bool:
+    """Asked in the first task of a run that was reset. If the reset is to a later task, the first task is replayed."""
+    return workflow.patched("the-first-task-is-reset")
+
+
+def approval_follows_a_reset() -> bool:
+    """Asked when the run of many replicas gets its approval after a reset."""
+    return workflow.patched("the-approval-follows-a-reset")
+
+
+def approval_covers_effects() -> bool:
+    """Whether a replacement compares the effects of two plans, and not the fields of their targets."""
+    return workflow.patched("an-approval-covers-effects")
+
+
 def mark_earlier_changes_inherited() -> None:
     """Mark that the run takes responsibility for what earlier runs have changed or sent."""
     workflow.deprecate_patch("nothing-begun-is-forgotten")

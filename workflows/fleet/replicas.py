@@ -47,6 +47,7 @@ with workflow.unsafe.imports_passed_through():
     from replace_etcd.models.step_words import doing
     from replace_etcd.models.steps import RunReference
     from replace_etcd.models.survey import Replacement, SurveyedEtcd, SurveyRequest
+    from replace_etcd.runs.replacement_effects import digest_of_effects
     from replace_etcd.runs.situations import after
     from replace_etcd.temporal.admin_clusters import prefix_of
 
@@ -220,7 +221,7 @@ class FailedReplicas:
             row.replica = target.replica
             row.node = target.node
             row.approved_digest = digest(target)
-            row.digest_without_node = "" if target.node_ready else digest(target.without_node)
+            row.digest_without_node = digest_of_effects(target)
             row.lost_lease = None if target.node_ready else target.node_lease
             if target.volume_to_leave:
                 row.claim_to_delete = target.claim

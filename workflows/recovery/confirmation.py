@@ -1,11 +1,11 @@
-"""Confirms the approved plan of a recovery. The engine calls this after each wait for a person, and after a reset."""
+"""Confirms the approved plan of a recovery. The engine calls this after each wait for a person."""
 
 from temporalio import workflow
 
 from workflows.engine.errors import StepFailed
 from workflows.recovery.procedures import procedure_of
 from workflows.recovery.rollback import has_made_changes
-from workflows.recovery.run import UNCHANGED, Ended, Run
+from workflows.recovery.run import Ended, Run
 
 with workflow.unsafe.imports_passed_through():
     from activities.recovery_plan import RecoveryConfirmationActivities as Confirmation
@@ -20,13 +20,14 @@ with workflow.unsafe.imports_passed_through():
 async def confirm_plan(run: Run, reset: ResetExamined | None) -> None:
     """End the run if the cause that it was to cure is gone, or if the plan would now do something else.
 
-    Past the switch, the best outcome is to finish, and `with_holds` observes the members again.
+    Past the switch, the best outcome is to finish, and `with_holds` observes the members again. Only a history of
+    release 0.7.0 comes here after a `reset`.
     """
     if not run.questions.approved or run.is_switched:
         return
     if not run.steps.can_roll_back:
         if reset and reset.furthest is None:
-            run.report.fail(Outcome.REFUSED, "the recovery had ended before the reset", UNCHANGED)
+            run.report.fail(Outcome.REFUSED, "the recovery had ended before the reset", run.unchanged)
         return
     if reset and reset.furthest in IRREVERSIBLE and not run.plan.resume:
         return  # the fence rejects every step from before the switch
@@ -43,6 +44,6 @@ async def confirm_plan(run: Run, reset: ResetExamined | None) -> None:
         changed = Failure.of(CHANGED_SINCE_APPROVAL, failure_of_checks(confirmed.refusals))
         if has_begun:
             raise StepFailed(Confirmation.confirm_recovery_plan.__name__, "Moved", changed)
-        raise Ended(Outcome.REFUSED, changed, UNCHANGED)
+        raise Ended(Outcome.REFUSED, changed, run.unchanged)
     if not has_begun:
         run.target = run.target.model_copy(update={"served": confirmed.served})

@@ -2,10 +2,12 @@
 
 from temporalio import workflow
 
+from workflows.engine import versions
 from workflows.engine.errors import GIVES_UP, StepFailed, Stopped
 from workflows.engine.report import BEFORE_ANY_CHANGE
+from workflows.engine.snapshot_copy import SnapshotCopy
 from workflows.recovery.procedures import PROCEDURES, procedure_of
-from workflows.recovery.run import UNCHANGED, Ended, Run
+from workflows.recovery.run import Ended, Run
 from workflows.recovery.steps import Steps
 
 with workflow.unsafe.imports_passed_through():
@@ -17,6 +19,7 @@ with workflow.unsafe.imports_passed_through():
     from replace_etcd.models.phase import IRREVERSIBLE, Phase
     from replace_etcd.models.recovery import Action, RecoveryRequest
     from replace_etcd.models.request import Limits
+    from replace_etcd.models.reset import ResetExamined
     from replace_etcd.models.result import Outcome, ReplacementResult
     from replace_etcd.models.stored_failures import failure_in
 
@@ -77,11 +80,30 @@ async def roll_back_and_end(run: Run, error: Ended | Stopped | StepFailed) -> Re
             return run.report.finish(Outcome.PLANNED)
         run.report.fail(error.outcome, error.failure, *error.stays)
     if isinstance(error, Stopped):
-        await run.report.end_as_cancelled(_restoration(run, lasting))
+        reset = run.resets.latest
+        is_left_switched = reset and reset.furthest in IRREVERSIBLE and not has_begun
+        await run.report.end_as_cancelled(run.unchanged if is_left_switched else _restoration(run, lasting))
     if not has_begun:
-        run.report.fail(Outcome.REFUSED, error.failure, lasting or UNCHANGED)
+        run.report.fail(Outcome.REFUSED, error.failure, lasting or run.unchanged)
     outcome = Outcome.LEFT_INCOMPLETE if run.is_incomplete else Outcome.ROLLED_BACK
     return run.report.fail(outcome, error.failure, _restoration(run, lasting))
+
+
+async def take_up(run: Run, unfinished: ResetExamined) -> None:
+    """After a reset, roll back what the record shows. Past the switch, an approved run has to finish instead."""
+    if unfinished.furthest in IRREVERSIBLE:
+        run.unchanged = "this run changed nothing, and the next recovery continues the switch"
+        if run.questions.approved:
+            run.pass_point_of_no_return()
+        return
+    run.snapshot_copy.cancel()
+    run.snapshot_copy = SnapshotCopy(run.steps, run.report)
+    run.target = unfinished.recovery or run.target
+    run.steps.inherit(run.request.limits, unfinished.previous_run_ids, Phase.PREFLIGHT)
+    await roll_back(run, after=unfinished.furthest)
+    run.steps.enter(Phase.PREFLIGHT)
+    if unfinished.furthest not in BEFORE_ANY_CHANGE:
+        run.unchanged = "the run before the reset was rolled back, and nothing else was changed"
 
 
 def has_made_changes(run: Run) -> bool:
@@ -93,9 +115,11 @@ def has_made_changes(run: Run) -> bool:
 
 
 def _forgotten_phase(run: Run) -> Phase | None:
-    """Return how far the changes before a reset had come. A run that has no record yet plans their rollback itself."""
+    """In a history of release 0.7.0, return how far the changes before a reset had come."""
     furthest = run.resets.latest.furthest if run.resets.latest and run.steps.to_undo else None
-    return None if furthest in BEFORE_ANY_CHANGE else furthest
+    if furthest is None or furthest in BEFORE_ANY_CHANGE or versions.reset_restarts_the_run():
+        return None
+    return furthest
 
 
 def _lasting(run: Run) -> str:

@@ -84,6 +84,19 @@ class Run(BaseRun[RecoveryRequest, Steps, Report]):
         self.target: RecoveryTarget
         self.unexamined: RecoveryTarget
         """The target before its examination, with which a later plan is compared."""
+        self.shown: RecoveryTarget | None = None
+        """The target about which people were asked."""
+        self.unchanged = UNCHANGED
+        """The last statement of a run that ends before its first change."""
+        self.snapshot_copy = SnapshotCopy(self.steps, self.report)
+        self._forget_findings()
+
+    def forget_progress(self) -> None:
+        """Also forget what the steps have found."""
+        super().forget_progress()
+        self._forget_findings()
+
+    def _forget_findings(self) -> None:
         self.uncured: Failure | None = None
         """What a verification has found to be left of the cause that the run was to cure."""
         self.fingerprints: dict[str, str] = {}
@@ -100,7 +113,6 @@ class Run(BaseRun[RecoveryRequest, Steps, Report]):
         """Whether a compensation has left something for another run."""
         self.is_pause_stated = False
         """Whether a person has answered the hold for the healers with `retry`."""
-        self.snapshot_copy = SnapshotCopy(self.steps, self.report)
 
     @property
     def with_volume(self) -> list[str]:

@@ -6,7 +6,7 @@ There is no point of no return. A rollback starts the members again, but cannot 
 from temporalio import workflow
 
 from workflows.recovery.holds import wait_until_nodes_are_off
-from workflows.recovery.run import UNCHANGED, Ended, Run, Success
+from workflows.recovery.run import Ended, Run, Success
 
 with workflow.unsafe.imports_passed_through():
     from activities.record import RecoveryRecordActivities as Record
@@ -80,4 +80,4 @@ async def _confirm_plan(run: Run) -> None:
         evidence = [check.evidence for check in run.plan.refusals]
         run.target = before
         changed = Failure.of("the logins have changed since the plan was approved", *evidence)
-        raise Ended(Outcome.REFUSED, changed, UNCHANGED)
+        raise Ended(Outcome.REFUSED, changed, run.unchanged)

@@ -5,7 +5,7 @@ There is no point of no return. A rollback leaves the created pods, because the 
 
 from temporalio import workflow
 
-from workflows.recovery.run import UNCHANGED, Ended, Run, Success
+from workflows.recovery.run import Ended, Run, Success
 
 with workflow.unsafe.imports_passed_through():
     from activities.record import RecoveryRecordActivities as Record
@@ -42,5 +42,5 @@ async def _confirm_data(run: Run, pods: list[str]) -> None:
     ]
     if changed:
         raise Ended(
-            Outcome.REFUSED, f"the data of {', '.join(changed)} has changed since the plan", UNCHANGED
+            Outcome.REFUSED, f"the data of {', '.join(changed)} has changed since the plan", run.unchanged
         )

@@ -33,3 +33,8 @@ class Steps(StepRunner):
         self.final_errors = [*FINAL, NoProgress.type_name]
         # Nobody has service meanwhile, so a precondition that fails past the point of no return holds at once.
         self.final_errors_afterwards = [*ALWAYS_FINAL, PreconditionFailed.type_name]
+
+    def forget_progress(self) -> None:
+        """Also forget the switch, which the record shows."""
+        super().forget_progress()
+        self.switch.may_be_applied = False

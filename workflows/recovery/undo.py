@@ -4,7 +4,7 @@ from temporalio import workflow
 
 from workflows.engine import versions
 from workflows.recovery.holds import with_holds
-from workflows.recovery.run import UNCHANGED, Ended, Run, Success
+from workflows.recovery.run import Ended, Run, Success
 
 with workflow.unsafe.imports_passed_through():
     from activities.record import RecoveryRecordActivities as Record
@@ -39,7 +39,7 @@ async def _confirm_old_data(run: Run) -> None:
     if run.plan.refusals or run.target.token != approved:
         evidence = [check.evidence for check in run.plan.refusals]
         changed = Failure.of("the old data has changed since the plan was approved", *evidence)
-        raise Ended(Outcome.REFUSED, changed, UNCHANGED)
+        raise Ended(Outcome.REFUSED, changed, run.unchanged)
 
 
 async def _switch_and_start(run: Run) -> Success:

@@ -1,16 +1,37 @@
-"""An approval is valid for the target that the approver saw. These are the differences that keep the approval valid."""
+"""Whether the approval of a replacement covers a later plan, by the comparison in `replace_etcd/runs/approval.py`.
+
+Up to release 0.7.0, a run compared the fields of two targets. The histories of those runs still replay that way.
+"""
 
 from temporalio import workflow
 
 from workflows.engine import versions
 
 with workflow.unsafe.imports_passed_through():
-    from replace_etcd.models.ending import CHANGED_SINCE_APPROVAL
     from replace_etcd.models.failure import Failure
+    from replace_etcd.models.plan import DrainedPod, Plan
     from replace_etcd.models.target import ReplacementTarget
+    from replace_etcd.runs.approval import differences, further_evictions, not_approved
+    from replace_etcd.runs.replacement_effects import effects_of
 
 PLACEMENT = ("pod_uid", "node", "node_uid", "node_hostname", "node_ready", "node_lease", "volume_can_move")
 """The fields of a target that change when its pod starts on another node."""
+
+
+def why_not_covered(
+    approved: ReplacementTarget,
+    evictions: list[DrainedPod],
+    plan: Plan,
+    now: ReplacementTarget,
+    *,
+    pod_was_moved: bool = False,
+) -> Failure | None:
+    """Say what the plan with the target `now` does beyond the approved target and evictions; None if nothing."""
+    if pod_was_moved:  # by the run itself, after a person's confirmation
+        approved = _placed_like(now, approved)
+    found = differences(effects_of(approved), effects_of(now), has_begun=plan.resume is not None)
+    found += further_evictions(evictions, plan.drained)
+    return not_approved(found, now.user_cluster) if found else None
 
 
 def is_deleted(target: ReplacementTarget) -> bool:
@@ -18,27 +39,27 @@ def is_deleted(target: ReplacementTarget) -> bool:
     return target.node_is_deleted and versions.approval_survives_a_deleted_node()
 
 
-def approval_holds(approved: ReplacementTarget, now: ReplacementTarget) -> bool:
-    """Whether a later plan has the approved target, or differs only because the failed node was deleted."""
+def _placed_like(now: ReplacementTarget, approved: ReplacementTarget) -> ReplacementTarget:
+    return approved.model_copy(update={name: getattr(now, name) for name in PLACEMENT})
+
+
+def had_same_fields(approved: ReplacementTarget, now: ReplacementTarget) -> bool:
+    """For a replay: whether a later plan has the approved target, or differs only because the node was deleted."""
     return approved == now.as_approved_in(approved) or (approved.allows(now) and is_deleted(now))
 
 
-def differs_only_as_expected(
+def had_expected_fields(
     approved: ReplacementTarget | None, now: ReplacementTarget, *, pod_was_moved: bool
 ) -> bool:
-    """Like `approval_holds`, but also accepts the results of a hold for a failed node: a Ready node, or a moved pod."""
+    """For a replay: like `had_same_fields`, but also with a node that is Ready again, or with a moved pod."""
     if approved is None:
         return False
-    if approval_holds(approved, now):
+    if had_same_fields(approved, now):
         return True
     now = now.as_approved_in(approved)
-    return _only_node_has_recovered(approved, now) or (pod_was_moved and _only_pod_has_moved(approved, now))
-
-
-def what_differs(approved: ReplacementTarget, now: ReplacementTarget) -> Failure:
-    """Name the fields of the target that have changed."""
-    fields = [name for name, value in now.as_approved_in(approved) if getattr(approved, name) != value]
-    return Failure(cause=CHANGED_SINCE_APPROVAL, findings=[f"the new plan differs in {', '.join(fields)}"])
+    if _only_node_has_recovered(approved, now):
+        return True
+    return pod_was_moved and _placed_like(now, approved) == now and versions.approval_survives_a_moved_pod()
 
 
 def _only_node_has_recovered(approved: ReplacementTarget, now: ReplacementTarget) -> bool:
@@ -48,8 +69,3 @@ def _only_node_has_recovered(approved: ReplacementTarget, now: ReplacementTarget
         return False
     versions.mark_approval_survives_a_recovered_node()
     return True
-
-
-def _only_pod_has_moved(approved: ReplacementTarget, now: ReplacementTarget) -> bool:
-    moved = approved.model_copy(update={name: getattr(now, name) for name in PLACEMENT})
-    return moved == now and versions.approval_survives_a_moved_pod()

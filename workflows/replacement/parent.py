@@ -17,6 +17,7 @@ with workflow.unsafe.imports_passed_through():
     from replace_etcd.models.request import NodeDown
     from replace_etcd.models.result import Outcome
     from replace_etcd.models.target import ReplacementTarget
+    from replace_etcd.runs.replacement_effects import digest_of_effects
 
 MAX_REASON_LENGTH = 1000
 """A reason is cut to this many characters before it is sent in a signal."""
@@ -32,12 +33,17 @@ class Parent:
         self._node_down = approved.node_down
 
     def has_approved(self, target: ReplacementTarget) -> bool:
-        """Whether this target is the target of the approved plan."""
-        return digest(target) == self._approved.digest or self._node_was_deleted(target)
+        """Whether a replacement of this target has the effects of the approved plan."""
+        is_same = digest(target) == self._approved.digest or self._has_approved_effects(target)
+        return is_same or self._node_was_deleted(target)
+
+    def _has_approved_effects(self, target: ReplacementTarget) -> bool:
+        return digest_of_effects(target) == self._approved.digest_without_node
 
     def _node_was_deleted(self, target: ReplacementTarget) -> bool:
-        """Whether the deletion of the node is the only change since the approval."""
-        return digest(target.without_node) == self._approved.digest_without_node and is_deleted(target)
+        """Whether the node is deleted, and the plan is otherwise the approved plan."""
+        is_of_earlier_release = digest(target.without_node) == self._approved.digest_without_node
+        return (is_of_earlier_release or self._has_approved_effects(target)) and is_deleted(target)
 
     async def forget_unverified_node_down(self, audit: AuditTrail) -> None:
         """Any client can pass a confirmation in a run's input. Without a proof, the replacement asks people itself."""

@@ -6,7 +6,7 @@ from temporalio import workflow
 
 from workflows.engine import versions
 from workflows.engine.errors import StepFailed
-from workflows.replacement.approval import approval_holds, differs_only_as_expected, what_differs
+from workflows.replacement.approval import had_expected_fields, had_same_fields, why_not_covered
 from workflows.replacement.parent import Parent
 from workflows.replacement.run import Run
 
@@ -14,12 +14,16 @@ with workflow.unsafe.imports_passed_through():
     from activities.preflight import PreflightActivities
     from replace_etcd.models.audit import EventKind
     from replace_etcd.models.ending import CHANGED_SINCE_APPROVAL, Refusal
+    from replace_etcd.models.failure import Failure
     from replace_etcd.models.phase import IRREVERSIBLE, Phase
     from replace_etcd.models.plan import Plan, Resume
     from replace_etcd.models.reset import ResetExamined
     from replace_etcd.models.result import Outcome
     from replace_etcd.models.target import ReplacementTarget
+    from replace_etcd.runs.approval import not_approved
     from replace_etcd.temporal.search_attributes import FAILED_REPLICA
+
+CHANGED = Failure(cause=CHANGED_SINCE_APPROVAL)
 
 
 async def make_plan(run: Run) -> None:
@@ -38,14 +42,20 @@ async def follow_approval_policy(run: Run) -> None:
 
 
 async def wait_for_approval(run: Run) -> None:
-    """Wait for `approve`, and then check that the approved plan still describes the cluster."""
-    approved = run.target
-    if declined := await run.ask_for_approval(run.request.limits.approval, nothing_changed()):
-        run.report.fail(Outcome.DECLINED, *declined)
-    run.enter(Phase.PREFLIGHT)
-    await make_plan(run)
-    if not approval_holds(approved, run.target):
-        run.report.fail(Outcome.REFUSED, what_differs(approved, run.target), nothing_changed())
+    """Wait for `approve`, and then check that the approval covers a new plan. An approval outlasts a reset."""
+    if not (run.resets.latest and run.shown_plan and run.questions.approved):
+        run.shown_plan = run.plan
+        if declined := await run.ask_for_approval(run.request.limits.approval, nothing_changed()):
+            run.report.fail(Outcome.DECLINED, *declined)
+        run.enter(Phase.PREFLIGHT)
+        await make_plan(run)
+    approved = run.shown_plan.target or run.target
+    if versions.approval_covers_effects():
+        why = why_not_covered(approved, run.shown_plan.drained, run.plan, run.target)
+    else:
+        why = None if had_same_fields(approved, run.target) else CHANGED
+    if why:
+        run.report.fail(Outcome.REFUSED, why, nothing_changed())
 
 
 async def take_approval_of_parent(run: Run, parent: Parent) -> None:
@@ -61,13 +71,17 @@ async def take_approval_of_parent(run: Run, parent: Parent) -> None:
         run.may_choose = False
         await make_plan(run)
     if not is_approved():
-        run.report.fail(Outcome.REFUSED, CHANGED_SINCE_APPROVAL, nothing_changed())
+        why_not = not_approved(
+            [f"the plan for {run.target.replica} is not the approved plan"], run.target.user_cluster
+        )
+        run.report.fail(Outcome.REFUSED, why_not, nothing_changed())
     if run.plan.needs_verified_approval:
         if why := await run.audit.why_not_verified(
             EventKind.APPROVED, parent.approval, parent.approval_sent_as
         ):
             run.report.fail(Outcome.REFUSED, why, nothing_changed())
         await parent.forget_unverified_node_down(run.audit)
+    run.shown_plan = run.shown_plan or run.plan
     run.questions.approve(parent.approval, parent.approval_sent_as)
 
 
@@ -76,25 +90,26 @@ async def plan_again(run: Run, *, locked_node: str | None = None, pod_was_moved:
 
     So does a pod that has left the `locked_node`. `pod_was_moved` if the run itself let the pod start on another node.
     """
-    approved = run.plan.target
+    approved = run.report.plan.target if run.report.plan else None
     plan = await _preflight(run)
     target = plan.target
     if target is None:
         raise StepFailed("preflight", "PreflightRefused", Refusal.by(plan.refusals))
     is_second_removal = bool(approved and approved.follows_earlier_removal and target.follows_earlier_removal)
     approval_applies = run.questions.approved and (run.steps.can_roll_back or is_second_removal)
-    if approval_applies and not differs_only_as_expected(approved, target, pod_was_moved=pod_was_moved):
-        raise StepFailed("preflight", "Moved", what_differs(approved or target, target))
+    if approval_applies and versions.approval_covers_effects():
+        evictions = run.approved_evictions or []
+        if why := why_not_covered(run.target, evictions, plan, target, pod_was_moved=pod_was_moved):
+            raise StepFailed("preflight", "Moved", why)
+    elif approval_applies and not had_expected_fields(approved, target, pod_was_moved=pod_was_moved):
+        raise StepFailed("preflight", "Moved", CHANGED)
     if locked_node is not None and target.node != locked_node:
         raise StepFailed("preflight", "Moved", f"{target.replica} has left {locked_node} meanwhile")
     _adopt(run, plan, target)
 
 
 async def confirm_plan(run: Run, reset: ResetExamined | None) -> None:
-    """Check everything again in the middle of a procedure, which then continues with the plan that it has.
-
-    After a removal the best outcome is to finish. The fence tells a run about a removal that it has forgotten.
-    """
+    """For the replay of a reset in release 0.7.0, which checked everything, and then continued on the old plan."""
     if not run.steps.can_roll_back or (reset and reset.furthest in IRREVERSIBLE):
         return
     followed = run.plan
@@ -103,11 +118,11 @@ async def confirm_plan(run: Run, reset: ResetExamined | None) -> None:
         raise StepFailed("preflight", "PreflightRefused", Refusal.by(plan.refusals))
     run.report.plan = followed
     if run.questions.approved:
-        is_same = differs_only_as_expected(run.target, plan.target, pod_was_moved=not run.target.node_ready)
+        is_same = had_expected_fields(run.target, plan.target, pod_was_moved=not run.target.node_ready)
     else:
         is_same = plan.target.replicas == run.target.replicas
     if not is_same:
-        raise StepFailed("preflight", "Moved", what_differs(run.target, plan.target))
+        raise StepFailed("preflight", "Moved", CHANGED)
 
 
 def nothing_changed() -> str:

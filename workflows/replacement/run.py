@@ -16,10 +16,18 @@ from workflows.replacement.rollback import Rollback
 from workflows.replacement.steps import Steps
 
 with workflow.unsafe.imports_passed_through():
-    from replace_etcd.models.phase import Phase
-    from replace_etcd.models.plan import Resume
+    from replace_etcd.models.phase import IRREVERSIBLE, Phase
+    from replace_etcd.models.plan import Backup, DrainedPod, Plan, Resume
     from replace_etcd.models.request import DrainMode, Procedure, ReplacementRequest
-    from replace_etcd.models.steps import BackedUp, MemberAdded, SnapshotTaken, StepResult, UtilityPodReady
+    from replace_etcd.models.reset import ResetExamined
+    from replace_etcd.models.steps import (
+        BackedUp,
+        MemberAdded,
+        MembersSeen,
+        SnapshotTaken,
+        StepResult,
+        UtilityPodReady,
+    )
     from replace_etcd.models.target import ReplacementTarget
 
 
@@ -60,6 +68,10 @@ class Run(BaseRun[ReplacementRequest, Steps, Report]):
         )
         self.target: ReplacementTarget
         """The target of the latest plan that was not refused."""
+        self.shown_plan: Plan | None = None
+        """The plan about which people were asked, or on which the parent's approval was used."""
+        self.has_begun = False
+        """Whether the run has passed its first plan, and its approval if it needs one."""
         self.todo = Todo()
         self.silent_since: datetime | None = None
         """Since when the failed member has not answered, according to the latest preflight."""
@@ -81,6 +93,30 @@ class Run(BaseRun[ReplacementRequest, Steps, Report]):
         requested = self.request.drain
         return (self.target.drain_mode if requested is DrainMode.AUTO else requested) == DrainMode.NODE
 
+    @property
+    def approved_evictions(self) -> list[DrainedPod] | None:
+        """The pods that the approved plan evicts; None if the run needs no approval."""
+        return [pod for pod in self.shown_plan.drained if pod.evict] if self.shown_plan else None
+
+    def forget_progress(self) -> None:
+        """Also forget the new member and the utility Pod, which the next plan finds if they exist."""
+        super().forget_progress()
+        self.report.new_member_id = None
+        self._utility_pod = UtilityPodReady(uid="")
+
+    def take_up(self, unfinished: ResetExamined) -> None:
+        """After a reset, take responsibility for everything that the record's replacement may have changed."""
+        target = unfinished.replacement or self.steps.target
+        furthest = unfinished.furthest or Phase.PREFLIGHT
+        if not self.has_begun:
+            self.target = target
+        self.steps.bind(
+            target, self.request.limits, previous_run_ids=unfinished.previous_run_ids, furthest=furthest
+        )
+        self.compensations.expect_everything(Backup())
+        if furthest in IRREVERSIBLE:
+            self.steps.member_removal.note_sent(is_applied=furthest is not Phase.REMOVING)
+
     def enter(self, phase: Phase) -> None:
         """Begin a phase."""
         self.steps.enter(phase)
@@ -91,9 +127,11 @@ class Run(BaseRun[ReplacementRequest, Steps, Report]):
             "silent_since": self.silent_since,
             "delete_emptydir_data": self.request.delete_emptydir_data,
             "force": self.request.force_drain,
+            "approved": self.approved_evictions,
             "skip_uids": [self._utility_pod.uid],
             "required": self.request.require_snapshot,
             "may_copy_later": True,
+            "snapshot": self.report.snapshot,
             "utility_uid": self._utility_pod.uid,
             "member_inode": self._utility_pod.member_inode,
             "keeps_history": self._utility_pod.keeps_history,
@@ -112,3 +150,5 @@ class Run(BaseRun[ReplacementRequest, Steps, Report]):
                 self.report.snapshot = result.snapshot
             case MemberAdded():
                 self.report.new_member_id = result.member_id
+            case MembersSeen() if result.snapshot_loss:
+                self.snapshot_copy.note_loss(result.snapshot_loss)

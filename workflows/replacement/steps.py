@@ -47,6 +47,11 @@ class Steps(StepRunner):
         self.target = target
         self.inherit(limits, previous_run_ids, furthest)
 
+    def forget_progress(self) -> None:
+        """Also forget the removal, which the record shows."""
+        super().forget_progress()
+        self.member_removal.note_not_sent(follows_earlier_removal=False)
+
     def enter(self, phase: Phase) -> None:
         """Begin a phase.
 

@@ -17,6 +17,7 @@ from replace_etcd.models.failure import Failure
 from replace_etcd.models.plan import DrainedPod
 from replace_etcd.models.remedy import Remedy
 from replace_etcd.models.steps import DrainInput
+from replace_etcd.runs.approval import further_evictions, not_approved
 from replace_etcd.runtime.gather import gather
 from replace_etcd.step import report_progress
 from replace_etcd.toolbox import Toolbox
@@ -86,6 +87,8 @@ async def drain_verdicts(
                 evict=evict,
                 reason=reason,
                 typed_is_worker=is_worker,
+                typed_workload=_workload_of(pod),
+                typed_has_ended=pod.has_ended,
             )
         )
         if objection:
@@ -108,7 +111,7 @@ class Drain:
         """Evict the pods and wait until each is gone; return their names.
 
         As in kubectl, the pods are listed only once: a pod that tolerates the cordon and returns to the node is not
-        evicted again.
+        evicted again. A workload that has come since the approval ends the drain before its first eviction.
         """
         pods = await pods_on(self._tools, self._input.target.node)
         self._listed = {pod.uid: pod for pod in pods}
@@ -119,6 +122,9 @@ class Drain:
             force=self._input.force,
             skip={*self._input.skip_uids, self._input.target.pod_uid},
         )
+        approved = self._input.approved
+        if approved is not None and (further := further_evictions(approved, rows)):
+            raise DrainBlocked(not_approved(further, self._input.target.user_cluster))
         if forbidden:
             raise DrainBlocked(Failure.of(*forbidden))
         evicted = [row for row in rows if row.evict]
@@ -216,7 +222,23 @@ def _traits(pod: Pod) -> set[tuple[str, str, str]]:
     traits = {("Pod", pod.name)}
     if pod.service_account not in ("", "default"):
         traits.add(("ServiceAccount", pod.service_account))
-    revision = pod.labels.get("pod-template-hash", "")
-    if owner := pod.controller:  # during a rollout, a Deployment has a ReplicaSet for each revision
-        traits.add((owner.kind, owner.name.removesuffix(f"-{revision}")))
+    if controller := _controller_of(pod):
+        traits.add(controller)
     return {(pod.namespace, kind, name) for kind, name in traits}
+
+
+def _workload_of(pod: Pod) -> str:
+    """Each pod of a StatefulSet has its own name and data, so another ordinal counts as another workload."""
+    controller = _controller_of(pod)
+    return "/".join(controller) if controller and controller[0] != "StatefulSet" else ""
+
+
+def _controller_of(pod: Pod) -> tuple[str, str] | None:
+    """Return its kind and name. During a rollout, a Deployment has a ReplicaSet for each revision."""
+    owner = pod.controller
+    if owner is None:
+        return None
+    revision = pod.labels.get("pod-template-hash")
+    if owner.kind == "ReplicaSet" and revision:
+        return "Deployment", owner.name.removesuffix(f"-{revision}")
+    return owner.kind, owner.name

@@ -1,18 +1,20 @@
 """Temporal is down for a while, or the cluster changes before an approval arrives."""
 
+import shlex
 from pathlib import Path
 
 import pytest
 from temporalio.service import RPCError
 
-from replace_etcd.cluster import PDB, POD
-from replace_etcd.models.result import Outcome
+from replace_etcd.cluster import POD
+from replace_etcd.models.result import Outcome, ReplacementResult
 from tests.lab.attacks.labs import simulated
+from tests.support.clients.binaries import beside_python
 from tests.support.faults.proxy import Held, Rule, on
+from tests.support.lab.scratch_namespace import pod_spec
 from tests.support.product import (
     FAILED,
     NAMESPACE,
-    SETTINGS,
     SURVIVORS,
     Handle,
     ProductHarness,
@@ -20,6 +22,8 @@ from tests.support.product import (
     replaced,
     until,
 )
+from tests.support.remedies.commands import carries_out
+from tests.support.remedies.diagnosing import diagnosed_when
 from tests.support.replacements.stale_attempts import UTILITY, arrived
 
 pytestmark = [pytest.mark.tier("all"), pytest.mark.needs("namespaces", "etcd-3.5"), pytest.mark.timeout(600)]
@@ -64,18 +68,11 @@ async def _is_described(handle: Handle) -> bool:
     return True
 
 
-async def test_approval_is_refused_if_the_cluster_changed_since_the_plan(tmp_path: Path) -> None:
-    """A plan names specific objects; hours later they may have been replaced, or another member may be down."""
+@carries_out("runs.approval.not_approved")
+async def test_approval_covers_the_effects_of_its_plan(tmp_path: Path) -> None:
+    """Hours after the plan, another member may be down, a further workload may have come, and the pod may be new."""
     async with product_behind_proxy(tmp_path, simulated()) as product:
         await product.destroy()
-
-        handle = await _waits_for_approval(product)
-        budget = await product.cluster.get(PDB, SETTINGS.pdb, NAMESPACE)
-        assert budget is not None
-        await product.cluster.delete(PDB, SETTINGS.pdb, NAMESPACE, uid=budget["metadata"]["uid"])
-        again = {key: budget["metadata"][key] for key in ("name", "namespace", "labels")}
-        await product.cluster.create(PDB, budget | {"metadata": again}, NAMESPACE)
-        await _approved_is_refused(product, handle, "has changed since the plan was approved")
 
         handle = await _waits_for_approval(product)
         await product.lab.signal_member(SURVIVORS[1], "stop")
@@ -84,11 +81,27 @@ async def test_approval_is_refused_if_the_cluster_changed_since_the_plan(tmp_pat
 
         handle = await _waits_for_approval(product)
         pod = await product.cluster.get(POD, FAILED, NAMESPACE)
-        assert pod is not None
-        uid = pod["metadata"]["uid"]
-        await product.cluster.delete(POD, FAILED, NAMESPACE, uid=uid)
-        await until(lambda: _is_another(product, uid))
-        await _approved_is_refused(product, handle, "has changed since the plan was approved")
+        owner = {"apiVersion": "batch/v1", "kind": "Job", "name": "import", "uid": "1", "controller": True}
+        newcomer = {"metadata": {"name": "import", "ownerReferences": [owner]}}
+        await product.cluster.create(POD, newcomer | {"spec": pod_spec(nodeName=pod.node_name)}, NAMESPACE)
+        result = await _approved_is_refused(product, handle, f"would now also evict pod {NAMESPACE}/import")
+
+        _, *words = shlex.split(result.situation.remedy[0].commands[0])
+        async with product.running("start", beside_python("replace-etcd"), *words):
+            handle = product.client.get_workflow_handle(handle.id, result_type=ReplacementResult)
+
+            async def asks_again() -> bool:
+                return (await product.progress(handle)).waiting_for == "approval"
+
+            await until(asks_again)
+            await product.cluster.delete(POD, FAILED, NAMESPACE, uid=pod.uid)
+            await until(lambda: _is_another(product, pod.uid))
+            await diagnosed_when(
+                product.lab.kubeconfig, NAMESPACE, lambda found: found["next"]["kind"] == "replace"
+            )
+            await handle.execute_update("approve", {"approver": "test"})
+            result = await product.result(handle)
+        replaced(result, await product.judgement())
 
 
 async def _waits_for_approval(product: ProductHarness) -> Handle:
@@ -103,13 +116,14 @@ async def _waits_for_approval(product: ProductHarness) -> Handle:
     return handle
 
 
-async def _approved_is_refused(product: ProductHarness, handle: Handle, why: str) -> None:
+async def _approved_is_refused(product: ProductHarness, handle: Handle, why: str) -> ReplacementResult:
     before = await product.cluster_state()
     await handle.execute_update("approve", {"approver": "test"})
     result = await product.result(handle)
     assert result.outcome is Outcome.REFUSED, result.reason
     assert why in result.reason
     assert await product.cluster_state() == before
+    return result
 
 
 async def _is_another(product: ProductHarness, uid: str) -> bool:

@@ -186,9 +186,10 @@ class Script:
 
     async def _wait(self, name: str) -> None:
         """Wait like a real activity, which learns of a cancellation through its heartbeats."""
-        while not self.waits[name].is_set():
+        released = self.waits[name]
+        while not released.is_set():
             activity.heartbeat(self.says[name])
             try:
-                await asyncio.wait_for(self.waits[name].wait(), 0.05)
+                await asyncio.wait_for(released.wait(), 0.05)
             except TimeoutError:
                 continue

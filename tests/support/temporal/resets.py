@@ -42,3 +42,29 @@ async def tasks_that_scheduled(handle: WorkflowHandle[Any, Any], activity: str) 
     return [
         each.workflow_task_completed_event_id for each in scheduled if each.activity_type.name == activity
     ]
+
+
+async def completed_tasks(handle: WorkflowHandle[Any, Any]) -> list[int]:
+    """Return every event to which the run can be reset."""
+    events = (await handle.fetch_history()).events
+    return [event.event_id for event in events if event.HasField("workflow_task_completed_event_attributes")]
+
+
+async def completed_after(handle: WorkflowHandle[Any, Any], point: int) -> list[str]:
+    """Return the activities that have succeeded after this event."""
+    events = (await handle.fetch_history()).events
+    names = {
+        event.event_id: event.activity_task_scheduled_event_attributes.activity_type.name for event in events
+    }
+    ends = (event.activity_task_completed_event_attributes for event in events if event.event_id > point)
+    return [names[each.scheduled_event_id] for each in ends if each.scheduled_event_id]
+
+
+async def task_that_accepted_the_first_answer(handle: WorkflowHandle[Any, Any]) -> int:
+    """Return the event that completes the workflow task in which the run accepted its first update."""
+    events = (await handle.fetch_history()).events
+    accepted = (
+        each for each in events if each.HasField("workflow_execution_update_accepted_event_attributes")
+    )
+    first = next(accepted).event_id
+    return max(task for task in await completed_tasks(handle) if task < first)

@@ -4,6 +4,7 @@ import pytest
 from temporalio.client import WorkflowUpdateFailedError
 
 from replace_etcd.models.phase import Phase
+from replace_etcd.models.plan import DrainedPod
 from replace_etcd.models.result import Outcome
 from replace_etcd.models.steps import PreflightResult
 from tests.support.scripted.holds import asked, waiting
@@ -34,16 +35,36 @@ async def test_nothing_changes_before_somebody_approves(scripted: ScriptedWorker
 async def test_plan_that_changed_during_the_approval_is_refused(scripted: ScriptedWorker) -> None:
     handle = await scripted.start(require_approval=True)
     await waiting(handle)
-    moved = PLAN.model_copy(update={"target": TARGET.model_copy(update={"pod_uid": "another"})})
+    moved = PLAN.model_copy(update={"target": TARGET.model_copy(update={"member_id": "b9"})})
     scripted.script.answers["preflight"] = PreflightResult(plan=moved)
     await handle.execute_update("approve", {"approver": "ann"})
     error, result = await scripted.failure(handle)
     assert (error.type, result.outcome) == ("PreflightRefused", Outcome.REFUSED)
+    assert "kube-etcd-1 has another member now" in result.reason
     assert scripted.script.calls == ["preflight", "preflight"]
 
 
+@pytest.mark.parametrize(("workload", "outcome"), [("web", "replaced"), ("import", "refused")])
+async def test_approval_covers_new_pods_but_no_further_workload(scripted, workload, outcome):
+    def plans(pod, workload):
+        drained = DrainedPod(namespace="shop", name=pod, uid=pod, evict=True, typed_workload=workload)
+        plan = {"target": TARGET.model_copy(update={"pod_uid": pod}), "drained": [drained]}
+        scripted.script.answers["preflight"] = PreflightResult(plan=PLAN.model_copy(update=plan))
+
+    plans("first", "web")
+    handle = await scripted.start(require_approval=True)
+    await waiting(handle)
+    plans("second", workload)
+    await handle.execute_update("approve", {"approver": "ann"})
+    if outcome == "refused":
+        assert "would now also evict pod shop/second" in (await scripted.failure(handle))[1].reason
+    else:
+        await handle.result()
+        assert [pod["name"] for pod in scripted.script.inputs["drain_node"]["approved"]] == ["first"]
+
+
 @pytest.mark.parametrize(
-    ("also", "outcome"), [({}, Outcome.REPLACED), ({"pod_uid": "another"}, Outcome.ROLLED_BACK)]
+    ("also", "outcome"), [({}, Outcome.REPLACED), ({"claim_uid": "another"}, Outcome.ROLLED_BACK)]
 )
 async def test_approval_stays_valid_when_the_node_recovers(
     scripted: ScriptedWorker, also: dict[str, str], outcome: Outcome

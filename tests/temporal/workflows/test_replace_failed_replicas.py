@@ -182,10 +182,18 @@ async def test_only_so_many_are_replaced_at_once_the_most_endangered_first(whole
     assert first.ended_at <= second.started_at
 
 
-async def test_replica_that_changed_since_the_approval_is_not_replaced(whole):
+async def test_new_pod_of_an_approved_replica_is_replaced(whole):
     run = await whole.start()
     await waiting(run)
     whole.finds(pod_uid="another")
+    await run.execute_update("approve", {"approver": "ann"})
+    assert (await run.result()).counts == {"replaced": 2}
+
+
+async def test_replica_that_changed_since_the_approval_is_not_replaced(whole):
+    run = await whole.start()
+    await waiting(run)
+    whole.finds(member_id="b9")
     await run.execute_update("approve", {"approver": "ann"})
     result = await whole.failed(run)
     assert (result.outcome, result.counts) == (Outcome.REFUSED, {"refused": 2})

@@ -20,10 +20,11 @@ from temporalio.contrib.pydantic import pydantic_data_converter
 from lab.temporal_server import running_temporal
 from replace_etcd.models.audit import EventKind
 from replace_etcd.models.phase import Phase
+from replace_etcd.models.reset import ResetExamined
 from replace_etcd.models.result import Outcome
 from replace_etcd.models.steps import PreflightResult
 from replace_etcd.temporal.service import register_search_attributes
-from tests.support.scripted.holds import PEOPLE, STORE, asked, dead_node, kinds, resuming
+from tests.support.scripted.holds import PEOPLE, STORE, dead_node, kinds, resuming
 from tests.support.scripted.script import PLAN, Script
 from tests.support.scripted_worker import ScriptedWorker, running_script
 from tests.support.temporal.replay import replay
@@ -171,7 +172,7 @@ async def test_abort_that_arrives_with_the_start_is_audited_after_the_start(
     assert {event.user_cluster for event in script.events} == {"user-cluster-1"}
 
 
-async def test_a_hold_that_is_reset_to_its_last_task_still_takes_an_answer(
+async def test_a_hold_that_is_reset_to_its_last_task_plans_again_and_finishes(
     client: Client, script: Script
 ) -> None:
     script.answers["preflight"] = PreflightResult(plan=RESUMING)
@@ -181,13 +182,10 @@ async def test_a_hold_that_is_reset_to_its_last_task_still_takes_an_answer(
         handle = await scripted.start()
         await asyncio.wait_for(guarding.wait(), WITHIN)
         (point,) = await tasks_that_scheduled(handle, GUARD)
+        script.answers["examine_reset"] = ResetExamined(furthest=Phase.RESTORING, replacement=RESUMING.target)
         again = client.get_workflow_handle(handle.id, run_id=await reset_to(client, handle.id, point))
-        await asked(again)
-        await again.execute_update("resolve", {"choice": "abandon", "by": "ann"})
-        with pytest.raises(WorkflowFailureError, match="Workflow execution failed"):
-            await asyncio.wait_for(again.result(), WITHIN)
-    assert script.inputs[GUARD]["fence"]["furthest"] == "restoring"
-    assert script.calls[-2:] == ["close_replacement_record", "examine_reset"]
+        assert (await asyncio.wait_for(again.result(), WITHIN))["outcome"] == Outcome.REPLACED
+    assert script.calls[script.calls.index("examine_reset") + 1] == "preflight"
 
 
 async def test_reset_run_does_not_claim_that_nothing_was_changed(client: Client, script: Script) -> None:

@@ -76,3 +76,11 @@ async def test_loss_after_the_removal_is_a_warning(scripted):
     result = await scripted.run()
     assert (result.snapshot, result.reason) == (None, "warning: the snapshot is gone")
     assert check_of(result.plan, "snapshot").evidence == "the snapshot is gone"
+
+
+async def test_loss_before_the_end_is_a_warning(scripted):
+    script = with_snapshot(scripted.script)
+    script.answers["verify_replacement"] = MembersSeen(members=VOTERS, snapshot_loss="the snapshot is gone")
+    result = await scripted.run()
+    assert (result.snapshot, result.reason) == (None, "warning: the snapshot is gone")
+    assert script.inputs["verify_replacement"]["snapshot"]["path"] == SNAPSHOT.path

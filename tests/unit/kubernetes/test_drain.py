@@ -6,9 +6,9 @@ from typing import Any
 import pytest
 
 from replace_etcd.cluster import Eviction
-from replace_etcd.errors import ClusterError, OutcomeUnknown
+from replace_etcd.errors import ClusterError, DrainBlocked, OutcomeUnknown
 from replace_etcd.kubernetes.edits import drain
-from replace_etcd.kubernetes.edits.drain import MIRROR, Drain, verdict
+from replace_etcd.kubernetes.edits.drain import MIRROR, Drain, drain_verdicts, verdict
 from replace_etcd.kubernetes.objects import Pod
 from replace_etcd.models.phase import Phase
 from replace_etcd.models.steps import DrainInput, Fence
@@ -100,7 +100,7 @@ def fast_retries(monkeypatch: pytest.MonkeyPatch) -> None:
     monkeypatch.setattr(drain, "report_progress", lambda *_: None)
 
 
-async def run_drain(*names: str) -> None:
+async def run_drain(*names: str, approved=None) -> None:
     tools = Toolbox(FakeNode(*names), Settings(), TemporalIdentity("c", "n"), None)  # type: ignore[arg-type]
     input = DrainInput(
         target=TARGET,
@@ -108,6 +108,7 @@ async def run_drain(*names: str) -> None:
         delete_emptydir_data=False,
         force=False,
         skip_uids=[],
+        approved=approved,
     )
     await Drain(tools, input, AttemptWithLock(tools, input)).run()
 
@@ -123,3 +124,25 @@ async def test_outcome_is_unknown_if_one_eviction_fails_while_another_has_no_res
     """The pending eviction may still take effect, so the next attempt has to wait for it."""
     with pytest.raises(OutcomeUnknown, match="no leader"):
         await run_drain("unanswered", "failing")
+
+
+async def test_workload_that_has_come_since_the_approval_ends_the_drain_before_any_eviction() -> None:
+    with pytest.raises(DrainBlocked, match="would now also evict pod tenant/failing"):
+        await run_drain("failing", approved=[])
+
+
+@pytest.mark.parametrize(
+    ("kind", "name", "labels", "workload"),
+    [
+        ("ReplicaSet", "web-5d4f", {"pod-template-hash": "5d4f"}, "Deployment/web"),
+        ("ReplicaSet", "web", {}, "ReplicaSet/web"),
+        ("Job", "import", {}, "Job/import"),
+        ("StatefulSet", "db", {}, ""),
+    ],
+)
+async def test_workload_is_the_controller_that_gives_a_pod_another_name(kind, name, labels, workload) -> None:
+    owners = [{"kind": kind, "name": name, "controller": True}]
+    ended = pod(phase="Succeeded", namespace="tenant", uid="1", labels=labels, ownerReferences=owners)
+    tools = Toolbox(FakeNode(), Settings(), TemporalIdentity("c", "n"), None)
+    (row,), _ = await drain_verdicts(tools, [ended], delete_emptydir_data=False, force=False, skip=set())
+    assert (row.typed_workload, row.typed_has_ended) == (workload, True)

@@ -31,6 +31,10 @@ DECISIONS = {
     "flag": Decision(
         {"kubernetes.edits.stateful_set": "*"}, ["kubernetes/test_stateful_set_edits.py"], has_requests=True
     ),
+    "approval": Decision(
+        {"runs.approval": "*", "runs.replacement_effects": "*", "recovery.approval": "*"},
+        ["runs/test_approval.py", "recovery/test_approval.py"],
+    ),
     "sample": Decision(
         {"etcd.sample.comparison": "*", "etcd.sample.differences": "*"},
         ["etcd/test_sample.py", "etcd/test_sample_verdict.py"],

@@ -9,7 +9,7 @@ from replace_etcd.models.request import Approval, NodeDown
 from tests.support.doubles.planning import resumed_with_silent
 from tests.support.doubles.records import record
 from tests.support.scripted.script import TARGET
-from workflows.replacement.approval import approval_holds
+from workflows.replacement.approval import had_same_fields
 from workflows.replacement.parent import Parent
 
 LOST = TARGET.model_copy(update={"node_ready": False, "node_lease": "2026-01-01T00:00:00Z"})
@@ -30,7 +30,7 @@ DELETED = LOST.model_copy(update={"node_uid": "", "node_hostname": "", "node_lea
 )
 def test_what_an_approval_allows(approved, now, holds, monkeypatch) -> None:  # type: ignore[no-untyped-def]
     monkeypatch.setattr("temporalio.workflow.patched", lambda _: True)
-    assert approval_holds(approved, now) is holds
+    assert had_same_fields(approved, now) is holds
     together = Parent(
         ApprovedPlan(
             digest=digest(approved),
