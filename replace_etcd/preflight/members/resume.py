@@ -36,8 +36,7 @@ _INITIAL_CLUSTER = re.compile(r"--?initial-cluster[= ][^\s'\"]+")
 AFTER_THE_REMOVAL = tuple(phase for phase in PAST_THE_REMOVAL if phase is not Phase.REMOVING)
 AFTER_ADDING = (Phase.ADDING, Phase.REJOINING, Phase.RESTORING, Phase.VERIFYING)
 BY_HAND = (
-    "follow the instructions in its key what-to-do-by-hand.txt, or, if that Temporal is gone for good, start with"
-    " take_over and a reason"
+    "follow the instructions in its key what-to-do-by-hand.txt. If that Temporal is gone for good, take the record over"
 )
 
 
@@ -79,7 +78,8 @@ def check_record(
         ).then_start_again()
         verdict = Check.refuse(NAME, evidence, remedy)
     elif chain is Chain.UNKNOWN:
-        verdict = Check.refuse(NAME, [evidence, "its Temporal cannot be asked"], BY_HAND)
+        remedy = Remedy.of(BY_HAND, ours("take-over", namespace, reason="WHY")).then_start_again()
+        verdict = Check.refuse(NAME, [evidence, "its Temporal cannot be asked"], remedy)
     else:
         cancel = OtherProgram(words=["temporal", "workflow", "cancel", "--workflow-id", record.workflow_id])
         remedy = Remedy.of(f"wait for {record.workflow_id}, or stop it", cancel)
