@@ -23,7 +23,7 @@ from tests.support.product import (
     until,
 )
 from tests.support.remedies.commands import carries_out
-from tests.support.remedies.diagnosing import diagnosed_when
+from tests.support.remedies.diagnosing import diagnosed_when, has_next_action
 from tests.support.replacements.stale_attempts import UTILITY, arrived
 
 pytestmark = [pytest.mark.tier("all"), pytest.mark.needs("namespaces", "etcd-3.5"), pytest.mark.timeout(600)]
@@ -96,9 +96,7 @@ async def test_approval_covers_the_effects_of_its_plan(tmp_path: Path) -> None:
             await until(asks_again)
             await product.cluster.delete(POD, FAILED, NAMESPACE, uid=pod.uid)
             await until(lambda: _is_another(product, pod.uid))
-            await diagnosed_when(
-                product.lab.kubeconfig, NAMESPACE, lambda found: found["next"]["kind"] == "replace"
-            )
+            await diagnosed_when(product.lab.kubeconfig, NAMESPACE, has_next_action("replace"))
             await handle.execute_update("approve", {"approver": "test"})
             result = await product.result(handle)
         replaced(result, await product.judgement())

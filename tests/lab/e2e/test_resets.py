@@ -17,7 +17,7 @@ from tests.support.audit.own_audit import AUDIT, kept_audit
 from tests.support.product import WITHIN, product_in_lab, replaced, until
 from tests.support.recoveries.recovery import next_question, read, start_recovery
 from tests.support.recoveries.repairs import LAST, WRONG, Troubles
-from tests.support.remedies.diagnosing import advises, diagnosed_when
+from tests.support.remedies.diagnosing import advises, diagnosed_when, has_next_action
 from tests.support.temporal.resets import (
     completed_after,
     completed_tasks,
@@ -135,9 +135,7 @@ async def test_no_reset_of_an_aborted_or_a_finished_run_changes_anything(product
 
     if procedure == "repair" and WRONG not in (await Troubles(product).container())["args"]:
         await break_etcd(product, procedure)  # the change had helped before the abort, and so it stays
-    await diagnosed_when(
-        product.lab.kubeconfig, NAMESPACE, lambda found: found["next"]["kind"] in ("replace", "repair")
-    )
+    await diagnosed_when(product.lab.kubeconfig, NAMESPACE, has_next_action("replace", "repair"))
     finished = await approved_run(product, procedure)
     outcome = await outcome_of(product, finished)
     assert outcome in ("replaced", "recovered")

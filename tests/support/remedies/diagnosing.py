@@ -56,6 +56,10 @@ def has_problem(problem, words=""):
     )
 
 
+def has_next_action(*kinds):
+    return lambda etcd: etcd["diagnosis"]["next"]["kind"] in kinds
+
+
 def advises(words):
     return lambda etcd: words in (etcd["next"] or {}).get("sentence", "")
 

@@ -61,7 +61,7 @@ def first_member(**fields):
         (repair(together=True), repair(together=True, down=PODS[:1]), "kube-etcd-0 has failed"),
         (with_options(RESTORE, "a"), with_options(RESTORE, "b"), "has changed ConfigMap options"),
         (quota("8", "16"), quota("64", "128"), "- 64 + 128"),
-        (quota("8", "16"), quota("8", "16", together=True), "at once for a higher quota"),
+        (quota("8", "16"), quota("8", "16", together=True), "now restart all members at once for a higher quota"),
     ],
 )
 def test_a_difference_is_named(approved, now, words):
@@ -75,6 +75,7 @@ def test_a_difference_is_named(approved, now, words):
         (RESTORE, first_member(pod_ip="10.0.0.9", has_pod=False)),
         (repair(), repair(failed=[], restarted=PODS[2:], pod_uids={PODS[0]: "new"})),
         (repair(together=True), repair(together=True, failed=PODS)),
+        (repair(space=Space(quota=1)), repair(space=Space(quota=1), restarted=PODS[:1])),
     ],
 )
 def test_a_crash_loop_is_no_difference(approved, now):
@@ -84,6 +85,11 @@ def test_a_crash_loop_is_no_difference(approved, now):
 def test_a_run_that_has_begun_may_have_less_to_do_but_not_more():
     assert differences(repair(), repair(edits=[]), has_begun=True) == []
     assert differences(repair(edits=[]), repair(), has_begun=True)
+    assert differences(repair(together=True), repair(together=True, down=PODS[:1]), has_begun=True) == []
+
+
+def test_a_member_that_has_failed_is_named_once():
+    assert len(differences(repair(), repair(down=PODS[:1]), has_begun=False)) == 1
 
 
 def test_every_procedure_has_its_words():
