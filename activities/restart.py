@@ -21,6 +21,7 @@ from replace_etcd.kubernetes.edits.patches import guarded_delete
 from replace_etcd.kubernetes.edits.stateful_set import (
     flag_in_pod,
     flag_of,
+    has_other_revision,
     on_delete_stays,
     pods_of,
     read_stateful_set,
@@ -72,7 +73,7 @@ class RestartActivities(Activities):
             # Until the controller has observed the restored flag, a new pod would get `existing` again.
             stateful_set = await self._template.wait_until_observed(stateful_set, target)
             pods = await pods_of(self._tools, stateful_set)
-            due = [pod for pod in pods if flag_in_pod(pod, target) == target.flag.existing]
+            due = [pod for pod in pods if _has_flag_of_this_run(pod, stateful_set, target)]
             is_planned = template_digest(stateful_set, target.flag) == target.template_digest
             patience = input.patience_seconds + self._survivors.seconds_to_read(target)
             down = list[str]()
@@ -235,6 +236,12 @@ class RestartActivities(Activities):
         place, until = (POD, name, target.user_cluster), f"pod {name} is back with {target.flag.original}"
         async with explaining_timeout(self._tools, target, name):
             await wait_for(self._tools, place, is_back, until, RECREATED_SECONDS, after=pod)
+
+
+def _has_flag_of_this_run(pod: Pod, stateful_set: StatefulSet, target: ReplacementTarget) -> bool:
+    """A survivor that an earlier run has left with `existing` has the label of the restored template."""
+    is_of_this_run = pod.name == target.replica or has_other_revision(pod, stateful_set)
+    return is_of_this_run and flag_in_pod(pod, target) == target.flag.existing
 
 
 def _keeps_data_in_restart(pod: Pod, target: ReplacementTarget) -> bool:

@@ -245,6 +245,15 @@ async def test_no_pod_is_restarted_beside_a_failed_survivor_and_the_verification
     assert not [asked for asked in etcd.asked if asked.startswith(f"{FIRST} endpoint hashkv")]
 
 
+async def test_survivor_that_an_earlier_run_has_left_with_existing_is_not_restarted(etcd, monkeypatch):
+    survivor = etcd.objects[POD.plural, LAST] = pod(LAST, "existing")
+    survivor["metadata"]["labels"] = {"controller-revision-hash": "restored"}
+    restarts = AsyncMock(return_value=[])
+    monkeypatch.setattr(restart.RestartActivities, "_restart_beside_survivors", restarts)
+    restarted = await run(restart.RestartActivities(etcd.tools()).restart_replaced_pod, etcd)
+    assert restarted.note == f"restarted: {NEW}"
+
+
 async def test_pod_keeps_its_revision_if_somebody_has_changed_the_template(etcd):
     etcd.stop(FIRST)
     etcd.target = etcd.target.model_copy(update={"template_digest": "of the plan"})
