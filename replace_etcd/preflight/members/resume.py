@@ -35,7 +35,10 @@ NAME = "no other replacement"
 _INITIAL_CLUSTER = re.compile(r"--?initial-cluster[= ][^\s'\"]+")
 AFTER_THE_REMOVAL = tuple(phase for phase in PAST_THE_REMOVAL if phase is not Phase.REMOVING)
 AFTER_ADDING = (Phase.ADDING, Phase.REJOINING, Phase.RESTORING, Phase.VERIFYING)
-BY_HAND = "follow the instructions in its key what-to-do-by-hand.txt. If that Temporal is gone for good, take the record over"
+BY_HAND = (
+    "follow the instructions in its key what-to-do-by-hand.txt."
+    " If that Temporal is gone for good, take the record over"
+)
 
 
 def check_record(
