@@ -38,5 +38,6 @@ async def test_the_new_member_is_kept_and_its_node_stays_schedulable(tmp_path):
         finally:
             await process.kill()
         node = await product.kube.get("nodes", node_of(cluster.namespace, FAILED))
-    assert (again.outcome, again.new_member_id, again.left) == (Outcome.REPLACED, first.new_member_id, [])
+    assert (first.outcome, again.outcome, again.left) == (Outcome.REPLACED, Outcome.REFUSED, [])
+    assert "had ended before the reset" in again.reason
     assert not node["spec"].get("unschedulable")

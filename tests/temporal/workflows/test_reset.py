@@ -19,6 +19,7 @@ from replace_etcd.models.result import ReplacementResult
 from replace_etcd.models.steps import PreflightResult, RemovalSettled
 from replace_etcd.temporal.resets import read_reset
 from replace_etcd.temporal.service import register_search_attributes
+from tests.support.scripted.procedures import select
 from tests.support.scripted.script import PLAN, REFUSING, TARGET, VOTERS, Script
 from tests.support.scripted.scripted_recovery import asked, in_time, script_recovery, start_recovery
 from tests.support.scripted.whole_node import has_failed, replacing
@@ -32,7 +33,6 @@ from tests.support.temporal.resets import (
     tasks_that_scheduled,
 )
 from tests.support.waiting import until
-from tests.temporal.workflows.test_promises import select
 from workflows.replacement import runbook
 
 pytestmark = [pytest.mark.tier("ci"), pytest.mark.asyncio(loop_scope="module")]

@@ -61,6 +61,7 @@ async def test_a_drain_reports_how_many_pods_are_gone_and_the_state_of_the_other
         return None
 
     input = SimpleNamespace(
+        approved=None,
         skip_uids=[],
         delete_emptydir_data=True,
         force=False,
