@@ -11,6 +11,7 @@ from dataclasses import dataclass
 from pydantic import ValidationError
 
 from replace_etcd.models import stored_failures, stored_kept_data, stored_texts
+from replace_etcd.models.advice import Line
 from replace_etcd.models.commands import Command
 from replace_etcd.models.failure import Failure
 from replace_etcd.models.internal import Excerpt
@@ -21,9 +22,6 @@ from replace_etcd.models.result import Outcome, Progress, ReplacementResult, Ste
 from replace_etcd.models.situation import Situation
 from replace_etcd.models.step_words import doing
 from replace_etcd.models.survey import SurveyedEtcd
-
-Line = str | Command
-"""A line of prose, or a command, which has a line of its own."""
 
 
 @dataclass(frozen=True)

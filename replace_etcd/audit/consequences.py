@@ -49,7 +49,7 @@ def leftovers_of(details: ReplacementDetails) -> list[str]:
     if result.outcome is Outcome.LEFT_INCOMPLETE:
         left.insert(0, "the repair is not finished")
     remedies = shown_values.account_of(result.situation).remedies if result.situation else []
-    left += [f"to do: {each.sentence}" for each in remedies]
+    left += [f"to do: {each.action}" for each in remedies]
     left += [kept_line(result.kept)] if result.kept else []
     return [*at_end, *(left or ["nothing stays behind in the cluster"]), *copy]
 

@@ -42,5 +42,8 @@ def text_of(words: Words, spelling: Spelling | None = None) -> str:
 
 
 def _in_spelling(remedy: Remedy, spelling: Spelling) -> Remedy:
-    lines = [command.line(spelling) for command in shown_values.commands_of(remedy)]
-    return remedy.with_quotations_in(spelling).model_copy(update={"commands": lines})
+    commands = shown_values.commands_of(remedy)
+    lines = [command.line(spelling) for command in commands]
+    return remedy.model_copy(update={"typed_commands": commands, "commands": lines}).with_quotations_in(
+        spelling
+    )

@@ -103,14 +103,20 @@ def is_without_claims(stateful_set: StatefulSet) -> bool:
     return has_pod_volume and not stateful_set.claim_templates
 
 
-def afterwards(stateful_set: StatefulSet) -> str:
-    """Return the reminder to restore the update strategy after a template edit; empty if it was `OnDelete` already."""
+def strategy_afterwards(stateful_set: StatefulSet) -> str:
+    """Return the step that restores the update strategy after a template edit; empty if it was `OnDelete` already."""
     strategy = stateful_set.update_strategy
     if not strategy or strategy.json == _ON_DELETE:
         return ""
     if is_without_claims(stateful_set):
-        return f"then keep updateStrategy OnDelete: {LOSES_DATA}"
-    return f"then set updateStrategy back to {strategy.type} once every member is healthy"
+        return f"keep updateStrategy OnDelete, because {LOSES_DATA}"
+    return f"set updateStrategy back to {strategy.type} once every member is healthy"
+
+
+def afterwards(stateful_set: StatefulSet) -> str:
+    """Return the same step as the end of a sentence."""
+    step = strategy_afterwards(stateful_set)
+    return step and f"then {step}"
 
 
 def _replace_strategy(strategy: Object) -> Object:

@@ -1,8 +1,22 @@
 """Formats values for a message: a number with its noun, and a part of a Kubernetes object."""
 
 import json
+import re
 from collections.abc import Iterable, Iterator, Mapping
 from typing import Any
+
+_PLAIN_WORD = re.compile(r"(?!etcd)[a-z]+(?:'s)?[ ,]|[a-z]+$")
+"""A first word that is not the name of a program, a pod, a file, an option or a field."""
+
+
+def capitalized(text: str) -> str:
+    """Return the text with a capital first letter, unless its first word is a name such as `etcd-0` or `fsGroup`."""
+    return text[0].upper() + text[1:] if _PLAIN_WORD.match(text) else text
+
+
+def as_sentence(clause: str) -> str:
+    """Return a clause as a whole sentence, with a capital letter and a full stop."""
+    return f"{capitalized(clause).removesuffix('.')}." if clause else ""
 
 
 def counted(count: int, noun: str) -> str:

@@ -19,6 +19,7 @@ A place that shortens or wraps the text shows only this part. The two numbers st
 no room, as in the rows of thousands of replicas, or must not be, as in the record, which every release has to read."""
 NAMES = frozenset(
     {
+        "typed_advice",
         "typed_afterwards",
         "typed_commands",
         "typed_excerpt",

@@ -120,9 +120,10 @@ def paragraphs(notice: Notice) -> str:
     told = notice.situation or Situation()
     lines = [*_statements(notice, told.lines_of_state(notice.at)), *map(one_line, told.stays)]
     for remedy in told.remedy:
-        commands = [command for command in remedy.commands if command not in notice.commands]
-        lines += [f"Next: {remedy.sentence}{':' if commands else ''}", *commands, remedy.afterwards]
+        advice = remedy.advice
+        lines += [advice.reason, *map(str, advice.lines("Next: "))]
     if notice.event is WaitReason.WAITING_FOR_APPROVAL:
         request = {"Requested by": notice.requested_by, "Reason:": notice.requested_because}
         lines += [f"{label} {one_line(text)}" for label, text in request.items() if text]
-    return "\n".join(filter(None, [*lines, *_answers(notice), notice.link, *notice.commands]))
+    commands = [command for command in notice.commands if command not in lines]
+    return "\n".join(filter(None, [*lines, *_answers(notice), notice.link, *commands]))

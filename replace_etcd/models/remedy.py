@@ -1,23 +1,24 @@
-"""A remedy as a value, so that each medium can render its commands, and tests can run them."""
+"""A remedy as a value, so that each medium can render its parts and its commands, and tests can run the commands."""
 
-from collections.abc import Sequence
+from collections.abc import Callable, Sequence
 from itertools import takewhile
 from typing import Any, Self
 
 from replace_etcd.models import Message
-from replace_etcd.models.commands import PLAIN, Command, Spelling
+from replace_etcd.models.advice import Advice, Instruction, Parts, Sentence, parts_of, text_of
+from replace_etcd.models.commands import PLAIN, Command, ShellLine, Spelling
+from replace_etcd.models.in_words import as_sentence, capitalized
 from replace_etcd.models.internal import Internal
+
+__all__ = ["RESOLVE_RETRY", "START_AGAIN", "HeldWords", "Parts", "Remedy", "Sentence"]
 
 START_AGAIN = "start again"
 RESOLVE_RETRY = "resolve retry"
 """What a person does instead of `START_AGAIN` while a run is held."""
-Parts = list[Command | str]
-"""Prose, and the commands that it quotes. The parts follow one another without a separator."""
-Sentence = str | Sequence[Command | str]
 
 
 class HeldWords(Message):
-    """The words of a remedy for a run that is held, and so is continued instead of started again."""
+    """The released strings of a remedy for a run that is held, and so is continued instead of started again."""
 
     sentence: str
     afterwards: str = ""
@@ -34,6 +35,8 @@ class Remedy(Message):
     sentence: str
     commands: list[str] = []
     afterwards: str = ""
+    typed_advice: Internal[Advice | None] = None
+    """What the other fields were rendered from. None for one action alone, and in releases up to 0.7.0."""
     typed_commands: Internal[list[Command]] = []
     """What `commands` was rendered from. Empty in a remedy that a release up to 0.4.0 has stored."""
     typed_sentence: Internal[Parts] = []
@@ -43,14 +46,72 @@ class Remedy(Message):
     typed_hold: Internal[HeldWords | None] = None
 
     @classmethod
-    def of(cls, sentence: Sentence, *commands: Command, afterwards: Sentence = "") -> Self:
-        """Return a remedy with these commands. A command among the parts of a sentence is quoted in backticks."""
-        lines = [str(each) for each in commands]
-        return cls(commands=lines, typed_commands=[*commands], **_fields(sentence, afterwards))
+    def of(
+        cls,
+        action: Sentence,
+        *commands: Command,
+        why: str = "",
+        caption: str = "",
+        while_held: Sentence = "",
+        afterwards: Sentence = "",
+    ) -> Self:
+        """Return the remedy of one action. A command among the parts of `action` is quoted in backticks.
+
+        `Instruction` describes the action's form, its `caption`, and the words `while_held`.
+        """
+        if afterwards:
+            return cls.from_released(action, commands, afterwards).because(why)
+        step = Instruction(
+            words=parts_of(action), commands=[*commands], caption=caption, while_held=parts_of(while_held)
+        )
+        return cls.from_advice(Advice(steps=[step])).because(why)
+
+    @classmethod
+    def from_advice(cls, advice: Advice) -> Self:
+        """Return the remedy with its released strings rendered from the advice."""
+        commands = [command for step in advice.steps for command in step.commands]
+        held = advice.with_each(_as_held)
+        action = advice.steps[0]
+        is_one_action = advice == Advice(steps=[Instruction(words=action.words, commands=action.commands)])
+        return cls(
+            commands=[*map(str, commands)],
+            typed_commands=commands,
+            typed_advice=None if is_one_action else advice,
+            typed_hold=None if held == advice else HeldWords(**_fields(*_released(held))),
+            **_fields(*_released(advice)),
+        )
+
+    @classmethod
+    def from_released(cls, sentence: Sentence, commands: Sequence[Command], afterwards: Sentence) -> Self:
+        """Return a remedy whose parts are not known, because a release up to 0.4.0 has stored only its text."""
+        return cls(
+            commands=[*map(str, commands)], typed_commands=[*commands], **_fields(sentence, afterwards)
+        )
+
+    @property
+    def advice(self) -> Advice:
+        """The parts. Of an earlier release's remedy, the sentence counts as the action."""
+        if self.typed_advice:
+            return self.typed_advice
+        held = self.typed_hold or HeldWords(sentence="")
+        action = Instruction(
+            words=self.sentence_parts,
+            commands=self.typed_commands or [ShellLine(parts=[each]) for each in self.commands],
+            while_held=parts_of(held.typed_sentence or held.sentence),
+        )
+        rest = Instruction(
+            words=self.afterwards_parts, while_held=parts_of(held.typed_afterwards or held.afterwards)
+        )
+        return Advice(steps=[action], otherwise=[rest] if self.afterwards else [])
+
+    @property
+    def action(self) -> str:
+        """The words of the next action alone."""
+        return self.advice.steps[0].text
 
     @property
     def sentence_parts(self) -> Parts:
-        """The sentence, for a longer sentence or another remedy."""
+        """The released sentence, with the commands that it quotes."""
         return self.typed_sentence or [self.sentence]
 
     @property
@@ -58,35 +119,78 @@ class Remedy(Message):
         """The same for what remains to be done."""
         return self.typed_afterwards or [self.afterwards]
 
-    def introduced(self, words: str) -> Self:
-        """Return the remedy with these words before its sentence."""
-        return self.model_copy(update=_fields([words, *self.sentence_parts], self.afterwards_parts))
+    def because(self, *clauses: str) -> Self:
+        """Return the remedy with a sentence for each clause, before its other reasons."""
+        why = [*dict.fromkeys([*map(as_sentence, filter(None, clauses)), *self.advice.why])]
+        return self._with(why=why) if any(clauses) else self
+
+    def then(self, action: Sentence, *commands: Command, while_held: Sentence = "") -> Self:
+        """Return the remedy with a further step; without one if `action` is empty."""
+        step = Instruction(words=parts_of(action), commands=[*commands], while_held=parts_of(while_held))
+        return self._with(steps=[*self.advice.steps, step]) if step.words else self
 
     def then_start_again(self) -> Self:
         """Return the remedy with its last step: a new run, or the retry of the run that is held."""
-        parts = self.sentence_parts
-        if self.commands:
-            remedy = self.model_copy(update=_fields(parts, f"then {START_AGAIN}"))
-            return remedy.with_hold(afterwards=f"then {RESOLVE_RETRY}")
-        remedy = self.model_copy(update=_fields([*parts, f", then {START_AGAIN}"], self.afterwards_parts))
-        return remedy.with_hold(sentence=[*parts, f", then {RESOLVE_RETRY}"])
+        return self.then(START_AGAIN, while_held=RESOLVE_RETRY)
+
+    def followed_by(self, *others: "Remedy") -> Self:
+        """Return one remedy that has the reasons and the steps of all, in their order, and each of those once."""
+        every = [self.advice, *(each.advice for each in others)]
+        return self._with(
+            why=[*dict.fromkeys(why for each in every for why in each.why)],
+            steps=_distinct([step for each in every for step in each.steps]),
+            otherwise=_distinct([step for each in every for step in each.otherwise]),
+        )
+
+    def otherwise(self, clause: Sentence, *, while_held: Sentence = "") -> Self:
+        """Return the remedy with an alternative, which begins with its condition; without one if `clause` is empty."""
+        step = Instruction(words=parts_of(clause), while_held=parts_of(while_held))
+        return self._with(otherwise=[*self.advice.otherwise, step]) if step.words else self
+
+    def with_aid(self, caption: str, *commands: Command) -> Self:
+        """Return the remedy with commands that only help with its action, such as one that shows a pod."""
+        action, *further = self.advice.steps
+        aided = action.model_copy(update={"commands": [*commands], "caption": caption})
+        return self._with(steps=[aided, *further])
+
+    def with_prose(self, change: Callable[[str], str]) -> Self:
+        """Return the remedy with all its prose changed, such as to hide a password."""
+
+        def changed(step: Instruction) -> Instruction:
+            words = [change(each) if isinstance(each, str) else each for each in step.words]
+            return step.model_copy(update={"words": words})
+
+        advice = self.advice.with_each(changed)
+        return self.from_advice(advice.model_copy(update={"why": [*map(change, advice.why)]}))
+
+    def introduced(self, words: str) -> Self:
+        """Return the remedy with these words before its sentence."""
+        return self._as_released([words, *self.sentence_parts], self.afterwards_parts)
 
     def with_afterwards(self, afterwards: Sentence) -> Self:
         """Return the remedy with other words for what remains to be done."""
-        return self.model_copy(update=_fields(self.sentence_parts, afterwards))
+        return self._as_released(self.sentence_parts, afterwards)
+
+    def _as_released(self, sentence: Sentence, afterwards: Sentence) -> Self:
+        return self.model_copy(update={**_fields(sentence, afterwards), "typed_advice": None})
 
     def with_hold(self, *, sentence: Sentence = "", afterwards: Sentence = "") -> Self:
-        """Return the remedy with other words for a run that is held. A part that is not given stays the same."""
+        """Return a remedy of a release up to 0.4.0 with other words for a run that is held."""
         held = HeldWords(**_fields(sentence or self.sentence_parts, afterwards or self.afterwards_parts))
-        return self.model_copy(update={"typed_hold": held})
+        return self.model_copy(update={"typed_hold": held, "typed_advice": None})
 
     def while_held(self) -> Self:
         """Return the remedy for a run that is held: no new run can start until that run has ended."""
-        return self.model_copy(update=dict(self.typed_hold or {}))
+        advice = self.typed_advice and self.typed_advice.with_each(_as_held)
+        return self.model_copy(update={**dict(self.typed_hold or {}), "typed_advice": advice})
 
     def with_quotations_in(self, spelling: Spelling) -> Self:
-        """Return the remedy with the commands that its sentences quote in this spelling."""
-        return self.model_copy(update=_fields(self.sentence_parts, self.afterwards_parts, spelling))
+        """Return the remedy for display, with the commands that its sentences quote in this spelling."""
+        advice = self.advice.with_each(
+            lambda step: step.model_copy(update={"words": [text_of(step.words, spelling)]})
+        )
+        fields = _fields(self.sentence_parts, self.afterwards_parts, spelling)
+        return self.model_copy(update={**fields, "typed_advice": advice})
 
     @property
     def has_commands(self) -> bool:
@@ -104,19 +208,51 @@ class Remedy(Message):
             return f"{self.sentence}; {_leading_prose(self.typed_afterwards)}"
         return str(self)
 
+    def _with(self, **parts: object) -> Self:
+        return self.from_advice(self.advice.model_copy(update=parts))
+
     def __str__(self) -> str:
         text = f"{self.sentence}: {'; '.join(self.commands)}" if self.commands else self.sentence
         return f"{text}; {self.afterwards}" if self.afterwards else text
+
+
+def _as_held(step: Instruction) -> Instruction:
+    return step.model_copy(update={"words": step.while_held}) if step.while_held else step
+
+
+def _distinct(steps: Sequence[Instruction]) -> list[Instruction]:
+    """A repeated step, such as a new diagnosis, keeps its last place."""
+    return [step for number, step in enumerate(steps, 1) if step not in steps[number:]]
+
+
+def _released(advice: Advice) -> tuple[Parts, Parts]:
+    """Return `sentence` and `afterwards`. Programs print all commands between those two."""
+    with_commands = [number for number, step in enumerate(advice.steps, 1) if step.commands]
+    split = max(with_commands, default=len(advice.steps))
+    sentence = _joined(", then ", [step.words for step in advice.steps[:split]])
+    if advice.why:
+        sentence = [f"{advice.reason} ", *_capitalized(sentence)]
+    if caption := advice.steps[split - 1].caption:
+        sentence.append(f". {capitalized(caption)}")
+    later = _joined(", ", [["then ", *step.words] for step in advice.steps[split:]])
+    first, *others = [*filter(None, [later, *(each.words for each in advice.otherwise)])] or [[]]
+    return sentence, _joined(". ", [first, *map(_capitalized, others)])
+
+
+def _joined(separator: str, clauses: Sequence[Parts]) -> Parts:
+    return [part for clause in clauses for part in (separator, *clause)][1:]
+
+
+def _capitalized(parts: Parts) -> Parts:
+    return [capitalized(parts[0]), *parts[1:]] if parts and isinstance(parts[0], str) else parts
 
 
 def _fields(sentence: Sentence, afterwards: Sentence, spelling: Spelling = PLAIN) -> dict[str, Any]:
     """The released strings, and the parts of each string that quotes a command."""
     fields: dict[str, Any] = {}
     for name, words in (("sentence", sentence), ("afterwards", afterwards)):
-        parts = [words] if isinstance(words, str) else [*words]
-        fields[name] = "".join(
-            each if isinstance(each, str) else f"`{each.line(spelling)}`" for each in parts
-        )
+        parts = parts_of(words)
+        fields[name] = text_of(parts, spelling)
         fields[f"typed_{name}"] = [] if all(isinstance(each, str) for each in parts) else parts
     return fields
 

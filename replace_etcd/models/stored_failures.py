@@ -49,7 +49,7 @@ def advice_in(why: str) -> Failure:
     if not commands:
         return Failure(cause=why)
     sentence, *afterwards = [line for line in lines if isinstance(line, str)] or ["run"]
-    remedy = Remedy.of(sentence.removesuffix(":"), *commands, afterwards=as_line(*afterwards))
+    remedy = Remedy.from_released(sentence.removesuffix(":"), commands, as_line(*afterwards))
     return Failure(cause="", remedies=[remedy])
 
 

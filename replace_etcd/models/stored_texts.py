@@ -92,10 +92,10 @@ def remedy(check: Check) -> Remedy:
     if not check.commands:
         return Remedy.of(_with_quotations(check.remedy))
     sentence, _, afterwards = check.remedy.partition(f": {'; '.join(check.commands)}")
-    return Remedy.of(
+    return Remedy.from_released(
         _with_quotations(sentence),
-        *map(command, check.commands),
-        afterwards=_with_quotations(afterwards.removeprefix("; ")),
+        [*map(command, check.commands)],
+        _with_quotations(afterwards.removeprefix("; ")),
     )
 
 

@@ -4,13 +4,14 @@ import json
 import re
 import shlex
 from collections.abc import Sequence
-from itertools import accumulate
+from itertools import accumulate, groupby
 from typing import Protocol
 
 from pydantic import BaseModel, ValidationError
 
 from replace_etcd import shown_values
 from replace_etcd.models import kinds
+from replace_etcd.models.advice import Line
 from replace_etcd.models.advice_text import as_markdown, printable
 from replace_etcd.models.answers import AnswerCommand
 from replace_etcd.models.cluster_identity import ClusterIdentity
@@ -28,7 +29,6 @@ from replace_etcd.models.result import Progress, Step
 from replace_etcd.models.situation import Situation
 from replace_etcd.models.step_words import doing
 from replace_etcd.runs.answers import APPROVAL, command, question_of, who_and_why, with_token
-from replace_etcd.shown_values import Line
 
 VERDICTS = {Verdict.OK: "ok", Verdict.WARN: "**warn**", Verdict.REFUSE: "**refuse**"}
 WORST_FIRST = [Verdict.REFUSE, Verdict.WARN, Verdict.OK]
@@ -130,15 +130,19 @@ def _situation(told: Situation) -> list[str]:
 
 def _paragraphs(lines: Sequence[Line]) -> list[str]:
     rendered = []
-    for line in filter(None, lines):
-        rendered += [as_markdown(line), ""] if isinstance(line, str) else [*_block([str(line)]), ""]
+    for is_prose, group in groupby(filter(None, lines), key=lambda line: isinstance(line, str)):
+        texts = [*map(str, group)]
+        rendered += (
+            [row for text in texts for row in (as_markdown(text), "")] if is_prose else [*_block(texts), ""]
+        )
     return rendered
 
 
 def _remedy(heading: str, remedy: Remedy) -> list[str]:
-    lines = [f"**{as_markdown(heading)}**: {as_markdown(remedy.sentence)}", ""]
-    lines += [*_block(remedy.commands), ""] if remedy.commands else []
-    return [*lines, as_markdown(remedy.afterwards), ""] if remedy.afterwards else lines
+    advice = remedy.advice
+    first, *others = advice.lines(": ")
+    labelled = f"**{as_markdown(heading)}**{as_markdown(str(first))}"
+    return [*_paragraphs([advice.reason]), labelled, "", *_paragraphs(others)]
 
 
 def _diagnosis(diagnosis: EtcdDiagnosis) -> list[str]:

@@ -17,6 +17,7 @@ from replace_etcd.models.advice_text import printable
 from replace_etcd.models.commands import ours
 from replace_etcd.models.diagnosed import Diagnosed, DiagnosedEtcd, DiagnosedMember, State
 from replace_etcd.models.etcd_diagnosis import Statement
+from replace_etcd.models.in_words import capitalized
 from replace_etcd.models.kept_data import kept_line
 from replace_etcd.models.remedy import Remedy
 from replace_etcd.models.survey import Health
@@ -84,10 +85,7 @@ def _block(etcd: DiagnosedEtcd, *, verbose: bool) -> list[str]:
     diagnosis = etcd.diagnosis if etcd.diagnosis and etcd.diagnosis.summary == etcd.summary else None
     kept = _kept_data(etcd)
     for use in uses_of_kept_data(etcd.namespace, etcd.name, etcd.kept) if verbose else []:
-        kept += [
-            *_wrapped(f"{_capitalized(use.sentence)}:"),
-            *(f"  {each}" for each in spelled(use).commands),
-        ]
+        kept += _advice(use)
     paragraphs = diagnosis.paragraphs if diagnosis else [Statement(text=etcd.summary)]
     return [*lines, *lines_about(paragraphs, etcd.next, kept, etcd.cautions)]
 
@@ -102,11 +100,16 @@ def lines_about(
         lines += [line for evidence in paragraph.evidence for line in _wrapped(evidence, indent="  ")]
     lines += kept
     if next_step:
-        step = spelled(next_step)
-        lines += _wrapped(f"Next: {step.sentence}{':' if step.commands else '.'}")
-        lines += [f"  {printable(each)}" for each in step.commands]
-        lines += _wrapped(f"{_capitalized(step.afterwards)}.") if step.afterwards else []
+        lines += _advice(next_step, "Next: ")
     return [*lines, *(line for caution in cautions for line in _wrapped(f"Caution: {caution}"))]
+
+
+def _advice(remedy: Remedy, label: str = "") -> list[str]:
+    advice = spelled(remedy).advice
+    lines = _wrapped(advice.reason) if advice.why else []
+    for line in advice.lines(label):
+        lines += _wrapped(line) if isinstance(line, str) else [f"  {printable(line_of(line))}"]
+    return lines
 
 
 def _kept_data(etcd: DiagnosedEtcd) -> list[str]:
@@ -118,16 +121,12 @@ def _kept_data(etcd: DiagnosedEtcd) -> list[str]:
     unknown = [f"{', '.join(pods)}: {why}" for why, pods in not_listed.items()]
     if etcd.kept:
         more = "".join(f"; there may be more of {each}" for each in unknown)
-        return _wrapped(f"{_capitalized(kept_line(etcd.kept))}{more}.")
+        return _wrapped(f"{capitalized(kept_line(etcd.kept))}{more}.")
     return [
         line
         for each in unknown
         for line in _wrapped(f"It is not known whether a run has kept data of {each}.")
     ]
-
-
-def _capitalized(text: str) -> str:
-    return text[:1].upper() + text[1:]
 
 
 def _row(member: DiagnosedMember) -> tuple[str, ...]:

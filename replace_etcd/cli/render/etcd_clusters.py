@@ -8,11 +8,10 @@ from replace_etcd.cli.console import new_console
 from replace_etcd.cli.exits import print_message
 from replace_etcd.cli.render.replacements import NOT_WRAPPED
 from replace_etcd.cli.render.text import lines_of_remedy, print_line, print_lines
+from replace_etcd.models.advice import Line
 from replace_etcd.models.discovery import Discovery, HostedEtcd, JoinMethod
 from replace_etcd.models.ending import in_short
-from replace_etcd.models.failure import as_line
 from replace_etcd.models.survey import Survey, SurveyedEtcd, SurveyedMember
-from replace_etcd.shown_values import Line
 
 NONE_SEEN = "no StatefulSet with etcd was found"
 JOIN_METHODS = {
@@ -73,8 +72,8 @@ def _advice(etcd: SurveyedEtcd) -> list[Line]:
     why = shown_values.why_of(etcd)
     if not why.has_commands:
         return []
-    sentence, *others = (line for remedy in why.remedies for line in lines_of_remedy(remedy))
-    return [as_line(why.description, sentence), *others]
+    lines = [line for remedy in why.remedies for line in lines_of_remedy(remedy)]
+    return [why.description, *lines] if why.description else lines
 
 
 def _survey_row(etcd: SurveyedEtcd, *, wide: bool) -> list[str]:

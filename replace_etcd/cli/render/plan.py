@@ -13,8 +13,7 @@ from rich.text import Text
 from replace_etcd import shown_values
 from replace_etcd.cli import invocation
 from replace_etcd.cli.console import new_console
-from replace_etcd.cli.render.text import print_line, print_lines, print_prose
-from replace_etcd.cli.wording import spelled
+from replace_etcd.cli.render.text import lines_of_remedy, print_line, print_lines, print_prose
 from replace_etcd.models import kinds
 from replace_etcd.models.advice_text import printable
 from replace_etcd.models.cluster_identity import ClusterIdentity
@@ -175,20 +174,16 @@ def _print_check(
 ) -> None:
     label = label or _label(check.verdict)
     indent = Text(" " * len(label))
-    remedy = spelled(shown_values.remedy_of(check))
     is_apart = console.is_terminal and check.verdict is Verdict.REFUSE  # warnings have to fit on one screen
     statements = [*check.statements] if is_apart else [check.evidence]
     statements[0] = f"{name or f'{check.name}: '}{statements[0]}"
-    if remedy.commands:
-        statements[-1] = f"{statements[-1].removesuffix('.')}; {remedy.sentence}:"
-    elif remedy.sentence:
-        statements[-1] += f" ({remedy})"
     for number, statement in enumerate(statements):
         print_prose(console, statement, label=indent if number else label, wrap=wrap)
-    for command in remedy.commands:
-        print_line(console, f"{indent}  {command}")
-    if remedy.commands:
-        print_prose(console, remedy.afterwards, label=indent, wrap=wrap)
+    for line in lines_of_remedy(shown_values.remedy_of(check)) if check.remedy else []:
+        if isinstance(line, str):
+            print_prose(console, line, label=indent, wrap=wrap)
+        else:
+            print_line(console, [f"{indent}  ", line])
 
 
 def _label(verdict: Verdict) -> Text:

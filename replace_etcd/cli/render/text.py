@@ -17,15 +17,17 @@ from rich.text import Text
 from replace_etcd import shown_values
 from replace_etcd.cli.invocation import current
 from replace_etcd.cli.wording import Words, spelled, text_of
+from replace_etcd.models.advice import Line
 from replace_etcd.models.advice_text import printable
 from replace_etcd.models.failure import Failure
 from replace_etcd.models.internal import without_internal_fields
 from replace_etcd.models.remedy import Remedy
 from replace_etcd.models.situation import Situation
-from replace_etcd.shown_values import Account, Line
+from replace_etcd.shown_values import Account
 
 _MENTIONED_COMMAND = re.compile(r"`(?:kubectl|flux|replace-etcd|temporal|etcd[cu]tl) [^`]*`")
 _GLUE = "\0"
+NEXT = "next"
 
 
 def print_json(value: object) -> None:
@@ -82,7 +84,13 @@ def print_account(console: Console, account: Account, label: Text) -> None:
     else:
         _print_labelled(console, label, [*account.findings, *account.stays])
     for remedy in account.remedies:
-        _print_labelled(console, Text("next", "bold cyan"), lines_of_remedy(remedy))
+        advice = spelled(remedy).advice
+        print_lines(console, [advice.reason])
+        first, *others = advice.lines(f"{NEXT}: ")
+        line = Text(printable(str(first)))
+        line.stylize("bold cyan", end=len(NEXT))
+        console.print(line, soft_wrap=True)
+        print_lines(console, others)
 
 
 def lines_of_failure(failure: Failure) -> list[Line]:
@@ -94,10 +102,9 @@ def lines_of_failure(failure: Failure) -> list[Line]:
 
 
 def lines_of_remedy(remedy: Remedy) -> list[Line]:
-    """The sentence of a remedy, its commands, and what remains to be done."""
-    commands = shown_values.commands_of(remedy)
-    words = spelled(remedy)
-    return [words.sentence + ":" * bool(commands), *commands, words.afterwards]
+    """Each part of a remedy, and each command, as a line."""
+    advice = spelled(remedy).advice
+    return [*filter(None, [advice.reason]), *advice.lines()]
 
 
 def _print_labelled(console: Console, label: Text, lines: Sequence[Line]) -> None:

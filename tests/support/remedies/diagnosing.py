@@ -51,9 +51,7 @@ def is_healthy(etcd):
 
 
 def has_problem(problem, words=""):
-    return lambda etcd: (
-        (etcd["diagnosis"] or {}).get("problem") == problem and words in etcd["next"]["sentence"]
-    )
+    return lambda etcd: (etcd["diagnosis"] or {}).get("problem") == problem and advises(words)(etcd)
 
 
 def has_next_action(*kinds):
@@ -61,7 +59,7 @@ def has_next_action(*kinds):
 
 
 def advises(words):
-    return lambda etcd: words in (etcd["next"] or {}).get("sentence", "")
+    return lambda etcd: words.lower() in (etcd["next"] or {}).get("sentence", "").lower()
 
 
 class OwnEtcd:

@@ -75,7 +75,7 @@ def test_a_plan_leads_with_the_diagnosis_and_wraps_no_command(show, shown, termi
         "| \\x1b[2J[red]panic[/red]",
         *(f"| {line}" for line in LOG[1:]),
     ]
-    assert lines[-4:] == ["change etcd's script:", *COMMANDS, "then start again"]
+    assert lines[-4:] == ["Change etcd's script:", *COMMANDS, "Then start again."]
     assert "\x1b" not in "".join(lines)
 
 

@@ -120,7 +120,7 @@ def test_take_over_shows_the_commands_for_what_is_left(is_stored, capsys):
     assert capsys.readouterr().out.splitlines() == [
         "taken over",
         "left: a cordon",
-        "uncordon the node:",
+        "Uncordon the node:",
         *SPELLED,
     ]
 
@@ -139,8 +139,8 @@ def test_audit_shows_the_reason_of_a_take_over_as_text(no_parser, capsys):
 def test_refusal_has_a_line_for_each_statement(no_parser):
     check = Check.refuse("pods", ["a is down", "b is down"], REMEDY)
     lines = [line.strip() for line in printed(print_checks, [check], terminal=True)]
-    assert lines[:2] == ["refuse  pods: a is down", "b is down; uncordon the node:"]
-    assert lines[2:] == [each.strip() for each in SPELLED]
+    assert lines[:3] == ["refuse  pods: a is down", "b is down", "Uncordon the node:"]
+    assert lines[3:] == [each.strip() for each in SPELLED]
 
 
 def test_page_quotes_the_tool_and_lists_the_remedies(no_parser):

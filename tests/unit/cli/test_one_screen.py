@@ -80,8 +80,9 @@ def test_plan_is_one_screen_however_many_checks_pass_and_pods_are_evicted(termin
     assert len(lines) <= 12
     assert max(map(len, lines)) <= 80
     assert lines[0].startswith("kube-etcd-1 crashes")
-    assert lines[-2:] == [
-        "warn  version: etcd is old (upgrade it)",
+    assert lines[-3:] == [
+        "warn  version: etcd is old",
+        "      Upgrade it.",
         "ok    55 checks passed; --verbose shows every check and step",
     ]
     verbose = "\n".join(shown(print_plan, plan, terminal=terminal, verbose=True))

@@ -166,7 +166,7 @@ def test_plan_is_printed_for_the_approver() -> None:
     question = {"waiting_for": "approval", "choices": ["approve"]}
     printed = Screen().show(running, running.model_copy(update=question))
     assert "quorum" not in printed
-    assert printed.count("warn  snapshot: none is kept (name a directory)") == 1
+    assert printed.count("warn  snapshot: none is kept\n      Name a directory.") == 1
     assert printed.count("1. remove member b1") == 1
     assert printed.index("remove member") < printed.index("replace-etcd approve")
 
@@ -292,7 +292,7 @@ def test_hold_says_how_etcd_is_then_its_cause_then_the_remedy():
         "meanwhile the member is removed",
         "next: enlarge it:",
         "  kubectl -n a edit pvc data",
-        "next: when that is repaired, resolve retry",
+        "next: when that is repaired, resolve retry.",
     ]
 
 

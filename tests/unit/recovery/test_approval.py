@@ -61,7 +61,11 @@ def first_member(**fields):
         (repair(together=True), repair(together=True, down=PODS[:1]), "kube-etcd-0 has failed"),
         (with_options(RESTORE, "a"), with_options(RESTORE, "b"), "has changed ConfigMap options"),
         (quota("8", "16"), quota("64", "128"), "- 64 + 128"),
-        (quota("8", "16"), quota("8", "16", together=True), "now restart all members at once for a higher quota"),
+        (
+            quota("8", "16"),
+            quota("8", "16", together=True),
+            "now restart all members at once for a higher quota",
+        ),
     ],
 )
 def test_a_difference_is_named(approved, now, words):

@@ -1,0 +1,82 @@
+"""The form of all advice: why, one action, the further steps in their order, and what to try otherwise.
+
+Code combines these parts and never the sentences, so that every medium can give each part a line of its own.
+"""
+
+from collections.abc import Callable, Sequence
+from typing import Self
+
+from replace_etcd.models import Message
+from replace_etcd.models.commands import PLAIN, Command, Spelling
+from replace_etcd.models.in_words import as_sentence, capitalized
+
+Parts = list[Command | str]
+"""Prose, and the commands that it quotes. The parts follow one another without a separator."""
+Sentence = str | Sequence[Command | str]
+Line = str | Command
+"""A line of prose, or a command, which has a line of its own."""
+
+
+def parts_of(words: Sentence) -> Parts:
+    """Return a sentence as a list of parts; an empty sentence has none."""
+    return [each for each in ([words] if isinstance(words, str) else words) if each != ""]
+
+
+def text_of(parts: Parts, spelling: Spelling = PLAIN) -> str:
+    """Return the parts as one text, with each command in backticks."""
+    return "".join(each if isinstance(each, str) else f"`{each.line(spelling)}`" for each in parts)
+
+
+class Instruction(Message):
+    """One action. Its words begin with the verb, in lower case, and have no full stop."""
+
+    words: Parts
+    commands: list[Command] = []
+    caption: str = ""
+    """What the commands show, if they only help with the action, such as "to see the pod's Events"."""
+    while_held: Parts = []
+    """Other words for a run that holds, which is continued instead of started again."""
+
+    @property
+    def text(self) -> str:
+        """The words, with each quoted command in backticks."""
+        return text_of(self.words)
+
+    def lines(self, opening: str) -> list[Line]:
+        """Return the sentence `opening`, which has this instruction's words, and then the commands."""
+        if self.caption:
+            return [f"{opening}.", f"{capitalized(self.caption)}:", *self.commands]
+        return [f"{opening}:", *self.commands] if self.commands else [f"{opening.removesuffix('.')}."]
+
+
+class Advice(Message):
+    """What a person can do."""
+
+    why: list[str] = []
+    """Whole sentences."""
+    steps: list[Instruction]
+    """The next action, and then the further steps."""
+    otherwise: list[Instruction] = []
+    """Each begins with its condition, such as "if that does not help", and quotes its command."""
+
+    @property
+    def reason(self) -> str:
+        """The paragraph that stands above the action."""
+        return " ".join(self.why)
+
+    def lines(self, label: str = "") -> list[Line]:
+        """Return what follows the reason. The first line begins with the label, such as `Next: `."""
+        action, *further = self.steps
+        lines = action.lines(label + action.text if label else as_sentence(action.text).removesuffix("."))
+        if len(further) == 1:
+            lines += further[0].lines(f"Then {further[0].text}")
+        elif further:
+            lines.append("Then:")
+            for number, step in enumerate(further, 1):
+                lines += step.lines(f"{number}. {capitalized(step.text)}")
+        return [*lines, *(as_sentence(each.text) for each in self.otherwise)]
+
+    def with_each(self, change: Callable[[Instruction], Instruction]) -> Self:
+        """Return the advice with every instruction changed."""
+        update = {"steps": [*map(change, self.steps)], "otherwise": [*map(change, self.otherwise)]}
+        return self.model_copy(update=update)
