@@ -166,9 +166,9 @@ def check_advertised(target: RecoveryTarget, stateful_set: StatefulSet) -> list[
     if member is None:
         return []
     evidence = f"the pod template gives {member.pod} the peer URL {member.peer_url}, which names another pod"
-    remedy = Remedy.of(
-        "set updateStrategy to OnDelete, and correct --initial-cluster and the advertised URLs in the pod template,"
-        f" as in {names.moved_to(member.peer_url, member.pod)}; delete no pod"
+    remedy = Remedy.of("set updateStrategy to OnDelete", why="no pod may be deleted").then(
+        "correct --initial-cluster and the advertised URLs in the pod template,"
+        f" as in {names.moved_to(member.peer_url, member.pod)}"
     )
     return [Check.refuse("peer URLs", evidence, remedy.then_start_again())]
 
@@ -182,7 +182,7 @@ def check_hooks(target: RecoveryTarget, running: list[str]) -> list[Check]:
         f"the preStop hook of {', '.join(exposed)} may remove a member of the cluster at the old peer URLs, and the"
         " volume cannot be mounted to keep etcd from starting first"
     )
-    remedy = Remedy.of(
-        f"cut these pods off from the old peer URLs with a NetworkPolicy, and scale {target.stateful_set} to 0"
+    remedy = Remedy.of("cut these pods off from the old peer URLs with a NetworkPolicy").then(
+        f"scale {target.stateful_set} to 0"
     )
     return [Check.refuse("preStop hook", evidence, remedy.then_start_again())]

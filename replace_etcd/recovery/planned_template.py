@@ -32,7 +32,9 @@ from replace_etcd.toolbox import Toolbox
 
 PENDING = "pending change"
 CHANGED = "somebody has changed the pod template since the plan was made"
-NOT_APPROVED = Failure(cause=CHANGED, remedies=[Remedy.of("recover again; the new plan shows that change")])
+NOT_APPROVED = Failure(
+    cause=CHANGED, remedies=[Remedy.of("recover again, to get a plan that shows that change")]
+)
 
 
 def with_planned_template(target: RecoveryTarget, observed: Observation) -> Judged[RecoveryTarget]:
@@ -106,7 +108,7 @@ def _warn_of_pending(stateful_set: StatefulSet, pending: Sequence[PendingChange]
     evidence = introduced("a pod that is created again also gets", map(str, pending))
     if held := [pod for pod in pods if is_below_partition(pod, stateful_set, former_strategy(stateful_set))]:
         evidence.append(f"the partition does not hold that back from {enumerated(held)} during the run")
-    return Check.warn(PENDING, evidence, "if that is not wanted, take the change back before you approve")
+    return Check.warn(PENDING, evidence, "revert the change before you approve, unless you want that change")
 
 
 def _digest(template: PodTemplate, target: RecoveryTarget) -> str:

@@ -73,7 +73,9 @@ async def plan_target(
     try:
         members = await describe_members(tools.cluster, observed)
     except NotFound as error:
-        return Judged(None, [Check.refuse("volumes", str(error), Remedy.of("fix this").then_start_again())])
+        return Judged(
+            None, [Check.refuse("volumes", str(error), Remedy.of("fix this problem").then_start_again())]
+        )
     template = observed.stateful_set.template
     container = observed.container
     policies, has_tools = await read_pod_needs(tools, observed)
@@ -186,13 +188,12 @@ async def check_rights(tools: Toolbox, target: RecoveryTarget) -> Check:
 def refuse_rights(namespace: str, stateful_set: str, missing: list[str]) -> Check:
     """Return the refusal for a worker, with the command that runs with the person's own permissions."""
     local = ours("recover", local=True, user_cluster=namespace, stateful_set=stateful_set)
-    sentence = (
-        "grant the permissions for a recovery (with Helm, recovery=true), or run it locally with the role admin of the"
-        " namespace"
+    remedy = Remedy.of(
+        "grant the permissions for a recovery (with Helm, recovery=true), or recover locally with the namespace's role"
+        " admin",
+        local,
     )
-    return Check.refuse(
-        "permissions", f"this identity may not {', '.join(missing)}", Remedy.of(sentence, local)
-    )
+    return Check.refuse("permissions", f"this identity may not {', '.join(missing)}", remedy)
 
 
 def _check_controllers(observed: Observation, target: RecoveryTarget) -> list[Check]:
@@ -239,10 +240,12 @@ def _check_start(observed: Observation, target: RecoveryTarget) -> list[Check]:
         evidence = (
             f"{DELETES}, and the recovery would restart etcd inside {pods}, where the variable is still on"
         )
-        remedy = (
-            "copy the newest member/snap/db out of those pods, delete them, and recover with --from-snapshot"
+        from_copy = (
+            Remedy.of("copy the newest member/snap/db out of those pods")
+            .then("delete those pods")
+            .then("recover with --from-snapshot")
         )
-        checks += Impact.STOPS_ALL.concerns(Check.refuse("start scripts", evidence, remedy))
+        checks += Impact.STOPS_ALL.concerns(Check.refuse("start scripts", evidence, from_copy))
     is_rolled_out = stateful_set.current_revision == stateful_set.update_revision
     if stateful_set.update_strategy.partition and not is_rolled_out:
         evidence = "a rollout stands at a partition, but every member would start with the new template"
@@ -278,7 +281,7 @@ async def with_admitted_stop(
         if not (admission := await try_admission(tools.cluster, pod, list(observed.pods.values()))).refused:
             return Judged(tried, [Check.ok(ADMISSION, "admitted in a dry run")])
         refused = refused or admission.refused
-    remedy = Remedy.of("fix this").then_start_again()
+    remedy = Remedy.of("fix this problem").then_start_again()
     return Judged(target, [Check.refuse(ADMISSION, f"refused in a dry run: {refused}", remedy)])
 
 
@@ -311,7 +314,7 @@ async def _with_clients(
     clients = await find_clients(tools.cluster, observed.stateful_set, observed.container, port)
     unlisted = [f"any among the {workloads}, which may not be listed" for workloads in clients.not_searched]
     not_stopped = [*clients.others, *unlisted]
-    warning = Check.warn("clients that are not stopped", not_stopped, "stop them yourself")
+    warning = Check.warn("clients that are not stopped", not_stopped, "stop those clients yourself")
     return Judged(target.model_copy(update={"clients": clients.to_stop}), [warning] if not_stopped else [])
 
 
@@ -338,7 +341,9 @@ async def _with_service(
     if await cluster.permitted("patch", "", "services", observed.namespace, name=name):
         return Judged(target.model_copy(update={"service_to_widen": name}), [])
     evidence = f"Service {name} publishes only Ready pods, so the members may wait for each other"
-    return Judged(target, [Check.warn("headless Service", evidence, "set publishNotReadyAddresses on it")])
+    return Judged(
+        target, [Check.warn("headless Service", evidence, "set publishNotReadyAddresses on that Service")]
+    )
 
 
 async def _with_admitted_recovery_pod(

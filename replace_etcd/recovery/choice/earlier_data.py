@@ -12,7 +12,6 @@ from itertools import dropwhile
 
 from replace_etcd.diagnosis.causes.table import incident_of
 from replace_etcd.diagnosis.earlier_data import (
-    BY_HAND,
     TO_EARLIER_VOLUMES,
     DataPaths,
     Moved,
@@ -31,6 +30,7 @@ from replace_etcd.kubernetes.shapes.pod_template import is_outside
 from replace_etcd.models.in_words import enumerated
 from replace_etcd.models.plan import Check, Judged
 from replace_etcd.models.recovery import RecoveryMember
+from replace_etcd.models.remedy import Remedy
 from replace_etcd.models.repair import Repair
 from replace_etcd.observation.replica import RELEASED_VOLUMES
 from replace_etcd.observation.value import NO_TEMPLATES, Observation
@@ -121,7 +121,11 @@ def _check_earlier_directory(
     elsewhere = [*earlier_volumes(observed), *_unused_claims(observed, claims)]
     if not (on_volumes or elsewhere):
         evidence = "the members' volumes have no data in any directory, so no rollback helps"
-        return Check.refuse(NAME, evidence, f"for an empty cluster, {BY_HAND}: {cure}")
+        decision = Remedy.of(
+            "decide whether you want an empty cluster",
+            why="the further steps form an empty cluster, and you have to do them by hand",
+        )
+        return Check.refuse(NAME, evidence, decision.then(cure).then("delete the pods"))
     question = question_about(_advice_to_recover(volumes) if on_volumes else TO_EARLIER_VOLUMES, cure)
     return Check.refuse(NAME, [why, *on_volumes, *elsewhere], question)
 

@@ -45,6 +45,7 @@ from replace_etcd.settings import Settings
 
 NEEDED = "need for a restore"
 UNDO_LOSES = "everything written since the recovery is set aside, and the quorum is lost again"
+NOTHING_TO_RECOVER = Remedy.of("do nothing", why="there is nothing to recover")
 
 
 def check_next_action(
@@ -83,9 +84,7 @@ def _check_before_restore(
     if diagnosis.cure is Cure.NONE_NEEDED and not names_other_data:
         evidence = f"etcd still has a quorum. {diagnosis.summary}"
         obstacle = why_not_repaired(incident_of(observed))
-        return [
-            Check.refuse("repair" if obstacle else NEEDED, evidence, obstacle or "nothing is to be recovered")
-        ]
+        return [Check.refuse("repair" if obstacle else NEEDED, evidence, obstacle or NOTHING_TO_RECOVER)]
     is_only_full = (
         diagnosis.cluster_cause is ClusterCause.DATABASE_FULL
         and observed.has_majority
@@ -116,8 +115,10 @@ def action_instead(diagnosis: EtcdDiagnosis) -> NextAction | None:
         remedies = [member.remedy for member in diagnosis.failed if member.remedy]
         repairs = [remedy for remedy in remedies if not any(map(_runs_recover, remedy.typed_commands))]
         return NextAction(kind=action.kind, remedy=joined(repairs)) if repairs else None
-    if quoted := next((at for at, part in enumerate(advised.afterwards_parts) if _runs_recover(part)), 0):
-        advised = advised.with_afterwards(advised.afterwards_parts[: quoted - 1])  # and its introduction
+    advice = advised.advice
+    alternatives = [entry for entry in advice.otherwise if not any(map(_runs_recover, entry.words))]
+    if alternatives != advice.otherwise:
+        advised = Remedy.from_advice(advice.model_copy(update={"otherwise": alternatives}))
     return NextAction(kind=action.kind, remedy=advised)
 
 
@@ -136,7 +137,7 @@ def check_snapshot_directory(settings: Settings) -> list[Check]:
         return []
     evidence = "REPLACE_ETCD_SNAPSHOT_DIR is not set, so no snapshot of the source can be kept"
     return Impact.RESTORES.concerns(
-        Check.refuse("snapshot directory", evidence, "set it to a directory with room")
+        Check.refuse("snapshot directory", evidence, "set that variable to a directory with free space")
     )
 
 
@@ -196,10 +197,16 @@ def check_need(
         cure = _cure_of_sound_members(action, newest.name if newest else sound[0])
         return [Check.refuse(NEEDED, _with_differences(evidence, target), cure)]
     if source is None:
-        advice = "bring a lost node or volume back, or name a snapshot with --from-snapshot FILE"
+        advice = Remedy.of("bring a lost node or volume back").otherwise(
+            "if you cannot, name a snapshot with --from-snapshot FILE"
+        )
         exclusive = [member.pod for member in target.members if member.is_exclusive]
         if moving := [pod for pod in exclusive if target.member(pod).lost_node]:
-            advice = f"once its machine is off, delete pod {moving[0]} by force, so that its volume moves; start again"
+            advice = (
+                Remedy.of(f"make sure that the machine of pod {moving[0]} is off")
+                .then(f"delete pod {moving[0]} by force, so that its volume can move")
+                .then_start_again()
+            )
         remedy = remedy_to_stop_members(target, exclusive) or advice
         return [Check.refuse("source", introduced("no data can be restored", descriptions), remedy)]
     return [Check.ok(NEEDED, descriptions), *_warn_of_losses(target, source, serving)]
@@ -207,11 +214,8 @@ def check_need(
 
 def _cure_of_sound_members(action: NextAction | None, newest: str) -> Remedy:
     last_resort = f"if the members run and still elect no leader, start again with --source {newest}"
-    if action is None:
-        return Remedy.of(f"restart the members that hang, and repair the network between them; {last_resort}")
-    cure = action.remedy
-    separator = "; " if cure.afterwards and not cure.afterwards.endswith(". ") else ""
-    return cure.with_afterwards([*cure.afterwards_parts, separator, last_resort])
+    in_general = Remedy.of("restart the members that hang").then("repair the network between the members")
+    return (action.remedy if action else in_general).otherwise(last_resort)
 
 
 def _all_serve(question: ranking.SourceChoice) -> bool:
@@ -295,14 +299,10 @@ def remedy_to_choose(
         )
         for choice in question.choices
     ]
-    sentence = "decide whose data is right, and run only the command that names it"
+    words = "decide whose data is right, and run only the command that names that data"
     if question.kind is ReasonToAsk.UNOPENED:
-        sentence = "make the newer data readable, name a snapshot with --from-snapshot FILE, or accept the older data"
-    return Remedy.of(
-        sentence,
-        *commands,
-        afterwards="the other data stays on its volumes",
-    )
+        words = "make the newer data readable, name a snapshot with --from-snapshot FILE, or accept the older data"
+    return Remedy.of(words, *commands, why="the data that you do not choose stays on its volumes")
 
 
 def _command(verb: str, target: RecoveryTarget, source: str) -> OurCommand:
@@ -326,9 +326,9 @@ def remedy_for_kept_data(target: RecoveryTarget, kept: list[str]) -> Remedy:
     if not kept:
         return Remedy.of("name a pod with --source, or a snapshot with --from-snapshot FILE")
     return Remedy.of(
-        "to restore kept data, run the command that names it, and read its plan",
+        "run the command that names the kept data, if you want to restore that data",
         *[_command("recover", target, name) for name in kept],
-    )
+    ).then("read the plan before you approve")
 
 
 def check_v2_keys(places: list[str]) -> list[Check]:
@@ -337,7 +337,8 @@ def check_v2_keys(places: list[str]) -> list[Check]:
         evidence = (
             f"{', '.join(places)} may have keys of the v2 API; no snapshot carries them, so they are lost"
         )
-        return [Check.warn("v2 keys", evidence, "write them again afterwards; they stay in the old data")]
+        remedy = Remedy.of("write those keys again after the recovery", why="the keys stay in the old data")
+        return [Check.warn("v2 keys", evidence, remedy)]
     return []
 
 
@@ -353,8 +354,8 @@ def remedy_to_stop_members(target: RecoveryTarget, pods: list[str]) -> Remedy | 
         "stop the members and keep their claims, so that their data can be read",
         kubectl_commands.patch(target.user_cluster, "statefulset", target.stateful_set, {"spec": stopped}),
         kubectl_commands.kubectl(target.user_cluster, "delete", "pod", *pods, "--ignore-not-found"),
-        afterwards="start again; the recovery starts the members",
-    )
+        why="the recovery starts the members again",
+    ).then_start_again()
 
 
 def _warn_of_losses(target: RecoveryTarget, source: Candidate, serving: list[str]) -> list[Check]:
@@ -365,9 +366,8 @@ def _warn_of_losses(target: RecoveryTarget, source: Candidate, serving: list[str
     checks += _check_values(target, source)
     for history in ranking.histories(target.candidates):
         if loss and history[0].name in loss.set_aside:
-            checks.append(
-                Check.warn("data that is given up", ranking.describe_history(history), "--undo returns to it")
-            )
+            remedy = "use --undo after the recovery if you need to return to that data"
+            checks.append(Check.warn("data that is given up", ranking.describe_history(history), remedy))
     if serving:
         evidence = f"the quorum in {', '.join(serving)} is stopped; a snapshot of its data is saved first"
         checks.append(Check.warn("running cluster", evidence))

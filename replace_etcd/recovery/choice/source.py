@@ -400,7 +400,7 @@ def file_of(settings: Settings, name: str) -> tuple[Path, int]:
     if directory is None or ".." in path.parts or not path.is_relative_to(directory):
         raise PreconditionFailed(
             f"{name} is not in the snapshot directory, {directory} on {host()}",
-            remedies=[Remedy.of("copy it there")],
+            remedies=[Remedy.of("copy the snapshot into that directory")],
         )
     if not path.is_file() or not (size := path.stat().st_size):
         raise PreconditionFailed(f"{path} is empty, or does not exist on {host()}")

@@ -12,7 +12,7 @@ from replace_etcd.kubernetes.pods.utility_pod import CLIENT_DIRECTORY, DATA, SCR
 from replace_etcd.models.failure import Failure
 from replace_etcd.models.plan import Check, Judged
 from replace_etcd.models.recovery import Reading, RecoveryTarget
-from replace_etcd.models.remedy import RESOLVE_RETRY, START_AGAIN, Remedy
+from replace_etcd.models.remedy import Remedy
 from replace_etcd.recovery.choice import ranking
 from replace_etcd.recovery.etcd_files.database import states_of
 from replace_etcd.recovery.volumes.opened_copy import OpenedCopy
@@ -76,7 +76,7 @@ async def save_source(
         update["revision_bump"] = ranking.revision_bump(target.candidates, last)
     else:
         evidence = "this release of etcd cannot raise the revision, so watchers may miss changes"
-        remedy = "afterwards restart every client that caches data, also outside this cluster"
+        remedy = "restart every client that caches data after the recovery, also outside this cluster"
         checks.append(Check.warn("revision", evidence, remedy))
     update["source_pod"] = volume.member.pod
     return Judged(target.model_copy(update=update), checks)
@@ -86,7 +86,10 @@ async def _set_password(copy: OpenedCopy) -> Check:
     mismatch = "the source has another password for root"
     if objection := await objection_to_password(copy.volume):
         evidence = f"{mismatch}, which stays, because the pod template {objection.value}"
-        return Check.warn("authentication", evidence, "correct that, and run recover again afterwards")
+        remedy = Remedy.of("correct the password in the pod template").then(
+            "run recover again after this recovery"
+        )
+        return Check.warn("authentication", evidence, remedy)
     await copy.set_password()
     return Check.warn("authentication", f"{mismatch}; it gets the password of etcd's pods")
 
@@ -111,8 +114,7 @@ async def with_peer_urls(target: RecoveryTarget, copy: OpenedCopy, listed: Colle
 
 def refuse_snapshot_directory(problem: Failure) -> Check:
     """Refuse because the worker cannot store the snapshot."""
-    last_step = Remedy.of(f"then {START_AGAIN}").with_hold(sentence=f"then {RESOLVE_RETRY}")
-    return Check.refuse("snapshot directory", f"{problem.cause}: {problem.remedies[0]}", last_step)
+    return Check.refuse("snapshot directory", problem.cause, problem.remedies[0].then_start_again())
 
 
 async def check_room(target: RecoveryTarget, volumes: Sequence[MemberVolume], size: int) -> list[Check]:

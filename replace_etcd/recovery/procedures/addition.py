@@ -35,7 +35,7 @@ from replace_etcd.models.commands import ours
 from replace_etcd.models.flag import FlagPlace
 from replace_etcd.models.plan import Check, Judged, introduced
 from replace_etcd.models.recovery import Action, Addition, Candidate, Reading, RecoveryRequest, RecoveryTarget
-from replace_etcd.models.remedy import RESOLVE_RETRY, START_AGAIN, Remedy
+from replace_etcd.models.remedy import Remedy
 from replace_etcd.models.variants import joining_for
 from replace_etcd.observation.access import ReachedBy
 from replace_etcd.observation.files import NotRead, read_entrypoint
@@ -129,15 +129,14 @@ def check_data(target: RecoveryTarget) -> Check:
             "which data", [voters, *introduced("as requested, other data is set aside", lacking)]
         )
     if lacking:
-        remedy = (
-            f"if the voters have the right data, start again with --source {addition.voters[0]}. Otherwise name a"
-            " snapshot with --from-snapshot FILE"
-        )
+        remedy = Remedy.of(
+            f"start again with --source {addition.voters[0]} only if the voters have the right data"
+        ).otherwise("if the voters have the wrong data, name a snapshot with --from-snapshot FILE")
         return Check.refuse(
             "which data", introduced(f"{voters}, but may have been started anew", lacking), remedy
         )
     if unknown:
-        return Check.warn("which data", [voters, *unknown], "that data is set aside, and stays on its volume")
+        return Check.warn("which data", [voters, *unknown, "that data is set aside, and stays on its volume"])
     return Check.ok("which data", f"{voters}, and no volume has newer data")
 
 
@@ -167,12 +166,15 @@ async def check_learners(
             evidence = (
                 f"neither the pod template nor the voters show a peer URL with a host name for {member.pod}"
             )
-            checks.append(
-                Check.refuse("peer URL", evidence, "name every member in --initial-cluster, under OnDelete")
+            remedy = Remedy.of("set updateStrategy to OnDelete").then(
+                "name every member in --initial-cluster"
             )
+            checks.append(Check.refuse("peer URL", evidence, remedy))
         if member.lost_node:
             evidence = f"{member.pod} cannot start, because {member.lost_node.name} is not Ready"
-            remedy = "bring the node back; or, once the machine is off, delete the pod's claim and the pod"
+            remedy = Remedy.of("bring the node back").otherwise(
+                "if you cannot, make sure that the machine is off, and then delete the pod's claim and the pod"
+            )
             checks.append(Check.refuse("nodes", evidence, remedy))
         elif member.node and member.pod not in addition.joined:
             # The guard of the hand-over judges the members that have joined.
@@ -202,8 +204,7 @@ async def check_taints(tools: Toolbox, pod: Pod, name: str) -> list[Check]:
     remedy = Remedy.of(
         f"let {name} accept the pod",
         *([kubectl("", "uncordon", name)] if CORDON in taints else []),
-        afterwards=f"then {START_AGAIN}",
-    ).with_hold(afterwards=f"then {RESOLVE_RETRY}")
+    ).then_start_again()
     return [Check.refuse(f"scheduling on {name}", evidence, remedy)]
 
 
@@ -214,7 +215,10 @@ def _check_voters(health: ClusterHealth, *, allows_full: bool) -> list[Check]:
     """
     alarms = [alarm for alarm in health.alarms or [] if not (allows_full and alarm.alarm == NOSPACE)]
     problems = [*map(str, alarms), *filter(None, [health.difference])]
-    remedy = Remedy.of(["a new member would copy this: fix it first; ", ours("diagnose"), " has the details"])
+    remedy = Remedy.of(
+        ["fix this problem first, as ", ours("diagnose"), " advises"],
+        why="a new member would copy the problem",
+    )
     evidence = problems or f"no alarm, and {health.comparison}"
     checks = [Check.require("the voters", not problems, evidence, remedy)]
     version = health.versions[0]

@@ -224,7 +224,7 @@ async def undo_edits_of_release_0_3(
             outdated.append(name)
     if outdated:
         remedy = Remedy.of(
-            "once every member is healthy, and not before, continue the rollout",
+            "continue the rollout only after every member is healthy",
             set_strategy(target.user_cluster, target.stateful_set, strategy),
         )
         return [Failure(cause=on_delete_stays(outdated), remedies=[remedy])]

@@ -15,7 +15,7 @@ from replace_etcd.recovery.volumes.volume import MemberVolume
 from replace_etcd.runtime.gather import gather
 
 KEPT = "kept data"
-NOTHING_TO_DO = "nothing is to be done"
+NOTHING_TO_DO = "do nothing"
 
 
 async def plan_undo(target: RecoveryTarget, volumes: Sequence[MemberVolume]) -> Judged[RecoveryTarget]:

@@ -107,7 +107,7 @@ def plan_password_change(
     if is_denied or (secrets_with_password and wants_root):
         remedy = "set REPLACE_ETCD_CLIENT_SECRET to that Secret, as NAME/KEY"
         if secrets_with_password:
-            remedy = f"name that Secret with --client-secret: {', '.join(secrets_with_password)}"
+            remedy = f"name that Secret with --client-secret ({' or '.join(secrets_with_password)})"
         return Judged(
             None, [Check.refuse(CHECK, "it is not certain which Secret has root's password", remedy)]
         )
@@ -164,8 +164,9 @@ def foreign_peers(stateful_set: StatefulSet, target: RecoveryTarget, listed: Ite
 def refuse_password(change: PasswordChange, objection: PasswordObjection) -> Check:
     """Refuse because it is not certain which password root should get."""
     remedy = Remedy.of(
-        "give the pods exactly one password for root, without white space, in ETCD_ROOT_PASSWORD, in"
-        " ETCD_ROOT_PASSWORD_FILE, or in ETCDCTL_PASSWORD with ETCDCTL_USER=root"
+        "give the pods exactly one password for root, without white space",
+        why="root's password is read from ETCD_ROOT_PASSWORD, from ETCD_ROOT_PASSWORD_FILE, or from"
+        " ETCDCTL_PASSWORD with ETCDCTL_USER=root",
     ).then_start_again()
     return Check.refuse(CHECK, f"etcd rejects the login, but {change.source} {objection.value}", remedy)
 
@@ -179,8 +180,9 @@ def refuse_maintenance(target: RecoveryTarget, pod: str, why: str) -> Check:
 def remedy_to_restore_with_password(target: RecoveryTarget, pod: str) -> Remedy:
     """Return the advice to restore the pod's data, because a restore sets the password on its copy of the data."""
     return Remedy.of(
-        "restore the members' own data, which keeps every key but changes the cluster's ID and the revisions",
+        "restore the members' own data",
         ours("recover", user_cluster=target.user_cluster, stateful_set=target.stateful_set, source=pod),
+        why="a restore keeps every key, but changes the cluster's ID and the revisions",
     )
 
 

@@ -106,7 +106,7 @@ async def check_repair(tools: Toolbox, observed: Observation, repair: Repair) ->
         checks.append(check_force_new_cluster(changed))
     if repair.space and tools.settings.snapshot_dir is None:
         evidence = "REPLACE_ETCD_SNAPSHOT_DIR is not set, so the history is discarded without a snapshot"
-        checks.append(Check.warn(SNAPSHOT, evidence, "set it to a directory with room"))
+        checks.append(Check.warn(SNAPSHOT, evidence, "set that variable to a directory with free space"))
     return checks
 
 

@@ -91,5 +91,7 @@ async def _check_new_volumes(tools: Toolbox, target: RecoveryTarget) -> list[Che
         try:
             await must_have_new_volumes(tools.cluster, await read_stateful_set(tools, target), target.members)
         except NotFound as error:
-            checks.append(Check.refuse("new volumes", str(error), Remedy.of("fix this").then_start_again()))
+            checks.append(
+                Check.refuse("new volumes", str(error), Remedy.of("fix this problem").then_start_again())
+            )
     return checks

@@ -230,7 +230,7 @@ class OpenedCopy:
         if ended.exit_code == KILLED:
             raise CopyKilled(
                 f"etcd was killed while it opened the data of {self.volume.member.pod}",
-                remedies=[Remedy.of("raise its memory limit")],
+                remedies=[Remedy.of("raise etcd's memory limit")],
             )
         finding = read_log(log)
         if finding and finding.logged_cause not in CURED_BY_REPLACEMENT:  # no verdict on the data

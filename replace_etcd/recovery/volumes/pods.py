@@ -38,7 +38,7 @@ from replace_etcd.settings import PUBLIC_UTILITY_IMAGE
 from replace_etcd.toolbox import Toolbox
 
 MOUNT_SECONDS, READY_SECONDS, DETACH_SECONDS = 30.0, 90.0, 450.0
-NO_EMPTY_DIR = Remedy.of("if the kubelet has another --root-dir, set REPLACE_ETCD_KUBELET_DIRECTORY to it")
+NO_EMPTY_DIR = Remedy.of("set REPLACE_ETCD_KUBELET_DIRECTORY to the kubelet's --root-dir, if the two differ")
 ATTEMPTS = 4
 
 
@@ -84,7 +84,8 @@ async def mount(
     if our_pod is not None and (is_stranded or not _can_be_used(our_pod, source)):
         if LABEL not in our_pod.labels:
             raise NoProgress(
-                f"there is a pod {name} that replace-etcd did not create", remedies=[Remedy.of("delete it")]
+                f"there is a pod {name} that replace-etcd did not create",
+                remedies=[Remedy.of(f"delete pod {name}")],
             )
         await lifecycle.delete(tools, attempt, our_pod, grace=0 if is_stranded else None)
         our_pod = None
@@ -116,8 +117,10 @@ def _with_successor(error: _NotPulled) -> Failure:
     No member's pod has met the missing image yet, so no diagnosis offers the repair.
     """
     successor = successor_of(error.pod.container_spec(ETCD).image, str(error))
-    sentence = f"{MOVED}: under updateStrategy OnDelete, set the image to {successor}; then diagnose again"
-    return error.failure.with_remedies(Remedy.of(sentence)) if successor else error.failure
+    if not successor:
+        return error.failure
+    remedy = Remedy.of("set updateStrategy to OnDelete", why=MOVED).then(f"set the image to {successor}")
+    return error.failure.with_remedies(remedy.then("diagnose again"))
 
 
 async def _with_present_addresses(cluster: AdminCluster, target: RecoveryTarget) -> RecoveryTarget:

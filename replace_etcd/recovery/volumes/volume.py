@@ -452,7 +452,7 @@ class MemberVolume:
         if answer.exit_code == KILLED:
             raise PreconditionFailed(
                 f"{tool} was killed while it checked {self.name}",
-                remedies=[Remedy.of("raise its memory limit")],
+                remedies=[Remedy.of(f"raise the memory limit of the container that runs {tool}")],
             )
         return f"{tool} snapshot status: {error_in(answer.stderr)}" if answer.exit_code else ""
 

@@ -51,7 +51,7 @@ async def test_the_command_of_the_refused_plan_adds_two_of_three_although_its_ru
         assert PODS[2] in result.plan.recovery.addition.departed
         assert await undisturbed(product, PODS[0]) == before
 
-        assert "nothing is to be recovered" in (await recover(product, "kube-etcd")).reason
+        assert "nothing to recover" in (await recover(product, "kube-etcd")).reason
         assert (await recover(product, "kube-etcd", action="undo")).outcome == "refused"
         assert (await recover(product, "kube-etcd", action="delete_old_data")).outcome == "recovered"
 

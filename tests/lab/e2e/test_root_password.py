@@ -114,7 +114,7 @@ async def test_only_one_member_stops_if_the_quorum_can_spare_it(tmp_path, series
 
         starts = await chart.starts()
         again = await recover(product, NAME)
-        assert (again.outcome, "nothing is to be recovered" in again.reason) == ("refused", True)
+        assert (again.outcome, "nothing to recover" in again.reason) == ("refused", True)
         assert await chart.starts() == starts
 
 
