@@ -166,4 +166,4 @@ class LearnerPodActivities(Activities):
 
 def _unusable_image(target: ReplacementTarget, why: Failure) -> ReplacementError:
     unusable = why.prefixed("the image of the utility container is not usable")
-    return final_error(target, unusable.with_remedies(Remedy.of(ANOTHER_IMAGE)))
+    return final_error(target, unusable.with_remedies(ANOTHER_IMAGE))

@@ -10,6 +10,7 @@ from dataclasses import replace
 from replace_etcd.models.in_words import enumerated
 from replace_etcd.models.plan import Check
 from replace_etcd.models.recovery import RECORD_SUFFIX
+from replace_etcd.models.remedy import Remedy
 from replace_etcd.observation.permissions import Right, missing_rights
 from replace_etcd.preflight.credentials import rights
 from replace_etcd.recovery.target import RIGHTS
@@ -47,7 +48,9 @@ async def check_kinds_of_run(
         warnings[RESTORE] = Check.warn(RESTORE, "no snapshot can be kept", "set REPLACE_ETCD_SNAPSHOT_DIR")
     for kind, of_kind in needed.items():
         if missing := [right for right in lacking if right in map(str, of_kind)]:
-            grant = f"grant these permissions; with Helm, name the namespace and set {HELM_VALUES[kind]}"
+            grant = Remedy.of("grant these permissions").otherwise(
+                f"if you use Helm, name the namespace and set {HELM_VALUES[kind]}"
+            )
             remedy = grant if namespace else "name a namespace, to check the permissions there"
             warnings[kind] = Check.warn(kind, rights.evidence_of(missing, len(of_kind)), remedy)
 

@@ -112,7 +112,7 @@ class ClientPod:
         if pod is not None and not is_owned_by_record(pod, self._tools.settings):
             raise NotYet(
                 f"there is a pod {self._name} that replace-etcd did not create",
-                remedies=[Remedy.of("delete it")],
+                remedies=[Remedy.of(f"delete pod {self._name}")],
             )
         return pod
 

@@ -14,7 +14,7 @@ MANAGER = "flux-client-side-apply"
 
 
 def how_to_pause(kind: str, resource: str) -> str:
-    """Return the advice, with the placeholders `{name}` and `{namespace}` for `str.format`."""
+    """Return one action, with the placeholders `{name}` and `{namespace}` for `str.format`."""
     which = f"-n {{namespace}} {resource}/{{name}}"
     commands = (
         f"flux suspend {kind} {{name}} -n {{namespace}}",
@@ -23,6 +23,6 @@ def how_to_pause(kind: str, resource: str) -> str:
         f"kubectl wait {which} --for=jsonpath={ACKNOWLEDGED}=$now --timeout=30m",
     )
     return (
-        "suspend it and wait for a running reconcile, in a shell whose current context is this cluster, with"
-        f" `{' && '.join(commands)}`"
+        f"suspend and wait for a running reconcile with `{' && '.join(commands)}`,"
+        " in a shell whose current context is this cluster"
     )

@@ -13,7 +13,7 @@ from replace_etcd.cluster import Patch
 from replace_etcd.kubernetes.objects import Object, StatefulSet
 from replace_etcd.models.commands import Command, Kubectl, ObjectPatch, ShellLine
 
-LOSES_DATA = "a pod that is re-created may start without its data, and its member then needs a replacement"
+LOSES_DATA = "a re-created pod may start without its data, and its member would need a replacement"
 _ON_DELETE: Object = {"type": "OnDelete"}
 
 

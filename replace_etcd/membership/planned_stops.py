@@ -168,6 +168,5 @@ def _running(target: RecoveryTarget, pods: Sequence[Pod]) -> list[str]:
 def _refusals(failure: Failure | None) -> list[Check]:
     if failure is None:
         return []
-    sentence = "; ".join(remedy.sentence for remedy in failure.remedies)
-    commands = [command for remedy in failure.remedies for command in remedy.typed_commands]
-    return [Check.refuse(CHECK, failure.statements, Remedy.of(sentence, *commands).then_start_again())]
+    first, *others = failure.remedies or [Remedy.of("remove the cause")]
+    return [Check.refuse(CHECK, failure.statements, first.followed_by(*others).then_start_again())]

@@ -8,6 +8,8 @@ from pydantic import Field
 from replace_etcd.models import Input, Message
 from replace_etcd.models.cluster_identity import ClusterIdentity
 from replace_etcd.models.failure import Failure
+from replace_etcd.models.internal import Internal
+from replace_etcd.models.remedy import Remedy
 from replace_etcd.models.request import Namespace
 from replace_etcd.models.shown import Shown
 from replace_etcd.models.steps import StepResult
@@ -71,6 +73,8 @@ class HostedEtcd(Message):
     join_method: JoinMethod = Field(default=JoinMethod.ADDED, alias="way_back")
     own_remedy: str = Field(default="", alias="own_way")
     """The product's own procedure for replacing a member; empty if replace-etcd can be used."""
+    typed_own_remedy: Internal[Remedy | None] = None
+    """What `own_remedy` was rendered from."""
     is_reconciled: bool = False
     """Whether a controller reverts every change of the StatefulSet and its PodDisruptionBudget."""
     why_not: str = ""

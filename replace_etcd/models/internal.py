@@ -31,6 +31,7 @@ NAMES = frozenset(
         "typed_impact",
         "typed_is_worker",
         "typed_left",
+        "typed_own_remedy",
         "typed_remedy",
         "typed_sentence",
         "typed_state",

@@ -54,4 +54,6 @@ class PreflightAttempt:
     def refusal_for(self, name: str, error: ReplacementError) -> Check:
         """Return the refusal of a check whose observation has failed. A transient error is raised instead."""
         self.raise_if_transient(error)
-        return Check.refuse(name, f"could not be checked: {error}", Remedy.of("fix this").then_start_again())
+        return Check.refuse(
+            name, f"could not be checked: {error}", Remedy.of("fix this error").then_start_again()
+        )

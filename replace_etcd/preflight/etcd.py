@@ -22,11 +22,12 @@ from replace_etcd.preflight.members.failed_member import describe_members
 from replace_etcd.runs.situations import remedy_to_diagnose
 
 ACCESS = "access to etcd"
-AFTER_DEFRAGMENTATION = (
-    "wait until the defragmentation has finished; if none is running, check the member's disk"
+AFTER_DEFRAGMENTATION = Remedy.of("wait until the defragmentation has finished").otherwise(
+    "if no defragmentation is running, check the member's disk"
 )
-TOO_SLOW = (
-    "the members answer too slowly, but may still have a quorum: check the load and the disks of their nodes"
+TOO_SLOW = Remedy.of(
+    "check the load and the disks of the members' nodes",
+    why="the members answer too slowly, but may still have a quorum",
 )
 
 

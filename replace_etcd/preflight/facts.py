@@ -7,7 +7,7 @@ from typing import Any, Self
 from replace_etcd.diagnosis.restarts import in_pod
 from replace_etcd.etcd.client import BY_HAND_SECONDS
 from replace_etcd.etcd.etcdctl import MemberStatus
-from replace_etcd.kubernetes.kubectl_commands import afterwards
+from replace_etcd.kubernetes.kubectl_commands import strategy_afterwards
 from replace_etcd.kubernetes.objects import (
     Claim,
     Container,
@@ -115,9 +115,9 @@ class Manifest:
         """Return the pod, with the options from ConfigMaps merged into its etcd container. Only for reading."""
         return spec_as_started(self.pods[pod], self.container, self.config_maps, pod)
 
-    def remedy_to_edit(self, sentence: str, *commands: Command) -> Remedy:
+    def remedy_to_edit(self, action: str, *commands: Command) -> Remedy:
         """Return a remedy that edits the pod template under `OnDelete`, with the reminder to restore the strategy."""
-        return Remedy.of(sentence, *commands, afterwards=afterwards(self.stateful_set))
+        return Remedy.of(action, *commands).then(strategy_afterwards(self.stateful_set))
 
 
 @dataclass(frozen=True)

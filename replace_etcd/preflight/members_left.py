@@ -7,7 +7,7 @@ single member until the voter has started. So one pod starts etcd without the sc
 
 import shlex
 
-from replace_etcd.diagnosis.membership import WHICH_DATA, recovery_adds_members
+from replace_etcd.diagnosis.membership import recovery_adds_members
 from replace_etcd.etcd.etcdctl import belongs_to
 from replace_etcd.kubernetes import kubectl_commands
 from replace_etcd.kubernetes.shapes.data_directory import data_ends_with_pod
@@ -19,9 +19,16 @@ from replace_etcd.preflight.facts import Manifest, Members, ReplacedMember
 from replace_etcd.preflight.members.membership import initial_cluster_then, listed_by_template
 
 NAME = "members that have left"
+CHECK_DATA = Remedy.of(
+    "make sure that the remaining members have the right data, if they were started anew or with --force-new-cluster",
+    why="etcd has a quorum, so restore nothing",
+)
 BY_HAND = (
-    f"{WHICH_DATA}. Then add one member with `etcdctl member add --learner`, move its old data aside, start its pod"
-    " with the options that etcdctl prints and with updateStrategy OnDelete, promote the learner, and start again"
+    CHECK_DATA.then("add one member with `etcdctl member add --learner`")
+    .then("move that member's old data aside")
+    .then("start its pod with the options that etcdctl prints, and with updateStrategy OnDelete")
+    .then("promote the learner")
+    .then_start_again()
 )
 PROMOTION_TRIES = 150
 
@@ -37,7 +44,7 @@ def refuse_members_left(
     manifest: Manifest, members: Members, first: ReplacedMember, left: list[str], *, has_known_scripts: bool
 ) -> Check:
     """Refuse because, without the pods `left`, the voters are no majority of the pods."""
-    remedy: Remedy | str = BY_HAND
+    remedy = BY_HAND
     if recovery_adds_members(manifest.stateful_set, manifest.etcd_container):
         remedy = members.advice
     elif has_known_scripts and first.member.peer_urls:
@@ -64,9 +71,14 @@ def remedy_to_add_as_learner(manifest: Manifest, members: Members, first: Replac
     ]
     is_lost = data_ends_with_pod(manifest.pods.get(first.replica), manifest.container)
     old_data = "is deleted with its emptyDir" if is_lost else "stays on its volume"
-    sentence = f"{WHICH_DATA}. Then let {first.replica} join as a learner; its old data {old_data}"
-    afterwards = ", ".join(filter(None, ["start again for the next pod", kubectl_commands.afterwards(found)]))
-    return Remedy.of(sentence, *commands, afterwards=afterwards)
+    join = Remedy.of(
+        f"let {first.replica} join as a learner", *commands, why=f"the old data of {first.replica} {old_data}"
+    )
+    return (
+        CHECK_DATA.followed_by(join)
+        .then("start again for the next pod")
+        .then(kubectl_commands.strategy_afterwards(found))
+    )
 
 
 def _is_listed(pod: str, listed: list[Member]) -> bool:

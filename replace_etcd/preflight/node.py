@@ -27,7 +27,7 @@ from replace_etcd.preflight.facts import (
 )
 from replace_etcd.preflight.procedure import PlannedProcedure
 from replace_etcd.preflight.storage.claims import remedy_with_new_claim
-from replace_etcd.preflight.storage.new_volume import OR_MOVE, or_move
+from replace_etcd.preflight.storage.new_volume import or_move
 from replace_etcd.settings import Settings
 
 
@@ -40,9 +40,9 @@ def find_volume(manifest: Manifest, replica: str, claims: dict[str, Claim]) -> J
         location = locate_data(manifest.as_started(replica), manifest.container)
         must_be_of_one_replica(manifest.stateful_set, location)
     except NotFound as error:
-        remedy = (
-            "replace this member by hand: the data directory and the write-ahead log must be on one"
-            " volume, which is a claim from a volumeClaimTemplate, a hostPath or an emptyDir"
+        remedy = Remedy.of("replace this member by hand").because(
+            "replace-etcd needs the data directory and the write-ahead log on one volume",
+            "that volume must be a claim from a volumeClaimTemplate, a hostPath or an emptyDir",
         )
         return Judged(None, [Check.refuse("volume", str(error), remedy)])
     volume = ReplicaVolume(location.data_path, location.log_path)
@@ -103,7 +103,9 @@ def find_node(
     if not name or (not is_scheduled and node and node.is_ready and not is_explained):
         said = pod.condition("PodScheduled").message
         evidence = ": ".join(filter(None, [f"pod {replica} is not on any node", said]))
-        return Judged(None, [Check.refuse("node", evidence, f"make the pod schedulable first; {OR_MOVE}")])
+        return Judged(
+            None, [Check.refuse("node", evidence, or_move(Remedy.of("make the pod schedulable first")))]
+        )
     checks = []
     if requested not in (None, name) and not resumption.is_removed:  # after the removal, the pod may move
         omit = f"omit node from the request, or set it to {name}"

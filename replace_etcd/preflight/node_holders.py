@@ -11,10 +11,14 @@ from replace_etcd.record.node_holders import Holder, HolderState
 
 NAME = "node lock"
 REMEDIES = {
-    HolderState.ACTIVE: "only one replacement at a time locks a node, and the others wait",
-    HolderState.GONE: "the janitor or the next replacement on this node releases the node",
-    HolderState.INTERRUPTED: "the janitor restores that replacement and releases the node, within a minute or two",
-    HolderState.UNFINISHED: "start the replacement of {user_cluster} again, which continues it and releases the node",
+    HolderState.ACTIVE: Remedy.of(
+        "wait until that replacement has ended",
+        why="only one replacement at a time locks a node, and the others wait",
+    ),
+    HolderState.GONE: Remedy.of("let the janitor or the next replacement on this node release the node"),
+    HolderState.INTERRUPTED: Remedy.of(
+        "wait a minute or two", why="the janitor restores that replacement and releases the node"
+    ),
 }
 
 
@@ -50,10 +54,14 @@ def _evidence(node: Node, holder: Holder) -> str:
     return f"the replacement of {name} has {how} {node.name}: {holder.why}"
 
 
-def _remedy(node: Node, holder: Holder) -> Remedy | str:
+def _remedy(node: Node, holder: Holder) -> Remedy:
     if holder.state is HolderState.UNKNOWN:
         return remedy_to_release(node, holder.user_cluster)
-    return REMEDIES[holder.state].format(user_cluster=holder.user_cluster)
+    if holder.state is HolderState.UNFINISHED:
+        return Remedy.of(
+            f"start the replacement of {holder.user_cluster} again, so that it continues and releases the node"
+        )
+    return REMEDIES[holder.state]
 
 
 def remedy_to_release(node: Node, user_cluster: str) -> Remedy:
@@ -66,5 +74,5 @@ def remedy_to_release(node: Node, user_cluster: str) -> Remedy:
     if set(cordon.cordon_holders(node)) == {cordon.HOLDER_PREFIX + user_cluster}:
         commands.append(kubectl("", "uncordon", name))
     removals = [f"{key}-" for key in keys if key in node.annotations]
-    sentence = f"only if no replacement of {user_cluster} is running or unfinished, release the node"
-    return Remedy.of(sentence, *commands, kubectl("", "annotate", "node", name, *removals))
+    action = f"release the node, but only if no replacement of {user_cluster} is running or unfinished"
+    return Remedy.of(action, *commands, kubectl("", "annotate", "node", name, *removals))

@@ -46,7 +46,8 @@ def check_fleet_stop(stopped: str | None, unfinished: Unfinished, place: str) ->
     if unfinished.is_past_the_removal:
         return Check.warn(name, f"{stopped}; this replacement continues: its member is already removed")
     namespace, _, config_map = place.partition("/")
-    remedy = remedy_to_delete_config_map("ask who created it; this lifts the stop", namespace, config_map)
+    lift = remedy_to_delete_config_map("lift the stop, if that person agrees", namespace, config_map)
+    remedy = Remedy.of("ask the person who created the stop").followed_by(lift)
     return Check.refuse(name, stopped, remedy)
 
 
@@ -61,12 +62,11 @@ def refuse_stateful_set(found: FoundEtcd, unfinished: Unfinished, namespace: str
         start = ours("start", user_cluster=namespace, stateful_set=begun)
         return Check.refuse(name, evidence, Remedy.of("finish that replacement first", start))
     node = unfinished.record.node
-    sentence = (
-        f"if the StatefulSet is gone for good, check that {node} is not left cordoned, and delete the record"
+    delete = remedy_to_delete_config_map(
+        "delete the record, but only if the StatefulSet is gone for good", namespace, record_name
     )
-    return Check.refuse(
-        name, f"{evidence}, which is gone", remedy_to_delete_config_map(sentence, namespace, record_name)
-    )
+    remedy = Remedy.of(f"check that {node} is not left cordoned").followed_by(delete)
+    return Check.refuse(name, f"{evidence}, which is gone", remedy)
 
 
 def report_size(manifest: Manifest) -> Check:
@@ -101,13 +101,12 @@ def remedy_to_set_flag(manifest: Manifest, error: NotFound) -> Remedy:
     if not manifest.container:
         return Remedy.of("set REPLACE_ETCD_CONTAINER to the etcd container")
     if isinstance(error, WrongConfigMap):
-        sentence = "write `new` there, which no running member reads"
+        sentence = "write `new` into that ConfigMap, which no running member reads"
         commands = kubectl_commands.edit_config_map(found, error.config_map)
     elif isinstance(error, FlagNotSet):
-        grant = (
-            f"grant get of configmaps in {manifest.namespace}, or " if manifest.config_maps.forbidden else ""
-        )
-        sentence = f"{grant}set it as a variable of the container, which overrides any other"
+        sentence = f"set {VARIABLE} as a variable of the container, which overrides any other source"
+        if manifest.config_maps.forbidden:
+            sentence = f"grant get of configmaps in {manifest.namespace}, or {sentence}"
         variable: Object = {"name": VARIABLE, "value": "new"}
         if VARIABLE in in_template(manifest.stateful_set.template.container_spec(manifest.container)):
             variable["valueFrom"] = None
@@ -132,5 +131,7 @@ def check_copy_of_config_map(found: ConfigMap | None, flag: FlagPlace, namespace
     if found is None or copied_from(found) == flag.original:
         return []
     evidence = f"there is a ConfigMap {flag.existing} that is not a copy of {flag.original}"
-    remedy = remedy_to_delete_config_map("if nothing uses it, delete it", namespace, flag.existing)
+    remedy = remedy_to_delete_config_map(
+        "delete that ConfigMap, but only if nothing uses it", namespace, flag.existing
+    )
     return [Check.refuse("copy of the ConfigMap", evidence, remedy)]

@@ -22,8 +22,9 @@ from replace_etcd.settings import Settings
 OF_VENDOR = ("kubeception", "release of GKE on-prem", "user cluster", "no upgrade")
 NEWEST_RELEASE = (1, 31)
 """The last release of GKE on-prem with kubeception."""
-ASK_THE_VENDOR = (
-    "this procedure is only for kubeception: for Controlplane V2, contact Google's Cloud Customer Care"
+ASK_THE_VENDOR = Remedy.of(
+    "contact Google's Cloud Customer Care",
+    why="this procedure is only for kubeception, and not for Controlplane V2",
 )
 # Words that indicate a change in progress, in the type of a true condition or in the reason of a false `Ready`.
 WORK = re.compile(
@@ -51,7 +52,9 @@ def check_user_cluster(owner: UserCluster | Unread | None) -> list[Check]:
 def _check_no_upgrade(owner: UserCluster) -> Check:
     """Refuse during an upgrade, when the user cluster's controllers would overwrite every edit of the StatefulSet."""
     if signs := work_under_way(owner):
-        return Check.refuse("no upgrade", signs, Remedy.of("wait until it has ended").then_start_again())
+        return Check.refuse(
+            "no upgrade", signs, Remedy.of("wait until the upgrade or update has ended").then_start_again()
+        )
     if doubts := unclear_conditions(owner):
         remedy = "check that no upgrade or update of the user cluster is under way"
         return Check.warn("no upgrade", doubts, remedy)

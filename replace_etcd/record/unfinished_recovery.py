@@ -44,7 +44,9 @@ async def unfinished_recovery(tools: Toolbox, stateful_set: StatefulSet) -> Unfi
     except UnknownRecord as error:
         return UnfinishedRecovery(
             f"a recovery may hold {namespace}/{name}: {error}",
-            Remedy.of(f"do not scale {name} yourself; continue with the release that has begun the recovery"),
+            Remedy.of(
+                f"continue with the release that has begun the recovery, and do not scale {name} yourself"
+            ),
         )
     except (Forbidden, KeyError, ValueError):  # the annotation still shows the recovery
         record = None
@@ -71,7 +73,11 @@ def how_to_continue(namespace: str, name: str, record: Record | None) -> Remedy:
     is_undo = record is not None and record.action is Action.UNDO
     command = ours("recover", user_cluster=namespace, stateful_set=name, undo=is_undo)
     has_ended = record is None or record.outcome is not None
-    start = "start the recovery again" if has_ended else "if that run has ended, start the recovery again"
-    does = "finish it" if record is None or record.furthest in IRREVERSIBLE else "roll back and plan again"
-    sentence = f"do not scale {name} yourself; {start} to {does}"
-    return Remedy.of(sentence, command, afterwards=if_temporal_is_lost(namespace, record))
+    action = "start the recovery again" if has_ended else "start the recovery again, if that run has ended"
+    does = (
+        "finishes the recovery"
+        if record is None or record.furthest in IRREVERSIBLE
+        else "rolls back and plans again"
+    )
+    remedy = Remedy.of(action, command).because(f"do not scale {name} yourself", f"a new run {does}")
+    return remedy.otherwise(if_temporal_is_lost(namespace, record))

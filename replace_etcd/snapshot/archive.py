@@ -13,8 +13,9 @@ from pathlib import Path
 from typing import IO, cast
 
 from replace_etcd.errors import SnapshotDamaged
+from replace_etcd.models.in_words import size_in_words
 from replace_etcd.settings import Settings
-from replace_etcd.snapshot.file import MARGIN, mebibytes, size_of_database
+from replace_etcd.snapshot.file import MARGIN, size_of_database
 
 if sys.version_info >= (3, 14):
     from compression import zstd
@@ -97,7 +98,7 @@ def _copy(chunk: bytes, source: IO[bytes], target: IO[bytes]) -> None:
     _must_fit(size)
     if size + MARGIN > (free := shutil.disk_usage(target.name).free):
         raise SnapshotDamaged(
-            f"it unpacks to {mebibytes(size)}, but the snapshot directory has {mebibytes(free)} free"
+            f"it unpacks to {size_in_words(size)}, but the snapshot directory has {size_in_words(free)} free"
         )
     while chunk:
         target.write(chunk)

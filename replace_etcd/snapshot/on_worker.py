@@ -16,9 +16,10 @@ from typing import BinaryIO, Self
 from replace_etcd.cluster import Sink
 from replace_etcd.errors import NotYet
 from replace_etcd.models.failure import Failure
+from replace_etcd.models.in_words import size_in_words
 from replace_etcd.models.remedy import Remedy
 from replace_etcd.settings import Settings
-from replace_etcd.snapshot.file import TrailingChecksum, mebibytes, space_needed
+from replace_etcd.snapshot.file import TrailingChecksum, space_needed
 
 PRIVATE_FILE, PRIVATE_FOLDER = 0o600, 0o700
 PART = ".part"
@@ -151,15 +152,15 @@ def directory_problem(settings: Settings, db_size: int, others: int = 0) -> Fail
     if directory is None:
         return None
     if not directory.is_dir():
-        remedy = Remedy.of("create it, or mount one there")
+        remedy = Remedy.of("create that directory, or mount a volume there")
         return Failure(cause=f"{directory} is not a directory on {host()}", remedies=[remedy])
     if not os.access(directory, os.W_OK | os.X_OK):
-        remedy = Remedy.of("make that user its owner")
+        remedy = Remedy.of("make that user the owner of the directory")
         return Failure(
             cause=f"{directory} on {host()} is not writable for uid {os.geteuid()}", remedies=[remedy]
         )
     free = max(0, shutil.disk_usage(directory).free - others)
-    pending = f" (after {mebibytes(others)} for other snapshots)" if others else ""
+    pending = f" (after {size_in_words(others)} for other snapshots)" if others else ""
     return space_problem(f"{directory} on {host()}{pending}", free, db_size)
 
 
@@ -169,7 +170,8 @@ def space_problem(place: str, free: int, db_size: int) -> Failure | None:
     if free >= needed:
         return None
     return Failure(
-        cause=f"{place} has {mebibytes(free)} free, but a snapshot of {mebibytes(db_size)} needs {mebibytes(needed)}",
+        cause=f"{place} has {size_in_words(free)} free, but a snapshot of {size_in_words(db_size)} needs"
+        f" {size_in_words(needed)}",
         remedies=[Remedy.of("free some space there")],
     )
 

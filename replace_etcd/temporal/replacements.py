@@ -319,7 +319,7 @@ async def _is_polled(client: Client, task_queue: str, kind: TaskQueueType.ValueT
 
 def no_worker(task_queue: str) -> Failure:
     """What is wrong when `has_worker` is false."""
-    start = Remedy.of("start one with", ours("worker"))
+    start = Remedy.of("start a worker", ours("worker"))
     return Failure(cause=f"no worker polls the task queue {task_queue}", remedies=[start])
 
 

@@ -102,7 +102,9 @@ async def check_search_attributes(client: Client) -> Check:
     except RPCError as error:
         if error.status in REFUSED and await can_be_searched(client):
             return Check.ok(ATTRIBUTES, f"all {len(NAMES)} are registered")
-        remedy = remedy_to_register(client, NAMES).introduced("if they are not registered, ")
+        remedy = remedy_to_register(client, NAMES).because(
+            "nothing needs to be done if the attributes are registered already"
+        )
         return Check.warn(ATTRIBUTES, f"cannot be listed: {in_words(error)}", remedy)
     types = dict(listed.custom_attributes)
     missing = [name for name in NAMES if name not in types]
@@ -124,8 +126,8 @@ async def _refuse_missing(client: Client, missing: Sequence[str], *, keywords: i
     if keywords + len(missing) > KEYWORDS_IN_SQL and await _has_sql_visibility(client):
         room = f"the namespace has {keywords} of the {KEYWORDS_IN_SQL} Keywords that SQL visibility allows by default"
         return Check.refuse(ATTRIBUTES, [evidence, room], remedy_to_move(client))
-    by_worker = "a worker registers them, if it has permission; otherwise "
-    return Check.refuse(ATTRIBUTES, evidence, remedy_to_register(client, missing).introduced(by_worker))
+    by_worker = "a worker registers the attributes by itself, but only if it has permission"
+    return Check.refuse(ATTRIBUTES, evidence, remedy_to_register(client, missing).because(by_worker))
 
 
 async def _has_sql_visibility(client: Client) -> bool:
@@ -205,18 +207,16 @@ def remedy_to_move(client: Client) -> Remedy:
     return Remedy.of(
         "let an operator create a namespace for replace-etcd alone",
         _create_namespace(client, own),
-        afterwards=f"once no run is open, set TEMPORAL_NAMESPACE={own} for the workers, the API and the commands",
-    )
+    ).then(f"set TEMPORAL_NAMESPACE={own} for the workers, the API and the commands, once no run is open")
 
 
 def remedy_to_register(client: Client, names: Sequence[str]) -> Remedy:
     """Return the remedy for an identity that may not register search attributes."""
     options = [word for name in names for word in ("--name", name, "--type", "Keyword")]
     return Remedy.of(
-        "let an operator run",
+        "let an operator register the search attributes",
         temporal_command(client, "operator search-attribute create", *options),
-        afterwards="in Temporal Cloud, add them as Keyword with `tcld namespace search-attributes add` instead",
-    )
+    ).otherwise("in Temporal Cloud, add them as Keyword with `tcld namespace search-attributes add` instead")
 
 
 def temporal_command(client: Client, name: str, *options: str, namespace: str = "") -> OtherProgram:

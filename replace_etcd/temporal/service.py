@@ -151,7 +151,9 @@ def _remedy_for_registration(client: Client, error: RPCError, missing: list[str]
         return requirements.remedy_to_register(client, missing)
     if error.status is RPCStatusCode.INVALID_ARGUMENT:  # the namespace has no room for further Keywords
         return requirements.remedy_to_move(client)
-    return Remedy.of("start again; if the error persists, let an operator check Temporal's visibility store")
+    return Remedy.of("start again").otherwise(
+        "if the error persists, let an operator check Temporal's visibility store"
+    )
 
 
 def schedule_id(admin_cluster: str) -> str:

@@ -23,7 +23,8 @@ from replace_etcd.temporal.task_queues import waits_of
 
 LAST_EVENTS = 20
 READ_THE_LOG = Remedy.of(
-    "read the worker's log; the run needs a worker that has its encryption keys, and is no older than the run"
+    "read the worker's log",
+    why="the run needs a worker that has its encryption keys, and is no older than the run",
 )
 
 

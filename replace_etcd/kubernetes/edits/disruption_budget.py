@@ -186,7 +186,9 @@ def missing_budget(name: str) -> Failure:
     """Say that an etcd had no PDB before the replacement, and so has none to restore."""
     return Failure(
         cause=f"there is no PodDisruptionBudget {name}, as before the replacement",
-        remedies=[Remedy.of("if somebody deleted it by step 2 of the runbook, apply its backup")],
+        remedies=[
+            Remedy.of("apply the budget's backup, if somebody deleted the budget by step 2 of the runbook")
+        ],
     )
 
 

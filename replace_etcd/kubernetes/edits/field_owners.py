@@ -23,8 +23,8 @@ RUN_BY_PEOPLE = ("kubectl", "helm", "Terraform", "pulumi")
 APPLIERS = {
     ARGO_CD: (
         ("argocd.argoproj.io/", "argocd-"),
-        "argocd app set {name} --sync-policy none, with --source-position 1 for several sources; before that, note the"
-        " sync policy, and pause each parent Application or ApplicationSet",
+        "note the sync policy, pause each parent Application or ApplicationSet, and run"
+        " `argocd app set {name} --sync-policy none` (with --source-position 1 for several sources)",
     ),
     "Flux": (("kustomize.toolkit.fluxcd.io/",), flux.how_to_pause("kustomization", flux.KUSTOMIZATION)),
     "Flux's helm-controller": (
@@ -33,7 +33,7 @@ APPLIERS = {
     ),
     "Fleet": (("objectset.rio.cattle.io/",), "set spec.paused in its GitRepo"),
     "Config Sync": (("configsync.gke.io/", "configmanagement.gke.io/"), "scale its reconciler to 0"),
-    "kapp-controller": (("kapp.k14s.io/app",), "kctrl app pause -a {name}"),
+    "kapp-controller": (("kapp.k14s.io/app",), "run `kctrl app pause -a {name}`"),
 }
 """For each tool, the beginnings of its labels, annotations and field managers, and how it is paused."""
 PAUSE_OF_OWNER = {"ApplicationSet": "turn automated sync off in its template"}

@@ -83,7 +83,7 @@ def resuming(stateful_set: StatefulSet) -> Patch:
 def remedy_to_resume(namespace: str, name: str) -> Remedy:
     """Return the command that finishes what a run has left halted or suspended."""
     command = ours("recover", user_cluster=namespace, stateful_set=name)
-    return Remedy.of("once every member is healthy, finish the rollout", command)
+    return Remedy.of("finish the rollout once every member is healthy", command)
 
 
 def noting(stateful_set: StatefulSet, notes: Object) -> Patch:

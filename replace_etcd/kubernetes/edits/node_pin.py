@@ -88,7 +88,8 @@ async def unpin_when_created(tools: Toolbox, permit: ChangePermit, target: Repla
         node = await tools.cluster.get(NODE, target.node)
         if node is not None and node.is_ready:
             keep = Remedy.of(
-                f"until then the pod template may select {target.node}, so do not delete a survivor's pod"
+                "do not delete a survivor's pod",
+                why=f"until {target.replica} is re-created, the pod template may select {target.node}",
             )
             failure = error.failure.prefixed(f"pod {target.replica} is not re-created yet")
             raise NotYet(failure, remedies=[keep]) from error

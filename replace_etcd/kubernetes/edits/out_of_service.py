@@ -57,11 +57,16 @@ def taint_removal(node: Node, user_cluster: str) -> Patch:
 
 def remedy_to_detach(node: str) -> Remedy:
     """Return the remedy for a volume that is still attached to a machine that is confirmed to be off."""
-    return Remedy.of(
-        f"a network volume leaves {node} only after six minutes, or at once with this taint",
-        kubectl("", "taint", "node", node, f"{KEY}=nodeshutdown:NoSchedule"),
-        afterwards="the taint also frees the volumes of the node's other terminating pods, and has to be removed"
-        " before the machine is turned on again",
+    return (
+        Remedy.of(
+            f"taint {node}, if you do not want to wait",
+            kubectl("", "taint", "node", node, f"{KEY}=nodeshutdown:NoSchedule"),
+        )
+        .because(
+            f"a network volume leaves {node} only after six minutes, or at once with a taint",
+            "the taint also frees the volumes of the node's other terminating pods",
+        )
+        .then("remove the taint before the machine is turned on again")
     )
 
 

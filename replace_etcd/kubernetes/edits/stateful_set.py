@@ -65,7 +65,7 @@ def on_delete_stays(pods: list[str]) -> str:
 def remedy_to_roll_out(target: ReplacementTarget) -> Remedy:
     """Return the remedy that restores the update strategy. It restarts pods, so every member must be healthy first."""
     if not target.data_volume.follows_replica:
-        return Remedy.of(f"do not continue the rollout: {kubectl_commands.LOSES_DATA}")
+        return Remedy.of("do not continue the rollout", why=kubectl_commands.LOSES_DATA)
     return remedy_to_resume(target.user_cluster, target.stateful_set)
 
 

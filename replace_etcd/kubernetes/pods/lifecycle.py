@@ -123,7 +123,7 @@ def obstacle_of(pod: Pod | None, container: str = "") -> Failure:
         among = f", among them Secret {', '.join(secrets)}" if secrets else ""
         return Failure(cause=f"ContainerCreating: the Pod may be waiting for its volumes{among}")
     if waiting.reason in NOT_PULLED and container in ("", CONTAINER):
-        return _reason_of(waiting).with_remedies(Remedy.of(where_to_copy(status.image)))
+        return _reason_of(waiting).with_remedies(where_to_copy(status.image))
     return _reason_of(waiting)
 
 

@@ -36,8 +36,9 @@ _MINIMUM = re.compile(rf"minimum (cpu|memory) usage per (?:Container|Pod) is ({Q
 _MAXIMUM = re.compile(rf"maximum (cpu|memory) usage per (?:Container|Pod) is ({QUANTITY})")
 MOST_DRY_RUNS = 6
 NOT_ADMITTED = Remedy.of(
-    "give the Pod what the policy wants with REPLACE_ETCD_POD_LABELS, REPLACE_ETCD_POD_ANNOTATIONS or"
-    " REPLACE_ETCD_UTILITY_IMAGE, or raise the quota"
+    "give the Pod what the policy wants, or raise the quota",
+    why="the settings REPLACE_ETCD_POD_LABELS, REPLACE_ETCD_POD_ANNOTATIONS and REPLACE_ETCD_UTILITY_IMAGE"
+    " change the Pod",
 ).then_start_again()
 
 

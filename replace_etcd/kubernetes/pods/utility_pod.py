@@ -20,6 +20,7 @@ from replace_etcd.kubernetes.placement.scheduling import HOSTNAME
 from replace_etcd.kubernetes.shapes.data_directory import reaches_data
 from replace_etcd.kubernetes.shapes.etcdctl_access import PASSWORD_FILE, documented_access
 from replace_etcd.models.recovery import Target
+from replace_etcd.models.remedy import Remedy
 from replace_etcd.models.target import EtcdctlAccess, ReplacementTarget
 from replace_etcd.settings import Settings
 
@@ -215,16 +216,21 @@ def common_container_fields(target: Target, settings: Settings) -> Object:
     }
 
 
-def where_to_copy(image: str) -> str:
+def where_to_copy(image: str) -> Remedy:
     """Return the remedy for an image that cannot be pulled. GKE on-prem tags its image with the cluster's version."""
-    copy = (
-        f"if the cluster cannot reach {image.partition('/')[0]}, copy {image} into a registry that it can reach,"
-        " and set REPLACE_ETCD_UTILITY_IMAGE to the copy"
-    )
+    registry = image.partition("/")[0]
     if not image.endswith("/etcd-util:latest"):
-        return copy
+        copy = Remedy.of(
+            f"copy {image} into a registry that the cluster can reach, if it cannot reach {registry}"
+        )
+        return copy.then("set REPLACE_ETCD_UTILITY_IMAGE to the copy")
     tagged = image.replace(":latest", ":VERSION")
-    return f"if the tag does not exist, set REPLACE_ETCD_UTILITY_IMAGE to {tagged} of your cluster; {copy}"
+    return Remedy.of(
+        f"set REPLACE_ETCD_UTILITY_IMAGE to {tagged} of your cluster, if the tag latest does not exist"
+    ).otherwise(
+        f"if the cluster cannot reach {registry}, copy {image} into a registry that it can reach, and set"
+        f" REPLACE_ETCD_UTILITY_IMAGE to the copy"
+    )
 
 
 def node_affinity(name: str) -> Object:

@@ -31,6 +31,7 @@ from replace_etcd.kubernetes.shapes.pod_template import (
     without_comments,
 )
 from replace_etcd.models.discovery import POD, Certificates, DataDirectory, HostedEtcd, JoinMethod
+from replace_etcd.models.remedy import Remedy
 
 ONLY_ETCD_HAS = ("initial-cluster-state", "initial-advertise-peer-urls", "listen-peer-urls")
 NAMES = ("etcd", "kube-etcd")
@@ -76,7 +77,8 @@ def read_etcd(stateful_set: StatefulSet, config_maps: ConfigMaps | None = None) 
         recognised_as=shape.name,
         evidence=evidence,
         join_method=shape.join_method,
-        own_remedy=shape.own_remedy,
+        own_remedy=str(shape.own_remedy or ""),
+        typed_own_remedy=shape.own_remedy,
         is_reconciled=shape.is_reconciled,
         provided_that=HAS_SCRIPTS
         if not is_in_place and _relies_on_scripts(stateful_set, container, shape)
@@ -134,8 +136,9 @@ def _without_adding(shape: KnownShape) -> KnownShape:
     replace-etcd then adds the member, unless a controller would revert the edit of the template.
     """
     if shape.is_reconciled:
-        own_remedy = (
-            "turn its launcher on, or replace the member by hand: its controller undoes edits of the template"
+        own_remedy = Remedy.of(
+            "turn the product's launcher on, or replace the member by hand",
+            why="the product's controller undoes edits of the template",
         )
         return replace(shape, join_method=JoinMethod.OPERATOR, own_remedy=own_remedy)
     return replace(shape, join_method=JoinMethod.ADDED)

@@ -25,6 +25,7 @@ from dataclasses import dataclass
 from replace_etcd.kubernetes.objects import Container, StatefulSet
 from replace_etcd.kubernetes.shapes.pod_template import VARIABLE, option, without_comments
 from replace_etcd.models.discovery import JoinMethod
+from replace_etcd.models.remedy import Remedy
 
 KUBECEPTION = "kubeception"
 BITNAMI = "bitnami/etcd"
@@ -67,7 +68,7 @@ class KnownShape:
 
     name: str
     join_method: JoinMethod = JoinMethod.ADDED
-    own_remedy: str = ""
+    own_remedy: Remedy | None = None
     """The product's own procedure for replacing a member. If set, replace-etcd refuses the replacement."""
     is_reconciled: bool = False
     """Whether the product's controller reverts any change of StatefulSet or PodDisruptionBudget within seconds."""
@@ -94,7 +95,10 @@ SHAPES = (
     KnownShape(
         "HyperShift",
         JoinMethod.OPERATOR,
-        "delete the pod and its claim: an init container removes the old member and adds the new one",
+        Remedy.of(
+            "delete the failed pod and its claim",
+            why="an init container removes the old member and adds the new one",
+        ),
         owner="hypershift.openshift.io",
         label=("hypershift.openshift.io/managed-by", "control-plane-operator"),
         init_container="reset-member",
@@ -102,21 +106,33 @@ SHAPES = (
     KnownShape(
         "Gardener's etcd-druid",
         JoinMethod.OPERATOR,
-        "leave it to the sidecar backup-restore: it removes the member, wipes invalid data and adds the new one",
+        Remedy.of(
+            "leave the replacement to the sidecar backup-restore",
+            why="the sidecar removes the member, wipes invalid data and adds the new member",
+        ),
         owner="druid.gardener.cloud",
         label=("app.kubernetes.io/managed-by", "etcd-druid"),
     ),
     KnownShape(
         "Cozystack's etcd-operator",
         JoinMethod.OPERATOR,
-        "replace the member by hand: this operator only replaces members from 0.5 on, which has no StatefulSets",
+        Remedy.of(
+            "replace the member by hand",
+            why="this operator only replaces members from 0.5 on, which has no StatefulSets",
+        ),
         owner="etcd.aenix.io",
     ),
     KnownShape(
         "etcd-io/etcd-operator",
         JoinMethod.OPERATOR,
-        "it has none: the operator scales the StatefulSet down after a `member remove`, which deletes the last pod"
-        " even if it is a survivor. Stop the operator, replace the member by hand, then start the operator",
+        Remedy.of("stop the operator")
+        .because(
+            "the operator cannot replace a member",
+            "after a `member remove`, the operator scales the StatefulSet down, which deletes the last pod"
+            " even if that pod is a survivor",
+        )
+        .then("replace the member by hand")
+        .then("start the operator"),
         owner="operator.etcd.io",
     ),
     KnownShape(

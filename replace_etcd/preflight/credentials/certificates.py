@@ -14,12 +14,19 @@ from replace_etcd.kubernetes.shapes.certificate_volumes import (
 from replace_etcd.kubernetes.shapes.etcdctl_access import password_file
 from replace_etcd.kubernetes.shapes.pod_template import mount_of_file
 from replace_etcd.models.plan import Check
+from replace_etcd.models.remedy import Remedy
 from replace_etcd.models.request import ReplacementRequest
 from replace_etcd.preflight.facts import CertificateMounts, Judged, Manifest, Members
-from replace_etcd.runtime.certificates import RENEW, Certificate, time_left
+from replace_etcd.runtime.certificates import Certificate, time_left
 
 MINIMUM_VALIDITY = timedelta(hours=24)
 MOUNTS = "certificates Secret"
+
+
+RENEW = Remedy.of(
+    "renew the certificates without restarting a member",
+    why="etcd reads its certificate again for each connection",
+)
 
 
 def check_certificates(members: Members, needed: timedelta) -> list[Check]:
@@ -38,7 +45,10 @@ def check_certificates(members: Members, needed: timedelta) -> list[Check]:
         checks.append(Check.ok("certificates", f"{evidence}: {paths}"))
     elif certificates.errors or not certificates.found:
         errors = [*certificates.errors] or ["the certificates could not be read in any pod"]
-        remedy = f"check that these certificates stay valid during the replacement: {paths}"
+        remedy = Remedy.of(
+            "check that the certificates stay valid during the replacement",
+            why=f"the certificates are in {paths}",
+        )
         checks.append(Check.warn("certificates that could not be read", errors, remedy))
     return checks
 
@@ -48,13 +58,15 @@ def _check_expiry(found: list[Certificate], needed: timedelta) -> Check:
     listed = ", ".join(f"{one.subject} {time_left(one, now)}" for one in found)
     if any(one.not_after <= now for one in found):
         evidence = [listed, "members with expired certificates reject each other and appear to have failed"]
-        return Check.refuse("certificates", evidence, f"{RENEW}, then check which members still fail")
+        return Check.refuse("certificates", evidence, RENEW.then("check which members still fail"))
     if any(one.not_after - now < needed for one in found):
         evidence = [
             listed,
             f"certificates must be valid for {needed}, as the replacement may be on hold that long",
         ]
-        return Check.refuse("certificates", evidence, f"{RENEW}, or shorten limits.hold")
+        return Check.refuse(
+            "certificates", evidence, RENEW.otherwise("if you cannot renew them now, shorten limits.hold")
+        )
     return Check.ok("certificates", listed)
 
 

@@ -11,6 +11,7 @@ from replace_etcd.kubernetes.edits.disruption_budget import usual_budget_name
 from replace_etcd.kubernetes.placement.nodes import NODE_LEASES
 from replace_etcd.kubernetes.shapes.flag_in_config_map import copy_name
 from replace_etcd.models.plan import Check
+from replace_etcd.models.remedy import Remedy
 from replace_etcd.models.request import ReplacementRequest
 from replace_etcd.observation.permissions import Right
 from replace_etcd.preflight.procedure import PlannedProcedure
@@ -18,16 +19,17 @@ from replace_etcd.settings import Settings
 
 REQUIRED = "permissions"
 GRANT = "grant the missing permissions to the identity that runs replace-etcd"
-GRANT_READING = f"without these permissions, some checks of the new member can only warn: {GRANT}"
-WITHOUT_EVENTS = (
-    "without these permissions, no Event is written, or no Event is quoted that says why a pod is not created"
+GRANT_READING = Remedy.of(GRANT, why="without these permissions, some checks of the new member can only warn")
+WITHOUT_EVENTS = Remedy.of(
+    GRANT,
+    why="without these permissions, no Event is written, or no Event is quoted that says why a pod is not created",
 )
-WITHOUT_LOGS = (
-    f"without access to pod logs, a crashing member is replaced although the cause is not known: {GRANT}"
+WITHOUT_LOGS = Remedy.of(
+    GRANT, why="without access to pod logs, a crashing member is replaced although the cause is not known"
 )
-GRANT_NAMES = f"without these permissions, objects with unusual names are not found: {GRANT}"
-WITHOUT_NAMESPACES = (
-    f"without this permission, a node stays locked if its holder's namespace is deleted: {GRANT}"
+GRANT_NAMES = Remedy.of(GRANT, why="without these permissions, objects with unusual names are not found")
+WITHOUT_NAMESPACES = Remedy.of(
+    GRANT, why="without this permission, a node stays locked if its holder's namespace is deleted"
 )
 GRANT_LIST = (
     "grant list on configmaps cluster-wide, or set REPLACE_ETCD_NAMESPACES to the namespaces with an etcd"
@@ -40,7 +42,7 @@ class RightsGroup:
 
     name: str
     rights: list[Right]
-    remedy: str
+    remedy: Remedy | str
 
 
 def needed_rights(

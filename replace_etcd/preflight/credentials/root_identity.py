@@ -28,18 +28,21 @@ START_INSTEAD = Remedy.of(
     [
         "run ",
         ours("start", require_approval=True),
-        " with the same options: it asks etcd from that Pod, shows the plan, and changes nothing until the plan is"
-        " approved",
-    ]
+        " with the same options",
+    ],
+    why="that command asks etcd from the client Pod and shows the plan. It changes nothing until the plan is approved",
 )
-REPAIR_POD = Remedy.of(
-    "check that the Secret exists and has root's credentials, and that Pods of this namespace may start and may reach"
-    " etcd's client port"
-).then_start_again()
-NO_ENDPOINT = (
-    "a separate client Pod cannot administer etcd, because the members advertise no client URLs that contain their"
-    " pod names: give the etcd pods a certificate with the common name root"
+REPAIR_POD = (
+    Remedy.of("check that the Secret exists and has root's credentials")
+    .then("check that Pods of this namespace may start, and may reach etcd's client port")
+    .then_start_again()
 )
+NO_ENDPOINT = Remedy.of(
+    "give the etcd pods a certificate with the common name root",
+    why="a separate client Pod cannot administer etcd, because the members advertise no client URLs that"
+    " contain their pod names",
+)
+IS_ON = "authentication is on"
 
 
 def check_client_secret(manifest: Manifest, wanted: str | None, settings: Settings) -> list[Check]:
@@ -48,13 +51,13 @@ def check_client_secret(manifest: Manifest, wanted: str | None, settings: Settin
     if not wanted or wanted in allowed:
         return []
     evidence = f"Secret {wanted} may not be mounted; allowed Secrets: {', '.join(allowed) or 'none'}"
-    remedy = f"add the Secret to the setting {SECRET_SETTING}, a list with commas"
+    remedy = f"add the Secret to the comma-separated list in {SECRET_SETTING}"
     return [Check.refuse("client Secret", evidence, remedy)]
 
 
 def choose_client_secret(
     observed: Observation, wanted: str | None, unfinished: Unfinished, settings: Settings
-) -> RootClient | str:
+) -> RootClient | Remedy:
     """Choose the Secret of the request, of an unfinished replacement, or the default; otherwise return the remedy."""
     allowed, default = client_secrets(observed, settings)
     begun = unfinished.target.client_secret if unfinished.target else ""
@@ -62,16 +65,19 @@ def choose_client_secret(
     if secret in allowed:
         return RootClient(secret, allowed[secret])
     if not allowed:
-        return ASK_FOR_SECRET
-    return f"choose the Secret with root's credentials with --client-secret: {', '.join(allowed)}"
+        return Remedy.of(ASK_FOR_SECRET)
+    return Remedy.of(
+        "choose the Secret with root's credentials with --client-secret",
+        why=f"the allowed Secrets are {', '.join(allowed)}",
+    )
 
 
-def refuse_without_secret(health: ClusterHealth, remedy: str) -> Check:
+def refuse_without_secret(health: ClusterHealth, remedy: Remedy) -> Check:
     """Refuse because members deny their status, and no Secret has root's credentials."""
     evidence = _describe_denial(health)
     is_wrong_password = any(LOGIN_FAILED in said for said in health.denied.values())
     return Check.refuse(
-        AUTHENTICATION, evidence, SET_PASSWORD if is_wrong_password else f"authentication is on: {remedy}"
+        AUTHENTICATION, evidence, SET_PASSWORD if is_wrong_password else remedy.because(IS_ON)
     )
 
 
@@ -91,15 +97,15 @@ def _describe_denial(health: ClusterHealth) -> str:
     return f"etcd runs in {', '.join(health.denied)}, but denies its status to etcdctl there ({said})"
 
 
-def running_client(observed: Observation, chosen: RootClient | str) -> RootClient:
+def running_client(observed: Observation, chosen: RootClient | Remedy) -> RootClient:
     """Return the client through which the members were observed; without a Secret if no client Pod was needed."""
-    if observed.trial_client is None or isinstance(chosen, str):
+    if observed.trial_client is None or isinstance(chosen, Remedy):
         return RootClient()
     return replace(chosen, endpoint=observed.trial_client.access.endpoint, is_running=True)
 
 
 def check_administration(
-    user_list: CommandResult, client: RootClient, chosen: RootClient | str, survivors: list[Survivor]
+    user_list: CommandResult, client: RootClient, chosen: RootClient | Remedy, survivors: list[Survivor]
 ) -> Judged[RootClient]:
     """Check that the preflight's etcdctl may administer etcd; if not, plan a client Pod with the `chosen` Secret.
 
@@ -119,10 +125,10 @@ def check_administration(
         evidence = f"Secret {client.secret} does not let etcdctl administer etcd: {said}"
         return Judged(client, [Check.refuse(AUTHENTICATION, evidence, ASK_FOR_SECRET)])
     endpoint = endpoint_of_each(survivors)
-    if not endpoint or isinstance(chosen, str):
+    if not endpoint or isinstance(chosen, Remedy):
         evidence = f"etcdctl in the etcd pods may not administer etcd: {said}"
-        remedy = f"authentication is on: {chosen if endpoint else NO_ENDPOINT}"
-        return Judged(client, [Check.refuse(AUTHENTICATION, evidence, remedy)])
+        remedy = chosen if endpoint and isinstance(chosen, Remedy) else NO_ENDPOINT
+        return Judged(client, [Check.refuse(AUTHENTICATION, evidence, remedy.because(IS_ON))])
     evidence = (
         f"authentication is on, and the etcd pods lack root's credentials: a client Pod with Secret {chosen.secret}"
         " will administer etcd, and will compare the survivors' data before the member is removed"

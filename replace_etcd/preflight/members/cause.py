@@ -18,12 +18,13 @@ from replace_etcd.preflight.procedure import PlannedProcedure
 SILENT = "the failed member is silent"
 NAME = "cause of the failure"
 LOGS = "log of the failed member"
-KEEPS_DATA = "read the member's log before you start; the old data is kept until the new member is a voter"
-LOSES_DATA = (
-    "read the member's log before you start; its emptyDir is deleted with the pod, so copy what you need"
+READ_LOG = Remedy.of("read the member's log before you start")
+KEEPS_DATA = READ_LOG.because("the old data is kept until the new member is a voter")
+LOSES_DATA = READ_LOG.because("the member's emptyDir is deleted with the pod").then(
+    "copy the files that you need, also before you start"
 )
 NOT_REACHED = Remedy.of("find out why etcdctl cannot reach the member").then_start_again()
-GRANT_LOGS = "grant get on pods/log; until then, read the log yourself"
+GRANT_LOGS = Remedy.of("grant get on pods/log").otherwise("until that is granted, read the log yourself")
 
 
 def needs_probe(members: Members, replaced: ReplacedMember, resumption: Resumption) -> bool:
@@ -48,7 +49,8 @@ def check_silence(
             evidence = f"{url} answers, but denies its status: {probe.error}"
             return Judged(members, [Check.refuse(SILENT, evidence, remedy_to_ask([str(probe.error)]))])
         if probe.value and probe.value.member_id == replaced.member.id:
-            refusal = Check.needless(SILENT, f"{url} answers", "the member has recovered: nothing to replace")
+            remedy = Remedy.of("replace nothing", why="the member has recovered")
+            refusal = Check.needless(SILENT, f"{url} answers", remedy)
             return Judged(with_answer(ClusterHealth({replica: probe.value})), [refusal])
         if probe.error and members.cause_of(replica) is Cause.NOT_ASKED:
             members = with_answer(ClusterHealth({}, {replica: probe}))

@@ -193,10 +193,14 @@ def _refuse_other_replica(replaced: ReplacedMember, named: str | None) -> Check 
         return None
     if named in replaced.pods_without_member:
         evidence = f"{named} has no member, and the failed member of {replica} is still listed"
-        remedy = f"replace {replica} first: etcd adds no member while an existing member is disconnected"
+        remedy = Remedy.of(
+            f"replace {replica} first", why="etcd adds no member while an existing member is disconnected"
+        )
     else:
         evidence = f"{named} answers and is healthy"
-        remedy = f"the failed replica is {replica}; name that replica in the request, or name none"
+        remedy = Remedy.of(
+            f"name {replica} in the request, or name no replica", why=f"the failed replica is {replica}"
+        )
     return Check.refuse("the named replica", evidence, remedy)
 
 
@@ -223,8 +227,10 @@ def _refuse_several(
     if unfinished.record is None:
         return Check.refuse(NAME, evidence, members.advice)
     others = [member for member in suspects.members if not belongs_to(member, unfinished.record.replica)]
-    sentence = "etcd adds no member while another is disconnected: remove it"
-    return Check.refuse(NAME, evidence, remedy_to_remove(members.observed, others, sentence))
+    remedy = remedy_to_remove(members.observed, others, "remove the other failed member")
+    return Check.refuse(
+        NAME, evidence, remedy.because("etcd adds no member while another member is disconnected")
+    )
 
 
 def refuse_without_peer_url(members: Members, replaced: ReplacedMember) -> Check | None:
@@ -233,9 +239,10 @@ def refuse_without_peer_url(members: Members, replaced: ReplacedMember) -> Check
         return None
     evidence = f"the peer URL of {replaced.replica} cannot be derived from its template or the other members"
     command = members.command_for_people(["member", "add", replaced.member.name, "--peer-urls=URL"])
-    add = "add the member with its peer URL"
-    remedy = Remedy.of(f"{add}, then {START_AGAIN} to resume the replacement", command)
-    return Check.refuse("peer URL", evidence, remedy.with_hold(sentence=f"{add}, then {RESOLVE_RETRY}"))
+    remedy = Remedy.of("add the member with its peer URL", command).then(
+        f"{START_AGAIN} to resume the replacement", while_held=RESOLVE_RETRY
+    )
+    return Check.refuse("peer URL", evidence, remedy)
 
 
 def remedy_without_failed_member(manifest: Manifest, unfinished: Unfinished) -> Remedy | str:
@@ -243,18 +250,15 @@ def remedy_without_failed_member(manifest: Manifest, unfinished: Unfinished) -> 
     if unfinished.record is None:
         return NOTHING_TO_REPLACE
     take_over = ours("take-over", manifest.namespace, reason="it has recovered")
+    recovered = "the member has recovered"
     if unfinished.is_own:
-        sentence = (
-            "the member has recovered; to roll back the changes, `resolve` with `abandon`, then take over the"
-            " record"
-        )
-        return Remedy.of(sentence, take_over)
+        abandon = Remedy.of("answer the run with `resolve` and `abandon`", why=recovered)
+        return abandon.then("take over the record, to roll back the changes", take_over)
     if unfinished.record.outcome is not None:
-        sentence = "the member has recovered; roll back the changes of the earlier run with"
-        return Remedy.of(sentence, take_over)
-    return (
-        "the member has recovered; the workflow RestoreInterruptedReplacement rolls back the changes of the"
-        " earlier run"
+        return Remedy.of("roll back the changes of the earlier run", take_over, why=recovered)
+    return Remedy.of(
+        "let the workflow RestoreInterruptedReplacement roll back the changes of the earlier run",
+        why=recovered,
     )
 
 
@@ -265,9 +269,9 @@ def _check_member_matches_pod(manifest: Manifest, replaced: ReplacedMember) -> C
     evidence = f"member {member.id} is {member.name or 'not named'} at {', '.join(member.peer_urls)}"
     moving = [url for url in member.peer_urls if is_address(url)]
     if moving and not manifest.pods[replaced.replica].uses_host_network:
-        remedy = (
-            "the new pod will get a different IP address: give the members peer URLs with host names (etcdctl member"
-            " update)"
+        remedy = Remedy.of(
+            "give the members peer URLs with host names (etcdctl member update)",
+            why="the new pod will get a different IP address",
         )
         evidence += f": {', '.join(moving)} is an IP address, which changes when the pod is recreated"
         return Check.refuse(name, evidence, remedy)

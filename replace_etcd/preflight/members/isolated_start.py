@@ -68,23 +68,25 @@ def check_isolated_start(
             f"etcd also fails without the data of {pod}, in an isolated trial Pod ({quoted(start.error)})"
         )
         places = " or ".join([*sources, "etcd's options"])
-        remedy = f"correct what the error names in {places}, and restart no member that serves"
+        remedy = Remedy.of(
+            "correct what the error names, and restart no member that serves",
+            why=f"the mistake is probably in {places}",
+        )
         return Check.refuse(NAME, evidence, remedy)
     why = start.why_unknown or f"the trial Pod has another error ({quoted(start.error)})"
     evidence = f"it is not known whether a new member would fail as {pod} does: {why}"
     if changed := changed_inputs(observed):
-        remedy = (
-            f"compare {enumerated(changed)} with the error, because no survivor has started with that content; only"
-            f" if the content is right, start again with --replica {pod}"
-        )
+        remedy = Remedy.of(
+            "compare that content with the error",
+            why=f"no survivor has started with the current content of {enumerated(changed)}",
+        ).otherwise(f"only if the content is right, start again with --replica {pod}")
         return Check.of(NAME, Verdict.WARN if is_named else Verdict.REFUSE, evidence, remedy)
     if start.error and not start.may_have_caused_error:
-        remedy = (
-            "correct what that error names, because a new member may have it too; only if the error comes from the"
-            f" trial Pod itself, start again with --replica {pod}"
-        )
+        remedy = Remedy.of(
+            "correct what that error names", why="a new member may have the same error"
+        ).otherwise(f"only if the error comes from the trial Pod itself, start again with --replica {pod}")
         return Check.of(NAME, Verdict.WARN if is_named else Verdict.REFUSE, evidence, remedy)
-    look = Remedy.of([ours("diagnose"), " names the Secrets and ConfigMaps that have changed"])
+    look = Remedy.of(["run ", ours("diagnose"), " to see which Secrets and ConfigMaps have changed"])
     return Check.warn(NAME, evidence, look)
 
 
@@ -101,7 +103,7 @@ def diagnosis_after_trial(diagnosis: EtcdDiagnosis, checks: list[Check]) -> Etcd
     )
     if refusal is None:
         return diagnosis
-    remedy = Remedy.of(refusal.remedy)
+    remedy = refusal.typed_remedy or Remedy.of(refusal.remedy)
     summary = " ".join(
         [*(f"{failed}." for failed in diagnosis.failed), "A new member may fail in the same way."]
     )

@@ -12,6 +12,7 @@ from replace_etcd.etcd import etcdctl
 from replace_etcd.etcd.etcdctl import MemberStatus
 from replace_etcd.kubernetes.shapes.etcdctl_access import credentials_of
 from replace_etcd.models.plan import Check, Member
+from replace_etcd.models.remedy import Remedy
 from replace_etcd.models.request import JoinAs
 from replace_etcd.preflight.facts import Manifest, ReplacedMember, Resumption, RootClient
 from replace_etcd.preflight.procedure import PlannedProcedure
@@ -50,9 +51,10 @@ def check_member_names(listed: list[Member], replaced: ReplacedMember) -> list[C
             f"{each.id or 'the new member'} at {', '.join(each.peer_urls)}" for each in members
         )
         evidence = f"the member list has the name {name} twice: {both}"
-        restart = "once every member is healthy, restart the pod that has the wrong name with its own --name"
+        restart = "restart the wrongly named pod with its own --name, but only once every member is healthy"
         if name == own.name:
-            remedy = f"replace member {own.id or 'of ' + replaced.replica} by hand, by its id and peer URL; {restart}"
+            which = own.id or f"of {replaced.replica}"
+            remedy = Remedy.of(f"replace member {which} by hand, by its id and peer URL").then(restart)
             checks.append(Check.refuse("member names", evidence, remedy))
         else:
             checks.append(Check.warn("member names", evidence, restart))

@@ -29,10 +29,12 @@ def last_start(survivors: Collection[Pod], container: str, replica: str) -> Chec
     if not recent:
         return Check.ok(LAST_START, evidence)
     remedy = Remedy.of(
-        f"the data of {replica} cannot be compared with theirs, so find out why they started",
+        "find out why the survivors started",
         *[_logs_command(pod, container) for pod in recent],
-        afterwards='`"member-initialized":false` shows a start without data: unless etcd is new, the survivors may lack'
-        f" writes that {replica} has acknowledged",
+    ).because(
+        f"the data of {replica} cannot be compared with the survivors' data",
+        'in a log, `"member-initialized":false` shows a start without data',
+        f"after such a start, the survivors may lack writes that {replica} has acknowledged, unless etcd is new",
     )
     return Check.warn(LAST_START, evidence, remedy)
 

@@ -107,7 +107,7 @@ def check_uncompared_data(
             f"the survivors are not proved to have the data of {replaced.replica}, which would be deleted with"
             f" {volume.pod_volume}: a hash would block etcd's clients, and {compared.comparison.why}"
         )
-        remedy = f"to give that data up, start again with --source {replaced.survivors[0].pod}"
+        remedy = f"start again with --source {replaced.survivors[0].pod}, but only if you want to give that data up"
         return [*checks, Check.refuse(UNPROVED, evidence, remedy)]
     evidence = (
         f"the data of {replaced.replica} is deleted unproved: no other Pod can read {volume.pod_volume}"

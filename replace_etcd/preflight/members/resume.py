@@ -35,10 +35,13 @@ NAME = "no other replacement"
 _INITIAL_CLUSTER = re.compile(r"--?initial-cluster[= ][^\s'\"]+")
 AFTER_THE_REMOVAL = tuple(phase for phase in PAST_THE_REMOVAL if phase is not Phase.REMOVING)
 AFTER_ADDING = (Phase.ADDING, Phase.REJOINING, Phase.RESTORING, Phase.VERIFYING)
-BY_HAND = (
-    "follow the instructions in its key what-to-do-by-hand.txt."
-    " If that Temporal is gone for good, take the record over"
-)
+BY_HAND = "follow the instructions in the record's key what-to-do-by-hand.txt"
+REST_OF_RUN = {
+    Phase.PROTECTING: "begins with the steps before the removal",
+    Phase.CLEANING: "begins with the wipe",
+    Phase.ADDING: "begins by letting that member join",
+    Phase.RESTORING: "only undoes the temporary changes and verifies etcd",
+}
 
 
 def check_record(
@@ -54,13 +57,14 @@ def check_record(
     if record.held_by:
         evidence += f", by {record.held_by} in local mode"
     continued = Unfinished(record, is_own=record.run_id == run_id)
+    take_over = ours("take-over", namespace, reason="WHY")
     if record.taken_by_hand:
         evidence = f"{record.taken_by_hand} has taken over {record.workflow_id} and continues by hand"
         give = kubectl_commands.patch(
             namespace, "configmap", record_name, {"data": {"taken-over-by-hand": None}}
         )
-        sentence = "wait until it is finished, or give the record back"
-        verdict = Check.refuse(NAME, evidence, Remedy.of(sentence, give))
+        remedy = Remedy.of("wait until that person has finished, or give the record back", give)
+        verdict = Check.refuse(NAME, evidence, remedy)
     elif _is_own_unused_record(record, run_id):
         verdict = Check.ok(NAME, "the record belongs to this run")
     elif chain is Chain.CLOSED:
@@ -68,22 +72,35 @@ def check_record(
             continued, [Check.warn(NAME, [evidence, "its run has ended, and this run continues it"])]
         )
     elif request.dry_run:
-        verdict = Check.warn(NAME, evidence, "a plan changes nothing; a replacement would be refused")
+        verdict = Check.warn(
+            NAME,
+            evidence,
+            Remedy.of(
+                "start no replacement until that run has ended",
+                why="a plan changes nothing, but a replacement would be refused",
+            ),
+        )
     elif chain is Chain.UNKNOWN and request.take_over:
         return Judged(continued, [Check.warn(NAME, [evidence, f"taken over: {request.take_over}"])])
     elif chain is Chain.UNKNOWN and record.held_by:
-        remedy = Remedy.of(
-            f"ask {record.held_by} to finish or abort it: the same command continues it on that machine."
-            " If that machine is gone for good, take the record over",
-            ours("take-over", namespace, reason="WHY"),
+        ask = Remedy.of(
+            f"ask {record.held_by} to finish or abort that run",
+            why="the same command continues that run on the machine where it began",
+        )
+        remedy = ask.then(
+            "take the record over, but only if that machine is gone for good", take_over
         ).then_start_again()
         verdict = Check.refuse(NAME, evidence, remedy)
     elif chain is Chain.UNKNOWN:
-        remedy = Remedy.of(BY_HAND, ours("take-over", namespace, reason="WHY")).then_start_again()
+        remedy = (
+            Remedy.of(BY_HAND)
+            .then("take the record over, but only if that Temporal is gone for good", take_over)
+            .then_start_again()
+        )
         verdict = Check.refuse(NAME, [evidence, "its Temporal cannot be asked"], remedy)
     else:
         cancel = OtherProgram(words=["temporal", "workflow", "cancel", "--workflow-id", record.workflow_id])
-        remedy = Remedy.of(f"wait for {record.workflow_id}, or stop it", cancel)
+        remedy = Remedy.of(f"wait for {record.workflow_id}, or stop that run", cancel)
         verdict = Check.refuse(NAME, evidence, remedy)
     return Judged(Unfinished(), [verdict])
 
@@ -158,9 +175,7 @@ def resume_from_removed(
     others = {member.id for member in members.listed} - {other.member_id for other in replaced.other_members}
     if len(others) != replaced.voters(manifest) - 1 or others != answered:
         return None
-    return _at(
-        Phase.CLEANING, start, f"the member of {replaced.replica} is removed, and no new one was added"
-    )
+    return _at(Phase.CLEANING, start, f"{replaced.replica} was already removed from the cluster")
 
 
 def resume_with_silent_member(
@@ -193,16 +208,18 @@ def resume_with_silent_member(
         removed = removed_member(manifest, members, start.unfinished, replaced.replica)
         replaced = replace(replaced, member=removed.model_copy(update={"peer_urls": silent.peer_urls}))
         kind = "learner" if silent.learner else "member"
-        why = f"{kind} {silent.id} was added for {replaced.replica} and never started; it is kept"
+        why = f"{kind} {silent.id} was added for {replaced.replica} and never started, and can be kept"
         return replaced, replace(_at(Phase.CLEANING, start, why), added_member_id=silent.id)
-    why = f"member {silent.id} was added but never started; it is replaced again"
+    why = f"member {silent.id} was added but never started, and has to be replaced again"
     return replaced, _at(Phase.PROTECTING, start, why)
 
 
 def _resume_with_new_member(new: Member, start: Resumption, *, volume_is_lost: bool) -> Resumption:
     if volume_is_lost:
         return _at(
-            Phase.PROTECTING, start, f"the new member {new.id} is lost with its node, and is replaced too"
+            Phase.PROTECTING,
+            start,
+            f"the new member {new.id} is lost with its node, and has to be replaced too",
         )
     if new.started and not new.learner:
         why = f"the new member {new.id} was a voter, but its pod does not answer yet"
@@ -279,7 +296,7 @@ def _at(step: Phase, start: Resumption, why: str, new_member_id: str | None = No
 def warn_of_resumption(resumption: Resumption) -> list[Check]:
     """Say where the run continues, unless it begins at the start."""
     resume = resumption.resume
-    return [Check.warn("resume", f"resume from {resume.step.value}: {resume.why}")] if resume else []
+    return [Check.warn("resume", f"{resume.why}, so the run {REST_OF_RUN[resume.step]}")] if resume else []
 
 
 def removed_member(manifest: Manifest, members: Members, unfinished: Unfinished, replica: str) -> Member:

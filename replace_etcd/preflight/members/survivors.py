@@ -18,6 +18,7 @@ from replace_etcd.etcd.health import CLOSE_RAFT_INDEXES, ClusterHealth
 from replace_etcd.etcd.quorum import quorum, tolerance_while_replacing
 from replace_etcd.models.failure import Failure
 from replace_etcd.models.hashes import DataComparison
+from replace_etcd.models.in_words import size_in_words
 from replace_etcd.models.plan import SNAPSHOT, Check, Verdict
 from replace_etcd.models.remedy import Remedy
 from replace_etcd.observation.value import Unread
@@ -48,11 +49,13 @@ def check_statuses(members: Members, replaced: ReplacedMember, resumption: Resum
     )
 
     evidence = f"cluster ids: {', '.join(survivors.clusters)}"
-    otherwise = "the survivors belong to different etcd clusters"
+    of_clusters = Remedy.of(
+        "find out which cluster has the right data", why="the survivors belong to different etcd clusters"
+    )
     return [
         no_learner,
         leader,
-        Check.require("one cluster", len(survivors.clusters) == 1, evidence, otherwise),
+        Check.require("one cluster", len(survivors.clusters) == 1, evidence, of_clusters),
     ]
 
 
@@ -63,7 +66,8 @@ def check_quorum(voters: int, healthy: int, *, joins_as_learner: bool) -> Check:
     if spare > 0:
         margin = f"{spare} more may fail during the replacement"
     evidence = f"{healthy} of {voters} voters are healthy, and {quorum(voters)} are a quorum; {margin}"
-    return Check.require("quorum", spare >= 0, evidence, f"{NO_QUORUM}; bring a failed member back first")
+    remedy = Remedy.of("bring a failed member back first", why=NO_QUORUM)
+    return Check.require("quorum", spare >= 0, evidence, remedy)
 
 
 def check_raft_indexes(members: Members, replaced: ReplacedMember) -> Check:
@@ -92,7 +96,7 @@ def check_alarms(
     remedy = (
         members.advice
         if members.diagnosis.cluster_cause
-        else "fix the cause of the alarm, and disarm the alarm first"
+        else Remedy.of("fix the cause of the alarm").then("disarm the alarm")
     )
     evidence = ", ".join(others) or "the survivors have no active alarm"
     return Judged(bool(own), [*checks, Check.require("no alarm", not others, evidence, remedy)])
@@ -148,7 +152,7 @@ def check_snapshot(
         return Check.of(SNAPSHOT, Verdict.REFUSE if is_required else Verdict.WARN, evidence, remedy)
     if obstacle:
         return Check.refuse(SNAPSHOT, obstacle.statements, obstacle.remedies[0].then_start_again())
-    return Check.ok(SNAPSHOT, f"a snapshot of {size / 2**20:.1f} MiB fits into {directory}")
+    return Check.ok(SNAPSHOT, f"a snapshot of {size_in_words(size)} fits into {directory}")
 
 
 def check_etcd_version(statuses: Collection[MemberStatus]) -> list[Check]:

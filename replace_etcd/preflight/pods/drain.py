@@ -2,6 +2,7 @@
 
 from replace_etcd.cluster import Eviction
 from replace_etcd.models.plan import DRAIN, REPLICA_RECOMMENDED, Check, DrainedPod, introduced
+from replace_etcd.models.remedy import Remedy
 from replace_etcd.models.request import PdbMode
 from replace_etcd.observation.surroundings import Surroundings
 from replace_etcd.observation.value import Unread
@@ -27,13 +28,13 @@ def check_eviction(dry_run: Eviction, budget: Budget, mode: PdbMode) -> Check:
             EVICTION, f"two budgets select the pod: {dry_run.reason}", "delete one of the budgets"
         )
     if budget.found is None:
-        remedy = (
-            f"there is no {budget.name}, and no other budget was found that is for etcd alone: grant list of"
-            " poddisruptionbudgets in the namespace, or give etcd a budget of its own"
+        remedy = Remedy.of(
+            "grant list of poddisruptionbudgets in the namespace, or give etcd a budget of its own",
+            why=f"there is no {budget.name}, and no other budget was found that is for etcd alone",
         )
         return Check.refuse(EVICTION, dry_run.reason, remedy)
     if mode is PdbMode.KEEP:
-        return Check.refuse(EVICTION, dry_run.reason, "use pod_disruption_budget: delete")
+        return Check.refuse(EVICTION, dry_run.reason, "set pod_disruption_budget to delete")
     return Check.ok(EVICTION, f"the PDB blocks the eviction, so the pod is deleted: {dry_run.reason}")
 
 
@@ -54,7 +55,9 @@ def check_neighbours(around: Surroundings, node: str, *, is_vendors: bool, will_
         return Check.ok(name, evidence)
     if will_drain:
         return Check.refuse(name, evidence, f"repair that etcd first, or {REPLICA_ONLY}")
-    remedy = "replace one member at a time: while the node is cordoned, no other pod can start on it"
+    remedy = Remedy.of(
+        "replace one member at a time", why="while the node is cordoned, no other pod can start on it"
+    )
     return Check.warn(name, evidence, remedy)
 
 
@@ -81,7 +84,10 @@ def check_drain(
     if not blocked:
         return Check.ok(DRAIN, [*evidence, f"{REPLICA_RECOMMENDED}, which would move none of them"])
     reasons = introduced("blocked now", (f"{_name(row)}: {answer.reason}" for row, answer in blocked))
-    remedy = f"the drain waits for them, at most limits.drain; or {REPLICA_ONLY}"
+    remedy = Remedy.of(
+        f"let the drain wait, or {REPLICA_ONLY}",
+        why="the drain waits for the blocked pods, at most for limits.drain",
+    )
     return Check.warn(DRAIN, [*evidence, *reasons], remedy)
 
 

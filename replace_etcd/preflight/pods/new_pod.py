@@ -69,10 +69,10 @@ def check_old_pod(
         if of_template:  # the new pod is restarted once, too
             operation = {"op": "remove", "path": "/spec/template/metadata/finalizers"}
             commands.insert(0, kubectl_commands.edit_template(stateful_set, [operation]))
-        remedy = Remedy.of(
-            "make sure that the finalizer's controller has finished its work, then remove the finalizer",
-            *commands,
-            afterwards=kubectl_commands.afterwards(stateful_set) if of_template else "",
+        remedy = (
+            Remedy.of("make sure that the finalizer's controller has finished its work")
+            .then("remove the finalizer", *commands)
+            .then(kubectl_commands.strategy_afterwards(stateful_set) if of_template else "")
         )
         whose = "the pod template" if of_template else replica
         evidence = (
@@ -81,16 +81,18 @@ def check_old_pod(
         return resumption.refuse_unless_removed(name, evidence, remedy)
     if is_overdue and node and node.is_ready:
         evidence = f"{replica} should have terminated at {pod.deletion_timestamp}, but still exists"
-        why = (
-            f"check the kubelet's log on {node.name} to see why the pod cannot be stopped; its etcd process may still"
-            " be running"
+        remedy = Remedy.of(
+            f"check the kubelet's log on {node.name} to see why the pod cannot be stopped",
+            why="the pod's etcd process may still be running",
         )
-        return resumption.refuse_unless_removed(name, evidence, why)
+        return resumption.refuse_unless_removed(name, evidence, remedy)
     if shared := lasting_finalizers(pod, []):
         evidence = f"every etcd pod has the finalizer {', '.join(shared)}"
-        return Check.warn(
-            name, evidence, "if no controller removes the finalizer, the run rolls back before the removal"
+        remedy = Remedy.of(
+            "check that a controller removes the finalizer",
+            why="if no controller removes the finalizer, the run rolls back before the removal",
         )
+        return Check.warn(name, evidence, remedy)
     return Check.ok(name, f"{replica} can terminate as soon as it is evicted")
 
 
@@ -125,7 +127,10 @@ def check_creation(
     if has_own_alarm:
         cause = "the cause is the failed member's alarm, which is disarmed before the new pod is needed"
         return Check.warn(name, [evidence, cause])
-    fix = f"fix the readiness probe failure that the Events of {listed} report, without restarting the pod"
+    fix = Remedy.of(
+        "fix the failure of the readiness probe, without restarting the pod",
+        why=f"the Events of {listed} report why the probe fails",
+    )
     return resumption.refuse_unless_removed(name, evidence, fix)
 
 
@@ -133,7 +138,9 @@ def check_admission(answer: Admission, replica: str, resumption: Resumption) -> 
     """Check the API server's answer to a dry run of the new pod."""
     name = "admission of the new pod"
     if answer.refused:
-        remedy = f"create the missing object, or change the policy or the quota; {IF_TEMPLATE_CHANGES}"
+        remedy = Remedy.of("create the missing object, or change the policy or the quota").otherwise(
+            IF_TEMPLATE_CHANGES
+        )
         evidence = f"{replica} would not be created again: {answer.refused}"
         return resumption.refuse_unless_removed(name, evidence, remedy)
     if answer.unknown:
@@ -204,10 +211,13 @@ def remedy_to_fit_node(node: str, found: list[node_fit.Obstacle]) -> Remedy:
     changes = {"taint": taints, "label": labels}
     commands = [kubectl("", verb, "node", node, *words) for verb, words in changes.items() if words]
     if all(each.taint or each.labels for each in found):
-        sentence = f"if {node} may run etcd again, change its taints or labels so that the pod fits there"
-        return Remedy.of(sentence, *commands)
-    sentence = f"fix the reported scheduling problem on {node}; {IF_TEMPLATE_CHANGES}"
-    return Remedy.of(sentence, *commands)
+        return Remedy.of(
+            f"change the taints or labels of {node} to fit the pod, if that node may run etcd again",
+            *commands,
+        )
+    return Remedy.of(f"fix the reported scheduling problem on {node}", *commands).otherwise(
+        IF_TEMPLATE_CHANGES
+    )
 
 
 def check_references(
@@ -227,7 +237,10 @@ def check_references(
         elif lacking := needed[kind, source].difference(found.data, found.binary_data):
             missing.append(f"{kind} {source} has no key {', '.join(sorted(lacking))}")
     if missing:
-        remedy = "restore the missing object or key; until then no etcd pod can start, so do not restart any"
+        remedy = Remedy.of(
+            "restore the missing object or key",
+            why="no etcd pod can start without that object or key, so do not restart any pod",
+        )
         return Judged(unread, [resumption.refuse_unless_removed(name, missing, remedy)])
     if unread or not seen:
         return Judged(unread, [])
@@ -272,7 +285,9 @@ def check_start_in_trial(problems: list[str], node: str) -> Check:
     """Judge the result of the trial Pod with the template's containers."""
     if not problems:
         return Check.ok(START, f"a trial Pod has started the template's containers on {node}")
-    fix = f"make the image available on {node}, or fix the reported error of the container"
+    fix = Remedy.of(f"make the image available on {node}, or fix the reported error of the container")
     return Check.refuse(
-        START, introduced(f"the template does not start on {node}", problems), f"{fix}; {IF_TEMPLATE_CHANGES}"
+        START,
+        introduced(f"the template does not start on {node}", problems),
+        fix.otherwise(IF_TEMPLATE_CHANGES),
     )

@@ -20,14 +20,14 @@ from replace_etcd.preflight.pods.new_pod import DEFAULT_SCHEDULER, IF_TEMPLATE_C
 
 NO_ROOM_FOR_TRIAL = "Too many pods"
 """The scheduler's words if only the learner Pod is in the way, whose place the member's own pod gets."""
-FIX = Remedy.of(f"remove the cause; {IF_TEMPLATE_CHANGES}")
-CLAIM_GOES = Remedy.of(
-    "keep the learner Pod: a claim that is being deleted lasts only as long as a pod uses it"
-)
-OWN_CLAIM_GOES = Remedy.of("keep the pod: a claim that is being deleted lasts only as long as a pod uses it")
+FIX = Remedy.of("remove the cause").otherwise(IF_TEMPLATE_CHANGES)
+CLAIM_LASTS = "a claim that is being deleted lasts only as long as a pod uses it"
+CLAIM_GOES = Remedy.of("keep the learner Pod", why=CLAIM_LASTS)
+OWN_CLAIM_GOES = Remedy.of("keep the pod", why=CLAIM_LASTS)
 MORE_QUOTA = Remedy.of("raise that ResourceQuota")
 UNTRIED = Remedy.of(
-    "revert the pod template, or make sure that etcd starts with the new options: the run does not ask again"
+    "revert the pod template, or make sure that etcd starts with the new options",
+    why="the run does not ask again",
 )
 
 
@@ -133,7 +133,7 @@ def why_untried(seen: Succession) -> Failure | None:
 
 def remedy_to_uncordon(node: str) -> Remedy:
     """Return the remedy for a cordon on the node of the member's volume."""
-    return Remedy.of(f"if {node} may run etcd again, uncordon it", kubectl("", "uncordon", node))
+    return Remedy.of(f"uncordon {node}, if that node may run etcd again", kubectl("", "uncordon", node))
 
 
 def _has_options(container: Container, wanted: Container) -> bool:

@@ -25,13 +25,17 @@ from replace_etcd.preflight.facts import Judged, Manifest, ReplicaNode, ReplicaV
 NODES_SHOWN = 5
 
 
+MAY_STILL_RUN = "the etcd member could still be running on that machine"
+
+
 def check_readiness(node: ReplicaNode, lease: Lease | Unread | None) -> Judged[ReplicaNode]:
     """Report whether the node is Ready, its taints, and when its kubelet last renewed the Lease."""
     failed = replace(node, is_ready=False)
     if is_deleted(node.found):
         remedy = (
-            "the run holds until somebody confirms with confirm_node_down that the machine is off, because the etcd"
-            " member could still be running on it"
+            Remedy.of("make sure that the machine is off")
+            .because(MAY_STILL_RUN, "the run holds until somebody confirms that the machine is off")
+            .then("confirm that with confirm_node_down")
         )
         return Judged(failed, [Check.warn("node", f"{node.name} was deleted from Kubernetes", remedy)])
     ready = node.found.condition("Ready")
@@ -45,11 +49,10 @@ def check_readiness(node: ReplicaNode, lease: Lease | Unread | None) -> Judged[R
         return Judged(node, [Check.ok("node", evidence)])
     if isinstance(lease, Unread):
         evidence += f"; without its Lease in {NODE_LEASES}, nothing shows whether the machine is off"
-        remedy = "bring the node back, or let somebody who may read Leases start"
+        remedy = Remedy.of("bring the node back, or let somebody who may read Leases start")
         return Judged(failed, [Check.refuse("node", evidence, remedy)])
-    remedy = (
-        "bring the node back; if the machine is off for good, the run holds until somebody confirms that with"
-        " confirm_node_down, because the etcd member could still be running on it"
+    remedy = Remedy.of("bring the node back", why=MAY_STILL_RUN).otherwise(
+        "if the machine is off for good, the run holds until somebody confirms that with confirm_node_down"
     )
     warning = Check.warn("node", [evidence, ready.message or "no reason given"], remedy)
     return Judged(replace(failed, lease=lease.renew_time if lease else ""), [warning])
@@ -99,12 +102,13 @@ def check_other_nodes(
     evidence = f"after the eviction, the pod could start on {', '.join(free)}{hint}"
     if resumption.is_removed or not node.is_ready:
         return Judged(
-            can_move, [Check.warn(name, evidence, "if the pod starts on another node, nothing is wiped")]
+            can_move, [Check.warn(name, [evidence, "if the pod starts on another node, nothing is wiped"])]
         )
     # The pod would start within a second, with `--initial-cluster-state=existing` and while its old member is still
     # listed, and the run would roll back.
-    sentence = "cordon those nodes for the duration of the replacement"
-    remedy = Remedy.of(sentence, kubectl("", "cordon", *free)).then_start_again()
+    remedy = Remedy.of(
+        "cordon those nodes until the replacement has ended", kubectl("", "cordon", *free)
+    ).then_start_again()
     return Judged(can_move, [Check.refuse(name, evidence, remedy)])
 
 

@@ -76,7 +76,7 @@ class PlannedInPlace(PlannedProcedure):
         checks.append(_check_rollouts(manifest))
         if owners := controllers.unknown_owners(manifest):
             evidence = f"{owners} owns {manifest.name}, and may restart pods or change etcd's members"
-            remedy = "if its controller does either, pause it until the replacement has ended"
+            remedy = "pause that controller until the replacement has ended, if it does either"
             checks.append(Check.warn(controllers.OWNER, evidence, remedy))
         return checks
 

@@ -96,7 +96,7 @@ class PlannedRunbook(PlannedProcedure):
 
     def after_stuck_rollout(self, waiting: list[str]) -> str:
         return (
-            f"updateStrategy stays OnDelete, so that {', '.join(waiting)} keeps running; the result has the"
+            f"updateStrategy stays OnDelete, so that {', '.join(waiting)} keeps running, and the result has the"
             " command that continues the rollout"
         )
 

@@ -11,6 +11,7 @@ from replace_etcd.etcd.client_pod import TrialClient
 from replace_etcd.models.etcd_diagnosis import Cause, Cure, EtcdDiagnosis, RootCause
 from replace_etcd.models.flag import FlagPlace
 from replace_etcd.models.plan import Check, Resume, Verdict
+from replace_etcd.models.remedy import Remedy
 from replace_etcd.observation.files import has_known_scripts
 from replace_etcd.observation.observe import WaitLimits, observe, with_majority_of_others
 from replace_etcd.observation.value import Observation
@@ -133,7 +134,7 @@ async def _start_client_pod(
     client = choose_client_secret(
         observed, attempt.request.client_secret, objects.unfinished, attempt.settings
     )
-    if isinstance(client, str):
+    if isinstance(client, Remedy):
         return refuse_without_secret(observed.health, client)
     if attempt.request.dry_run:
         return refuse_without_client_pod(observed.health, client)

@@ -50,5 +50,7 @@ def check_editable_budget(manifest: Manifest, budget: Budget, usual_name: str) -
     evidence = f"{budget.name}: {limit_of(budget.found)}"
     if controller := controller_of(budget.found):
         evidence += f"; {controller} manages it, and may restore it during the replacement"
-        return Check.warn(NAME, evidence, "pod_disruption_budget: keep does not change it")
+        return Check.warn(
+            NAME, evidence, "set pod_disruption_budget to keep, so that the run does not change the PDB"
+        )
     return Check.ok(NAME, evidence)

@@ -53,7 +53,7 @@ def check_who_replaces(stateful_set: StatefulSet, unfinished: Unfinished) -> Jud
         verdict = Check.ok(NAME, [evidence, "it adds the new one, and replace-etcd does the rest"])
         return Judged(Product(joins_by_itself=True, is_reconciled=etcd.is_reconciled), [verdict])
     evidence = f"{etcd.recognised_as} manages {found}"
-    return Judged(Product(), [Check.refuse(NAME, evidence, f"its own remedy: {etcd.own_remedy}")])
+    return Judged(Product(), [Check.refuse(NAME, evidence, etcd.typed_own_remedy or etcd.own_remedy)])
 
 
 def unknown_owners(manifest: Manifest) -> str:
@@ -74,9 +74,8 @@ def check_edited_fields(manifest: Manifest, edited: list[str]) -> list[Check]:
     checks = []
     for tool, sign, pause in appliers(manifest.stateful_set):
         evidence = f"{tool} manages {manifest.name} ({sign}); a sync may restart a survivor"
-        checks.append(
-            Check.warn(tool, evidence, f"use --procedure in-place, or pause it until the end: {pause}")
-        )
+        remedy = Remedy.of(f"use --procedure in-place, or pause {tool} until the run has ended")
+        checks.append(Check.warn(tool, evidence, remedy.otherwise(f"to pause {tool}, {pause}")))
     return [*checks, _check_field_owners(manifest, owners(manifest.stateful_set, edited))]
 
 
@@ -87,10 +86,16 @@ def _check_field_owners(manifest: Manifest, found: list[FieldOwner]) -> Check:
         return Check.refuse(MANAGER, _listed(controllers), remedy_to_remove_ownership(manifest))
     if applying:
         tools = " and ".join(sorted({owner.manager for owner in applying}))
-        remedy = f"do not run {tools} for this StatefulSet until the end: it would overwrite the edit"
+        remedy = Remedy.of(
+            f"do not run {tools} for this StatefulSet until the run has ended",
+            why=f"{tools} would overwrite the run's edit",
+        )
         return Check.warn(MANAGER, _listed(applying), remedy)
     if recent := _recent(manifest.stateful_set, others):
-        remedy = "if that is a controller, pause it: it could revert the edit, and the run would roll back"
+        remedy = Remedy.of(
+            "pause that manager, if it is a controller",
+            why="a controller could revert the edit, and the run would roll back",
+        )
         return Check.warn(MANAGER, f"just edited by {', '.join(recent)}", remedy)
     return Check.ok(MANAGER, "nobody applies the flag or updateStrategy")
 
@@ -98,8 +103,8 @@ def _check_field_owners(manifest: Manifest, found: list[FieldOwner]) -> Check:
 def remedy_to_remove_ownership(manifest: Manifest) -> Remedy:
     """Return the remedy that clears the StatefulSet's field managers."""
     change = [replaced("/metadata/managedFields", [{}])]
-    return Remedy.of(
-        "use --procedure in-place; or pause it, then remove its ownership",
+    return Remedy.of("pause that manager, unless you use --procedure in-place instead").then(
+        "remove the ownership of the paused manager",
         kubectl_commands.patch(manifest.namespace, "statefulset", manifest.name, change),
     )
 

@@ -106,7 +106,7 @@ def check_image_adds(
         )
     except NotFound:
         remedy = remedy_to_set_variable(
-            manifest, VARIABLE, "new", "set the state, so that replace-etcd adds the member"
+            manifest, VARIABLE, "new", f"set {VARIABLE} to new, so that replace-etcd adds the member"
         )
         evidence = f"nothing would add the new member: {why}, and {VARIABLE} is not set"
         return Judged(None, [resumption.refuse_unless_removed(NAME, evidence, remedy)])
@@ -161,7 +161,9 @@ def _check_start_from_snapshot(manifest: Manifest) -> list[Check]:
     if not known_shapes.is_on(manifest.etcd_container, "start-from-snapshot"):
         return []
     evidence = "with ETCD_START_FROM_SNAPSHOT, a pod without data restores that snapshot instead of joining"
-    remedy = remedy_to_set_variable(manifest, "ETCD_START_FROM_SNAPSHOT", "no", "turn it off")
+    remedy = remedy_to_set_variable(
+        manifest, "ETCD_START_FROM_SNAPSHOT", "no", "turn ETCD_START_FROM_SNAPSHOT off"
+    )
     return [Check.refuse(NAME, evidence, remedy)]
 
 

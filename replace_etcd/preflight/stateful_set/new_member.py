@@ -5,6 +5,7 @@ from replace_etcd.etcd.health import ClusterHealth
 from replace_etcd.kubernetes import kubectl_commands
 from replace_etcd.kubernetes.objects import Container, Probe
 from replace_etcd.kubernetes.shapes.pod_template import option
+from replace_etcd.models.in_words import size_in_words
 from replace_etcd.models.plan import Check, Verdict
 from replace_etcd.models.remedy import Remedy
 from replace_etcd.observation.permissions import HeadlessService
@@ -56,8 +57,7 @@ def remedy_to_publish_all_pods(namespace: str, service: str) -> Remedy:
     return Remedy.of(
         "set publishNotReadyAddresses on the Service, which restarts no pod",
         kubectl_commands.patch(namespace, "service", service, change),
-        afterwards="with the permission to get and patch services, replace-etcd makes this change itself",
-    )
+    ).otherwise("if you grant get and patch of services instead, replace-etcd makes this change itself")
 
 
 def _may_stay_unready(container: Container) -> bool:
@@ -94,7 +94,7 @@ def check_probes(manifest: Manifest, procedure: PlannedProcedure, statuses: dict
     needed = START_SECONDS + size / SLOWEST_BYTES_PER_SECOND
     if probe is None or procedure.runs_learner or probe_deadline_seconds(container.probe(probe)) >= needed:
         return Check.ok(name, "the probes give the new member enough time to receive its snapshot")
-    what = f"the snapshot of {size / 2**20:.0f} MiB" if statuses else "the start of a new member"
+    what = f"the snapshot of {size_in_words(size)}" if statuses else "the start of a new member"
     evidence = f"{describe_probe(container, probe)}; {what} may take {needed:.0f} s"
     command = kubectl_commands.edit_container(manifest.stateful_set, manifest.container, **{probe: None})
     remedy = manifest.remedy_to_edit("remove the probe until the replacement has finished", command)

@@ -129,7 +129,7 @@ def check_outdated_survivors(
     waiting = rollout.waiting
     if waiting and procedure.product.is_reconciled:
         danger = f"its controller would undo OnDelete, so the rollout could restart {', '.join(waiting)}"
-        remedy = "wait until the rollout has ended; change nothing in the template while a member is down"
+        remedy = "wait until the rollout has ended, and change nothing in the template while a member is down"
         return Check.refuse(NAME, [evidence, danger], remedy)
     if waiting and rollout.is_moving:
         return _refuse_to_release(manifest, rollout, evidence)
@@ -139,13 +139,15 @@ def check_outdated_survivors(
         doubt = "no pod has started from the template, which the new member needs"
         if replica not in _pods_behind(manifest):
             doubt = f"only {replica} has the template, which may be why it fails"
-        by_hand = f"under updateStrategy OnDelete, return the template to that of {replaced.survivors[0].pod}"
+        by_hand = Remedy.of("set updateStrategy to OnDelete").then(
+            f"return the template to that of {replaced.survivors[0].pod}"
+        )
         return Check.refuse(NAME, [evidence, doubt], rollback or by_hand)
     if rollout.danger:
         return _refuse_to_release(manifest, rollout, evidence)
     if waiting:
         statements = [evidence, f"the rollout stands at {replica}", proof]
-        return Check.warn(NAME, statements, procedure.after_stuck_rollout(waiting))
+        return Check.warn(NAME, [*statements, procedure.after_stuck_rollout(waiting)])
     return _warn_of_stopped_rollout(manifest, rollout, [evidence, proof])
 
 
@@ -154,7 +156,7 @@ def _warn_of_stopped_rollout(manifest: Manifest, rollout: Rollout, statements: l
         return Check.warn(NAME, statements)
     if rollout.damage:
         return Check.warn(NAME, [*statements, rollout.damage], KEEP_STOPPED)
-    remedy = "nothing restarts them under OnDelete; delete them one at a time once every member is healthy"
+    remedy = Remedy.of("delete those pods one at a time, but only once every member is healthy")
     if kubectl_commands.is_without_claims(manifest.stateful_set):
-        remedy = f"nothing restarts them under OnDelete; {kubectl_commands.LOSES_DATA}"
-    return Check.warn(NAME, statements, remedy)
+        remedy = Remedy.of("leave those pods running", why=kubectl_commands.LOSES_DATA)
+    return Check.warn(NAME, statements, remedy.because("nothing restarts the outdated pods under OnDelete"))

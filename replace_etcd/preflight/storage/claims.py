@@ -80,22 +80,24 @@ def remedy_with_new_claim(
     namespace = members.observed.namespace
     if is_refused and not resumption.is_removed:
         return Remedy.of(
-            f"resolve the other refusals, then plan again to get the commands; do not delete {replaced.replica}:"
-            " its member would rejoin on an empty volume, without the writes that it has acknowledged"
-        )
+            f"resolve the other refusals, and do not delete {replaced.replica}",
+            why=f"if {replaced.replica} were deleted, its member would rejoin on an empty volume, without the"
+            f" writes that it has acknowledged",
+        ).then("plan again to get the commands")
     steps = [delete_pod(namespace, replaced.replica)]
     if claim and not claim.is_terminating:
         steps.insert(0, kubectl(namespace, "delete", "pvc", claim.name, "--wait=false"))
     if same_volume:
         # Without the uid, the reference reserves the volume for the next claim of this name, and nothing reclaims it.
         steps.insert(0, patch("", "pv", same_volume, {"spec": {"claimRef": {"uid": None}}}))
-    sentence = "let the StatefulSet create the pod and its claim again"
+    action = "let the StatefulSet create the pod and its claim again"
     if not resumption.is_removed:
         steps.insert(0, members.command_for_people(["member", "remove", replaced.member.id]))
-        sentence = f"remove the member, and only then {sentence}"
-    if not same_volume:
-        sentence = f"make sure that the claim's StorageClass can provide a volume; {sentence}"
-    return Remedy.of(sentence, in_sequence(*steps)).then_start_again()
+        action = "remove the member before you let the StatefulSet create the pod and its claim again"
+    remedy = Remedy.of(action, in_sequence(*steps)).then_start_again()
+    if same_volume:
+        return remedy
+    return Remedy.of("make sure that the claim's StorageClass can provide a volume").followed_by(remedy)
 
 
 def check_other_claims(

@@ -25,18 +25,15 @@ DEFAULT_CLASS = (
 )
 
 
-OR_MOVE = "or move the member to a new volume with --new-volume"
 IN_PLACE_INSTEAD = f"{START_AGAIN} with --procedure in-place"
 
 
 def or_move(remedy: Remedy) -> Remedy:
     """Return the remedy for a volume or a node, with `--new-volume` as the alternative unless the run is held."""
-    held = remedy.while_held()
-    afterwards = [*remedy.afterwards_parts, f"; {OR_MOVE}"] if remedy.afterwards else OR_MOVE
-    offered = Remedy.of(remedy.sentence_parts, *remedy.typed_commands, afterwards=afterwards)
-    abandon = f"or resolve abandon, and {START_AGAIN} with --new-volume"
-    if_held = [*held.afterwards_parts, f"; {abandon}"] if held.afterwards else abandon
-    return offered.with_hold(sentence=held.sentence_parts, afterwards=if_held)
+    return remedy.otherwise(
+        "if that is not possible, move the member to a new volume with --new-volume",
+        while_held=f"if that is not possible, resolve abandon, and {START_AGAIN} with --new-volume",
+    )
 
 
 def check_consent(
@@ -46,13 +43,14 @@ def check_consent(
     has_consent = is_requested and not resumption.joins_only  # a joining member has data on the volume
     if has_consent or claim.uid == claim_being_left(resumption):
         return []
-    if_lost = "bring the node back; if it is lost,"
     new_run = (
-        f"{START_AGAIN} with --new-volume (field new_volume): the replica then starts on another node with an empty"
+        f"{START_AGAIN} with --new-volume (field new_volume). The replica then starts on another node with an empty"
         " volume, and the old volume is kept"
     )
     # The request of a running workflow cannot change.
-    remedy = Remedy.of(f"{if_lost} {new_run}").with_hold(sentence=f"{if_lost} resolve abandon and {new_run}")
+    remedy = Remedy.of("bring the node back").otherwise(
+        f"if the node is lost, {new_run}", while_held=f"if the node is lost, resolve abandon and {new_run}"
+    )
     verdict = Verdict.REFUSE if is_deleted(node.found) else Verdict.WARN  # a deleted node will not come back
     return [Check.of(NAME, verdict, _only_there(replica, claim, node), remedy)]
 
@@ -107,11 +105,15 @@ def check_new_volume(
         )
     if not doubt:
         return Judged(placement, [Check.ok(NAME, evidence)])
-    remedy = (
-        "if the pod cannot use the new volume, the run holds after the removal, with the scheduler's reason"
+    outcome = (
+        "rolls back before the removal"
+        if is_tried
+        else "holds after the removal, with the scheduler's reason"
     )
-    if is_tried:
-        remedy = "if the pod cannot use the new volume, the run rolls back before the removal"
+    remedy = Remedy.of(
+        "check that the new claim can get a volume",
+        why=f"if the pod cannot use the new volume, the run {outcome}",
+    )
     return Judged(placement, [Check.warn(NAME, [evidence, doubt], remedy)])
 
 

@@ -37,7 +37,14 @@ DEAD_NODE = "data on a failed node"
 NEW_VOLUME = "volume of the new pod"
 ADDS_ITSELF = "pod that adds itself"
 LATER_START = "later start without data"
-WITH_ON_DELETE = "set updateStrategy to OnDelete in the same patch, so that no pod is re-created"
+PLAN_AGAIN = "plan again"
+
+
+def _with_on_delete(edit: str) -> Remedy:
+    return Remedy.of(
+        f"{edit}, and set updateStrategy to OnDelete in the same patch",
+        why="without OnDelete, a change of the pod template re-creates the pods",
+    )
 
 
 def may_leave_node(node: ReplicaNode, resumption: Resumption) -> bool:
@@ -59,13 +66,12 @@ def check_pod_adds_itself(
     if resumption.is_removed:
         return Check.warn(ADDS_ITSELF, evidence)
     if is_refused:
-        return Check.refuse(ADDS_ITSELF, evidence, "resolve the other refusals, and plan again")
+        return Check.refuse(ADDS_ITSELF, evidence, Remedy.of("resolve the other refusals").then(PLAN_AGAIN))
     unless_joined = f"if {replaced.replica} hangs, or has not joined after its container's next restart"
     remedy = Remedy.of(
-        "remove the member, so that the image can add a new one; do not delete the pod",
+        "remove the member, so that the image can add a new one, but do not delete the pod",
         members.command_for_people(["member", "remove", replaced.member.id]),
-        afterwards=f"{unless_joined}, {START_AGAIN}",
-    ).with_hold(afterwards=f"{unless_joined}, {RESOLVE_RETRY}")
+    ).otherwise(f"{unless_joined}, {START_AGAIN}", while_held=f"{unless_joined}, {RESOLVE_RETRY}")
     return Check.refuse(ADDS_ITSELF, evidence, remedy)
 
 
@@ -86,20 +92,24 @@ def check_failed_node(
         f" {replaced.member.id} would start without that data"
     )
     if is_refused:
-        sentence = (
-            f"bring {node.name} back, or resolve the other refusals and plan again; do not delete the pod"
+        remedy = Remedy.of(f"bring {node.name} back, and do not delete the pod").otherwise(
+            f"if {node.name} is lost, resolve the other refusals and {PLAN_AGAIN}"
         )
-        return [Check.refuse(DEAD_NODE, evidence, sentence)]
-    stale = (
-        f"check that no other node has an earlier member's data in {volume}, and "
-        if volume.outlives_pod
-        else ""
+        return [Check.refuse(DEAD_NODE, evidence, remedy)]
+    remedy = (
+        Remedy.of(f"bring {node.name} back, and take the further steps only if that node is lost")
+        .then(
+            f"check that no other node has an earlier member's data in {volume}"
+            if volume.outlives_pod
+            else ""
+        )
+        .then(
+            "remove the member before its pod is deleted",
+            members.command_for_people(["member", "remove", replaced.member.id]),
+        )
+        .then_start_again()
+        .then("confirm that the machine is off")
     )
-    remedy = Remedy.of(
-        f"bring {node.name} back; or, if it is lost, {stale}remove the member before its pod is deleted",
-        members.command_for_people(["member", "remove", replaced.member.id]),
-        afterwards=f"then {START_AGAIN}, and confirm that the machine is off",
-    ).with_hold(afterwards=f"then {RESOLVE_RETRY}, and confirm that the machine is off")
     return [Check.refuse(DEAD_NODE, evidence, remedy)]
 
 
@@ -135,7 +145,7 @@ def check_template(
     """Check that the new pod keeps its data where the failed pod does, and that a cordon keeps it off the old data."""
     pod = new_pod(manifest.stateful_set, replica)
     started = as_started(pod, manifest.container, manifest.config_maps, replica)
-    remedy = f"restore the template's volume; {WITH_ON_DELETE}"
+    remedy = _with_on_delete("restore the template's volume")
     try:
         new = locate_data(started, manifest.container)
     except NotFound as error:
@@ -156,7 +166,7 @@ def check_template(
     if procedure.model.cordons_node and not volume.ends_with_pod and not untolerated_taints(pod, cordoned):
         evidence = f"the pod template tolerates {CORDON}, so the new pod would start on the old data despite the cordon"
         checks.append(
-            Check.refuse("cordon", evidence, f"take that toleration out of the template; {WITH_ON_DELETE}")
+            Check.refuse("cordon", evidence, _with_on_delete("take that toleration out of the template"))
         )
     return checks
 
@@ -176,11 +186,9 @@ def check_only_copy(manifest: Manifest, replaced: ReplacedMember, volume: EmptyD
         f" {volume} may have the only copy of earlier data, which a replacement would delete"
     )
     remedy = Remedy.of(
-        [
-            "compare the data with ",
-            ours("recover", user_cluster=manifest.namespace, dry_run=True),
-            f"; if the data of {replaced.replica} is not needed, delete that pod, and its successor joins",
-        ]
+        ["compare the data with ", ours("recover", user_cluster=manifest.namespace, dry_run=True)]
+    ).otherwise(
+        f"only if the data of {replaced.replica} is not needed, delete that pod. Its successor then joins"
     )
     return [Check.refuse("old history", evidence, remedy)]
 
@@ -198,9 +206,11 @@ def check_alone_on_host_path(
     sharing = [pod for pod in on_node if reaches_data(pod, host_path, paths, node=node)]
     others = [f"{pod.namespace}/{pod.name}" for pod in sharing if not _is_expected(pod, failed_pod)]
     who = f"{', '.join(others)} also" if others else f"only {failed_pod.name}"
-    remedy = (
-        "do not delete a pod that runs etcd, and do not empty the directory: it may have another member's data; stop"
-        " any other pod that uses the directory, or give each member a directory of its own"
+    remedy = Remedy.of(
+        "stop any other pod that uses the directory, or give each member a directory of its own"
+    ).because(
+        "the directory may have another member's data",
+        "do not delete a pod that runs etcd, and do not empty the directory",
     )
     return Check.require(
         ALONE, not others, f"on {node}, {who} uses {volume.data_path!r} of {host_path}", remedy
@@ -222,7 +232,7 @@ def check_flag_of_empty_dir(volume: EmptyDir, original: FlagPlace) -> list[Check
         f"the new pod cannot be restarted without losing {volume}, so it would depend for good on the temporary"
         f" copy of ConfigMap {original.original}"
     )
-    remedy = f"set the flag in the pod template instead of the ConfigMap; {WITH_ON_DELETE}"
+    remedy = _with_on_delete("move the flag from the ConfigMap into the pod template")
     return [Check.refuse("copy of the ConfigMap", evidence, remedy)]
 
 
@@ -232,7 +242,7 @@ def check_size_limit(volume: EmptyDir, database_bytes: int, resumption: Resumpti
     if not volume.size_limit or quantity(volume.size_limit) >= needed:
         return []
     evidence = f"{volume} has the sizeLimit {volume.size_limit}; the new member needs {size_in_words(needed)}"
-    return [resumption.refuse_unless_removed(ROOM, evidence, f"raise the sizeLimit; {WITH_ON_DELETE}")]
+    return [resumption.refuse_unless_removed(ROOM, evidence, _with_on_delete("raise the sizeLimit"))]
 
 
 def warn_of_later_start(volume: PodVolume, original: FlagPlace) -> list[Check]:
@@ -240,15 +250,12 @@ def warn_of_later_start(volume: PodVolume, original: FlagPlace) -> list[Check]:
     danger = "may rejoin under its old ID, without the writes that it has acknowledged"
     if original.original == original.existing:
         evidence = f"the pod template has the flag existing: a member whose pod is re-created without {volume} {danger}"
-        return [Check.warn(LATER_START, evidence, f"set the flag to new; {WITH_ON_DELETE}")]
+        return [Check.warn(LATER_START, evidence, _with_on_delete("set the flag to new"))]
     if isinstance(volume, EmptyDir) and volume.in_memory:
         evidence = (
             f"the new pod keeps the flag existing, and {volume} is in memory: after a reboot of the node, the member"
             f" {danger}"
         )
-        return [
-            Check.warn(
-                LATER_START, evidence, "delete the pod before its node reboots, and replace the member again"
-            )
-        ]
+        remedy = Remedy.of("delete the pod before its node reboots").then("replace the member again")
+        return [Check.warn(LATER_START, evidence, remedy)]
     return []

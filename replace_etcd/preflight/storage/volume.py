@@ -33,8 +33,9 @@ from replace_etcd.preflight.storage.new_volume import or_move
 WIPE = "trial of the wipe"
 FILES = "files that are not etcd's"
 ROOM = "room on the volume"
-ANOTHER_IMAGE = (
-    f"set REPLACE_ETCD_UTILITY_IMAGE to an image with {', '.join(TOOLS)} and etcdctl that runs as etcd's user"
+ANOTHER_IMAGE = Remedy.of(
+    "set REPLACE_ETCD_UTILITY_IMAGE to a suitable image",
+    why=f"the image needs {', '.join(TOOLS)} and etcdctl, and has to run as etcd's user",
 )
 BESIDE_THE_DATABASE = 2 * 64_000_000 + 16 * 2**20
 """The bytes that a joining member needs in addition to the database.
@@ -83,10 +84,12 @@ def _failed_trial(target: ReplacementTarget, answer: CommandResult) -> Check:
     evidence = f"the data directory on {target.data_volume} cannot be emptied: {why_not_wiped(answer)}"
     remedies = {
         TOOL_IS_MISSING: ANOTHER_IMAGE,
-        NOT_DELETABLE: "make the volume writable, and let the user of etcd's pods delete these files",
+        NOT_DELETABLE: Remedy.of(
+            "make the volume writable, and let the user of etcd's pods delete these files"
+        ),
     }
-    sentence = remedies.get(answer.exit_code, "make the data directory a plain directory of the volume")
-    remedy = Remedy.of(sentence).then_start_again()
+    make_plain = Remedy.of("make the data directory a plain directory of the volume")
+    remedy = remedies.get(answer.exit_code, make_plain).then_start_again()
     may_move = answer.exit_code == NOT_DELETABLE and _can_move(target)
     return Check.refuse(WIPE, evidence, or_move(remedy) if may_move else remedy)
 
@@ -126,7 +129,7 @@ def check_files(target: ReplacementTarget, contents: VolumeContents) -> Check:
     if isinstance(target.data_volume, HostPath):
         evidence = f"the wipe would delete these files of {target.node} in {target.data_volume}: {deleted}"
         return Check.refuse(
-            FILES, evidence, Remedy.of("move them out of the data directory").then_start_again()
+            FILES, evidence, Remedy.of("move those files out of the data directory").then_start_again()
         )
     evidence = f"these files will be deleted with the old data on {target.data_volume}: {deleted}"
     remedy = "copy the files that you need before the member is removed"
@@ -154,8 +157,8 @@ def check_room(target: ReplacementTarget, contents: VolumeContents) -> Check:
         evidence = f"{target.data_volume} has {inodes} free inodes {when}; the new member needs {INODES}"
     if contents.staying.count:
         evidence += f"; these files stay on the volume: {contents.staying}"
-    expand = f"expand claim {target.claim}, or " if target.claim else ""
-    remedy = Remedy.of(f"{expand}move other files off the volume").then_start_again()
+    move = "move other files off the volume"
+    remedy = Remedy.of(f"expand claim {target.claim}, or {move}" if target.claim else move).then_start_again()
     remedy = or_move(remedy) if _can_move(target) else remedy
     return Check.of(ROOM, Verdict.WARN if target.is_removed else Verdict.REFUSE, evidence, remedy)
 
@@ -190,5 +193,5 @@ def check_full_volume(contents: VolumeContents | None, *, is_dry_run: bool) -> C
     size = size_in_words(contents.size)
     if others := [*filter(None, map(str, (contents.deleted, contents.staying)))]:
         evidence = introduced(f"the volume has {size_in_words(contents.free)} of {size} free", others)
-        return Check.refuse(FILES, evidence, "move them off the volume, or expand its claim")
+        return Check.refuse(FILES, evidence, "move those files off the volume, or expand its claim")
     return Check.ok(FILES, f"only etcd's files are on the volume of {size}")

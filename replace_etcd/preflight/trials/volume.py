@@ -79,8 +79,8 @@ async def must_be_wipeable(tools: Toolbox, input: RemovalInput) -> None:
         raise PreconditionFailed(why_not_wiped(trial).prefixed(would_refuse))
     if lock.exit_code == LOCKED:
         remedy = Remedy.of(
-            "end the process that has the file open, or release the lock on the NFS server; or use --new-volume"
-        )
+            "end the process that has the file open, or release the lock on the NFS server"
+        ).otherwise("if that is not possible, use --new-volume")
         raise PreconditionFailed(
             f"{would_refuse}: member/snap/db is still locked although {target.replica} is stopped",
             remedies=[remedy.then_start_again()],

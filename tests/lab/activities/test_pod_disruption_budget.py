@@ -133,7 +133,7 @@ async def test_temporary_pdb_is_deleted_if_there_was_no_original(harness: Activi
     input = harness.input(BudgetInput, backup=backed_up.backup)
     done = await harness.run(activities.restore_pod_disruption_budget, input)
     assert await budget(harness) is None
-    assert "apply its backup" in done.left[0], "a person may have it from step 2 of the runbook"
+    assert "apply the budget's backup" in done.left[0], "a person may have it from step 2 of the runbook"
     await harness.cluster.create(PDB, ORIGINAL, harness.target.user_cluster)
     done = await harness.run(
         activities.restore_pod_disruption_budget, harness.input(BudgetInput, backup=backed_up.backup)

@@ -163,4 +163,4 @@ async def test_an_image_without_the_tools_rolls_back_at_once(tmp_path, image, wo
         result = await product.result(await product.start(procedure="in-place"))
     assert (result.outcome, result.left) == ("rolled_back", []), result.reason
     assert words in result.reason
-    assert "set REPLACE_ETCD_UTILITY_IMAGE" in result.reason
+    assert "Set REPLACE_ETCD_UTILITY_IMAGE" in result.reason

@@ -257,7 +257,6 @@ WITH_FLAGS = [
         repair=admit_pods,
     ),
     Row("preflight.node.check_cordon", "no cordon", node_is_cordoned),
-    Row("preflight.storage.new_volume.or_move", "no cordon", node_is_cordoned),
     Row("preflight.pods.new_pod.remedy_to_fit_node", "scheduling of the new pod", node_is_tainted),
     Row("preflight.pods.new_pod.check_old_pod", "end of the old pod", pod_has_a_finalizer),
     Row("preflight.pods.new_pod.check_scheduler", "scheduler of the new pod", scheduling_gate),

@@ -15,8 +15,8 @@ from tests.support.product import NAMESPACE
 NOT_PULLED = "registry.example/etcd:missing"
 REFUSED = {
     NOT_PULLED: ("ImagePullBackOff: Back-off pulling", f"copy {NOT_PULLED} into a registry"),
-    "quay.io/coreos/etcd:v3.6.0": ("StartError", "set REPLACE_ETCD_UTILITY_IMAGE to an image with sh, mv"),
-    "registry.k8s.io/etcd:3.5.21-0": ("it has no mv", "set REPLACE_ETCD_UTILITY_IMAGE"),
+    "quay.io/coreos/etcd:v3.6.0": ("StartError", "The image needs sh, mv"),
+    "registry.k8s.io/etcd:3.5.21-0": ("it has no mv", "Set REPLACE_ETCD_UTILITY_IMAGE"),
 }
 
 

@@ -196,7 +196,7 @@ async def test_plan_that_no_worker_takes_fails_and_leaves_no_run(
         assert await replacements.has_worker(client, queue)
     answer = await caller.start("--dry-run", REPLACE_ETCD_TASK_QUEUE=queue)
     assert answer.code == 1
-    assert f"no worker polls the task queue {queue}; start one with: replace-etcd worker" in answer.err
+    assert f"no worker polls the task queue {queue}; start a worker: replace-etcd worker" in answer.err
 
     async def has_no_run() -> bool:
         return (await client.count_workflows(f"TaskQueue = '{queue}'")).count == 0

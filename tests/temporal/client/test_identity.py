@@ -61,7 +61,10 @@ async def test_token_need_not_be_allowed_to_list_search_attributes(
     server: TemporalServer, temporal: Temporal
 ) -> None:
     async with refusing(server, temporal, "ListSearchAttributes") as client:
-        with pytest.raises(NotReady, match=r"Request unauthorized; let an operator run: temporal operator"):
+        with pytest.raises(
+            NotReady,
+            match=r"Request unauthorized; let an operator register the search attributes: temporal operator",
+        ):
             await register_search_attributes(client)
         await register_search_attributes(temporal.client)
         await register_search_attributes(client)

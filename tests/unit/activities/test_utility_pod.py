@@ -117,12 +117,10 @@ def test_failed_image_pull_names_the_image_to_mirror() -> None:
     (there,) = check_image_on_node(PUBLIC_UTILITY_IMAGE, node, is_dry_run=True)
     assert check_image_on_node(TARGET.utility_image, node, is_dry_run=True) == []
     assert (warning.verdict, there.verdict) == (Verdict.WARN, Verdict.OK)
-    assert f"copy {PUBLIC_UTILITY_IMAGE} into a registry that it can reach" in warning.remedy
+    assert f"copy {PUBLIC_UTILITY_IMAGE} into a registry that the cluster can reach" in warning.remedy
     waiting = {"waiting": {"reason": "ImagePullBackOff", "message": "Back-off pulling image"}}
     pod = {"status": {"containerStatuses": [{"image": "quay.io/x:1", "state": waiting}]}}
-    assert "ImagePullBackOff: Back-off pulling image; if the cluster cannot reach quay.io" in why_not_ready(
-        pod
-    )
+    assert "ImagePullBackOff: Back-off pulling image; copy quay.io/" in why_not_ready(pod)
     assert why_not_ready(None) == ""
 
 
@@ -138,7 +136,7 @@ async def test_create_utility_pod_fails_with_the_image_to_mirror(monkeypatch: py
     activities = steps.UtilityPodActivities(Cluster(pulls=False).tools)
     with pytest.raises(NotYet) as raised:
         await ActivityEnvironment().run(activities.create_utility_pod, StepInput(target=TARGET, fence=fence))
-    what_to_copy = "ErrImagePull: no route to host; if the cluster cannot reach quay.io, copy quay.io/x:1"
+    what_to_copy = "ErrImagePull: no route to host; copy quay.io/x:1 into a registry"
     assert what_to_copy in str(raised.value)
     ended = TimeoutError("activity ScheduleToClose timeout", type=None, last_heartbeat_details=[])
     ended.__cause__ = ApplicationError(str(raised.value))
@@ -152,4 +150,4 @@ def test_a_pod_that_waits_for_its_volumes_names_its_secrets() -> None:
 
 def test_remedy_for_the_vendors_default_image_names_the_tag_first() -> None:
     remedy = where_to_copy(Settings().utility_image)
-    assert remedy.partition(";")[0].endswith("gcr.io/gke-on-prem-release/etcd-util:VERSION of your cluster")
+    assert "gcr.io/gke-on-prem-release/etcd-util:VERSION of your cluster" in remedy.action

@@ -82,13 +82,15 @@ async def test_a_pod_of_somebody_else_is_left_alone() -> None:
     cluster = Cluster()
     await cluster.run("user", "list")
     del cluster.pods[NAME]["metadata"]["ownerReferences"]
-    with pytest.raises(NotStarted, match="did not create; delete it"):
+    with pytest.raises(NotStarted, match="did not create; delete pod etcd-utility-client"):
         await cluster.run("user", "list")
     assert NAME in cluster.pods
 
 
 async def test_command_counts_as_not_started_if_the_client_pod_cannot_start() -> None:
-    with pytest.raises(NotStarted, match="ErrImagePull: no route to host; if the cluster cannot"):
+    with pytest.raises(
+        NotStarted, match=r"ErrImagePull: no route to host; copy quay\.io/x:1 into a registry"
+    ):
         await Cluster(pulls=False).run("member", "remove", "b1")
 
 
@@ -186,7 +188,7 @@ def test_client_secret_is_detected_or_configured_or_the_check_refuses(
     [
         ("one", "one", "a client Pod with Secret one"),
         ("kube-etcd-root", "kube-etcd-root", "a client Pod with Secret kube-etcd-root"),
-        (None, "", "credentials with --client-secret: one, kube-etcd-root"),
+        (None, "", "are one, kube-etcd-root. Choose the Secret with root's credentials"),
         ("other", "", "Secret other may not be mounted; allowed Secrets: one, kube-etcd-root"),
     ],
 )

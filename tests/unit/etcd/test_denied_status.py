@@ -114,8 +114,8 @@ async def test_client_pod_knows_the_address_of_each_pod_that_is_not_ready():
 @pytest.mark.parametrize(
     ("arguments", "remedy"),
     [
-        ({}, "set REPLACE_ETCD_CLIENT_SECRET"),
-        ({"dry_run": True}, "set REPLACE_ETCD_CLIENT_SECRET"),
+        ({}, "Set REPLACE_ETCD_CLIENT_SECRET"),
+        ({"dry_run": True}, "Set REPLACE_ETCD_CLIENT_SECRET"),
         ({"dry_run": True, "client_secret": "root"}, "start --require-approval"),
     ],
 )

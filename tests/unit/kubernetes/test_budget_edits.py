@@ -199,7 +199,7 @@ LEFT_AS_IT_IS = "PodDisruptionBudget kube-etcd-pdb was changed by somebody else,
 STAYS_STRICT = "PodDisruptionBudget kube-etcd-pdb admits no eviction until the replacement is finished"
 MISSING = (
     "there is no PodDisruptionBudget kube-etcd-pdb, as before the replacement;"
-    " if somebody deleted it by step 2 of the runbook, apply its backup"
+    " apply the budget's backup, if somebody deleted the budget by step 2 of the runbook"
 )
 
 

@@ -112,7 +112,7 @@ def test_stateful_set_without_etcd_has_no_description() -> None:
             stateful_set(command=["etcd", "--data-dir=/tmp", *FLAGS[1:]]),
             "--data-dir /tmp is on no volume",
         ),
-        (stateful_sets.HYPERSHIFT, "HyperShift manages it; its own remedy: delete the pod"),
+        (stateful_sets.HYPERSHIFT, "HyperShift manages it; its own remedy: An init container"),
         (stateful_sets.KUBERMATIC, ""),
         (stateful_sets.BITNAMI, ""),
     ],

@@ -16,6 +16,7 @@ from replace_etcd.kubernetes.shapes.pod_template import template_digest
 from replace_etcd.models.data_volume import EmptyDir
 from replace_etcd.models.failure import Failure
 from replace_etcd.models.flag import FlagPlace
+from replace_etcd.models.remedy import Remedy
 from tests.support.scripted.script import TARGET
 
 FLAG = "--initial-cluster-state="
@@ -281,7 +282,7 @@ def test_rollback_names_what_it_has_not_restored(state, serving, left):
 
 def test_rollout_is_not_advised_if_a_restart_loses_the_data():
     remedy = edits.remedy_to_roll_out(WITHOUT_CLAIM)
-    assert (remedy.sentence, remedy.commands) == (f"do not continue the rollout: {LOSES_DATA}", [])
+    assert remedy == Remedy.of("do not continue the rollout", why=LOSES_DATA)
 
 
 def test_pods_count_by_their_owner_and_held_pods_by_their_name():

@@ -102,12 +102,12 @@ async def refusal(
             stateful_sets.HYPERSHIFT,
             "HyperShift manages tenant/etcd: owner HostedControlPlane tenant (hypershift.openshift.io),"
             " init container reset-member",
-            "delete the pod and its claim",
+            "delete the failed pod and its claim",
         ),
         (
             stateful_sets.ETCD_DRUID,
             "Gardener's etcd-druid manages tenant/etcd-main: owner Etcd tenant (druid.gardener.cloud)",
-            "leave it to the sidecar backup-restore",
+            "leave the replacement to the sidecar backup-restore",
         ),
         (
             stateful_sets.COZYSTACK,
@@ -122,7 +122,7 @@ async def test_refusal_names_the_operator_and_its_own_procedure(
     """This also holds if the settings name a StatefulSet that does not exist in the namespace."""
     check = await refusal(made)
     assert (check.name, check.evidence) == ("who replaces members", evidence)
-    assert check.remedy.startswith(f"its own remedy: {own_remedy}")
+    assert check.typed_remedy.action.startswith(own_remedy)
 
 
 @pytest.mark.parametrize(

@@ -379,7 +379,7 @@ async def test_each_problem_is_refused_by_exactly_one_check(
 @pytest.mark.parametrize(
     ("outcome", "remedy"),
     [
-        (None, "RestoreInterruptedReplacement rolls back"),
+        (None, "RestoreInterruptedReplacement roll back"),
         (Outcome.INTERRUPTED, "replace-etcd take-over user-cluster-1 --reason"),
     ],
 )

@@ -305,7 +305,7 @@ def test_a_label_or_a_name_does_not_show_that_a_product_adds_the_member():
     del k0smotron["spec"]["template"]["spec"]["initContainers"]
     assert read_etcd(k0smotron).join_method is JoinMethod.ADDED
     kubermatic = stateful_sets.prepared_by(stateful_sets.stateful_set("etcd"), "etcd-launcher-init")
-    assert "turn its launcher on" in read_etcd(kubermatic).why_not
+    assert "Turn the product's launcher on" in read_etcd(kubermatic).why_not
     assert not read_etcd(bitnami("existing", command=["etcd"]).manifest.stateful_set).joins_by_itself
 
 

@@ -34,4 +34,4 @@ def test_unsupported_versions_are_refused() -> None:
 def test_cluster_without_kubeception_is_referred_to_the_vendors_support(spec) -> None:
     checks = check_user_cluster(UserCluster({"metadata": {}, "spec": spec}))
     (refusal,) = [check for check in checks if check.verdict is Verdict.REFUSE]
-    assert "contact Google's Cloud Customer Care" in refusal.remedy
+    assert "Contact Google's Cloud Customer Care" in refusal.remedy

@@ -68,7 +68,8 @@ def test_a_remedy_that_is_only_declared_does_not_count():
         ('Remedy.of("do this", command)', True),
         ('Remedy.of("do this", *commands).then_start_again()', True),
         ('manifest.remedy_to_edit("do this", command)', True),
-        ('Remedy.of("do this", afterwards="then that")', False),
+        ('Remedy.of("do this").then("do that", command)', True),
+        ('Remedy.of("do this").then("do that")', False),
     ],
 )
 def test_a_function_is_a_builder_only_if_its_remedy_has_commands(remedy, has_commands):

@@ -11,6 +11,7 @@ import pytest
 from hypothesis import given
 from hypothesis import strategies as st
 
+from replace_etcd.models.in_words import size_in_words
 from replace_etcd.settings import Settings
 from replace_etcd.snapshot import on_worker
 from replace_etcd.snapshot.file import (
@@ -114,7 +115,7 @@ def test_missing_or_full_directory_is_reported(tmp_path: Path) -> None:
     assert f"{file} is not a directory" in directory_problem(Settings(snapshot_dir=file), 0).cause
     problem = directory_problem(Settings(snapshot_dir=tmp_path), 2**60).cause
     assert f"{tmp_path} on " in problem
-    assert f"needs {space_needed(2**60) / 2**20:.1f} MiB" in problem
+    assert f"needs {size_in_words(space_needed(2**60))}" in problem
 
 
 def test_unwritable_directory_is_reported(tmp_path: Path, monkeypatch: pytest.MonkeyPatch) -> None:

@@ -271,7 +271,7 @@ async def test_all_commands_name_the_recovery_that_holds_an_etcd(replicas, phase
     for namespace in (None, "tenant"):
         (etcd,) = (await direct._survey(cluster.tools(), namespace, describe)).result.etcds
         assert (etcd.state, words in etcd.summary, etcd.next.commands) == (State.UNHEALTHY, True, [command])
-        assert "do not scale kube-etcd yourself" in etcd.next.sentence
+        assert "Do not scale kube-etcd yourself" in etcd.next.sentence
 
 
 @pytest.mark.parametrize(

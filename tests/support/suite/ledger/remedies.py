@@ -34,7 +34,7 @@ def _builds_commands(node):
     if not isinstance(node, ast.Call):
         return False
     called = ast.unparse(node.func)
-    if called == "Remedy.of":
+    if called == "Remedy.of" or called.endswith((".then", ".with_aid")):
         return len(node.args) > 1
     return called.endswith(".remedy_to_edit")
 

@@ -22,7 +22,7 @@ def trace(remedy, ledger):
         construct(self, **fields)
         if self.commands:
             caller = sys._getframe(1)
-            while caller.f_code.co_name in ("of", "remedy_to_edit"):
+            while caller.f_globals["__name__"] == MODULE or caller.f_code.co_name == "remedy_to_edit":
                 caller = caller.f_back
             module = caller.f_globals["__name__"].removeprefix("replace_etcd.")
             with OPEN(ledger, "a") as file:
