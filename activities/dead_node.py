@@ -147,7 +147,11 @@ class DeadNodeActivities(Activities):
         """Return what speeds up the wait. If the node has answered, remove our taint, and advise nothing."""
         node = await self._tools.cluster.get(NODE, target.node)
         if node is None:
-            return [Remedy.of(f"a network volume leaves the deleted node {target.node} after six minutes")]
+            return [
+                Remedy.of(
+                    "wait", why=f"a network volume leaves the deleted node {target.node} after six minutes"
+                )
+            ]
         if not nodes.is_planned_node(node, target) or await self._has_answered(node, target):
             await self._untaint(attempt, target)
             return []

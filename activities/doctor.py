@@ -47,7 +47,7 @@ from replace_etcd.step import FIRST, step
 from replace_etcd.toolbox import Toolbox
 from replace_etcd.version import __version__
 
-SEE_PLAN = Remedy.of([ours("plan"), " has the remedy"])
+SEE_PLAN = Remedy.of(["run ", ours("plan"), ", which shows the remedy"])
 MEMBERS_SECONDS = 20.0
 """The time limit for the members. The other checks need the rest of the activity's timeout."""
 
@@ -148,7 +148,7 @@ class DoctorActivities(Activities):
     async def _stop(self) -> AsyncIterator[Check]:
         reason = await stop_reason(self._tools)
         name = self._tools.settings.stop_config_map
-        remedy = f"ask who created it; deleting ConfigMap {name} lifts the stop"
+        remedy = Remedy.of("ask who has created the stop", why=f"deleting ConfigMap {name} lifts the stop")
         yield Check.require(
             "stop for the fleet", reason is None, reason or "replacements are allowed", remedy
         )
@@ -185,7 +185,7 @@ class DoctorActivities(Activities):
                 "approvals", f"{policy}, but without an audit no token can be verified", remedy
             )
         elif settings.only_verified_approvals and not settings.require_approval:
-            remedy = "set REPLACE_ETCD_REQUIRE_APPROVAL=true, or a request can leave the approval out"
+            remedy = "set REPLACE_ETCD_REQUIRE_APPROVAL=true, so that no request can leave the approval out"
             yield Check.warn("approvals", policy, remedy)
         else:
             yield Check.ok("approvals", policy)

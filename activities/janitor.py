@@ -58,7 +58,7 @@ VERDICTS = {
 # limit above LONGEST_WAIT (replace_etcd/models/request.py).
 WAITING = (Phase.WAITING_FOR_APPROVAL, Phase.WAITING_FOR_NODE, Phase.HELD)
 LONGEST_WAIT = timedelta(days=30)
-BY_HAND = Remedy.of("follow the instructions in the ConfigMap, then delete it")
+BY_HAND = Remedy.of("follow the instructions in the ConfigMap").then("delete the ConfigMap")
 WITHOUT_PLAN = Failure(
     cause="the record was written by an older release, and lacks the plan", remedies=[BY_HAND]
 )

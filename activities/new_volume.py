@@ -166,7 +166,7 @@ class NewVolumeActivities(Activities):
         if refusals := [check for check in found.checks if check.verdict is Verdict.REFUSE]:
             raise final_error(target, failure_of_checks(refusals).prefixed(f"{name} is not usable"))
         if found.member_inode:
-            remedy = Remedy.of("empty that volume if nobody needs its data, or provide another one")
+            remedy = Remedy.of("empty that volume if nobody needs its data, or provide another volume")
             failure = Failure(
                 cause=f"{name} has the data of an etcd member", remedies=[remedy.then_start_again()]
             )

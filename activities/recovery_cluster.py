@@ -81,7 +81,8 @@ class RecoveryMemberActivities(RecoveryActivities):
         found = await self._tools.cluster.get(STATEFUL_SET, name, target.user_cluster)
         if found is None:
             raise PreconditionFailed(
-                f"somebody has deleted StatefulSet {name}", remedies=[Remedy.of("create it again")]
+                f"somebody has deleted StatefulSet {name}",
+                remedies=[Remedy.of("create the StatefulSet again")],
             )
         for member in target.members:
             pod = new_pod(found, member.pod)
@@ -89,7 +90,7 @@ class RecoveryMemberActivities(RecoveryActivities):
             if not has_claim or target.container not in pod.container_names:
                 raise PreconditionFailed(
                     f"StatefulSet {name} no longer runs container {target.container} on {member.volume}",
-                    remedies=[Remedy.of("create it again from its former manifest")],
+                    remedies=[Remedy.of("create the StatefulSet again from its former manifest")],
                 )
         return found.uid
 
@@ -137,7 +138,7 @@ class RecoveryMemberActivities(RecoveryActivities):
         needed, lost = quorum(len(target.members)), ", ".join(found.lost)
         if len(target.members) - len(found.lost) < needed:
             record = self._tools.settings.record
-            remedy = Remedy.of(
+            remedy = Remedy.of("bring those volumes back").otherwise(
                 f"if they cannot come back, resolve abandon, delete ConfigMap {record}, and recover again"
             )
             raise PreconditionFailed(

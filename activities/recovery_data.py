@@ -610,7 +610,7 @@ class RecoveryDataActivities(RecoveryActivities):
         if stateful_set.replicas or await pods_of(self._tools, stateful_set):
             raise NoProgress(
                 f"somebody has scaled {target.stateful_set} up again",
-                remedies=[Remedy.of("pause its controller")],
+                remedies=[Remedy.of("pause the controller that scales the StatefulSet")],
             )
 
     async def _fetch(self, target: RecoveryTarget, volume: MemberVolume, path: str = SOURCE) -> Snapshot:
@@ -630,7 +630,7 @@ async def _must_be_as_checked(volume: MemberVolume, fingerprints: dict[str, str]
     if await volume.fingerprint() not in (fingerprints[pod], ""):
         raise NoProgress(
             f"etcd has run in {pod} since its data was checked",
-            remedies=[Remedy.of("pause whatever has started it")],
+            remedies=[Remedy.of("pause whatever has started etcd")],
         )
 
 

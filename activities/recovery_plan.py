@@ -242,10 +242,10 @@ class RecoveryPlanActivities:
         evidence = f"{record.workflow_id}{holder} is in phase {record.phase.value}"
         runs = [*record.previous_run_ids, record.first_run_id]
         if chain is Chain.UNKNOWN and not request.take_over:
-            remedy = "if that run is gone, add --take-over WHY"
+            remedy = "add --take-over WHY, but only if that run is gone"
             return Judged(None, [Check.refuse(name, f"{evidence}; its Temporal cannot be asked", remedy)])
         if chain not in (Chain.CLOSED, Chain.UNKNOWN):
-            follow = Remedy.of("follow it", ours("watch", record.workflow_id))
+            follow = Remedy.of("follow that run", ours("watch", record.workflow_id))
             return Judged(None, [Check.refuse(name, evidence, follow)])
         if undo := undo_of_unfinished(record.recovery, record.furthest, request):
             ended = f"{evidence}, and has ended after its switch; this run returns to the old data"
@@ -256,9 +256,8 @@ class RecoveryPlanActivities:
             is_undo = record.recovery.action is Action.UNDO
             option = "--undo" if is_undo else "no option for the action or the source"
             evidence += ", and has begun to switch the volumes to other data than this request asks for"
-            return Judged(
-                None, [Check.refuse(name, evidence, f"finish that switch first: start again with {option}")]
-            )
+            finish = f"start again with {option}, to finish that switch first"
+            return Judged(None, [Check.refuse(name, evidence, finish)])
         warning = Check.warn(name, f"{evidence}, and has ended unfinished; this run continues it")
         resume = Resume(step=record.furthest, why=record.reason, previous_run_ids=runs)
         return Judged(_plan(recovery=record.recovery, resume=resume), [warning])
@@ -277,7 +276,7 @@ class RecoveryPlanActivities:
             of_snapshot = await self._warn_of_snapshot(namespace, record.replica)
             return Judged(True, [Check.warn(name, evidence, advice), *of_snapshot])
         stop = OtherProgram(words=["temporal", "workflow", "terminate", "--workflow-id", record.workflow_id])
-        remedy = Remedy.of("wait until it holds, or end it", stop)
+        remedy = Remedy.of("wait until that replacement holds, or end it", stop)
         return Judged(True, [Check.refuse(name, evidence, remedy)])
 
     async def _warn_of_snapshot(self, namespace: str, replica: str) -> list[Check]:
@@ -308,7 +307,9 @@ def _plan(**fields: object) -> Plan:
 
 def _check_mountable(target: RecoveryTarget) -> list[Check]:
     if pods := [each.pod for each in target.members if each.needs_volume or each.is_exclusive]:
-        remedy = "bring a lost node back; a ReadWriteOncePod claim can be mounted once its pod is gone"
+        remedy = Remedy.of("bring each lost node back").otherwise(
+            "if a claim is ReadWriteOncePod, it can be mounted once its pod is gone"
+        )
         return [Check.refuse("volumes", f"the volume of {', '.join(pods)} cannot be mounted", remedy)]
     return []
 

@@ -127,7 +127,7 @@ class RecoveryWorkloadActivities(RecoveryActivities):
             if found.replicas:
                 raise PreconditionFailed(
                     f"somebody has scaled {target.stateful_set} up again",
-                    remedies=[Remedy.of("pause its controller")],
+                    remedies=[Remedy.of("pause the controller that scales the StatefulSet")],
                 )
             if await pods_of(tools, found):
                 raise NotYet(f"{target.stateful_set} has created another pod meanwhile")

@@ -204,8 +204,8 @@ class RestartActivities(Activities):
                 cause=f"{target.replica} runs with {target.flag.existing} and is not restarted",
                 findings=error.failure.statements,
                 remedies=[
-                    Remedy.of(
-                        f"delete the pod once all voters are healthy, and check that updateStrategy is {strategy}"
+                    Remedy.of("delete the pod once all voters are healthy").then(
+                        f"check that updateStrategy is `{strategy}`"
                     )
                 ],
             )

@@ -88,7 +88,7 @@ class SnapshotActivities(Activities):
         if directory is None and input.required:
             raise SnapshotRefused(
                 f"{NO_DIRECTORY}, and require_snapshot asks for one",
-                remedies=[Remedy.of("set it").then_start_again()],
+                remedies=[Remedy.of("set REPLACE_ETCD_SNAPSHOT_DIR").then_start_again()],
             )
         if directory is None:
             return SnapshotTaken(note=f"skipped: {NO_DIRECTORY}")

@@ -90,7 +90,7 @@ class UtilityPodActivities(Activities):
         if not is_ours(pod, input):
             raise PreconditionFailed(
                 f"there is a pod {name} that this replacement did not create",
-                remedies=[Remedy.of("delete it").then_start_again()],
+                remedies=[Remedy.of(f"delete pod {name}").then_start_again()],
             )
         target = input.target
         if mounts_data(target) and not any(

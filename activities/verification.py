@@ -98,9 +98,10 @@ def must_have_data_of_survivors(etcd: Survivors, target: ReplacementTarget, heal
 def remedy_to_remove(etcd: Survivors, target: ReplacementTarget, member_id: str) -> Remedy:
     """Return the remedy for a new member with wrong data."""
     return Remedy.of(
-        "while the survivors are healthy, remove it, so that it can be replaced once more"
-        " (etcd refuses for 5 s after the start of a member)",
+        "remove the new member while the survivors are healthy, so that it can be replaced once more",
         etcd.command_by_hand(target, target.survivors[0].pod, ["member", "remove", member_id]),
+    ).otherwise(
+        "if etcd refuses, repeat the command, because etcd refuses for 5 s after the start of a member"
     )
 
 

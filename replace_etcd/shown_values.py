@@ -35,7 +35,7 @@ class Account:
     """The words of the tool that reported the failure."""
     findings: Sequence[Line] = ()
     stays: Sequence[Line] = ()
-    remedies: Sequence[Remedy] = ()
+    remedy: Remedy | None = None
 
     @property
     def what_happened(self) -> str:
@@ -48,7 +48,7 @@ def account_of(told: Situation) -> Account:
     told = stored_kept_data.with_quiet_kept_data(told)
     if failure := told.typed_failure:
         step = failure.step and doing(failure.step)
-        return Account(step, failure.cause, failure.said, failure.findings, told.stays, told.remedy)
+        return Account(step, failure.cause, failure.said, failure.findings, told.stays, _whole_remedy(told))
     split = stored_texts.lines if told.cause else stored_texts.stays
     findings = stored_texts.lines(told.cause) if told.cause else []
     return Account(
@@ -56,8 +56,13 @@ def account_of(told: Situation) -> Account:
         cause=str(findings.pop(0)) if findings and isinstance(findings[0], str) else "",
         findings=findings,
         stays=[line for each in told.stays for line in split(each)],
-        remedies=told.remedy,
+        remedy=_whole_remedy(told),
     )
+
+
+def _whole_remedy(told: Situation) -> Remedy | None:
+    typed = [each.model_copy(update={"typed_commands": commands_of(each)}) for each in told.remedy]
+    return told.model_copy(update={"remedy": typed}).whole_remedy
 
 
 def with_new_member(told: Situation, result: ReplacementResult | None) -> Situation:

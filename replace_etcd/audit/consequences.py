@@ -48,8 +48,8 @@ def leftovers_of(details: ReplacementDetails) -> list[str]:
     at_end = [f"etcd at the end: {result.etcd}"] if result.etcd else []
     if result.outcome is Outcome.LEFT_INCOMPLETE:
         left.insert(0, "the repair is not finished")
-    remedies = shown_values.account_of(result.situation).remedies if result.situation else []
-    left += [f"to do: {each.action}" for each in remedies]
+    if remedy := result.situation and shown_values.account_of(result.situation).remedy:
+        left += [f"to do: {step.text}" for step in remedy.advice.steps]
     left += [kept_line(result.kept)] if result.kept else []
     return [*at_end, *(left or ["nothing stays behind in the cluster"]), *copy]
 

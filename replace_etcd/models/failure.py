@@ -2,7 +2,10 @@
 
 from __future__ import annotations
 
+from collections.abc import Sequence
+
 from replace_etcd.models import Message
+from replace_etcd.models.advice import Instruction
 from replace_etcd.models.remedy import Remedy
 
 
@@ -58,6 +61,19 @@ class Failure(Message):
     def __str__(self) -> str:
         """The released form: the message of an error."""
         return as_line(*self.statements, *self.remedies)
+
+
+def as_one(remedies: Sequence[Remedy]) -> Remedy | None:
+    """Return one remedy for display that has the steps of all, in their order; None if there is no remedy."""
+    if len(remedies) < 2:
+        return next(iter(remedies), None)
+    first, *others = (Remedy.from_advice(each.advice.with_each(_as_shown)) for each in remedies)
+    return first.followed_by(*others)
+
+
+def _as_shown(step: Instruction) -> Instruction:
+    """Two steps that read the same are one step, whatever each would say during a hold."""
+    return step.model_copy(update={"while_held": []})
 
 
 def as_line(*statements: object) -> str:

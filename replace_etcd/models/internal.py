@@ -21,6 +21,7 @@ NAMES = frozenset(
     {
         "typed_advice",
         "typed_afterwards",
+        "typed_alternatives",
         "typed_commands",
         "typed_excerpt",
         "typed_failure",

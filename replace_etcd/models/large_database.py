@@ -4,6 +4,7 @@ import math
 
 from replace_etcd.models.in_words import size_in_words
 from replace_etcd.models.plan import Check
+from replace_etcd.models.remedy import Remedy
 
 LARGE_DATABASE = 256 * 2**20
 """Above this many bytes, one pass over the database can take more than a few seconds."""
@@ -42,4 +43,5 @@ def check_size(size: int) -> list[Check]:
     evidence = (
         f"the database has {size_in_words(size)}, and replace-etcd supports {size_in_words(LARGEST_QUOTA)}"
     )
-    return [Check.warn("size", evidence, "afterwards delete unneeded keys, and compact etcd")]
+    remedy = Remedy.of("delete unneeded keys after this run").then("compact etcd")
+    return [Check.warn("size", evidence, remedy)]

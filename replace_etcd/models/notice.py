@@ -119,7 +119,7 @@ def paragraphs(notice: Notice) -> str:
     """Format the notice for a chat, with each statement, the link and each command on a line of its own."""
     told = notice.situation or Situation()
     lines = [*_statements(notice, told.lines_of_state(notice.at)), *map(one_line, told.stays)]
-    for remedy in told.remedy:
+    if remedy := told.whole_remedy:
         advice = remedy.advice
         lines += [advice.reason, *map(str, advice.lines("Next: "))]
     if notice.event is WaitReason.WAITING_FOR_APPROVAL:

@@ -2,10 +2,11 @@
 
 from collections.abc import Sequence
 from datetime import datetime, timedelta
+from functools import reduce
 from typing import Self
 
 from replace_etcd.models import Message
-from replace_etcd.models.failure import Failure
+from replace_etcd.models.failure import Failure, as_one
 from replace_etcd.models.internal import Internal
 from replace_etcd.models.remedy import Remedy
 from replace_etcd.models.step_words import doing
@@ -27,6 +28,8 @@ class Situation(Message):
     stays: list[str] = []
     """What the run has undone, and what it leaves in place."""
     remedy: list[Remedy] = []
+    typed_alternatives: Internal[list[str]] = []
+    """The entries of `remedy` that are no further steps. Each begins with its condition."""
     typed_failure: Internal[Failure | None] = None
     """What `step` and `cause` were rendered from, without its remedies. None in a situation of release 0.4.0."""
     typed_state: Internal[list[str]] = []
@@ -44,6 +47,19 @@ class Situation(Message):
             remedy=[*failure.remedies, *remedy],
             typed_failure=shown,
         )
+
+    def otherwise(self, *clauses: str) -> Self:
+        """Return the situation with these alternatives to its remedies."""
+        remedy = [*self.remedy, *map(Remedy.of, clauses)]
+        alternatives = [*self.typed_alternatives, *clauses]
+        return self.model_copy(update={"remedy": remedy, "typed_alternatives": alternatives})
+
+    @property
+    def whole_remedy(self) -> Remedy | None:
+        """All that is left to do, as people see it: one action, the further steps, and the alternatives."""
+        alternatives = [*map(Remedy.of, self.typed_alternatives)]
+        whole = as_one([each for each in self.remedy if each not in alternatives])
+        return whole and reduce(Remedy.otherwise, self.typed_alternatives, whole)
 
     @property
     def what_happened(self) -> str:

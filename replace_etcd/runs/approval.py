@@ -62,5 +62,5 @@ def further_evictions(approved: Sequence[DrainedPod], now: Sequence[DrainedPod])
 def not_approved(statements: Sequence[str], namespace: str) -> Failure:
     """Say why a replacement does not act on its approval, with the command that asks for a new approval."""
     start = ours("start", user_cluster=namespace, require_approval=True, watch=True)
-    remedy = Remedy.of("start again, and approve the new plan", start)
+    remedy = Remedy.of("start again", start).then("approve the new plan")
     return Failure(cause=CHANGED_SINCE_APPROVAL, findings=[*statements], remedies=[remedy])

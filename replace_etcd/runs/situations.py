@@ -12,7 +12,7 @@ from replace_etcd.models.failure import Failure
 from replace_etcd.models.kept_data import KeptDirectory, kept_line
 from replace_etcd.models.plan import Check, Plan
 from replace_etcd.models.recovery import Action, RecoveryTarget
-from replace_etcd.models.remedy import Remedy
+from replace_etcd.models.remedy import RESOLVE_RETRY, Remedy
 from replace_etcd.models.result import EtcdNow
 from replace_etcd.models.situation import Situation
 from replace_etcd.models.steps import SnapshotToCopy
@@ -22,7 +22,8 @@ from replace_etcd.models.target import ReplacementTarget
 
 RESTART_CLIENTS = Remedy.of("restart every client that caches data, also outside this cluster")
 SURVEY = Remedy.of("see what each etcd needs now", ours("survey", failed=True))
-RETRY = Remedy.of("when that is repaired, resolve retry")
+RETRY = Remedy.of(RESOLVE_RETRY)
+REPAIR_AND_RETRY = Remedy.of("repair the cause of this failure").followed_by(RETRY)
 
 CHECK_ORIGINAL = (
     "if a cluster still runs at the old peer URLs, diagnose it: copies acknowledge entries in place of its members,"
@@ -117,8 +118,8 @@ def remedy_to_fetch_snapshot(namespace: str, pod: str, containers: Sequence[str]
     for container in containers:
         words = ["exec", pod, "-c", container, "--", "sh", "-c", f"cat {path}"]
         parts += [" || ", Kubectl(namespace=namespace, words=words), f" >{pod}.db"]
-    sentence = "if no volume has newer data, fetch that snapshot, and restore it with --from-snapshot"
-    return Remedy.of(sentence, ShellLine(parts=parts[1:]))
+    fetch = Remedy.of("fetch that snapshot if no volume has newer data", ShellLine(parts=parts[1:]))
+    return fetch.then("restore the fetched file with --from-snapshot")
 
 
 def with_diagnose(situation: Situation, namespace: str) -> Situation:
@@ -190,13 +191,15 @@ def _as_lines(texts: Sequence[str]) -> str:
     return "\n".join(printable(line) for text in texts for line in text.split("\n") if line)
 
 
-def held(failure: Failure, stays: Sequence[Statement], otherwise: Sequence[Remedy] = ()) -> Situation:
+def held(failure: Failure, stays: Sequence[Statement], otherwise: Sequence[str] = ()) -> Situation:
     """The question of a run on hold: what has happened, the state that remains meanwhile, and the remedies."""
     first, *others = stays
     situation = after(failure, f"meanwhile {first}", *others)
     remedy = [each.while_held() for each in situation.remedy]
-    retry = [] if isinstance(failure, Refusal) else [RETRY, *otherwise]  # a check says itself how to go on
-    return situation.model_copy(update={"remedy": [*remedy, *retry]})
+    if isinstance(failure, Refusal):  # a check says itself how to go on
+        return situation.model_copy(update={"remedy": remedy})
+    retry = RETRY if remedy else REPAIR_AND_RETRY
+    return situation.model_copy(update={"remedy": [*remedy, retry]}).otherwise(*otherwise)
 
 
 def dead_node(target: ReplacementTarget) -> Situation:
@@ -205,26 +208,28 @@ def dead_node(target: ReplacementTarget) -> Situation:
     state = f"is not Ready (last renewal of its lease: {lease})"
     if target.node_is_deleted:
         state = "was deleted from Kubernetes"
-    give_up = "resolve with abandon" if target.is_removed else "abort"
+    give_up = "resolve abandon" if target.is_removed else "abort"
     problem = f"{target.node}, the node of {target.replica}, {state}"
     if target.volume_can_move:
         otherwise = "if you know that the machine is off, confirm it, and the pod moves to another node"
         if not target.node_is_deleted:
             otherwise += (
-                "; a network volume follows after six minutes, or at once if you confirm with --out-of-service, which"
+                ". A network volume follows after six minutes, or at once if you confirm with --out-of-service, which"
                 " sets the taint node.kubernetes.io/out-of-service until the pod has started"
             )
     elif target.volume_to_leave:
         otherwise = (
-            "if you know that the machine is off, confirm it, and the replica starts elsewhere on a new volume;"
+            "if you know that the machine is off, confirm it, and the replica starts elsewhere on a new volume."
             f" PersistentVolume {target.volume_to_leave} is kept"
         )
     elif target.pod_volume:
-        otherwise = f"its data is in {target.pod_volume} on that node, so do not delete the pod"
+        otherwise = f"do not delete the pod, because its data is in {target.pod_volume} on that node"
     else:
         otherwise = (
-            f"its volume {target.claim} is bound to that node, so the member cannot move to another one, unless you"
+            f"the volume {target.claim} is bound to that node, so the member cannot move to another node, unless you"
             f" {give_up} and start again with --new-volume"
         )
-    remedy = (f"bring the node back and resolve with retry, or {give_up}", otherwise)
-    return Situation.of(problem, *map(Remedy.of, remedy))
+    remedy = (
+        Remedy.of("bring the node back").then(RESOLVE_RETRY).otherwise(f"to end the run instead, {give_up}")
+    )
+    return Situation.of(problem, remedy).otherwise(otherwise)

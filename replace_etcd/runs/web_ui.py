@@ -125,7 +125,7 @@ def _situation(told: Situation) -> list[str]:
     lines = _paragraphs([*told.lines_of_state(), account.what_happened + ":" * bool(account.said)])
     lines += [f"> {as_markdown(account.said)}", ""] if account.said else []
     lines += _paragraphs([*account.findings, *account.stays])
-    return [*lines, *(line for remedy in account.remedies for line in _remedy("Next", remedy))]
+    return [*lines, *(_remedy("Next", account.remedy) if account.remedy else [])]
 
 
 def _paragraphs(lines: Sequence[Line]) -> list[str]:

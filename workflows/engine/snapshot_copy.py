@@ -86,7 +86,7 @@ class SnapshotCopy:
     def _warn(self, warning: Failure, evidence: str) -> None:
         self.warning = warning
         if plan := self._report.plan:
-            remedy = "if you need a backup, take a snapshot of the healthy etcd"
+            remedy = "take a snapshot of the healthy etcd if you need a backup"
             self._report.plan = plan.with_checks([Check.warn(SNAPSHOT, evidence, remedy)])
 
     def cancel(self) -> None:

@@ -57,7 +57,7 @@ NO_VOLUME_LEFT = Failure(
 )
 NO_ROOM_LEFT = Failure(
     cause="new volume: this run cannot keep track of more free PersistentVolumes",
-    remedies=[Remedy.of("start again when it has ended")],
+    remedies=[Remedy.of("start again when this run has ended")],
 )
 LARGEST_EXPLANATION = 10_000
 """The bytes that the situation of one replica may add to the run's result."""
@@ -238,10 +238,10 @@ class FailedReplicas:
         if self.request.node not in (None, target.node):
             return Failure(cause=f"{target.replica} is on {target.node}, not on {self.request.node}")
         if not target.node_ready and not target.volume_can_move and not target.volume_to_leave:
-            otherwise = "" if target.pod_volume else ", or start again with --new-volume"
+            otherwise = "" if target.pod_volume else "if the node is lost, start again with --new-volume"
             return Failure(
                 cause=f"volume {target.data_volume} is bound to {target.node}, which is not Ready",
-                remedies=[Remedy.of(f"bring the node back{otherwise}")],
+                remedies=[Remedy.of("bring the node back").otherwise(otherwise)],
             )
         return None
 

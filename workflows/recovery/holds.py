@@ -21,18 +21,20 @@ with workflow.unsafe.imports_passed_through():
     from replace_etcd.models.failure import Failure
     from replace_etcd.models.phase import Phase
     from replace_etcd.models.recovery import Action
-    from replace_etcd.models.remedy import Remedy
+    from replace_etcd.models.remedy import RESOLVE_RETRY, Remedy
     from replace_etcd.models.request import Choice, Resolution
     from replace_etcd.models.result import Outcome
     from replace_etcd.models.situation import Situation
     from replace_etcd.runs.situations import held, quoted_reason
 
 STAYS = ("the clients stay stopped, and the old data is kept on each volume", "do not scale etcd yourself")
-OR_NEW_VOLUME = (Remedy.of("a member that has lost its node or its claim gets a new volume after retry"),)
-RETRY_STATES_PAUSE = Remedy.of("retry states each pause that the run cannot read")
+OR_NEW_VOLUME = ("if a member has lost its node or its claim, that member gets a new volume after retry",)
+RETRY_STATES_PAUSE = (
+    "if the run cannot read whether a controller is paused, retry is your statement that it is"
+)
 OR_UNDO = (
-    Remedy.of("if a majority serves, retry finishes without the other members"),
-    Remedy.of("to return to the old data instead, resolve abandon, and then recover with --undo"),
+    "if a majority serves, retry finishes without the other members",
+    "to return to the old data instead, resolve abandon, and then recover with --undo",
 )
 
 
@@ -40,9 +42,11 @@ async def wait_until_nodes_are_off(run: Run) -> None:
     """Ask people to confirm that no member runs on a node that is not Ready."""
     if not run.target.lost_nodes:
         return
-    confirm = Remedy.of("if you know that each machine is off, confirm it")
-    abort = Remedy.of("if a node can come back, abort, because its data may be newer")
-    why = Situation.of(f"not Ready: {_lost_nodes(run)}. A member may still run there", confirm, abort)
+    confirm = Remedy.of("confirm that each machine is off, but only if you know that")
+    abort = "if a node can come back, abort, because its data may be newer"
+    why = Situation.of(f"not Ready: {_lost_nodes(run)}. A member may still run there", confirm).otherwise(
+        abort
+    )
     await _Holds(run).confirm_nodes_off(run.request.limits, why, ["confirm_node_down", "abort"])
     await run.steps.confirm_plan()  # before the procedure makes any compensation due
 
@@ -105,12 +109,12 @@ async def _observe_members(run: Run) -> None:
 
 async def _are_off(run: Run, nodes: str, pods: str) -> bool:
     """Return True if somebody confirms that the machines are off, and False after `retry`."""
-    retry = Remedy.of("bring each node back and resolve retry")
-    confirm = Remedy.of(
-        "or, if you know that each machine is off, confirm it, and the recovery continues without the"
+    retry = Remedy.of("bring each node back").then(RESOLVE_RETRY)
+    confirm = (
+        "if you know that each machine is off, confirm it instead, and the recovery continues without the"
         f" volume of {pods}, which is kept"
     )
-    why = Situation.of(f"not Ready: {nodes}", retry, confirm)
+    why = Situation.of(f"not Ready: {nodes}", retry).otherwise(confirm)
     choices = [*RESOLVE, "abort", "confirm_node_down"]
     return await _Holds(run).confirm_nodes_off(run.request.limits, why, choices) is not None
 
@@ -136,7 +140,7 @@ class _Holds(Holds):
     async def _record_hold(self, question: Situation) -> None:
         await self._write_into_record(
             quoted_reason(question),
-            Failure.of(question.typed_failure or "").with_remedies(*question.remedy),
+            Failure.of(question.typed_failure or "").with_remedies(*filter(None, [question.whole_remedy])),
             question.stays,
         )
 

@@ -218,7 +218,7 @@ async def _ask_about_new_writes(run: Run, switched: list[str]) -> None:
             raise
         run.sets_writes_aside = True
         made = f"the switch is made on {', '.join(switched)} already"
-        finish = Remedy.of(f"`retry` finishes it, and then {SET_ASIDE}")
+        finish = Remedy.of("decide whether to finish the switch", why=f"after `retry`, {SET_ASIDE}")
         raise StepFailed(
             error.name, error.kind, Failure.of(error.failure, made).with_remedies(finish)
         ) from error

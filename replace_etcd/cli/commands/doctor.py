@@ -84,14 +84,17 @@ async def _check_schedule(client: Client) -> Check:
     except RPCError as error:
         is_missing = error.status is RPCStatusCode.NOT_FOUND
         problem = "does not exist" if is_missing else f"failed: {error.message.rstrip('.')}"
-        by_worker = "a worker creates it, unless REPLACE_ETCD_JANITOR_INTERVAL_SECONDS is 0"
+        by_worker = Remedy.of(
+            "start a worker",
+            why="a worker creates the Schedule, unless REPLACE_ETCD_JANITOR_INTERVAL_SECONDS is 0",
+        )
         return Check.warn(name, f"{schedule} {problem}", requirements.remedy_to_enable(error) or by_worker)
     if described.schedule.state.paused:
         evidence = f"{schedule} is paused: {described.schedule.state.note or 'no reason given'}"
         resume = requirements.temporal_command(
             client, "schedule toggle", "--unpause", "--schedule-id", schedule_id
         )
-        return Check.warn(name, evidence, Remedy.of("resume it with", resume))
+        return Check.warn(name, evidence, Remedy.of("resume the Schedule", resume))
     runs = described.info.recent_actions
     last = f"last run at {runs[-1].started_at:%H:%M:%S} UTC" if runs else "no run yet"
     return Check(name=name, verdict=Verdict.OK, evidence=f"{schedule}, {last}")
@@ -101,9 +104,9 @@ async def check_worker(client: Client, task_queue: str) -> Check:
     """Check that a worker polls the main task queue, and also the task queue for long-waiting steps."""
     if not await replacements.wait_for_worker(client, task_queue):
         evidence = f"no worker polls the task queue {task_queue}"
-        otherwise = "or name another task queue in REPLACE_ETCD_TASK_QUEUE"
+        otherwise = "if your worker polls another task queue, name that queue in REPLACE_ETCD_TASK_QUEUE"
         return Check.refuse(
-            "worker", evidence, Remedy.of("start one with", ours("worker"), afterwards=otherwise)
+            "worker", evidence, Remedy.of("start a worker", ours("worker")).otherwise(otherwise)
         )
     if not await replacements.waits_have_worker(client, task_queue):
         evidence = replacements.no_worker_for_waits(task_queue)

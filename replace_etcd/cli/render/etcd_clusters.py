@@ -70,9 +70,10 @@ def _print_table(
 def _advice(etcd: SurveyedEtcd) -> list[Line]:
     """The whole reason of a row, if the table has only its part before the first command."""
     why = shown_values.why_of(etcd)
-    if not why.has_commands:
+    remedy = shown_values.account_of_failure(why).remedy
+    if not (remedy and remedy.has_commands):
         return []
-    lines = [line for remedy in why.remedies for line in lines_of_remedy(remedy)]
+    lines = lines_of_remedy(remedy)
     return [why.description, *lines] if why.description else lines
 
 

@@ -144,9 +144,8 @@ def print_ending(console: Console, ending: Ending, *, verbose: bool = False) -> 
         state = ""
         if result and result.situation:  # the plan has the refusals and their remedies
             of_leftovers = [each for left in shown_values.left_by(result) for each in left.remedies]
-            account = Account(
-                stays=account.stays, remedies=[each for each in told.remedy if each in of_leftovers]
-            )
+            left_to_do = Situation(remedy=[each for each in told.remedy if each in of_leftovers])
+            account = Account(stays=account.stays, remedy=shown_values.account_of(left_to_do).remedy)
     action = kinds.action_of_plan(plan)
     colour = "green" if ending.outcome in GOOD else "red"
     label = Text(

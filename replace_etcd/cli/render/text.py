@@ -76,15 +76,15 @@ def print_situation(console: Console, told: Situation, label: Text) -> None:
 
 
 def print_account(console: Console, account: Account, label: Text) -> None:
-    """Print `label` with what has happened, the tool's words as a quotation, the other statements, and the remedies."""
+    """Print `label` with what has happened, the tool's words as a quotation, the other statements, and the remedy."""
     if account.what_happened:
         _print_labelled(console, label, [account.what_happened + ":" * bool(account.said)])
         print_lines(console, [account.said], indent="  | ")
         print_lines(console, [*account.findings, *account.stays])
     else:
         _print_labelled(console, label, [*account.findings, *account.stays])
-    for remedy in account.remedies:
-        advice = spelled(remedy).advice
+    if account.remedy:
+        advice = spelled(account.remedy).advice
         print_lines(console, [advice.reason])
         first, *others = advice.lines(f"{NEXT}: ")
         line = Text(printable(str(first)))
@@ -94,11 +94,9 @@ def print_account(console: Console, account: Account, label: Text) -> None:
 
 
 def lines_of_failure(failure: Failure) -> list[Line]:
-    """The statements of a failure, then each remedy with its commands."""
-    return [
-        *failure.statements,
-        *(line for remedy in failure.remedies for line in lines_of_remedy(remedy)),
-    ]
+    """The statements of a failure, then its remedy with the commands."""
+    remedy = shown_values.account_of_failure(failure).remedy
+    return [*failure.statements, *(lines_of_remedy(remedy) if remedy else [])]
 
 
 def lines_of_remedy(remedy: Remedy) -> list[Line]:

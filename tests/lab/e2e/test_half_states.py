@@ -209,7 +209,7 @@ async def test_hold_reason_names_a_pod_that_cannot_be_created(tmp_path):
         _, what_happened, _, _, remedy, *_ = await why_held(product, handle)
         assert what_happened.startswith(f"{FAILED} has no pod")
         assert message in what_happened
-        assert remedy == "when that is repaired, resolve retry"
+        assert remedy == "repair the cause of this failure, then resolve retry"
 
         await remove(product.cluster)
         await handle.execute_update("resolve", {"choice": "retry", "by": "ann"})

@@ -108,14 +108,14 @@ async def test_switch_ends_after_node_claim_snapshot_and_stateful_set_are_lost(t
         etcd = await kube.get("statefulsets", STATEFUL_SET, NAMESPACE)
         product.set_proxy_rules(Rule(on("switch_data"), scale_up))
         handle = await approved(product)
-        await asks(product, handle, "resolve", "pause its controller")
+        await asks(product, handle, "resolve", "pause the controller")
 
         node = await power_off(product, node_of(SOURCE))
         for snapshot in (tmp_path / "snapshots").rglob("*.db"):
             snapshot.unlink()
         await kube.delete("statefulsets", STATEFUL_SET, NAMESPACE)
         await resolve(handle, "retry")
-        await asks(product, handle, "resolve", "create it again")
+        await asks(product, handle, "resolve", "create the StatefulSet again")
 
         await kube.create("statefulsets", etcd | {"metadata": {"name": STATEFUL_SET}}, NAMESPACE)
         await kube.delete("persistentvolumeclaims", claim_of(FIRST), NAMESPACE)

@@ -79,7 +79,7 @@ async def test_quorum_that_returns_during_the_hold_keeps_its_writes(tmp_path):
         product.set_proxy_rules(Rule(on("switch_data"), scale_up))
         handle = await approved(product, source=SOURCE)
         hold = await next_question(product, handle, "approval")
-        assert (hold.waiting_for, "pause its controller" in hold.reason) == ("resolve", True), hold.reason
+        assert (hold.waiting_for, "pause the controller" in hold.reason) == ("resolve", True), hold.reason
         await all_serve(product, "old")
         await write(product, SOURCE, "during the hold")
         pods = {pod: (await product.kube.get("pods", pod, NAMESPACE))["metadata"]["uid"] for pod in REPLICAS}

@@ -467,7 +467,7 @@ async def test_abandoning_a_dead_node_after_the_removal_restores_the_budget(
     scripted.script.answers["preflight"] = PreflightResult(plan=dead)
     guarding = scripted.script.block("stand_guard")
     handle = await scripted.start()
-    assert "resolve with abandon and start again with --new-volume" in (await asked(handle)).reason
+    assert "resolve abandon and start again with --new-volume" in (await asked(handle)).reason
     await asyncio.wait_for(guarding.wait(), 30)  # a survivor's restart would cost the quorum here, too
     await handle.execute_update("resolve", {"choice": "abandon", "by": "ann", "reason": "it is lost"})
     error, _ = await scripted.failure(handle)

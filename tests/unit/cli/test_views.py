@@ -292,7 +292,7 @@ def test_hold_says_how_etcd_is_then_its_cause_then_the_remedy():
         "meanwhile the member is removed",
         "next: enlarge it:",
         "  kubectl -n a edit pvc data",
-        "next: when that is repaired, resolve retry.",
+        "Then resolve retry.",
     ]
 
 

@@ -152,6 +152,6 @@ def test_a_plan_of_an_earlier_release_covers_the_pods_that_it_names():
 
 def test_a_difference_comes_with_the_command_that_asks_again():
     assert str(not_approved(["it differs"], "vault")) == (
-        "the cluster has changed since the plan was approved; it differs; start again, and approve the new plan:"
-        " replace-etcd start --user-cluster vault --require-approval --watch"
+        "the cluster has changed since the plan was approved; it differs; start again:"
+        " replace-etcd start --user-cluster vault --require-approval --watch; then approve the new plan"
     )

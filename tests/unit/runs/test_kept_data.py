@@ -36,4 +36,4 @@ def test_a_stored_result_does_not_advise_the_restore():
     stored = with_left(Situation.of("", RESTART_CLIENTS), left)
     account = account_of(stored)
     assert account.stays == [f"kept data: {history}", f"kept data: {former}", "left in place: a cordon"]
-    assert account.remedies == with_kept(stored, []).remedy == [RESTART_CLIENTS]
+    assert [account.remedy] == with_kept(stored, []).remedy == [RESTART_CLIENTS]
