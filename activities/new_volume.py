@@ -105,7 +105,10 @@ class NewVolumeActivities(Activities):
         """Undo `try_new_volume`. Done if no Pod, claim or PersistentVolume has the trial's names."""
         async with fenced(self._tools, input) as attempt:
             freed = await NextVolume(self._tools, attempt, input.target).discard()
-        return StepResult(note=f"PersistentVolume {', '.join(freed)} is free again" if freed else "")
+        return StepResult(
+            note=f"PersistentVolume {', '.join(freed)} is free again" if freed else "",
+            typed_is_idle=not freed,
+        )
 
     @step("move the leadership away from {target.replica}", attempt=60, total=300)
     async def move_leadership(self, input: StepInput) -> StepResult:
@@ -115,7 +118,7 @@ class NewVolumeActivities(Activities):
             await self._survivors.must_be_healthy(target)
             status = await self._survivors.status_by_any(target)
             if status.leader_id != target.member_id:
-                return StepResult(note=f"{target.replica} is not the leader")
+                return StepResult(note=f"{target.replica} is not the leader", typed_is_idle=True)
             await attempt.check_before_change()
             answer = await self._survivors.run(target, target.replica, ["move-leader", status.member_id])
             output_of("etcdctl move-leader", answer)

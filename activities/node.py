@@ -238,7 +238,7 @@ class NodeActivities(Activities):
             elif not eviction.admitted:
                 raise ClusterError(eviction.status, "TooManyRequests", eviction.reason)
         if eviction.gone:
-            return StepResult(note="the pod was gone already")
+            return StepResult(note="the pod was gone already", typed_is_idle=True)
         return StepResult(note=f"pod {target.replica}, uid {target.pod_uid}")
 
     async def _check_before_eviction(self, input: EvictionInput, began: float) -> None:
@@ -289,7 +289,7 @@ class NodeActivities(Activities):
         async with fenced(self._tools, input, defer=True) as attempt:
             drain = Drain(self._tools, input, attempt)
             evicted = await drain.run()
-        return StepResult(note=f"evicted: {', '.join(evicted) or 'none'}")
+        return StepResult(note=f"evicted: {', '.join(evicted) or 'none'}", typed_is_idle=not evicted)
 
     @step(
         "wait until {target.replica} has terminated",

@@ -88,7 +88,11 @@ class PodDisruptionBudgetActivities(Activities):
             # End the lease now: while no PDB exists, neither another run nor an older worker may wait for it.
             await attempt.take_if_deferred()
             await attempt.end()
-        return BudgetDeleted(note="" if deleted else "there is no PodDisruptionBudget", seen_to_fail_at=seen)
+        return BudgetDeleted(
+            note="" if deleted else "there is no PodDisruptionBudget",
+            typed_is_idle=not deleted,
+            seen_to_fail_at=seen,
+        )
 
     @step("protect the survivors from eviction", attempt=60, total=180, priority=FIRST)
     async def protect_survivors(self, input: BudgetInput) -> StepResult:
@@ -124,7 +128,7 @@ class PodDisruptionBudgetActivities(Activities):
         """
         async with fenced(self._tools, input, defer=input.backup.manifest is not None) as attempt:
             if attempt.namespace_is_gone:
-                return LeftInPlace(note="nothing to do: the namespace was deleted")
+                return LeftInPlace(note="nothing to do: the namespace was deleted", typed_is_idle=True)
             manifest = input.backup.manifest or await self._recorded(input, attempt)
             if await self._may_lack_a_voter(input.target, attempt):
                 backup = Backup(manifest=manifest)

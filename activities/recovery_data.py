@@ -494,7 +494,9 @@ class RecoveryDataActivities(RecoveryActivities):
             is_source_lost = any(each.pod == source and each.needs_volume for each in input.target.members)
             if not pods and not is_source_lost:
                 await attempt.write_down(phase=Phase.STOPPING, furthest=Phase.STOPPING)
-        return SwitchedVolumes(pods=pods, unprepared=unprepared, note=", ".join(pods) or "there is none")
+        return SwitchedVolumes(
+            pods=pods, unprepared=unprepared, note=", ".join(pods) or "there is none", typed_is_idle=not pods
+        )
 
     @step("switch the data on every volume", attempt=300, total=600)
     async def switch_data(self, input: SwitchInput) -> LeftInPlace:

@@ -83,7 +83,10 @@ class RecoveryHeldBackActivities(RecoveryActivities):
         """Let the Service hide pods that are not Ready again. Idempotent: only an annotated Service is changed."""
         async with fenced(self._tools, input) as attempt:
             await restore_headless_service(self._tools, attempt, input.target)
-        return StepResult(note=input.target.service_to_widen or "it was not changed")
+        return StepResult(
+            note=input.target.service_to_widen or "it was not changed",
+            typed_is_idle=not input.target.service_to_widen,
+        )
 
     async def _create(self, attempt: Attempt, target: RecoveryTarget, *pods: str) -> None:
         if not all([await self._tools.cluster.get(POD, pod, target.user_cluster) for pod in pods]):

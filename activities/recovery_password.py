@@ -268,7 +268,11 @@ class RecoveryPasswordActivities(_PasswordActivities):
                     break
                 left.append(await self._start_again(attempt, target, pod))
                 restarted.append(pod)
-        return LeftInPlace.of(*filter(None, left), note=", ".join(restarted) or "there is none")
+        return LeftInPlace.of(
+            *filter(None, left),
+            note=", ".join(restarted) or "there is none",
+            typed_is_idle=not (restarted or any(left)),
+        )
 
     @step(
         "verify the logins of the pods", attempt=MONTH, total=3 * START_SECONDS, waits=True, reads_data=True

@@ -71,7 +71,10 @@ class RecoveryWorkloadActivities(RecoveryActivities):
             staying = await gather(*(self._stop_client(attempt, each, off) for each in input.target.clients))
         still = ", ".join(pod for pods in staying for pod in pods)
         stopped = ", ".join(map(str, input.target.clients)) or "none was found"
-        return StepResult(note=f"{stopped}; still terminating: {still}" if still else stopped)
+        return StepResult(
+            note=f"{stopped}; still terminating: {still}" if still else stopped,
+            typed_is_idle=not input.target.clients,
+        )
 
     @step("start etcd's clients", attempt=120, gives_back=True, priority=FIRST)
     async def start_clients(self, input: RecoveryInput) -> StepResult:
@@ -82,7 +85,10 @@ class RecoveryWorkloadActivities(RecoveryActivities):
                     self._tools, attempt, SCALABLE[each.kind], each.name, each.namespace, change=scaled_back
                 )
             await restore_headless_service(self._tools, attempt, input.target)
-        return StepResult(note=", ".join(map(str, input.target.clients)))
+        return StepResult(
+            note=", ".join(map(str, input.target.clients)),
+            typed_is_idle=not (input.target.clients or input.target.service_to_widen),
+        )
 
     @step(_summary_of_stop, attempt=240, total=600, undo=("start_members",))
     async def stop_members(self, input: RecoveryInput) -> StepResult:
@@ -131,7 +137,10 @@ class RecoveryWorkloadActivities(RecoveryActivities):
                 )
             if await pods_of(tools, found):
                 raise NotYet(f"{target.stateful_set} has created another pod meanwhile")
-        return StepResult(note=", ".join(pod.name for pod in pods))
+        return StepResult(
+            note=", ".join(pod.name for pod in pods),
+            typed_is_idle=not pods and input.fence.phase is Phase.SWITCHING,
+        )
 
     @step("start the members of {target.stateful_set}", attempt=240, gives_back=True, priority=FIRST)
     async def start_members(self, input: RecoveryInput) -> LeftInPlace:
@@ -211,7 +220,9 @@ class RecoveryWorkloadActivities(RecoveryActivities):
             pods += await cluster.find(POD, target.user_cluster, labels=f"{trial_pod.LABEL}=template")
             pods = [pod for pod in pods if pod.name != input.spared]
             await gather(*(lifecycle.delete(self._tools, attempt, pod, grace=0) for pod in pods))
-        return StepResult(note=", ".join(pod.name for pod in pods) or "there was none")
+        return StepResult(
+            note=", ".join(pod.name for pod in pods) or "there was none", typed_is_idle=not pods
+        )
 
     async def _stop_client(self, attempt: Attempt, client: Client, off: set[str]) -> list[str]:
         """Return the pods that have not ended in time. No kubelet would report that for the nodes that are `off`."""

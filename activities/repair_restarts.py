@@ -82,6 +82,7 @@ class RepairRestartActivities(RecoveryActivities):
             departed=departed,
             serving=serving,
             note=", ".join(pods) or "there is none",
+            typed_is_idle=not pods,
         )
 
     @step(

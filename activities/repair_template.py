@@ -36,7 +36,8 @@ from replace_etcd.kubernetes.edits.stateful_set import (
 from replace_etcd.kubernetes.objects import ConfigMap, Object, Pod, Service, StatefulSet, UpdateStrategy
 from replace_etcd.kubernetes.ordinals import ordinal_of
 from replace_etcd.kubernetes.shapes.disaster_recovery import VARIABLE
-from replace_etcd.kubernetes.shapes.template_edits import applied, diff_of, is_applied, orphaned_words
+from replace_etcd.kubernetes.shapes.edit_words import changes_in_words
+from replace_etcd.kubernetes.shapes.template_edits import applied, is_applied, orphaned_words
 from replace_etcd.kubernetes.waits import until_observed, wait_for
 from replace_etcd.membership.planned_repair import why_not_admitted
 from replace_etcd.membership.recovery_marker import remove_marker
@@ -86,7 +87,7 @@ class RepairTemplateActivities(RecoveryActivities):
         reached = [name for name in outdated if repair.rolls_out or name in repair.failed]
         names = {*input.restarted, *(name for name in reached if name not in repair.left_alone)} & pods.keys()
         stale = {name: pods[name].uid for name in _in_order(names, input.edits)}
-        note = ", ".join(diff_of(input.edits)) or "only updateStrategy"
+        note = ", ".join(changes_in_words(input.edits)) or "only updateStrategy"
         assert found.update_revision is not None  # noqa: S101 - the controller has observed the edit
         return TemplateChanged(edits=input.edits, revision=found.update_revision, stale=stale, note=note)
 
@@ -108,7 +109,7 @@ class RepairTemplateActivities(RecoveryActivities):
             try:
                 look = await look_at(tools, target)
             except PreconditionFailed:
-                return Resumed(note="nothing to do: the StatefulSet was deleted")
+                return Resumed(note="nothing to do: the StatefulSet was deleted", typed_is_idle=True)
             for change in (lambda found: [touch(found)] if found else [], untouch):
                 await guarded_patch(tools, attempt, *_place(target), change=change)
             stays, kept = await self._edits_that_stay(look, target)
@@ -116,7 +117,7 @@ class RepairTemplateActivities(RecoveryActivities):
             if unsafe := await self._unsafe_to_undo(look.stateful_set, due):
                 due = [each for each in due if each.config_map]
                 kept.append(
-                    f"not taken back, because a sync could start a rollout: {', '.join(diff_of(unsafe))}"
+                    f"not taken back, because a sync could start a rollout: {', '.join(changes_in_words(unsafe))}"
                 )
             if not _is_healthy(look, target):  # a pod that starts with this option would delete its data
                 due = [each for each in due if VARIABLE not in each.path or each in repair.edits]
@@ -152,7 +153,7 @@ class RepairTemplateActivities(RecoveryActivities):
         refusal = await why_not_admitted(self._tools, target)
         if refusal and not await why_not_admitted(self._tools, target, undoing):
             return [], [f"the change has helped, but is taken back: {refusal}"]
-        cause = f"the change has helped, and stays: {', '.join(diff_of(repair.edits))}"
+        cause = f"the change has helped, and stays: {', '.join(changes_in_words(repair.edits))}"
         return repair.edits, [Failure(cause=cause, remedies=repair.remedies_to_commit)]
 
     async def _edit(

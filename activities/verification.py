@@ -11,6 +11,7 @@ from replace_etcd.etcd.etcdctl import belongs_to, known_to_corrupt
 from replace_etcd.etcd.health import ClusterHealth, read_health
 from replace_etcd.etcd.joining import find_member
 from replace_etcd.etcd.survivors import Survivors, pods_of_survivors
+from replace_etcd.models import writes
 from replace_etcd.models.failure import Failure
 from replace_etcd.models.plan import Member
 from replace_etcd.models.remedy import Remedy
@@ -71,6 +72,7 @@ class VerificationActivities(Activities):
         )
         note = f"{voters}, {health.comparison}, nothing left behind"
         loss = await why_not_on_worker(input.snapshot, trusts_other_hosts=True)
+        etcd = etcd.model_copy(update={"typed_writes": writes.POSSIBLE})
         return MembersSeen(members=health.members or [], note=note, etcd=etcd, snapshot_loss=loss)
 
     async def _health_with(self, target: ReplacementTarget, survivors: Sequence[str]) -> ClusterHealth:

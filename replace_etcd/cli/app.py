@@ -33,13 +33,15 @@ SECTIONS = {
     "Repair an etcd": {
         "diagnose": Command("diagnose:diagnose", "Show what is wrong with each etcd, and the next command."),
         "start": Command("start:start", "Replace one failed etcd member, or all failed members."),
-        "recover": Command("recover:recover", "Restore an etcd cluster that has lost its quorum."),
+        "recover": Command(
+            "recover:recover", "Repair an etcd cluster, or restore it if it has lost its quorum."
+        ),
     },
-    "Answer a running replacement": {
-        "approve": Command("answer:approve", "Approve the plan of a replacement that waits for approval."),
-        "decline": Command("answer:decline", "Decline the plan; the replacement ends and changes nothing."),
-        "resolve": Command("answer:resolve", "Retry or abandon a held replacement."),
-        "abort": Command("answer:abort", "Stop a replacement, and roll it back if that is possible."),
+    "Answer a run": {
+        "approve": Command("answer:approve", "Approve the plan of a run that waits for approval."),
+        "decline": Command("answer:decline", "Decline the plan; the run ends and changes nothing."),
+        "resolve": Command("answer:resolve", "Retry or abandon a run that holds."),
+        "abort": Command("answer:abort", "Stop a run, and roll it back if that is possible."),
         "confirm-node-down": Command(
             "answer:confirm_node_down", "Confirm that the machine of the failed member is off."
         ),
@@ -47,13 +49,13 @@ SECTIONS = {
     },
     "Inspect": {
         "plan": Command("start:plan", "Show the checks and steps of a replacement; changes nothing."),
-        "watch": Command("status:watch", "Follow a replacement until it ends."),
-        "status": Command("status:status", "Show the current state or the outcome of a replacement."),
-        "list": Command("list:list_replacements", "List the replacements that Temporal still retains."),
+        "watch": Command("status:watch", "Follow a replacement or a recovery until it ends."),
+        "status": Command("status:status", "Show the current state or the outcome of a run."),
+        "list": Command("list:list_replacements", "List the runs that Temporal still retains."),
         "doctor": Command("doctor:doctor", "Check Temporal, the worker and the worker's permissions."),
         "discover": Command("survey:discover", "List the etcd StatefulSets, and which are supported."),
         "survey": Command("survey:survey", "List every etcd cluster with the health of its members."),
-        "audit": Command("audit:app", "Show who requested and approved each replacement, and its outcome."),
+        "audit": Command("audit:app", "Show who requested and approved each run, and its outcome."),
     },
     "Try it on this machine": {
         "demo": Command("demo:demo", "Destroy an etcd member of a lab and replace it."),
@@ -71,7 +73,7 @@ MEANT = {"replace": "start", "restore": "recover"} | dict.fromkeys(
 """Words that people try. They are no aliases: a guess must not change a cluster."""
 EXIT_CODES = """Exit codes: 0 done; 1 failed (no worker, or an error of Temporal); 2 bad input;
 3 refused or declined; 4 rolled back; 5 cancelled; 6 left incomplete or
-interrupted; 130 Ctrl-C (a replacement on a shared worker continues)."""
+interrupted; 130 Ctrl-C (a run on a shared worker continues)."""
 
 
 class _LazyCommands(Mapping[str, Any]):
@@ -170,10 +172,11 @@ def _describe(
         bool, typer.Option("--version", help="Print the version.", callback=_print_version, is_eager=True)
     ] = False,
 ) -> None:
-    """Replaces a failed member of any etcd in a StatefulSet, as a durable Temporal workflow.
+    """Replaces failed members of any etcd in a StatefulSet, and repairs or restores the cluster.
 
     Begin with diagnose, which only reads and needs nothing but a kubeconfig. Then
-    start the replacement: with --local on this machine, else on a shared worker.
+    run the command that it prints. A run is a durable Temporal workflow: with
+    --local on this machine, else on a shared worker.
     As a kubectl plugin, every command is local unless a Temporal is configured.
     """
 

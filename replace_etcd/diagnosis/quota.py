@@ -34,6 +34,8 @@ _LINE_OF_A_CONFIG_FILE = re.compile(r"^([ \t]*)(?=listen-client-urls:)", re.MULT
 
 def in_mebibytes(size: int) -> str:
     """Format the size of a database."""
+    if size < MEBIBYTE:
+        return f"{size // 1024} KiB"
     return f"{size / MEBIBYTE:.{0 if size >= 10 * MEBIBYTE else 1}f} MiB"
 
 

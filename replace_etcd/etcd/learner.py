@@ -141,7 +141,7 @@ class Learner:
         def runs(found: Pod | None) -> bool:
             return found is not None and found.container(target.container).is_running
 
-        await wait_for(self.tools, place, runs, f"etcd runs in {pod}", ANSWER_SECONDS)
+        await wait_for(self.tools, place, runs, f"etcd has started in {pod}", ANSWER_SECONDS)
         endpoint = (target.etcdctl or documented_access(self.tools.settings)).endpoint_in(self.replica)
         without_root = target.model_copy(update={"client_secret": ""})
         answer = await EtcdClient(self.tools).run(

@@ -33,6 +33,7 @@ from replace_etcd.etcd.etcdctl import (
 from replace_etcd.etcd.health import read_statuses, unplanned_members
 from replace_etcd.etcd.serving import read_serving
 from replace_etcd.kubernetes.objects import Pod
+from replace_etcd.models import writes
 from replace_etcd.models.failure import Failure
 from replace_etcd.models.plan import Member
 from replace_etcd.models.recovery import Target
@@ -91,7 +92,12 @@ class Survivors(EtcdClient):
             and not _NO_POD.search(answer.words)
         ]
         voters = len(serving.listed) or target.voters
-        return EtcdNow(voters=voters, healthy=len(serving.pods), unasked=unasked, failed=failed)
+        etcd = EtcdNow(voters=voters, healthy=len(serving.pods), unasked=unasked, failed=failed)
+        if len(serving.statuses) > voters // 2:
+            found = writes.by_errors(error for each in serving.statuses.values() for error in each.errors)
+        else:
+            found = writes.WITHOUT_QUORUM if etcd.tolerance + len(unasked) < 0 else writes.UNKNOWN
+        return etcd.model_copy(update={"typed_writes": found})
 
     async def may_serve(self, place: Place, pod: Pod) -> bool:
         """Whether the pod's member may be serving: it answers or denies, or it runs and cannot be queried.

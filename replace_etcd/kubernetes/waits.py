@@ -3,6 +3,7 @@
 from replace_etcd.cluster import STATEFUL_SET, Condition, Kind, gone
 from replace_etcd.errors import NotYet
 from replace_etcd.kubernetes.objects import Pod, R, Resource, StatefulSet
+from replace_etcd.kubernetes.pods.at_gate import is_at_gate
 from replace_etcd.step import reporting
 from replace_etcd.toolbox import Toolbox
 
@@ -59,6 +60,7 @@ def _state_of(found: Resource | None) -> str:
     if pod.is_terminating:
         keepers = pod.finalizers or [f"the kubelet of {pod.node_name}"]
         return f"its deletion waits for {', '.join(keepers)}"
-    problems = [status.waiting.message or status.waiting.reason for status in pod.container_statuses]
+    statuses = [status for status in pod.container_statuses if not is_at_gate(status)]
+    problems = [status.waiting.message or status.waiting.reason for status in statuses]
     scheduled = pod.condition("PodScheduled")
     return next(filter(None, problems), scheduled.message or scheduled.reason)

@@ -50,6 +50,8 @@ class Restoration:
 
     achieved: str
     left: Sequence[Failure] = ()
+    is_partial: bool = False
+    """Whether `achieved` names a change that no compensation takes back."""
 
     @property
     def heading(self) -> str:

@@ -30,7 +30,9 @@ NAMES = frozenset(
         "typed_news",
         "typed_hold",
         "typed_impact",
+        "typed_is_idle",
         "typed_is_worker",
+        "typed_leaves_changes",
         "typed_left",
         "typed_own_remedy",
         "typed_remedy",
@@ -41,6 +43,7 @@ NAMES = frozenset(
         "typed_volume",
         "typed_words",
         "typed_workload",
+        "typed_writes",
     }
 )
 

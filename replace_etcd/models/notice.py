@@ -12,6 +12,8 @@ from replace_etcd.models.target import IfSet
 
 # Outcomes that need no action: the run has succeeded, or a person ended it and nothing is worse than before.
 GOOD_ENDS = (Outcome.REPLACED, Outcome.RECOVERED, Outcome.DECLINED, Outcome.CANCELLED, Outcome.PLANNED)
+NOT_FINISHED = "not finished"
+"""What people read instead of "rolled back", if a change of the run stays."""
 
 
 class WaitReason(StrEnum):
@@ -84,8 +86,10 @@ def unnamed_subject(event: WaitReason | Outcome | None) -> str:
     return "the etcd" if event is Outcome.REFUSED else "the failed replica"
 
 
-def event_in_words(event: WaitReason | Outcome, action: str = "") -> str:
+def event_in_words(event: WaitReason | Outcome, action: str = "", told: Situation | None = None) -> str:
     """Name an event for people. Every action of a recovery ends as `recovered`, but only a restore recovers etcd."""
+    if event is Outcome.ROLLED_BACK and told and told.typed_leaves_changes:
+        return NOT_FINISHED
     return names_of(action).success if event is Outcome.RECOVERED else event.value.replace("_", " ")
 
 
@@ -94,7 +98,7 @@ def _statements(notice: Notice, state: Sequence[str]) -> list[str]:
     told = notice.situation or Situation(cause=notice.reason)
     action = notice.procedure or notice.action
     what = subject_in_words(action, notice.replica) or unnamed_subject(notice.event)
-    event = PLAN_IN_WORDS[notice.event] if notice.dry_run else event_in_words(notice.event, action)
+    event = PLAN_IN_WORDS[notice.event] if notice.dry_run else event_in_words(notice.event, action, told)
     incident = f" ({notice.incident})" if notice.incident else ""
     cause = f": {one_line(told.what_happened)}" if told.cause else ""
     lines = [*(f"{notice.user_cluster}: {each}" for each in state[:1] if each), *state[1:]]
@@ -111,7 +115,8 @@ def _answers(notice: Notice) -> list[str]:
 
 def sentence(notice: Notice) -> str:
     """Format the notice as one line: how etcd is, what has happened, and the possible answers."""
-    state = (notice.situation or Situation()).state_at(notice.at)
+    told = notice.situation or Situation()
+    state = ". ".join(filter(None, [told.typed_writes, told.state_at(notice.at)]))
     return ". ".join(each.removesuffix(".") for each in (*_statements(notice, [state]), *_answers(notice)))
 
 

@@ -14,7 +14,7 @@ from replace_etcd.models.phase import Phase
 from replace_etcd.models.plan import Check, DrainedPod, Member, Plan
 from replace_etcd.models.shown import Shown, is_known
 from replace_etcd.models.situation import Situation
-from replace_etcd.models.step_words import doing
+from replace_etcd.models.step_words import BOOKKEEPING, doing
 from replace_etcd.models.target import IfSet
 
 
@@ -61,6 +61,14 @@ class Step(Message):
     """The good news, if this step stands for a replica among many whose member has recovered."""
     typed_words: Internal[str] = ""
     """What the step has done. Empty in a step of a release up to 0.4.0, and for a replica among many."""
+    typed_is_idle: Internal[bool] = False
+    """Whether the step has found nothing to do."""
+
+    @property
+    def is_news(self) -> bool:
+        """Whether the progress shows the step: it has failed, or has done what a person would have done by hand."""
+        is_bookkeeping = self.typed_words and self.name in BOOKKEEPING
+        return bool(self.error) or not (self.typed_is_idle or is_bookkeeping)
 
     @property
     def words(self) -> str:
@@ -89,6 +97,8 @@ class EtcdNow(Message):
     """The failed pods that served before a rollback or after a restart, or whose quorum a recovery has promised."""
     typed_failure: Internal[Failure | None] = None
     """Why the failed members are down, with the next step of `diagnose`; only from a step that has diagnosed them."""
+    typed_writes: Internal[str] = ""
+    """Whether etcd takes writes, in the words of `models/writes.py`. Empty in releases up to 0.7.0."""
 
     @property
     def tolerance(self) -> int:

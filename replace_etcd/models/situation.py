@@ -34,6 +34,10 @@ class Situation(Message):
     """What `step` and `cause` were rendered from, without its remedies. None in a situation of release 0.4.0."""
     typed_state: Internal[list[str]] = []
     """If `state` is a diagnosis, its lines: each cause, followed by its evidence."""
+    typed_writes: Internal[str] = ""
+    """Whether etcd took writes at `seen_at`, if a step has looked."""
+    typed_leaves_changes: Internal[bool] = False
+    """Whether the run has made a change that its rollback has not taken back."""
 
     @classmethod
     def of(cls, cause: Failure | str, *remedy: Remedy, stays: Sequence[str] = ()) -> Self:
@@ -77,7 +81,7 @@ class Situation(Message):
 
     def lines_of_state(self, now: datetime | None = None) -> list[str]:
         """The state for a medium that has room for lines. It has its time, unless it is current at `now`."""
-        *first, last = self.typed_state or [self.state]
+        *first, last = [*filter(None, [self.typed_writes]), *(self.typed_state or [self.state])]
         return [*first, self._dated(last) if now is None or self._is_old(now) else last] if self.state else []
 
     def _dated(self, text: str) -> str:

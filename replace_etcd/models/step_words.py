@@ -112,6 +112,19 @@ STEP_WORDS = {
     "verify_repair": "verifying etcd",
     "take_change_back": "taking the change back",
 }
+BOOKKEEPING = frozenset(
+    {
+        "claim_replacement_record",
+        "claim_recovery_record",
+        "take_node",
+        "note_hold",
+        "note_recovery_reason",
+        "close_replacement_record",
+        "delete_replacement_record",
+        "delete_recovery_record",
+    }
+)
+"""The steps that only write our locks and our record."""
 
 
 def doing(name: str) -> str:

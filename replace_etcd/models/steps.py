@@ -220,6 +220,8 @@ class StepResult(Message):
     """Of `note`. Only a note with a command sets this; `@step` marks any other note as prose."""
     typed_words: Internal[str] = ""
     """What the step has done, if it knows more than the usual words for its name."""
+    typed_is_idle: Internal[bool] = False
+    """Whether the step has found nothing to do, and has nothing to report."""
     etcd: IfSet[EtcdNow | None] = None
     """etcd's health, from a step after which a run holds or ends."""
     acted_as: IfSet[str] = ""

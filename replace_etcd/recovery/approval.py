@@ -1,12 +1,14 @@
 """The effects of a recovery's plan, which `runs/approval.py` compares. No I/O."""
 
-from collections.abc import Collection, Iterator
+from collections.abc import Callable, Collection, Iterable, Iterator
 
+from replace_etcd.kubernetes.shapes.edit_words import changes_in_words
 from replace_etcd.kubernetes.shapes.template_edits import diff_of
 from replace_etcd.models.recovery import Procedure, RecoveryTarget
-from replace_etcd.models.repair import Repair
+from replace_etcd.models.repair import Edit, Repair
 from replace_etcd.runs import approval
 
+Wording = Callable[[Iterable[Edit]], list[str]]
 PURPOSES = {
     Procedure.RESTORE: "restore the data",
     Procedure.UNDO: "return to the old data",
@@ -27,11 +29,21 @@ def differences(approved: RecoveryTarget, now: RecoveryTarget, *, has_begun: boo
     """
     edits = approved.repair.all_edits if approved.repair and has_begun else []
     edited = {edit.config_map for edit in edits}
-    found = approval.differences(_effects_of(approved, edited), _effects_of(now, edited), has_begun=has_begun)
+
+    def compared(words: Wording) -> list[str]:
+        before, after = (_effects_of(each, edited, words) for each in (approved, now))
+        return approval.differences(before, after, has_begun=has_begun)
+
+    found = compared(changes_in_words) or compared(_changes_in_detail)
     return found if has_begun else [*found, *_failed_since(approved.repair, now.repair)]
 
 
-def _effects_of(target: RecoveryTarget, edited: Collection[str]) -> approval.Effects:
+def _changes_in_detail(edits: Iterable[Edit]) -> list[str]:
+    """Two edits that read the same in words can differ, as a number does from a string."""
+    return [f"change {line}" for line in diff_of(edits)]
+
+
+def _effects_of(target: RecoveryTarget, edited: Collection[str], words: Wording) -> approval.Effects:
     """`edited` are the ConfigMaps with etcd's options that the run itself may have changed."""
     config_maps = target.template.config_maps if target.template else {}
     identities = {f"somebody has created StatefulSet {target.stateful_set} again": target.stateful_set_uid}
@@ -40,7 +52,7 @@ def _effects_of(target: RecoveryTarget, edited: Collection[str]) -> approval.Eff
         for name, digest in config_maps.items()
         if name not in edited
     }
-    return approval.Effects(PURPOSES[target.procedure], [*_clauses_of(target)], identities=identities)
+    return approval.Effects(PURPOSES[target.procedure], [*_clauses_of(target, words)], identities=identities)
 
 
 def _failed_since(approved: Repair | None, now: Repair | None) -> list[str]:
@@ -56,7 +68,7 @@ def _failed_since(approved: Repair | None, now: Repair | None) -> list[str]:
     ]
 
 
-def _clauses_of(target: RecoveryTarget) -> Iterator[str]:
+def _clauses_of(target: RecoveryTarget, words: Wording) -> Iterator[str]:
     """Yield the clauses that follow from the Kubernetes objects. Each procedure compares the volumes' data itself."""
     for member in target.members:
         yield f"expect the data of {member.pod} in {member.data_path} of {member.volume}"
@@ -71,11 +83,11 @@ def _clauses_of(target: RecoveryTarget) -> Iterator[str]:
     if target.renaming:
         yield from (f"update the peer URL of {change}" for change in target.renaming.changes)
     if target.repair:
-        yield from _clauses_of_repair(target.repair)
+        yield from _clauses_of_repair(target.repair, words)
 
 
-def _clauses_of_repair(repair: Repair) -> Iterator[str]:
-    yield from (f"change {line}" for line in diff_of(repair.edits))
+def _clauses_of_repair(repair: Repair, words: Wording) -> Iterator[str]:
+    yield from words(repair.edits)
     yield from (f"suspend {edit.field}" for edit in repair.suspended)
     if repair.is_part_of_restore:
         return
@@ -90,6 +102,6 @@ def _clauses_of_repair(repair: Repair) -> Iterator[str]:
         affected = sorted({*repair.failed, *repair.down, *restarted})
         yield from (f"count {pod} among the affected members" for pod in affected)
     if space := repair.space:
-        yield from (f"change {line}, if live data fills the database" for line in diff_of(space.edits))
+        yield from (f"{change}, if live data fills the database" for change in words(space.edits))
         if space.together:
             yield "restart all members at once for a higher quota"

@@ -52,7 +52,8 @@ def after(cause: Failure | str, *stays: Statement) -> Situation:
         situation = Situation.of(cause)
     for each in stays:  # `with_left` lists the changes that a rollback has left
         situation = _with_statement(situation, each.heading if isinstance(each, Restoration) else each)
-    return situation
+    leaves_changes = any(isinstance(each, Restoration) and (each.is_partial or each.left) for each in stays)
+    return situation.model_copy(update={"typed_leaves_changes": leaves_changes})
 
 
 def _with_statement(situation: Situation, statement: Failure | str) -> Situation:
@@ -135,9 +136,8 @@ def with_health(
 ) -> Situation:
     """Add how etcd is, from a step that has asked the members in these pods."""
     members = dict.fromkeys(pods, "healthy") | etcd.failed | dict.fromkeys(etcd.unasked, "could not be asked")
-    return situation.model_copy(
-        update={"state": str(etcd), "typed_state": [], "members": members, "seen_at": at}
-    )
+    state = {"state": str(etcd), "typed_state": [], "typed_writes": etcd.typed_writes}
+    return situation.model_copy(update={**state, "members": members, "seen_at": at})
 
 
 def with_plan(situation: Situation, plan: Plan, *, is_current: bool) -> Situation:

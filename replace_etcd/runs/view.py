@@ -5,7 +5,7 @@ that each medium has one layout, and shows what is known while Temporal, the wor
 """
 
 from dataclasses import dataclass, replace
-from datetime import datetime
+from datetime import datetime, timedelta
 from typing import Any
 
 from temporalio.client import Client, WorkflowExecution, WorkflowExecutionDescription
@@ -18,7 +18,7 @@ from replace_etcd.models.audit import ANSWERS, AuditEvent, EventKind
 from replace_etcd.models.etcd_diagnosis import NextAction
 from replace_etcd.models.failure import Failure
 from replace_etcd.models.kinds import phases_of
-from replace_etcd.models.notice import unnamed_subject
+from replace_etcd.models.notice import NOT_FINISHED, unnamed_subject
 from replace_etcd.models.overview import changes_of
 from replace_etcd.models.phase import IRREVERSIBLE, Phase
 from replace_etcd.models.plan import Check, Plan, Verdict
@@ -31,6 +31,7 @@ from replace_etcd.temporal import any_id, replacements, search_attributes, stall
 from replace_etcd.temporal.replacements import AttemptStatus
 
 STOPS = (EventKind.ABORTED, EventKind.STOP_REQUESTED)
+BRIEF_RETRY = timedelta(seconds=15)
 
 
 @dataclass(frozen=True)
@@ -112,7 +113,8 @@ class RunView:
         if self.advice:
             return NEEDS[self.advice.kind], "bad"
         if self.view.outcome:
-            return self.view.state, state_of(self.view)
+            is_partial = self.view.outcome is Outcome.ROLLED_BACK and self.situation.typed_leaves_changes
+            return NOT_FINISHED if is_partial else self.view.state, state_of(self.view)
         if self.progress.waiting_for:
             question = question_of(self.progress.waiting_for)
             return question.state, question.tone
@@ -198,6 +200,19 @@ class RunView:
     def is_irreversible(self) -> bool:
         """Whether a worker reports a phase past the point of no return; always false unless `is_live`."""
         return self.progress.phase in IRREVERSIBLE
+
+
+def without_brief_retry(
+    attempt: AttemptStatus | None, progress: Progress, now: datetime
+) -> AttemptStatus | None:
+    """Leave out the last error of a step that is retried, unless that error has a remedy or the step takes long."""
+    if attempt is None or not attempt.failure or progress.current_since is None:
+        return attempt
+    has_remedy = attempt.typed_failure and attempt.typed_failure.remedies
+    if has_remedy or now - progress.current_since >= BRIEF_RETRY:
+        return attempt
+    words = "" if attempt.is_between_attempts else attempt.words
+    return replace(attempt, number=1, failure="", typed_failure=None, words=words)
 
 
 def stored_phase(run: WorkflowExecution) -> str | None:

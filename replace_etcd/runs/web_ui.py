@@ -73,9 +73,11 @@ def details(workflow_id: str, request: Request, plan: Plan | None, progress: Pro
     """
     kind = kinds.of_request(request)
     subject = kind.subject(request, plan)
-    outcome = f": {event_in_words(progress.outcome, kind.action_of(request))}" if progress.outcome else ""
-    lines = [f"### {subject} of {request.user_cluster}{outcome}", ""]
     told = progress.situation or Situation(cause=progress.reason)
+    outcome = (
+        f": {event_in_words(progress.outcome, kind.action_of(request), told)}" if progress.outcome else ""
+    )
+    lines = [f"### {subject} of {request.user_cluster}{outcome}", ""]
     lines += _situation(told)
     lines += in_cluster(progress.cluster)
     lines += rejection(progress.rejected_signal)
@@ -83,7 +85,7 @@ def details(workflow_id: str, request: Request, plan: Plan | None, progress: Pro
     answers = (
         _answers(progress.choices, progress.needs_token, workflow_id, kind) if progress.waiting_for else []
     )
-    steps = _checklist(progress.steps, progress.current)
+    steps = _checklist([each for each in progress.steps if not each.typed_is_idle], progress.current)
     diagnosis = _diagnosis(progress.diagnosis) if progress.diagnosis else []
     if plan is None:
         return "\n".join([*lines, *answers, *steps, *diagnosis])

@@ -97,5 +97,5 @@ def parse_snapshot_status(output: str) -> SnapshotStatus:
 
 
 def mebibytes(size: int) -> str:
-    """Format a size in bytes as MiB."""
-    return f"{size / 2**20:.1f} MiB"
+    """Format a size in bytes as MiB; below 1 MiB, as KiB."""
+    return f"{size / 2**20:.1f} MiB" if size >= 2**20 else f"{size // 1024} KiB"

@@ -10,7 +10,7 @@ import re
 import time
 from collections.abc import Awaitable, Callable, Mapping, Sequence
 from contextlib import suppress
-from dataclasses import dataclass
+from dataclasses import dataclass, field
 from datetime import UTC, datetime, timedelta
 from typing import Any
 
@@ -106,6 +106,7 @@ class AttemptStatus:
     """What `words` was rendered from, if they have a command."""
     typed_transfer: TransferProgress | None = None
     """What `words` was rendered from, if they describe a transfer."""
+    is_between_attempts: bool = field(default=False, compare=False)
 
     @property
     def words_before_commands(self) -> str:
@@ -407,6 +408,7 @@ async def _attempt_of(described: WorkflowExecutionDescription, pending: PendingA
         failure,
         heartbeat.report_in(metadata),
         heartbeat.transfer_in(metadata),
+        pending.HasField("next_attempt_schedule_time"),
     )
 
 

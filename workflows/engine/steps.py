@@ -338,6 +338,7 @@ class StepRunner:
             note=result.note,
             typed_excerpt=result.typed_excerpt,
             typed_words=result.typed_words or words,
+            typed_is_idle=result.typed_is_idle,
         )
         self._note(step, result)
         self.etcd = result.etcd or (self.etcd if self.phase in (Phase.VERIFYING, Phase.RESTORING) else None)

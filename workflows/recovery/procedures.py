@@ -46,6 +46,8 @@ class Lasting:
     step: Step
     phase: Phase
     words: str
+    once_done: str = ""
+    """What a rollback says instead, if the step has succeeded."""
 
 
 @dataclass(frozen=True)
@@ -98,6 +100,7 @@ PROCEDURES = {
             Database.compact_history,
             Phase.STOPPING,
             "no key was changed; the history may be discarded already",
+            "the history was discarded; no key was changed",
         ),
     ),
     Procedure.RESTORE: Definition(
@@ -181,6 +184,7 @@ PROCEDURES = {
             Password.set_root_password,
             Phase.STOPPING,
             "the pods are as before, and no key was changed; root may have the new password already",
+            "root has the new password; the pods are as before, and no key was changed",
         ),
     ),
 }

@@ -27,6 +27,7 @@ with workflow.unsafe.imports_passed_through():
     from replace_etcd.diagnosis.alarms import remedy_for_live_data, why_alarm_may_return
     from replace_etcd.diagnosis.quota import FULL, in_mebibytes
     from replace_etcd.errors import ChangeReverted, NoProgress, NotPaused
+    from replace_etcd.kubernetes.shapes.edit_words import changes_in_words
     from replace_etcd.models.ending import Refusal
     from replace_etcd.models.failure import Failure
     from replace_etcd.models.phase import Phase
@@ -61,7 +62,7 @@ async def carry_out(run: Run) -> Success:
     await run.step(Record.delete_recovery_record)
     run.report.members, diagnosis = verified.members, verified.diagnosis
     left = [] if diagnosis.is_healthy or not diagnosis.next else [diagnosis.next.remedy]
-    changed = [f"changed {', '.join(dict.fromkeys(each.field for each in repair.edits))}"] if repair.edits else []
+    changed = [f"this change stays: {change}" for change in changes_in_words(repair.edits)]
     findings = [*changed, *done, *([diagnosis.summary] if left else [])]
     remedies = [*left, *repair_in(run.target).remedies_to_commit]
     data = "etcd starts as an empty cluster" if repair.has_no_data else "no write was lost"
@@ -74,8 +75,8 @@ async def _free_space(run: Run, space: Space) -> list[str]:
     results = [await run.step(Database.defragment_member, pod=pod) for pod in members]
     await run.step(Workloads.delete_recovery_pods)
     size = max(member.size for member in results)
-    done = [f"the history is discarded, and the database has {in_mebibytes(size)}"]
-    done += [f"{member.pod} was not defragmented: {member.why_not}" for member in results if member.why_not]
+    skipped = [f"{member.pod} was not defragmented: {member.why_not}" for member in results if member.why_not]
+    done = [f"the history is discarded, and the database has {in_mebibytes(size)}", *skipped]
     full = [member for member in results if member.size >= FULL * space.quota]
     is_live_data = any(not member.why_not for member in full)
     is_dangerous = any(member.is_dangerous for member in full)
@@ -84,7 +85,7 @@ async def _free_space(run: Run, space: Space) -> list[str]:
         await _raise_quota(run, space)
         done.append(f"the quota is {in_mebibytes(space.higher_quota)}")
     elif size >= space.quota or (needs_quota and space.why_not_raised):
-        raise _still_full(space, results, done)
+        raise _still_full(space, results, skipped)
     await run.step(Database.disarm_space_alarm)
     if absent := repair_in(run.target).left_alone:
         done.append(why_alarm_may_return(absent))
@@ -107,12 +108,13 @@ async def _raise_quota(run: Run, space: Space) -> None:
     await _roll_out(run, [*space.edits, *space.suspended], serving, together=space.together)
 
 
-def _still_full(space: Space, results: Sequence[Defragmented], done: Sequence[str]) -> StepFailed:
+def _still_full(space: Space, results: Sequence[Defragmented], skipped: Sequence[str]) -> StepFailed:
+    """No step has failed, so the failure names none."""
     has_no_room = any(member.why_not and not member.is_dangerous for member in results)
     remedy = remedy_for_live_data("expand the volumes" if has_no_room else space.why_not_raised)
     cause = f"the database still fills its quota of {in_mebibytes(space.quota)}, so the alarm stays"
-    failure = Failure(cause=cause, findings=[*done], remedies=[remedy])
-    return StepFailed("defragment_member", NoProgress.type_name, failure)
+    failure = Failure(cause=cause, findings=[*skipped], remedies=[remedy])
+    return StepFailed("", NoProgress.type_name, failure)
 
 
 async def suspend(run: Run) -> None:

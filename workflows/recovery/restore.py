@@ -160,20 +160,21 @@ async def _copy_snapshot(run: Run, spared: str) -> None:
 
 async def _verify(run: Run) -> Failure | str:
     """Verify the cluster. After a hold or an interruption a majority is enough, and the result names the other pods."""
-    failed = list[str]()
+    failed, has_written = list[str](), False
     # The verification would wait in vain for a member that is still lost.
     if run.observed and run.observed.lost:
         found = await run.step(Members.observe_members)
         failed = found.failed if found.lost else []
     if not failed:
         try:
-            run.report.members = (await run.step(Verification.verify_recovery)).members
+            verified = await run.step(Verification.verify_recovery)
+            run.report.members, has_written = verified.members, not verified.left
         except StepFailed as error:
             if run.observed and not error.lost_lock:
                 failed = (await run.step(Members.observe_members)).failed
             if not failed:
                 raise
-    run.note_verified(failed)
+    run.note_verified(failed, has_written=has_written)
     if not failed:
         return ""
     return Failure(

@@ -124,14 +124,16 @@ def _forgotten_phase(run: Run) -> Phase | None:
 
 def _lasting(run: Run) -> str:
     """Say what stays of a step that has run, and that no compensation takes back."""
-    done = {step.name for step in run.steps.done}
-    steps = [each.lasting for each in PROCEDURES.values() if each.lasting]
-    return next((each.words for each in steps if each.step.__name__ in done), "")
+    has_succeeded = {step.name: not step.error for step in run.steps.done}
+    for lasting in filter(None, (each.lasting for each in PROCEDURES.values())):
+        if (name := lasting.step.__name__) in has_succeeded:
+            return lasting.once_done if has_succeeded[name] and lasting.once_done else lasting.words
+    return ""
 
 
 def _restoration(run: Run, lasting: str) -> Restoration:
     achieved = INCOMPLETE if run.is_incomplete else lasting
-    return Restoration(achieved, run.steps.leftovers) if achieved else run.steps.restoration
+    return Restoration(achieved, run.steps.leftovers, is_partial=True) if achieved else run.steps.restoration
 
 
 async def roll_back_or_close(steps: Steps, taken: RecoveryTakenOver, ended: str) -> list[Statement]:

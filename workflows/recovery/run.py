@@ -13,6 +13,7 @@ from workflows.recovery.steps import Steps
 
 with workflow.unsafe.imports_passed_through():
     from replace_etcd.diagnosis.owners import PAUSE, remedies_to_resume
+    from replace_etcd.models import writes
     from replace_etcd.models.ending import Statement, reason_from
     from replace_etcd.models.failure import Failure
     from replace_etcd.models.phase import Phase
@@ -149,13 +150,17 @@ class Run(BaseRun[RecoveryRequest, Steps, Report]):
         self.steps.to_undo.update(compensations, ["delete_recovery_record"])
         self.steps.enter(Phase.STOPPING)
 
-    def note_verified(self, failed: Sequence[str] = ()) -> None:
+    def note_verified(self, failed: Sequence[str] = (), *, has_written: bool = False) -> None:
         """Take etcd's health from the verification: every member is a healthy voter, except in these pods."""
         if self.steps.etcd and self.steps.etcd.missing:  # a later observation contradicts the verification
             return
         voters = self.target.voters
         states = dict.fromkeys(failed, "does not serve")
-        self.steps.etcd = EtcdNow(voters=voters, healthy=voters - len(failed), failed=states)
+        last_seen = self.steps.etcd.typed_writes if self.steps.etcd else writes.UNKNOWN
+        found = writes.TRIED if has_written else last_seen
+        self.steps.etcd = EtcdNow(
+            voters=voters, healthy=voters - len(failed), failed=states, typed_writes=found
+        )
 
     def apply_checks(self, impacts: Collection[Impact]) -> None:
         """Give the plan the checks that apply to a procedure with these impacts, and withhold the others."""

@@ -8,6 +8,7 @@ from typing import Any
 
 from replace_etcd.audit.effects.effect import Effect, Effects, RestoringStep, widening_of_service
 from replace_etcd.audit.views import StepView, snapshot_in
+from replace_etcd.models.in_words import size_in_words
 from replace_etcd.models.recovery import RecoveryTarget
 from replace_etcd.models.repair import Edit, Repair
 from replace_etcd.models.shown import to_show
@@ -109,7 +110,7 @@ def _on_database(step: StepView, earlier: Sequence[StepView]) -> Effects:
         case "defragment_member" if step.error:
             yield Effect("database of one member", "fragmented", "defragmented")
         case "defragment_member" if not (found.get("why_not") or found.get("is_needless")):
-            size = found["size"] / 2**20
-            yield Effect(f"database of {found['pod']}", "fragmented", f"defragmented to {size:.1f} MiB")
+            size = size_in_words(found["size"])
+            yield Effect(f"database of {found['pod']}", "fragmented", f"defragmented to {size}")
         case "disarm_space_alarm":
             yield Effect("alarm NOSPACE", "raised", "disarmed")

@@ -53,7 +53,7 @@ async def approve(
     """Approve the plan of a replacement or a recovery.
 
     Everything is checked again first. If the cluster has changed since the
-    plan was made, the replacement is refused.
+    plan was made, the run is refused.
 
     A recovery may lose writes, so its approval needs --confirm.
     """
@@ -66,7 +66,7 @@ async def approve(
 async def decline(
     *, name: Name, by: By = None, comment: Annotated[str, "Reason, for the audit."] = ""
 ) -> int:
-    """End a replacement that waits for approval; nothing is changed."""
+    """End a replacement or a recovery that waits for approval; nothing is changed."""
     return await send_answer(name, "decline", {"approver": by or login_name(), "comment": comment})
 
 
@@ -76,16 +76,17 @@ async def resolve(
     *,
     choice: Annotated[
         ChoiceName,
-        typer.Argument(metavar="retry|abandon", help="How the replacement continues.", show_default=False),
+        typer.Argument(metavar="retry|abandon", help="How the run continues.", show_default=False),
     ],
     name: Name,
     by: By = None,
     reason: Reason = "",
 ) -> int:
-    """Decide how a held replacement continues.
+    """Decide how a replacement or a recovery that holds continues.
 
     retry: check everything again and continue from the present state.
-    abandon: end the replacement now, in a safe state; the next start continues from there.
+    abandon: end the run now, in a safe state. The next start continues a replacement.
+    A recovery is rolled back; after the switch of the data, the next recover continues it.
     """
     return await send_answer(name, "resolve", {"choice": choice, "by": by or login_name(), "reason": reason})
 
@@ -93,7 +94,7 @@ async def resolve(
 @options.with_temporal_options
 @async_command()
 async def abort(*, name: Name, by: By = None, reason: Reason = "") -> int:
-    """Stop a replacement.
+    """Stop a replacement or a recovery.
 
     Before the member is removed, every change is rolled back. After the removal,
     the replacement is completed first. A held replacement ends in a safe state.
@@ -120,7 +121,7 @@ async def confirm_node_down(
 
     The member's pod is then deleted by force and starts on another node. Make
     sure that the machine is off: otherwise the old and the new pod could write
-    to the volume at the same time.
+    to the volume at the same time. In a recovery, the member gets a new volume.
     """
     fields = {"by": by or login_name(), "reason": reason, "out_of_service": out_of_service}
     return await send_answer(name, "confirm_node_down", fields)

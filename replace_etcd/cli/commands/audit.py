@@ -40,7 +40,7 @@ from replace_etcd.temporal.encryption import Encryption
 from replace_etcd.temporal.service import encryption_keys
 
 app = App(
-    help="Show who requested and approved each replacement, what was done, and how it ended."
+    help="Show who requested and approved each run, what was done, and how it ended."
     " REPLACE_ETCD_AUDIT names the database.",
     no_args_is_help=True,
 )
@@ -96,11 +96,11 @@ def _blocking_command(body: Callable[..., int]) -> Callable[..., None]:
 def list_(
     *,
     given: ListOptions,
-    limit: Annotated[int, typer.Option(min=1, max=500, help="Maximum number of replacements to list.")] = 50,
+    limit: Annotated[int, typer.Option(min=1, max=500, help="Maximum number of runs to list.")] = 50,
     cursor: Annotated[Text, "Cursor of the next page, as printed below the previous page."] = None,
     as_json: AsJson = False,
 ) -> int:
-    """List replacements, the newest first, including those that were refused or terminated."""
+    """List runs, the newest first, including those that were refused or terminated."""
     say_which_namespace()
     with _open_store() as store:
         try:
@@ -189,13 +189,13 @@ def export(
         Literal["jsonl", "csv", "excel"],
         typer.Option(
             "--format",
-            help="jsonl: every event with its hash; csv: one line for each replacement;"
+            help="jsonl: every event with its hash; csv: one line for each run;"
             " excel: the same, with the byte order mark by which Excel recognises UTF-8.",
         ),
     ] = "jsonl",
     output: Annotated[Path | None, "File to write. Default: standard output.", "FILE"] = None,
 ) -> int:
-    """Export replacements as JSON Lines or CSV."""
+    """Export runs as JSON Lines or CSV."""
     say_which_namespace()
     with _open_store() as store, _opened(output, "--output") as file:
         filters = given.filters()

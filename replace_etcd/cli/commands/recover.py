@@ -53,16 +53,18 @@ def recover(
     verbose: start.Verbose = False,
     as_json: options.AsJson = False,
 ) -> None:
-    """Recover an etcd cluster that has lost its quorum.
+    """Repair an etcd cluster, or restore it if it has lost its quorum.
 
-    Restores the newest data of any member, or a snapshot, on every volume. The
-    last writes may be lost, so the plan is approved by typing the name of etcd's
-    StatefulSet. The old data stays on each volume. If members have only left, and
-    the others have a quorum, it restores nothing and adds the missing members. It
-    also starts the pods that OrderedReady holds back, gives the members new peer
-    URLs after a rename, and sets root's password from the Secret. If the data is
-    sound, it carries out the repair that `diagnose` advises: it frees space, or
-    changes the pod template and restarts the members.
+    The plan says what etcd needs. You approve it by typing the name of etcd's
+    StatefulSet.
+
+    If the data is sound, nothing is restored. The run frees space, changes the pod
+    template and restarts the members, adds members that have left, starts the pods
+    that OrderedReady holds back, gives the members new peer URLs after a rename,
+    or sets root's password from the Secret.
+
+    Otherwise the run restores the newest data of any member, or a snapshot, on
+    every volume. The last writes may be lost. The old data stays on each volume.
 
     In local mode, and as a kubectl plugin in a terminal, the command shows the plan,
     asks, and follows the recovery. In local mode, the same command continues

@@ -45,7 +45,7 @@ async def watch(*, name: Name, verbose: Verbose = False, as_json: options.AsJson
     The exit code is that of the outcome: 0 replaced, recovered or planned, 2 bad input,
     3 refused or declined, 4 rolled back, 5 cancelled, 6 left incomplete or interrupted.
     It is 1 if the next step has not been able to start for a minute, as without a worker.
-    Ctrl-C (130) stops watching; the replacement continues.
+    Ctrl-C (130) stops watching; the run continues.
     With --json the result is printed at the end.
     """
     async with connection.connect_without_worker() as (client, session):

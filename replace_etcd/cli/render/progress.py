@@ -41,6 +41,7 @@ from replace_etcd.models.situation import Situation
 from replace_etcd.models.step_words import STEP_WORDS, doing
 from replace_etcd.models.transfer import TransferProgress
 from replace_etcd.runs.answers import APPROVAL, command, question_of, with_token
+from replace_etcd.runs.view import without_brief_retry
 from replace_etcd.runtime.waiting import reported_by
 from replace_etcd.temporal.replacements import AttemptStatus
 
@@ -173,7 +174,7 @@ class ProgressView:
         if self._is_approved and progress.waiting_for == APPROVAL:
             progress = progress.model_copy(update={"waiting_for": None, "phase": Phase.PREFLIGHT})
         self._progress = progress
-        self._attempt = attempt
+        attempt = self._attempt = self._as_shown(progress, attempt)
         question = (
             progress if with_answers or progress.needs_token else progress.model_copy(update={"choices": []})
         )
@@ -182,6 +183,9 @@ class ProgressView:
         if self._live and attempt:
             self._print_advice(attempt)
         self._print_question(self._workflow_id, question)
+
+    def _as_shown(self, progress: Progress, attempt: AttemptStatus | None) -> AttemptStatus | None:
+        return attempt if self._verbose else without_brief_retry(attempt, progress, self._now())
 
     def _print_approved_plan(self, progress: Progress) -> None:
         """Print a plan that nobody is asked about, once, after the steps that have made it."""
@@ -198,7 +202,8 @@ class ProgressView:
         """Print the steps that were not printed before."""
         console = self._narrator.console
         compact = console.is_terminal and console.width < WIDE_TERMINAL
-        for step in (each for each in steps[self._printed_steps :] if each.finished_at >= self._since):
+        new = [each for each in steps[self._printed_steps :] if each.finished_at >= self._since]
+        for step in (each for each in new if self._verbose or each.is_news):
             self._narrator.markup(step_line(step, compact=compact, verbose=self._verbose), clip=True)
         self._printed_steps = max(self._printed_steps, len(steps))
 
@@ -213,8 +218,8 @@ class ProgressView:
 
     def update_replicas(self, running: Mapping[str, ReplicaProgress]) -> None:
         """Show the step and any question of each running replacement of a whole node, given by workflow id."""
-        self._replicas = dict(running)
-        for workflow_id, (progress, attempt) in running.items():
+        self._replicas = {name: (each[0], self._as_shown(*each)) for name, each in running.items()}
+        for workflow_id, (progress, attempt) in self._replicas.items():
             about = f"{_user_cluster(workflow_id)}: "
             self._close_question(workflow_id, progress, about)
             step = (progress.current, progress.current_since, attempt and attempt.number)
@@ -314,7 +319,7 @@ def step_line(step: Step, *, compact: bool = False, verbose: bool = False) -> st
     seconds = (step.finished_at - step.started_at).total_seconds()
     news = news_of_step(step)
     state = "[red]failed[/]" if step.error and not news else "[green]done[/]  "
-    attempts = f" in {step.attempts} attempts" if step.attempts > 1 else ""
+    attempts = f" in {step.attempts} attempts" if verbose and step.attempts > 1 else ""
     # The full error, and any command, is printed later: as the reason for the hold or for the outcome.
     error = shorten(shown_values.error_of(step), LONGEST_ERROR, placeholder=" …")
     summary = step.summary if verbose or step.name not in STEP_WORDS else ""
@@ -375,7 +380,8 @@ def print_question(
         )
     # A person may repair etcd within seconds of a hold, and the run does not ask etcd again while it waits.
     is_approval = progress.waiting_for == APPROVAL
-    print_lines(console, [told.state_at(datetime.now(UTC)) if is_approval else told.dated_state], "bold")
+    state = [told.state_at(datetime.now(UTC))] if is_approval else [told.typed_writes, told.dated_state]
+    print_lines(console, state, "bold")
     label = Text(f"{about}{_waiting(progress)}{until}", "bold yellow")
     print_account(console, shown_values.account_of(told), label)
     answers = kind.answers

@@ -44,7 +44,7 @@ from replace_etcd.models.situation import Situation
 from replace_etcd.models.step_words import doing
 from replace_etcd.runs.answers import about_run
 from replace_etcd.runs.situations import after, with_left
-from replace_etcd.runs.view import RunView
+from replace_etcd.runs.view import RunView, without_brief_retry
 from replace_etcd.shown_values import Account
 from replace_etcd.temporal.replacements import Ending, Handle, outcome_of
 from replace_etcd.temporal.search_attributes import FAILED_REPLICA, INCIDENT, PHASE, USER_CLUSTER
@@ -107,7 +107,8 @@ def print_status(
     if progress.current:
         seconds = (now - (progress.current_since or now)).total_seconds()
         step = progress.current if verbose else doing(progress.current)
-        console.print(f"now: {step} for {seconds:.1f} s{attempt_note(run.attempt)}", soft_wrap=True)
+        attempt = run.attempt if verbose else without_brief_retry(run.attempt, progress, now)
+        console.print(f"now: {step} for {seconds:.1f} s{attempt_note(attempt)}", soft_wrap=True)
     print_plan_to_approve(console, progress, verbose=verbose, requested=requested)
     print_question(console, described.id, kinds.of_type(described.workflow_type), progress)
     if suspension:
@@ -117,8 +118,8 @@ def print_status(
 
 
 def print_steps(console: Console, steps: Sequence[Step], *, verbose: bool = False) -> None:
-    """Print one line for each finished step."""
-    for step in steps:
+    """Print one line for each finished step that a person would have done by hand; with `verbose`, for all."""
+    for step in (each for each in steps if verbose or each.is_news):
         console.print(step_line(step, verbose=verbose), soft_wrap=True)
 
 
@@ -149,7 +150,8 @@ def print_ending(console: Console, ending: Ending, *, verbose: bool = False) -> 
     action = kinds.action_of_plan(plan)
     colour = "green" if ending.outcome in GOOD else "red"
     label = Text(
-        event_in_words(ending.outcome, action), "bold yellow" if action == Action.UNDO else f"bold {colour}"
+        event_in_words(ending.outcome, action, told),
+        "bold yellow" if action == Action.UNDO else f"bold {colour}",
     )
     if result and (news := news_of_result(result)):
         label = Text(news, "bold green")
@@ -160,7 +162,7 @@ def print_ending(console: Console, ending: Ending, *, verbose: bool = False) -> 
         which = "from before the repair" if is_repair else kinds.of_plan(plan).snapshot_origin
         kept = f"the snapshot {which} is {result.snapshot.path} on {result.snapshot.host}"
         account = replace(account, stays=[*account.stays, kept])
-    print_lines(console, [state], "bold")
+    print_lines(console, [told.typed_writes, state] if state else [], "bold")
     print_account(console, account, label)
     if verbose and result and plan and (target := plan.recovery or plan.target):
         for use in uses_of_kept_data(target.user_cluster, target.stateful_set, result.kept):

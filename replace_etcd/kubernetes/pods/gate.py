@@ -9,6 +9,7 @@ gate, and passes the member list and the new member's ID. No container may open 
 from replace_etcd.cluster import Patch
 from replace_etcd.kubernetes.edits.patches import added
 from replace_etcd.kubernetes.objects import Container, ContainerStatus, Object, Pod, Termination
+from replace_etcd.kubernetes.pods.at_gate import GATE_VARIABLE, is_at_gate
 from replace_etcd.kubernetes.pods.learner_pod import initial_cluster
 from replace_etcd.kubernetes.pods.trial_pod import START_FAILURES
 from replace_etcd.kubernetes.pods.utility_pod import CONTAINER
@@ -16,7 +17,6 @@ from replace_etcd.models.plan import Member
 
 NEW_MEMBER = "replace-etcd/new-member"
 MEMBERS = "replace-etcd/members"
-GATE_VARIABLE = "REPLACE_ETCD_NEW_MEMBER"
 MEMBERS_VARIABLE = "REPLACE_ETCD_MEMBERS"
 PASSED_ID = f"$({GATE_VARIABLE})"
 PASSED_MEMBERS = f"$({MEMBERS_VARIABLE})"
@@ -67,7 +67,7 @@ def awaited_containers(pod: Pod, own: Pod) -> list[str]:
     for container in containers:
         status = pod.container(container.name)
         if _is_gated(container):
-            has_arrived = _is_at_gate(status)
+            has_arrived = is_at_gate(status)
         elif container.name in of_template:  # such a sidecar may need etcd, to be ready or even to run
             has_arrived = _has_run(status)
         else:
@@ -84,7 +84,7 @@ def failed_containers(pod: Pod) -> list[str]:
     for status in pod.all_statuses:
         reason = status.waiting.reason
         crashes = status.name in initial and reason == "CrashLoopBackOff" and status.restarts > 1
-        if crashes or (reason in START_FAILURES and not _is_at_gate(status)):
+        if crashes or (reason in START_FAILURES and not is_at_gate(status)):
             failed.append(status.name)
     return failed
 
@@ -106,11 +106,6 @@ def containers_past_the_gate(pod: Pod) -> list[str]:
 
 def _is_gated(container: Container) -> bool:
     return any(mount.sub_path_expression == PASSED_ID for mount in container.mounts)
-
-
-def _is_at_gate(status: ContainerStatus) -> bool:
-    """The kubelet says "missing value for" the variable."""
-    return GATE_VARIABLE in status.waiting.message
 
 
 def _has_run(status: ContainerStatus) -> bool:

@@ -1,4 +1,4 @@
-"""Finds, applies and renders the edits of a pod template. No I/O.
+"""Finds, applies and compares the edits of a pod template. No I/O.
 
 An edit names only the field that changes, so that a plan, a record and the audit contain no other value of the
 template.

@@ -15,8 +15,8 @@ from replace_etcd.diagnosis.repairs import advises_repair
 from replace_etcd.errors import PreconditionFailed
 from replace_etcd.etcd.quorum import quorum
 from replace_etcd.kubernetes.shapes.disaster_recovery import VARIABLE
+from replace_etcd.kubernetes.shapes.edit_words import changes_in_words
 from replace_etcd.kubernetes.shapes.known_shapes import RECOVERY_MARKER
-from replace_etcd.kubernetes.shapes.template_edits import diff_of
 from replace_etcd.models.etcd_diagnosis import ActionKind, Cure, EtcdDiagnosis
 from replace_etcd.models.in_words import enumerated
 from replace_etcd.models.plan import SNAPSHOT, Check
@@ -137,8 +137,8 @@ def _of_data(repair: Repair) -> str:
 def of_changes(repair: Repair) -> list[str]:
     """Return the clauses about the lasting edits and about the suspensions."""
     return [
-        *(f"change {change}" for change in diff_of(repair.edits)),
-        *(f"until every member serves, change {change}" for change in diff_of(repair.suspended)),
+        *changes_in_words(repair.edits),
+        *(f"until every member serves, {change}" for change in changes_in_words(repair.suspended)),
     ]
 
 
@@ -207,7 +207,7 @@ def _of_space(target: RecoveryTarget, repair: Repair, space: Space) -> list[str]
         " might not let finish",
     ]
     if space.higher_quota:
-        changes = ", ".join(diff_of(space.edits)) or "the template has it already"
+        changes = ", ".join(changes_in_words(space.edits)) or "the template has it already"
         in_turn = "one at a time, with a pause for each" if target.voters <= 2 else "one at a time"
         restart_order = "together, with a pause" if space.together else in_turn
         clauses.append(

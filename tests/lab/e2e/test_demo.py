@@ -41,7 +41,7 @@ async def test_the_demo_replaces_the_member_and_reports(
     assert f"real: etcd {report['etcd']}, from " in demo.text
     assert (f"real: Kubernetes {report['kubernetes']} (" in demo.text) == (kubernetes == "real")
     assert "Web UI: http://127.0.0.1:" in demo.text
-    assert "done   releasing the lock" in demo.text
+    assert "done   verifying etcd" in demo.text
     assert re.search(r"done +saving a snapshot .* at revision \d+", demo.text)
     assert "the data directory on data-kube-etcd-1 is empty" in demo.text
     assert "Replaced; no write lost" in demo.text

@@ -62,7 +62,7 @@ async def test_a_replacement_is_followed_to_its_end(client: Client, caller: Call
         answer = await caller.start("--watch", "--incident", "INC-7", "--reason", "disk")
     assert (answer.code, answer.err) == (0, "")
     assert "done   checking etcd" in answer.out
-    assert "done   releasing the lock" in answer.out
+    assert "done   verifying etcd" in answer.out
     assert "replaced" in answer.out
     described = await caller.run.describe()
     assert described.status is WorkflowExecutionStatus.COMPLETED

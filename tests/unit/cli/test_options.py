@@ -59,7 +59,7 @@ def test_help_names_each_command_under_its_heading_with_a_whole_sentence() -> No
     assert "  take-over          Clean up after a run" in headings[1]
     assert " ".join(headings[-1].split()).endswith("until Ctrl-C or SIGTERM.")
     assert [each.partition(":")[0] for each in headings[1:]] == [
-        *("Answer a running replacement", "Inspect", "Try it on this machine", "Serve")
+        *("Answer a run", "Inspect", "Try it on this machine", "Serve")
     ]
     temporal = CliRunner().invoke(app, ["start", "--help"]).output.partition("\nTemporal (TLS")
     assert ("--reason" in temporal[0], "--address" in temporal[2]) == (True, True)

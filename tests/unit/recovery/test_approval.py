@@ -52,7 +52,7 @@ def first_member(**fields):
         (first_member(lost_node=LostNode(name="node-1")), RESTORE, "no longer do without node-1"),
         (changed(clients=[]), RESTORE, "now stop StatefulSet user-cluster-1/kube-apiserver"),
         (addition(*PODS[:2]), addition(PODS[0]), "no longer add kube-etcd-1"),
-        (repair(), repair(edits=[]), "no longer change containers.etcd.image"),
+        (repair(), repair(edits=[]), "no longer change the image of container etcd"),
         (repair(), repair(suspended=[PROBE]), "now suspend containers.etcd.livenessProbe"),
         (repair(), repair(together=True), "now restart all members at once"),
         (repair(), repair(down=PODS[:1]), "now count kube-etcd-0"),

@@ -1,0 +1,10 @@
+"""Recognises the intended error of a container that waits at the gate of `gate.py`. No wait reports that error."""
+
+from replace_etcd.kubernetes.objects import ContainerStatus
+
+GATE_VARIABLE = "REPLACE_ETCD_NEW_MEMBER"
+
+
+def is_at_gate(status: ContainerStatus) -> bool:
+    """Whether the kubelet says "missing value for" the gate's variable."""
+    return GATE_VARIABLE in status.waiting.message
