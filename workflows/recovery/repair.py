@@ -83,7 +83,7 @@ async def _free_space(run: Run, space: Space) -> list[str]:
     needs_quota = is_live_data or (is_dangerous and versions.quota_replaces_defragmentation())
     if needs_quota and space.higher_quota:
         await _raise_quota(run, space)
-        done.append(f"the quota is {in_mebibytes(space.higher_quota)}")
+        done.append(f"the quota is raised from {in_mebibytes(space.quota)} to {in_mebibytes(space.higher_quota)}")
     elif size >= space.quota or (needs_quota and space.why_not_raised):
         raise _still_full(space, results, skipped)
     await run.step(Database.disarm_space_alarm)

@@ -148,9 +148,10 @@ def print_ending(console: Console, ending: Ending, *, verbose: bool = False) -> 
             left_to_do = Situation(remedy=[each for each in told.remedy if each in of_leftovers])
             account = Account(stays=account.stays, remedy=shown_values.account_of(left_to_do).remedy)
     action = kinds.action_of_plan(plan)
+    procedure = procedure_in(plan.recovery) if plan and plan.recovery else ""
     colour = "green" if ending.outcome in GOOD else "red"
     label = Text(
-        event_in_words(ending.outcome, action, told),
+        event_in_words(ending.outcome, procedure, told),
         "bold yellow" if action == Action.UNDO else f"bold {colour}",
     )
     if result and (news := news_of_result(result)):
@@ -158,7 +159,7 @@ def print_ending(console: Console, ending: Ending, *, verbose: bool = False) -> 
         state = told.state_at(datetime.now(UTC)) if result.etcd else ""
         account = shown_values.account_of(with_left(Situation.of(""), shown_values.left_by(result)))
     if result and result.snapshot:
-        is_repair = plan and plan.recovery and names_of(procedure_in(plan.recovery)) is REPAIR
+        is_repair = names_of(procedure) is REPAIR
         which = "from before the repair" if is_repair else kinds.of_plan(plan).snapshot_origin
         kept = f"the snapshot {which} is {result.snapshot.path} on {result.snapshot.host}"
         account = replace(account, stays=[*account.stays, kept])

@@ -30,7 +30,7 @@ def changes_in_words(edits: Iterable[Edit]) -> list[str]:
     """
     by_subject = defaultdict(list)
     for edit in (single for each in edits for single in _single_resources(each)):
-        by_subject[_subject(edit)].append(edit)
+        by_subject[field_in_words(edit)].append(edit)
     return [clause for subject, same in by_subject.items() for clause in _clauses(subject, same)]
 
 
@@ -45,7 +45,8 @@ def _single_resources(edit: Edit) -> Iterator[Edit]:
         yield from _single_resources(Edit(path=[*edit.path, key], before=before, after=after))
 
 
-def _subject(edit: Edit) -> str:
+def field_in_words(edit: Edit) -> str:
+    """Name the field of an edit, such as `the liveness probe of container etcd`."""
     if edit.config_map:
         return edit.field
     path = edit.path[:-1] if edit.is_word else edit.path

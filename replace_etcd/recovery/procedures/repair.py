@@ -15,7 +15,7 @@ from replace_etcd.diagnosis.repairs import advises_repair
 from replace_etcd.errors import PreconditionFailed
 from replace_etcd.etcd.quorum import quorum
 from replace_etcd.kubernetes.shapes.disaster_recovery import VARIABLE
-from replace_etcd.kubernetes.shapes.edit_words import changes_in_words
+from replace_etcd.kubernetes.shapes.edit_words import changes_in_words, field_in_words
 from replace_etcd.kubernetes.shapes.known_shapes import RECOVERY_MARKER
 from replace_etcd.models.etcd_diagnosis import ActionKind, Cure, EtcdDiagnosis
 from replace_etcd.models.in_words import enumerated
@@ -144,11 +144,12 @@ def of_changes(repair: Repair) -> list[str]:
 
 def of_return(repair: Repair) -> list[str]:
     """Return the clause about the end of the suspensions."""
-    fields = (
-        enumerated(dict.fromkeys(edit.field for edit in repair.to_put_back)) if repair.to_put_back else ""
-    )
-    marker = f"; first remove {RECOVERY_MARKER} if it exists" if VARIABLE in fields else ""
-    return [f"put {fields} back once every member serves, with one restart of each{marker}"] if fields else []
+    if not repair.to_put_back:
+        return []
+    fields = enumerated(dict.fromkeys(map(field_in_words, repair.to_put_back)))
+    has_variable = any(VARIABLE in edit.path for edit in repair.to_put_back)
+    marker = f"; first remove {RECOVERY_MARKER} if it exists" if has_variable else ""
+    return [f"put {fields} back once every member serves, with one restart of each{marker}"]
 
 
 def _of_restarts(target: RecoveryTarget, repair: Repair) -> list[str]:
@@ -219,7 +220,7 @@ def _of_space(target: RecoveryTarget, repair: Repair, space: Space) -> list[str]
         begins_with_rolling_restart = repair.begins_with_restarts and not repair.together
         if not begins_with_rolling_restart:
             clauses += _of_hook(repair)
-        fields = ", ".join(edit.field for edit in space.suspended)
+        fields = ", ".join(map(field_in_words, space.suspended))
         if fields:
             clauses.append(f"suspend {fields} for those restarts, and end that with one more restart of each")
     if space.why_not_raised:

@@ -47,12 +47,13 @@ async def test_confirm_approves_and_the_plan_and_the_outcome_are_shown(
     assert will[0].startswith("will  restore kube-etcd-2 (revision 512")
     assert will[1] == "will  not use kube-etcd-0: its write-ahead log is damaged"
     assert "warn  lost writes: the last writes may be missing" in lines
-    assert lines[-5:] == [
+    assert lines[-6:] == [
+        "etcd takes writes",
         "3 of 3 voters are healthy; 1 more may fail",
         "recovered: the data of kube-etcd-2 is restored at revision 512",
         "kept data on the volume of kube-etcd-2: 128.0 MiB, set aside on 2026-03-01",
         "the snapshot of the source is /snapshots/recovery.db on worker-1",
-        "next: restart every client that caches data, also outside this cluster",
+        "next: restart every client that caches data, also outside this cluster.",
     ]
     assert [line for line in lines if len(line) > 80 and " s  " not in line] == []
     assert (status.json["workflow_id"], status.json["approved_by"]) == (f"recover-etcd.{user_cluster}", "ann")

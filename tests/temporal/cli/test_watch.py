@@ -97,7 +97,7 @@ async def test_watch_shows_the_retry_of_a_step_whose_worker_was_lost(
         first = await Client.connect(address, data_converter=pydantic_data_converter)
         async with working(first, script):
             await replacements.start(client, ReplacementRequest(user_cluster=user_cluster), script.queue)
-            process = await terminal.begin("watch", user_cluster)
+            process = await terminal.begin("watch", user_cluster, "--verbose")
             assert process.stdout is not None
             _ = [line async for line in _until(process.stdout, "2 of 5 pods gone")]
             await connection.aclose()  # to the server it looks like a worker that was killed
@@ -109,7 +109,7 @@ async def test_watch_shows_the_retry_of_a_step_whose_worker_was_lost(
                 rest = await terminal.end(process)
     assert any("the worker answers again" in line for line in lines)
     assert lines[-1].endswith("attempt 2, last error: the attempt stopped reporting  3 of 5 pods gone\n")
-    assert re.search(r"done   draining the node .* in 2 attempts", rest.out)
+    assert re.search(r"done   drain_node .* in 2 attempts", rest.out)
     assert (rest.code, rest.err) == (0, "")
 
 

@@ -15,8 +15,10 @@ from temporalio.api.workflow.v1 import PendingActivityInfo
 from temporalio.converter import DataConverter
 
 from replace_etcd.cli.render.progress import Narrator, ProgressView
+from replace_etcd.models.failure import Failure
 from replace_etcd.models.phase import Phase
 from replace_etcd.models.plan import Check, Verdict
+from replace_etcd.models.remedy import Remedy
 from replace_etcd.models.result import Overview, Progress, Step
 from replace_etcd.models.stored_failures import failure_in_reason
 from replace_etcd.runs import situations
@@ -67,7 +69,18 @@ def test_each_step_is_printed_once_when_it_is_done() -> None:
     assert "done   checking etcd and its surroundings " in printed[0]
     assert "1.50 s  27 ok" in printed[0]
     assert "cordoning the node" in printed[1]
-    assert "in 2 attempts" in printed[1]
+    assert "attempts" not in printed[1]
+    assert "in 2 attempts" in Screen(verbose=True).show(second)
+
+
+def test_idle_steps_and_our_locks_are_printed_only_if_verbose_or_failed() -> None:
+    idle = step("restore_service_of_members").model_copy(update={"typed_is_idle": True})
+    lock = step("claim_recovery_record").model_copy(update={"typed_words": "locking etcd"})
+    progress = Progress(phase=Phase.STOPPING, steps=[lock, idle])
+    assert Screen().show(progress) == ""
+    assert len(Screen(verbose=True).show(progress).splitlines()) == 2
+    failed = Progress(phase=Phase.STOPPING, steps=[lock.model_copy(update={"error": "forbidden"})])
+    assert "failed locking etcd" in Screen().show(failed)
 
 
 async def test_idle_worker_is_not_reported_busy_during_the_retry_backoff() -> None:
@@ -122,12 +135,24 @@ def after_a_silence(screen: Screen, *states: Progress | None, attempt: AttemptSt
 def test_slow_step_is_printed_with_its_last_error() -> None:
     running = Progress(phase=Phase.DRAINING, current="drain_node", current_since=START)
     assert Screen().show(running) == ""
-    printed = after_a_silence(Screen(), running, running, attempt=AttemptStatus(3, "429"))
-    assert printed.count("draining the node (9 s so far)  attempt 3, last error: 429") == 1
+    printed = after_a_silence(Screen(verbose=True), running, running, attempt=AttemptStatus(3, "429"))
+    assert printed.count("drain_node (9 s so far)  attempt 3, last error: 429") == 1
+
+
+def test_retry_is_printed_once_it_lasts_or_has_a_remedy() -> None:
+    running = Progress(phase=Phase.DRAINING, current="drain_node", current_since=START)
+    retry = AttemptStatus(3, "429", "waits for its next attempt", is_between_attempts=True)
+    assert after_a_silence(Screen(), running, attempt=retry).endswith("draining the node (9 s so far)\n")
+    lasting = running.model_copy(update={"current_since": START - timedelta(seconds=15)})
+    assert "attempt 3, last error: 429" in after_a_silence(Screen(), lasting, attempt=retry)
+    failure = Failure(cause="429", remedies=[Remedy.of("raise the limit")])
+    to_act_on = AttemptStatus(2, str(failure), typed_failure=failure)
+    assert "raise the limit" in after_a_silence(Screen(), running, attempt=to_act_on)
 
 
 def test_a_line_is_repeated_only_if_it_has_changed_or_after_30_seconds() -> None:
-    screen, running = Screen(), Progress(phase=Phase.DRAINING, current="drain_node", current_since=START)
+    screen = Screen(verbose=True)
+    running = Progress(phase=Phase.DRAINING, current="drain_node", current_since=START)
     reports = ["2 of 5 pods gone", *["3 of 5 pods gone"] * 5]
     attempts = [AttemptStatus(number, "429", words=each) for number, each in enumerate(reports, start=2)]
     printed = [after_a_silence(screen, running, attempt=each) for each in attempts]  # 9 s apart

@@ -60,7 +60,12 @@ def first_member(**fields):
         (repair(), repair(service={"publishNotReadyAddresses": True}), "of the headless Service"),
         (repair(together=True), repair(together=True, down=PODS[:1]), "kube-etcd-0 has failed"),
         (with_options(RESTORE, "a"), with_options(RESTORE, "b"), "has changed ConfigMap options"),
-        (quota("8", "16"), quota("64", "128"), "- 64 + 128"),
+        (
+            quota("8", "16"),
+            quota("64", "128"),
+            "now raise the variable QUOTA of container etcd from 64 to 128",
+        ),
+        (quota({"port": 1}, None), quota({"port": "1"}, None), '{"port":"1"}'),
         (
             quota("8", "16"),
             quota("8", "16", together=True),
