@@ -2,8 +2,8 @@
 
 from replace_etcd.cluster import STATEFUL_SET, Condition, Kind, gone
 from replace_etcd.errors import NotYet
+from replace_etcd.kubernetes.at_gate import is_at_gate
 from replace_etcd.kubernetes.objects import Pod, R, Resource, StatefulSet
-from replace_etcd.kubernetes.pods.at_gate import is_at_gate
 from replace_etcd.step import reporting
 from replace_etcd.toolbox import Toolbox
 

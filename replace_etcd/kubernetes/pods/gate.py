@@ -7,9 +7,9 @@ gate, and passes the member list and the new member's ID. No container may open 
 """
 
 from replace_etcd.cluster import Patch
+from replace_etcd.kubernetes.at_gate import GATE_VARIABLE, is_at_gate
 from replace_etcd.kubernetes.edits.patches import added
 from replace_etcd.kubernetes.objects import Container, ContainerStatus, Object, Pod, Termination
-from replace_etcd.kubernetes.pods.at_gate import GATE_VARIABLE, is_at_gate
 from replace_etcd.kubernetes.pods.learner_pod import initial_cluster
 from replace_etcd.kubernetes.pods.trial_pod import START_FAILURES
 from replace_etcd.kubernetes.pods.utility_pod import CONTAINER

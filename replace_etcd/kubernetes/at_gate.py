@@ -1,4 +1,4 @@
-"""Recognises the intended error of a container that waits at the gate of `gate.py`. No wait reports that error."""
+"""Recognises the intended error of a container that waits at the gate of `pods/gate.py`."""
 
 from replace_etcd.kubernetes.objects import ContainerStatus
 
