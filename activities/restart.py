@@ -21,7 +21,6 @@ from replace_etcd.kubernetes.edits.patches import guarded_delete
 from replace_etcd.kubernetes.edits.stateful_set import (
     flag_in_pod,
     flag_of,
-    has_other_revision,
     on_delete_stays,
     pods_of,
     read_stateful_set,
@@ -38,6 +37,7 @@ from replace_etcd.models.steps import LeftInPlace, NewMemberInput, StepInput
 from replace_etcd.models.target import ReplacementTarget
 from replace_etcd.record.fence import Attempt, fenced
 from replace_etcd.record.template_guard import guarded_edit
+from replace_etcd.record.traces import pods_of_this_run
 from replace_etcd.runtime.backoff import pause_after
 from replace_etcd.step import FIRST, MONTH, report_progress, step
 
@@ -53,7 +53,7 @@ class RestartActivities(Activities):
 
     @step("restart {target.replica}", attempt=MONTH, total=1800, waits=True, reads_data=True)
     async def restart_replaced_pod(self, input: NewMemberInput) -> LeftInPlace:
-        """Delete each pod that has the flag `existing`, by UID, and wait until its member is a voter of a quorum again.
+        """Delete each pod that has `existing` from this run, by UID, and wait until its member votes in a quorum.
 
         Done if no pod has that flag, or if a survivor is down. The node's reservation is then released, because no
         later step needs the node.
@@ -75,7 +75,8 @@ class RestartActivities(Activities):
             # Until the controller has observed the restored flag, a new pod would get `existing` again.
             stateful_set = await self._template.wait_until_observed(stateful_set, target)
             pods = await pods_of(self._tools, stateful_set)
-            due = [pod for pod in pods if _has_flag_of_this_run(pod, stateful_set, target)]
+            with_flag = [pod for pod in pods if flag_in_pod(pod, target) == target.flag.existing]
+            due = await pods_of_this_run(self._tools, target, with_flag)
             is_planned = template_digest(stateful_set, target.flag) == target.template_digest
             patience = input.patience_seconds + self._survivors.seconds_to_read(target)
             down = list[str]()
@@ -243,12 +244,6 @@ class RestartActivities(Activities):
         place, until = (POD, name, target.user_cluster), f"pod {name} is back with {target.flag.original}"
         async with explaining_timeout(self._tools, target, name):
             await wait_for(self._tools, place, is_back, until, RECREATED_SECONDS, after=pod)
-
-
-def _has_flag_of_this_run(pod: Pod, stateful_set: StatefulSet, target: ReplacementTarget) -> bool:
-    """A survivor that an earlier run has left with `existing` has the label of the restored template."""
-    is_of_this_run = pod.name == target.replica or has_other_revision(pod, stateful_set)
-    return is_of_this_run and flag_in_pod(pod, target) == target.flag.existing
 
 
 def _keeps_data_in_restart(pod: Pod, target: ReplacementTarget) -> bool:

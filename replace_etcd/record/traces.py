@@ -1,6 +1,6 @@
 """Reads from the cluster what each procedure has changed, for steps that cannot rely on the record."""
 
-from replace_etcd.cluster import NODE, POD, STATEFUL_SET
+from replace_etcd.cluster import CONFIG_MAP, NODE, POD, STATEFUL_SET
 from replace_etcd.kubernetes.edits.cordon import HOLDER_PREFIX, cordon_holders
 from replace_etcd.kubernetes.edits.held_pod import has_finalizer
 from replace_etcd.kubernetes.edits.stateful_set import (
@@ -10,6 +10,7 @@ from replace_etcd.kubernetes.edits.stateful_set import (
     owned_pods,
     read_stateful_set,
 )
+from replace_etcd.kubernetes.objects import Pod
 from replace_etcd.kubernetes.pods.learner_pod import learner_pod_name
 from replace_etcd.kubernetes.pods.utility_pod import utility_pod_name
 from replace_etcd.kubernetes.shapes.pod_template import template_digest
@@ -18,6 +19,23 @@ from replace_etcd.models.target import ReplacementTarget
 from replace_etcd.record.template_guard import edit_is_undone
 from replace_etcd.runtime.gather import gather
 from replace_etcd.toolbox import Toolbox
+
+
+async def pods_of_this_run(tools: Toolbox, target: ReplacementTarget, pods: list[Pod]) -> list[Pod]:
+    """Return the replaced pod, and the survivors that were created since the record. The run may restart only those.
+
+    An older survivor may have `existing` from an earlier run. Both times are the API server's, and a run that takes
+    over keeps the record's ConfigMap. If somebody has deleted the record, fewer survivors count, which does no harm.
+    """
+    if all(pod.name == target.replica for pod in pods):
+        return pods
+    record = await tools.cluster.get(CONFIG_MAP, tools.settings.record, target.user_cluster)
+    began = record.created_at if record else None
+    return [
+        pod
+        for pod in pods
+        if pod.name == target.replica or (began and pod.created_at and pod.created_at >= began)
+    ]
 
 
 class RunbookTraces:
@@ -40,9 +58,13 @@ class RunbookTraces:
         # A pod that was not restarted beside a failed survivor is labelled with the template's revision.
         is_planned = template_digest(stateful_set, target.flag) == target.template_digest
         is_restarted = target.data_volume.follows_replica and is_planned
-        for pod in owned_pods(pods, stateful_set) if is_restarted else ():
-            if (in_pod := flag_in_pod(pod, target)) != flag and has_other_revision(pod, stateful_set):
-                problems.append(f"pod {pod.name} still has the flag {in_pod!r}")
+        outdated = [
+            pod
+            for pod in owned_pods(pods, stateful_set)
+            if is_restarted and flag_in_pod(pod, target) != flag and has_other_revision(pod, stateful_set)
+        ]
+        for pod in await pods_of_this_run(tools, target, outdated):
+            problems.append(f"pod {pod.name} still has the flag {flag_in_pod(pod, target)!r}")
         utility = utility_pod_name(target, tools.settings)
         if any(pod.name == utility for pod in pods):
             problems.append("the utility Pod is still there")
