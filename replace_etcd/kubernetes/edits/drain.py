@@ -28,6 +28,10 @@ PODS_SHOWN = 3  # in a heartbeat, which is shown on one line
 WORKER = "worker of replace-etcd"
 MIRROR = "kubernetes.io/config.mirror"
 TRIES = 5
+REVISION_LABELS = {"Rollout": "rollouts-pod-template-hash", "Deployment": "pod-template-hash"}
+"""The controllers that have a ReplicaSet for each revision, and the label with the suffix of that ReplicaSet."""
+JOB_MINUTES = 30 * 24 * 60
+"""How long after its scheduled time the Job of a CronJob is expected to create pods."""
 LABELS = {"app": "replace-etcd-worker"}
 """The labels of the workers in `deploy/`."""
 IS_ETCD = Failure(cause="it is an etcd pod, too", remedies=[Remedy.of("use --drain replica")])
@@ -234,11 +238,25 @@ def _workload_of(pod: Pod) -> str:
 
 
 def _controller_of(pod: Pod) -> tuple[str, str] | None:
-    """Return its kind and name. During a rollout, a Deployment has a ReplicaSet for each revision."""
+    """Return its kind and name. Some controllers give their pods a new owner for each revision or each run."""
     owner = pod.controller
     if owner is None:
         return None
-    revision = pod.labels.get("pod-template-hash")
-    if owner.kind == "ReplicaSet" and revision:
-        return "Deployment", owner.name.removesuffix(f"-{revision}")
+    for kind, label in REVISION_LABELS.items():
+        if owner.kind == "ReplicaSet" and (revision := pod.labels.get(label)):
+            return kind, owner.name.removesuffix(f"-{revision}")
+    if owner.kind == "ReplicationController" and (name := pod.labels.get("deploymentconfig")):
+        return "DeploymentConfig", name
+    if owner.kind == "Job" and (name := pod.labels.get("scaledjob.keda.sh/name")):
+        return "ScaledJob", name
+    name, _, suffix = owner.name.rpartition("-")
+    if owner.kind == "Job" and _is_scheduled_minute(suffix, pod):
+        return "CronJob", name
     return owner.kind, owner.name
+
+
+def _is_scheduled_minute(suffix: str, pod: Pod) -> bool:
+    """A CronJob appends the minutes since 1970 to the name of a Job. A date in the name of another Job is far off."""
+    if not (suffix.isdecimal() and pod.created_at):
+        return False
+    return abs(pod.created_at.timestamp() / 60 - int(suffix)) < JOB_MINUTES

@@ -136,13 +136,21 @@ async def test_workload_that_has_come_since_the_approval_ends_the_drain_before_a
     [
         ("ReplicaSet", "web-5d4f", {"pod-template-hash": "5d4f"}, "Deployment/web"),
         ("ReplicaSet", "web", {}, "ReplicaSet/web"),
+        ("ReplicaSet", "web-5d4f", {"rollouts-pod-template-hash": "5d4f"}, "Rollout/web"),
+        ("ReplicationController", "web-7", {"deploymentconfig": "web"}, "DeploymentConfig/web"),
+        ("ReplicationController", "web-7", {}, "ReplicationController/web-7"),
         ("Job", "import", {}, "Job/import"),
+        ("Job", "daily-report-29984266", {}, "CronJob/daily-report"),
+        ("Job", "migration-20270104", {}, "Job/migration-20270104"),
+        ("Job", "import-99999999", {}, "Job/import-99999999"),
+        ("Job", "queue-x7k2p", {"scaledjob.keda.sh/name": "queue"}, "ScaledJob/queue"),
         ("StatefulSet", "db", {}, ""),
     ],
 )
 async def test_workload_is_the_controller_that_gives_a_pod_another_name(kind, name, labels, workload) -> None:
     owners = [{"kind": kind, "name": name, "controller": True}]
     ended = pod(phase="Succeeded", namespace="tenant", uid="1", labels=labels, ownerReferences=owners)
+    ended["metadata"]["creationTimestamp"] = "2027-01-04T09:46:00Z"
     tools = Toolbox(FakeNode(), Settings(), TemporalIdentity("c", "n"), None)
     (row,), _ = await drain_verdicts(tools, [ended], delete_emptydir_data=False, force=False, skip=set())
     assert (row.typed_workload, row.typed_has_ended) == (workload, True)
