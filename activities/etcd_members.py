@@ -65,7 +65,7 @@ from replace_etcd.record.fence import Attempt, fenced
 from replace_etcd.record.template_guard import delete_pod_without_existing, guarded_edit
 from replace_etcd.record.traces import traces_of
 from replace_etcd.runtime.gather import gather
-from replace_etcd.snapshot.presence import why_not_in_pod, why_not_on_worker
+from replace_etcd.snapshot.presence import absence_on_worker, why_not_in_pod
 from replace_etcd.step import FIRST, MONTH, report_progress, reporting, step
 
 LATE_REMOVAL = "watching the member list, because a removal that was sent earlier may still be applied"
@@ -114,8 +114,10 @@ class EtcdMemberActivities(Activities):
             members = await removal.wait_until_applied(self._survivors, target)
         await attempt.end_with_result()
         note = f"member {target.member_id} ({target.member_name})"
-        loss = await why_not_on_worker(input.snapshot, trusts_other_hosts=True)
-        return MemberRemoved(members=members, note=note, alarm_stands=alarm_stands, snapshot_loss=loss)
+        loss, doubt = await absence_on_worker(input.snapshot)
+        return MemberRemoved(
+            members=members, note=note, alarm_stands=alarm_stands, snapshot_loss=loss, snapshot_doubt=doubt
+        )
 
     async def _accept_removal(
         self, members: list[Member], input: RemovalInput, attempt: Attempt
@@ -127,8 +129,10 @@ class EtcdMemberActivities(Activities):
         removal.must_have_no_successor(members, target)
         alarms = await self._survivors.alarms(target)
         note = "no survivor lists the member"
-        loss = await why_not_on_worker(input.snapshot, trusts_other_hosts=True)
-        return MemberRemoved(members=members, note=note, alarm_stands=bool(alarms), snapshot_loss=loss)
+        loss, doubt = await absence_on_worker(input.snapshot)
+        return MemberRemoved(
+            members=members, note=note, alarm_stands=bool(alarms), snapshot_loss=loss, snapshot_doubt=doubt
+        )
 
     async def _must_not_be_replaced(
         self, members: list[Member], target: ReplacementTarget, attempt: Attempt
@@ -178,7 +182,8 @@ class EtcdMemberActivities(Activities):
         return may_be_sent, bool(checked.value)
 
     async def _must_have_snapshot(self, input: RemovalInput) -> None:
-        on_worker = await why_not_on_worker(input.snapshot, trusts_other_hosts=input.is_snapshot_retaken)
+        loss, doubt = await absence_on_worker(input.snapshot)
+        on_worker = loss if input.is_snapshot_retaken else loss or doubt
         if why := on_worker or await why_not_in_pod(self._tools, input.snapshot_in_pod):
             raise SnapshotGone(f"the member was not removed, because {why}")
 

@@ -21,7 +21,7 @@ from replace_etcd.models.target import ReplacementTarget
 from replace_etcd.record.fence import fenced
 from replace_etcd.record.traces import traces_of
 from replace_etcd.runtime.gather import gather
-from replace_etcd.snapshot.presence import why_not_on_worker
+from replace_etcd.snapshot.presence import absence_on_worker
 from replace_etcd.step import MONTH, step
 
 HASH_ATTEMPTS = 4
@@ -71,9 +71,11 @@ class VerificationActivities(Activities):
             else f"{target.voters} started voters"
         )
         note = f"{voters}, {health.comparison}, nothing left behind"
-        loss = await why_not_on_worker(input.snapshot, trusts_other_hosts=True)
         etcd = etcd.model_copy(update={"typed_writes": writes.POSSIBLE})
-        return MembersSeen(members=health.members or [], note=note, etcd=etcd, snapshot_loss=loss)
+        loss, doubt = await absence_on_worker(input.snapshot)
+        return MembersSeen(
+            members=health.members or [], note=note, etcd=etcd, snapshot_loss=loss, snapshot_doubt=doubt
+        )
 
     async def _health_with(self, target: ReplacementTarget, survivors: Sequence[str]) -> ClusterHealth:
         return await read_health(self._survivors, target, [target.replica, *survivors], listed_by=survivors)

@@ -41,6 +41,13 @@ class Snapshot(Message):
     sha256: str
     revision: int
     total_keys: int = 0
+    typed_is_in_doubt: Internal[bool] = False
+    """Whether a worker of another host has looked for the file in vain."""
+
+    @property
+    def caveat(self) -> str:
+        """The end of a sentence that names the file."""
+        return ", if that file still exists" if self.typed_is_in_doubt else ""
 
 
 class Step(Message):

@@ -271,6 +271,8 @@ class MembersSeen(StepResult):
     members: list[Member]
     snapshot_loss: IfSet[str] = ""
     """Why the snapshot is gone, if that was found only after the removal had been sent."""
+    snapshot_doubt: IfSet[str] = ""
+    """Why the snapshot may be gone: the worker that has saved it is another one, or no longer exists."""
 
 
 class MemberRemoved(MembersSeen):

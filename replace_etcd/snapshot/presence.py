@@ -2,6 +2,7 @@
 
 import asyncio
 from pathlib import Path
+from typing import NamedTuple
 
 from replace_etcd.cluster import POD
 from replace_etcd.etcd.client import output_of
@@ -13,17 +14,22 @@ from replace_etcd.snapshot.on_worker import host
 from replace_etcd.toolbox import Toolbox
 
 
-async def why_not_on_worker(snapshot: Snapshot | None, *, trusts_other_hosts: bool) -> str:
-    """Return why this worker cannot confirm the file; empty if it can, or if there is no snapshot.
+class Absence(NamedTuple):
+    """Why a worker cannot confirm a snapshot's file. Both are empty if it can, or if there is no snapshot."""
 
-    A file on the local disk of another worker looks the same as a file that was lost with that worker.
-    """
+    loss: str = ""
+    doubt: str = ""
+    """A file on the local disk of another worker looks the same as a file that was lost with that worker."""
+
+
+async def absence_on_worker(snapshot: Snapshot | None) -> Absence:
+    """Look for the file on this worker."""
     if snapshot is None or await asyncio.to_thread(_size_of, Path(snapshot.path)) == snapshot.size:
-        return ""
+        return Absence()
     if snapshot.host == host():
-        return f"the snapshot {snapshot.path} on {snapshot.host} is gone or incomplete"
+        return Absence(loss=f"the snapshot {snapshot.path} on {snapshot.host} is gone or incomplete")
     unseen = f"the snapshot {snapshot.path} of {snapshot.host} cannot be found from {host()}"
-    return "" if trusts_other_hosts else unseen
+    return Absence(doubt=f"{unseen}, and may be lost")
 
 
 async def why_not_in_pod(tools: Toolbox, source: SnapshotToCopy | None) -> str:

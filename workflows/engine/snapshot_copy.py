@@ -14,7 +14,7 @@ with workflow.unsafe.imports_passed_through():
     from replace_etcd.errors import PreconditionFailed
     from replace_etcd.models.failure import Failure
     from replace_etcd.models.plan import SNAPSHOT, Check
-    from replace_etcd.models.steps import SnapshotTaken, SnapshotToCopy
+    from replace_etcd.models.steps import MembersSeen, SnapshotTaken, SnapshotToCopy
     from replace_etcd.runs.situations import remedy_to_fetch_snapshot, snapshot_in_pod
 
 
@@ -27,7 +27,7 @@ class SnapshotCopy:
         self._source: SnapshotToCopy | None = None
         self._copying: workflow.ActivityHandle[SnapshotTaken] | None = None
         self.warning: Failure | str = ""
-        """Why the result has no snapshot."""
+        """Why the result has no snapshot, or one that may be gone."""
         self._is_pod_gone = False
 
     @property
@@ -78,10 +78,14 @@ class SnapshotCopy:
         warning = why.prefixed(not_copied).model_copy(update={"step": ""})
         self._warn(warning, f"there is no copy: {why.description}")
 
-    def note_loss(self, why: str) -> None:
-        """Warn that the snapshot on a worker is gone, and keep the result from offering that file."""
-        self._report.snapshot = None
-        self._warn(Failure(cause=f"warning: {why}"), why)
+    def note_absence(self, seen: MembersSeen) -> None:
+        """Warn if a step has not found the snapshot on its worker. The result offers no file that is certainly gone."""
+        if seen.snapshot_loss:
+            self._report.snapshot = None
+        elif seen.snapshot_doubt and (snapshot := self._report.snapshot):
+            self._report.snapshot = snapshot.model_copy(update={"typed_is_in_doubt": True})
+        if why := seen.snapshot_loss or seen.snapshot_doubt:
+            self._warn(Failure(cause=f"warning: {why}"), why)
 
     def _warn(self, warning: Failure, evidence: str) -> None:
         self.warning = warning

@@ -73,8 +73,7 @@ async def remove_member(run: Run) -> None:
             may_be_removed = run.steps.member_removal.may_be_applied
             if error.kind != SnapshotGone.type_name or may_be_removed or lost == SNAPSHOTS:
                 raise
-    if removed.snapshot_loss:
-        run.snapshot_copy.note_loss(removed.snapshot_loss)
+    run.snapshot_copy.note_absence(removed)
     if removed.alarm_stands:  # etcd keeps the alarm of a removed member, and refuses every write
         await run.step(Members.disarm_alarm_of_removed_member)
 

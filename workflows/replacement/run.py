@@ -150,5 +150,5 @@ class Run(BaseRun[ReplacementRequest, Steps, Report]):
                 self.report.snapshot = result.snapshot
             case MemberAdded():
                 self.report.new_member_id = result.member_id
-            case MembersSeen() if result.snapshot_loss:
-                self.snapshot_copy.note_loss(result.snapshot_loss)
+            case MembersSeen():
+                self.snapshot_copy.note_absence(result)

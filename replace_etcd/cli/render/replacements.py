@@ -161,7 +161,7 @@ def print_ending(console: Console, ending: Ending, *, verbose: bool = False) -> 
     if result and result.snapshot:
         is_repair = names_of(procedure) is REPAIR
         which = "from before the repair" if is_repair else kinds.of_plan(plan).snapshot_origin
-        kept = f"the snapshot {which} is {result.snapshot.path} on {result.snapshot.host}"
+        kept = f"the snapshot {which} is {result.snapshot.path} on {result.snapshot.host}{result.snapshot.caveat}"
         account = replace(account, stays=[*account.stays, kept])
     print_lines(console, [told.typed_writes, state] if state else [], "bold")
     print_account(console, account, label)

@@ -84,3 +84,12 @@ async def test_loss_before_the_end_is_a_warning(scripted):
     result = await scripted.run()
     assert (result.snapshot, result.reason) == (None, "warning: the snapshot is gone")
     assert script.inputs["verify_replacement"]["snapshot"]["path"] == SNAPSHOT.path
+
+
+async def test_snapshot_that_cannot_be_found_is_named_with_a_warning(scripted):
+    script = with_snapshot(scripted.script)
+    script.answers["verify_replacement"] = MembersSeen(members=VOTERS, snapshot_doubt="it cannot be found")
+    result = await scripted.run()
+    assert (result.snapshot.path, result.reason) == (SNAPSHOT.path, "warning: it cannot be found")
+    assert check_of(result.plan, "snapshot").evidence == "it cannot be found"
+    assert (SNAPSHOT.caveat, result.snapshot.caveat) == ("", ", if that file still exists")

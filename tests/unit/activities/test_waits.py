@@ -8,7 +8,7 @@ import pytest
 from temporalio.testing import ActivityEnvironment
 
 from activities import in_place, recovery_departed, restart, verification
-from replace_etcd.cluster import NODE, POD, STATEFUL_SET
+from replace_etcd.cluster import CONFIG_MAP, NODE, POD, STATEFUL_SET
 from replace_etcd.diagnosis import waiting
 from replace_etcd.errors import CannotStart, NoProgress, NotYet
 from replace_etcd.etcd import progress
@@ -16,7 +16,7 @@ from replace_etcd.etcd.joining import NewMember, serving_members, wait_for_image
 from replace_etcd.etcd.learner import Learner
 from replace_etcd.etcd.progress import Progress, wait_until
 from replace_etcd.etcd.survivors import Survivors
-from replace_etcd.kubernetes.objects import Node
+from replace_etcd.kubernetes.objects import ConfigMap, Node
 from replace_etcd.kubernetes.shapes.pod_template import template_digest
 from replace_etcd.membership.learner_pod import hand_over
 from replace_etcd.models.result import Snapshot
@@ -245,13 +245,38 @@ async def test_no_pod_is_restarted_beside_a_failed_survivor_and_the_verification
     assert not [asked for asked in etcd.asked if asked.startswith(f"{FIRST} endpoint hashkv")]
 
 
-async def test_survivor_that_an_earlier_run_has_left_with_existing_is_not_restarted(etcd, monkeypatch):
+def leave_with_existing(etcd, created, revision):
+    """Give a survivor the flag, and let the run begin at 10:00:00."""
     survivor = etcd.objects[POD.plural, LAST] = pod(LAST, "existing")
-    survivor["metadata"]["labels"] = {"controller-revision-hash": "restored"}
-    restarts = AsyncMock(return_value=[])
-    monkeypatch.setattr(restart.RestartActivities, "_restart_beside_survivors", restarts)
+    survivor["metadata"]["labels"] = {"controller-revision-hash": revision}
+    survivor["metadata"]["creationTimestamp"] = f"2027-01-04T{created}Z"
+    record = ConfigMap({"metadata": {"creationTimestamp": "2027-01-04T10:00:00Z"}})
+    etcd.objects[CONFIG_MAP.plural, etcd.tools().settings.record] = record
+
+
+@pytest.mark.parametrize(
+    ("created", "revision", "due"),
+    [
+        ("09:59:59", "restored", NEW),
+        ("09:59:59", "before a rollout", NEW),
+        ("10:00:00", "edited", f"{NEW}, {LAST}"),
+    ],
+)
+async def test_survivor_with_existing_is_restarted_only_if_it_was_created_during_the_run(
+    etcd, monkeypatch, created, revision, due
+):
+    leave_with_existing(etcd, created, revision)
+    monkeypatch.setattr(restart.RestartActivities, "_restart_beside_survivors", AsyncMock(return_value=[]))
     restarted = await run(restart.RestartActivities(etcd.tools()).restart_replaced_pod, etcd)
-    assert restarted.note == f"restarted: {NEW}"
+    assert restarted.note == f"restarted: {due}"
+
+
+async def test_survivor_of_an_earlier_run_keeps_its_revision_and_passes_the_verification(etcd):
+    leave_with_existing(etcd, "09:59:59", "before a rollout")
+    etcd.stop(FIRST)
+    await run(restart.RestartActivities(etcd.tools()).restart_replaced_pod, etcd)
+    assert etcd.of(POD, LAST).revision == "before a rollout"
+    assert "nothing left behind" in (await verify(etcd)).note
 
 
 async def test_pod_keeps_its_revision_if_somebody_has_changed_the_template(etcd):
@@ -314,3 +339,13 @@ async def test_verification_reports_a_snapshot_that_was_lost_after_the_removal(e
     etcd.of(POD, NEW)["metadata"]["labels"]["controller-revision-hash"] = "restored"
     etcd.snapshot = Snapshot(host=host(), path=str(tmp_path / "lost.db"), size=1, sha256="", revision=1)
     assert "lost.db on" in (await verify(etcd)).snapshot_loss
+
+
+async def test_verification_doubts_a_snapshot_that_only_another_worker_could_have(etcd, tmp_path):
+    etcd.of(POD, NEW)["metadata"]["labels"]["controller-revision-hash"] = "restored"
+    path = tmp_path / "a.db"
+    etcd.snapshot = Snapshot(host="former-worker", path=str(path), size=1, sha256="", revision=1)
+    verified = await verify(etcd)
+    assert (verified.snapshot_loss, "a.db of former-worker" in verified.snapshot_doubt) == ("", True)
+    path.write_bytes(b"1")  # a shared volume
+    assert (await verify(etcd)).snapshot_doubt == ""

@@ -92,7 +92,8 @@ async def test_file_of_another_worker_counts_only_if_it_was_taken_again(removal)
     removal.path.unlink()
     with pytest.raises(SnapshotGone, match="of another-worker cannot be found from"):
         await removal.run(snapshot=elsewhere)
-    assert not (await removal.run(snapshot=elsewhere, is_snapshot_retaken=True)).snapshot_loss
+    removed = await removal.run(snapshot=elsewhere, is_snapshot_retaken=True)
+    assert (removed.snapshot_loss, "of another-worker" in removed.snapshot_doubt) == ("", True)
 
 
 @pytest.mark.parametrize("listed", [[FAILED], []])
