@@ -35,12 +35,14 @@ from replace_etcd.kubernetes.edits.cordon import (
     RUN_PREFIX,
     UNSCHEDULABLE,
     cordon,
+    cordon_holders,
     exclusive_holder,
     must_be_unscheduled,
     release_node,
     uncordon,
 )
 from replace_etcd.kubernetes.edits.drain import Drain, evict_until_decided
+from replace_etcd.kubernetes.edits.out_of_service import taint_holders
 from replace_etcd.kubernetes.edits.patches import added, guarded_patch
 from replace_etcd.kubernetes.objects import Node, Pod
 from replace_etcd.kubernetes.placement.nodes import is_planned_node
@@ -150,15 +152,21 @@ class NodeActivities(Activities):
         pod could not start again, and a voter would be missing. A resumed run releases every node that the user cluster
         holds, because the pod may have moved since the earlier run.
         """
+        was_held = False
+
+        def change(node: Node, holder: str) -> tuple[Patch, str]:
+            nonlocal was_held
+            was_held = holder in cordon_holders(node) or input.target.user_cluster in taint_holders(node)
+            return uncordon(node, holder, keep_exclusive=input.keeps_it)
+
         async with fenced(self._tools, input, defer=True) as attempt:
             if not attempt.namespace_is_gone and attempt.furthest in MISSING_A_VOTER:
                 async with guarded_edit(self._tools, attempt, input.target):
                     await delete_pod_without_existing(self._tools, attempt, input.target)
-            change = partial(uncordon, keep_exclusive=input.keeps_it)
             _, note = await self._patch(attempt, input.target, change, may_be_gone=True)
-            if input.fence.continues_earlier_run:
-                note = as_line(note, *await self._release_others(attempt, input.target))
-        return StepResult(note=note)
+            is_continued = input.fence.continues_earlier_run
+            others = await self._release_others(attempt, input.target) if is_continued else []
+        return StepResult(note=as_line(note, *others), typed_is_idle=not (was_held or others))
 
     @step("let survivors start on {target.node}", attempt=MONTH, total=MONTH, waits=True)
     async def let_survivors_start(self, input: NodeGuardInput) -> StepResult:

@@ -249,7 +249,7 @@ class RecoverySourceActivities(RecoveryActivities):
             await gather(
                 *(_must_not_be_newer(reader, target, known[each.member.pod], each) for each in changed)
             )
-        note = f"{len(changed)} of {counted(len(volumes), 'volume')} had changed"
+        note = f"{len(changed)} of {counted(len(volumes), 'volume')} had changed and had to be read again"
         return SourceConfirmed(fingerprints=logs, note=note)
 
     async def _examine(

@@ -182,7 +182,8 @@ class RecoveryDepartedActivities(RecoveryActivities):
                     raise PreconditionFailed(
                         f"{found.name} has other data than the plan knew: {found.verdict}"
                     )
-        return StepResult(note=f"{len(changed)} of {counted(len(volumes), 'volume')} had changed")
+        note = f"{len(changed)} of {counted(len(volumes), 'volume')} had changed and had to be read again"
+        return StepResult(note=note)
 
     @step("let the held pods start again", attempt=900, total=1800, gives_back=True, priority=FIRST)
     async def release_departed_pods(self, input: RecoveryInput) -> LeftInPlace:

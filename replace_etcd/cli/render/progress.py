@@ -385,7 +385,10 @@ def print_question(
     label = Text(f"{about}{_waiting(progress)}{until}", "bold yellow")
     print_account(console, shown_values.account_of(told), label)
     answers = kind.answers
-    for choice in (each for each in progress.choices if each in answers):
+    choices = [each for each in progress.choices if each in answers]
+    if choices and not is_approval:  # otherwise the answers would read as further steps of the remedy
+        print_line(console, "Answer with one of these commands.")
+    for choice in choices:
         print_prose(console, f"{answers[choice].meaning}:")
         if choice in progress.needs_token:
             print_prose(console, with_token(choice, workflow_id, kind), label=Text("  "))
