@@ -16,9 +16,19 @@ class PendingChange(Message):
     pods: list[str] = []
 
     def __str__(self) -> str:
-        values = [f"{sign} {value}" for sign, value in (("-", self.before), ("+", self.after)) if value]
-        change = f"{self.field}: {' '.join(values)}" if values else self.field
-        return f"{change} ({enumerated(self.pods)})" if self.pods else change
+        return f"{self._what_a_pod_gets} ({enumerated(self.pods)})" if self.pods else self._what_a_pod_gets
+
+    @property
+    def _what_a_pod_gets(self) -> str:
+        if self.before == self.after == HIDDEN:
+            return f"{self.field} with another value {HIDDEN}"
+        if self.after and self.before:
+            return f"{self.field} with {self.after} instead of {self.before}"
+        if self.after:
+            return f"{self.field} with {'a value ' if self.after == HIDDEN else ''}{self.after}"
+        if self.before:
+            return f"{self.field} without {'its value ' if self.before == HIDDEN else ''}{self.before}"
+        return self.field
 
 
 class PlannedTemplate(Message):

@@ -10,7 +10,7 @@ from replace_etcd.models.ending import Quotation, Refusal, Restoration, Statemen
 from replace_etcd.models.etcd_diagnosis import ClusterCause, Cure
 from replace_etcd.models.failure import Failure
 from replace_etcd.models.kept_data import KeptDirectory, kept_line
-from replace_etcd.models.plan import Check, Plan
+from replace_etcd.models.plan import Check, Plan, introduced
 from replace_etcd.models.recovery import Action, RecoveryTarget
 from replace_etcd.models.remedy import RESOLVE_RETRY, Remedy
 from replace_etcd.models.result import EtcdNow
@@ -65,21 +65,20 @@ def _with_statement(situation: Situation, statement: Failure | str) -> Situation
 
 def after_recovery(situation: Situation, target: RecoveryTarget) -> Situation:
     """Name the restored data. After every switch of the data, a client may have cached what etcd no longer has."""
-    obstacles = ". ".join(target.restart_obstacles)
+    obstacles = target.restart_obstacles
     if target.held_back and obstacles:
-        warning = f"the next restart of all pods would stop in the same way: {obstacles}"
-        cause = Failure.of(situation.typed_failure or "", warning)
+        warnings = introduced("the next restart of all pods would stop in the same way", obstacles)
+        cause = Failure.of(situation.typed_failure or "", *warnings)
         return Situation.of(cause, *situation.remedy, stays=situation.stays)
     if not target.procedure.switches_data:
         return situation
     source = target.source if target.action is Action.RESTORE else None
     restored = f"the data of {source.name} is restored at revision {source.revision}" if source else ""
     renamed = "the members have new peer URLs" if source and target.renaming else ""
-    warning = (
-        f"etcd would not come back after a restart of all pods: {obstacles}" if renamed and obstacles else ""
-    )
+    no_return = "etcd would not come back after a restart of all pods"
+    warnings = introduced(no_return, obstacles) if renamed and obstacles else []
     cause = Failure.of(
-        renamed, restored, situation.typed_failure or "", warning, CHECK_ORIGINAL if renamed else ""
+        renamed, restored, situation.typed_failure or "", *warnings, CHECK_ORIGINAL if renamed else ""
     )
     return Situation.of(cause, RESTART_CLIENTS, *situation.remedy, stays=situation.stays)
 

@@ -17,4 +17,4 @@ async def carry_out(run: Run) -> Success:
     await run.step(Data.delete_kept_data)
     await run.step(Workloads.delete_recovery_pods)
     await run.step(Record.delete_recovery_record)
-    return Success("the old data is deleted")
+    return Success("the present data was not changed")

@@ -113,6 +113,6 @@ async def test_restored_members_get_the_pending_change_of_the_plan_and_no_later_
             await set_arguments(product, [*pending, "--no-such-option"])
 
         result, _ = await asyncio.gather(recover(product, STATEFUL_SET), change_once_stopped())
-        assert "+ --log-level=info" in check_of(result.plan, "pending change").evidence
+        assert "with --log-level=info" in check_of(result.plan, "pending change").evidence
         assert (result.outcome, "without that change" in str(result.left)) == ("recovered", True), result
         assert await keys_of(product, THIRD) == {"kept"}

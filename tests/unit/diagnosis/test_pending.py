@@ -58,11 +58,11 @@ def shown(observed, edits=()):
 @pytest.mark.parametrize(
     ("before", "after", "text"),
     [
-        ({}, variable("ETCD_SNAPSHOT_COUNT", "1e+06"), "env.ETCD_SNAPSHOT_COUNT: + 1e+06"),
-        (variable("ETCD_LOG_LEVEL", "warn"), CONTAINER, "env.ETCD_LOG_LEVEL: - warn"),
-        (words("--enable-v2"), CONTAINER, "args: - --enable-v2"),
-        ({}, NEWER, f"image: - {CONTAINER['image']} + {NEWER['image']}"),
-        (variable("PW", "a"), variable("PW", "b"), "env.PW.value: - (not shown) + (not shown)"),
+        ({}, variable("ETCD_SNAPSHOT_COUNT", "1e+06"), "env.ETCD_SNAPSHOT_COUNT with 1e+06"),
+        (variable("ETCD_LOG_LEVEL", "warn"), CONTAINER, "env.ETCD_LOG_LEVEL without warn"),
+        (words("--enable-v2"), CONTAINER, "args without --enable-v2"),
+        ({}, NEWER, f"image with {NEWER['image']} instead of {CONTAINER['image']}"),
+        (variable("PW", "a"), variable("PW", "b"), "env.PW.value with another value (not shown)"),
     ],
 )
 def test_difference_from_each_pod_is_shown_without_what_admission_has_added(
@@ -110,7 +110,7 @@ def test_changes_outside_the_template_are_shown():
     observed = etcd.observation(serves())
     observed.members[0].own_container["resources"]["limits"]["memory"] = "1Gi"
     resized, tag, config_map = shown(observed)
-    assert ("- 1Gi + 256Mi" in resized, "etcd:latest" in tag, "ConfigMap options" in config_map) == (
+    assert ("256Mi instead of 1Gi" in resized, "etcd:latest" in tag, "ConfigMap options" in config_map) == (
         True,
     ) * 3
 
