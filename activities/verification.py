@@ -104,8 +104,7 @@ def remedy_to_remove(etcd: Survivors, target: ReplacementTarget, member_id: str)
     return Remedy.of(
         "remove the new member while the survivors are healthy, so that it can be replaced once more",
         etcd.command_by_hand(target, target.survivors[0].pod, ["member", "remove", member_id]),
-    ).otherwise(
-        "if etcd refuses, repeat the command, because etcd refuses for 5 s after the start of a member"
+        why="etcd refuses a removal for 5 s after the start of a member",
     )
 
 

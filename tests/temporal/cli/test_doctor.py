@@ -26,7 +26,7 @@ async def test_reports_the_checks_of_the_worker(client: Client, terminal: Termin
             await terminal("doctor", "--user-cluster", "uc", "--json"),
         )
     assert (people.code, people.err) == (3, "")
-    assert "refuse  permissions        missing: patch nodes (grant it)" in people.out
+    assert "refuse  permissions        missing: patch nodes\n        Grant it." in people.out
     assert "checked by the worker 0.1.0 on worker-0" in people.out
     assert verdicts(programs.json["checks"]) == {
         "Temporal": "ok",

@@ -72,7 +72,7 @@ async def test_waiting_replacement_shows_the_decision_it_waits_for(
     assert sorted(order, key=answer.out.index) == order
     assert f"carry out this plan:\n  replace-etcd approve {user_cluster}\n" in answer.out
     assert f"change nothing:\n  replace-etcd decline {user_cluster}\n" in answer.out
-    assert "warn  survivors' last start: 1 min ago (find out why)\n" in answer.out
+    assert "warn  survivors' last start: 1 min ago\n      Find out why.\n" in answer.out
     assert "will  remove member b1 (no rollback)\n" in answer.out
     assert "kube-system/dns-0" in answer.out
     assert (programs.json["actions"], programs.json["drained"][0]["name"]) == (plan["actions"], "dns-0")

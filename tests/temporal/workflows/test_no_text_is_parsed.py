@@ -140,7 +140,7 @@ async def test_rollback_that_leaves_something(scripted):
     script = scripted.script
     left = Failure(cause="the strategy stays", remedies=[REMEDY])
     script.answers["restore_flag_and_strategy"] = await as_step(lambda: LeftInPlace.of(left, note=left))
-    script.answers["claim_replacement_record"] = await as_step(lambda: StepResult(note=LOG))
+    script.answers["join_existing_on_delete"] = await as_step(lambda: StepResult(note=LOG))
     script.errors["cordon_node"] = await as_step(raising(PreconditionFailed("the node is gone")))
     text = await end_of(scripted, await scripted.start())
     assert "the strategy stays; uncordon the node: …" in text
@@ -181,9 +181,10 @@ def test_survey(capsys):
     _, row, *advice = capsys.readouterr().out.splitlines()
     assert row.rstrip().endswith("no: a replacement would not cure this; uncordon the node: …")
     assert advice == [
-        "a/kube-etcd: a replacement would not cure this; uncordon the node:",
+        "a/kube-etcd: a replacement would not cure this",
+        "Uncordon the node:",
         f"  {COMMAND}",
-        f"then see {QUOTED}",
+        f"Then see {QUOTED}.",
     ]
 
 
