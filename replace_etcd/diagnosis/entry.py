@@ -32,6 +32,8 @@ class Evidence:
     logged_cause: LoggedCause | None = None
     until: datetime | None = None
     """The deadline of a wait. Afterwards the evidence no longer counts."""
+    marks: Mark = Mark.NONE
+    """Holds for this member, besides the marks of the entry."""
 
 
 Sign = Callable[[Case], Evidence | None]
@@ -85,7 +87,7 @@ class Entry:
             self.is_waiting,
             self,
             names,
-            self.marks,
+            self.marks | evidence.marks,
             self.conclusion and self.conclusion.format(fate=_fate_of_data(case.member)),
         )
 

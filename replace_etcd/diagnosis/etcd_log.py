@@ -51,6 +51,7 @@ _SLOW_IN_3_4 = re.compile(
 _RESPONSE_SIZE = re.compile(r"(?:^|size:)(\d+)$")
 _DURATION = re.compile(r"(\d+(?:\.\d+)?)(ms|s|m|h)")
 _SECONDS = {"ms": 0.001, "s": 1, "m": 60, "h": 3600}
+_PATH = re.compile(r"(?<![\w:/.])(?:/[\w.@+-]{1,255}){2,30}")
 _COLOUR = re.compile(r"\x1b\[[0-9;]{0,20}[A-Za-z]")
 _once_for_each_log = lru_cache(maxsize=32)
 """A diagnosis asks the same questions of each log many times, and no caller changes a result."""
@@ -91,6 +92,7 @@ class _Entry:
     took: str = ""
     revision: int = 0
     response_bytes: int = 0
+    path: str = ""
     stack: list[str] = field(default_factory=list)
     """The frames of the goroutine that crashed."""
     crash: bool = False
@@ -239,6 +241,12 @@ def last_error(text: str) -> str | None:
     """Return the error with which etcd exited, known or not, without caller and stack trace; None if there is none."""
     _, ending = _split_at_exit(_parse(text))
     return _shorten(ending[0].text) if ending else None
+
+
+def paths_of_error(text: str) -> list[str]:
+    """Return the paths that the entry of `last_error` names."""
+    _, ending = _split_at_exit(_parse(text))
+    return _PATH.findall(f"{ending[0].path} {ending[0].text}") if ending else []
 
 
 def last_lines(text: str, count: int = 5) -> list[str]:
@@ -441,6 +449,7 @@ def _zap_entry(fields: dict[str, str]) -> _Entry:
         fields.get("took") or fields.get("time spent", ""),
         int(revision) if (revision := fields.get("current-rev", "")).isdecimal() else 0,
         int(size[1]) if size else 0,
+        fields.get("path", ""),
     )
 
 

@@ -54,6 +54,8 @@ OF_PEERS = frozenset({LoggedCause.NAME_RESOLUTION, LoggedCause.PEERS_UNREACHABLE
 """A sound member logs these whenever a peer is down."""
 NOBODY_TO_JOIN = "cannot fetch cluster info from peer urls"
 """Only a member without a write-ahead log exits with this error, which every log level shows."""
+LOCKED_LOG = "fileutil: file already locked"
+"""etcd locks only the files of its write-ahead log with that package. bbolt locks the database, and waits."""
 
 
 @dataclass(frozen=True)
@@ -158,7 +160,7 @@ _ENVIRONMENT = (
     *STORAGE_CAUSES,
     *_etcd(LoggedCause.PERMISSION, "error listing data dir"),  # 3.4 leaves out the cause
     *_etcd(LoggedCause.RESOURCE_LIMIT, "of etcd process is too low"),
-    *_etcd(LoggedCause.DATA_LOCKED, "fileutil: file already locked"),
+    *_etcd(LoggedCause.DATA_LOCKED, LOCKED_LOG),
     *_system(
         LoggedCause.ADDRESS,
         "address already in use",

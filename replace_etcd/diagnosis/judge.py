@@ -29,6 +29,7 @@ from replace_etcd.diagnosis.incident import ObservedIncident
 from replace_etcd.diagnosis.members import may_need_recovery, may_regain_quorum
 from replace_etcd.diagnosis.pod import Finding, Mark, seconds_running
 from replace_etcd.diagnosis.quoting import quoted, without_passwords
+from replace_etcd.diagnosis.remedies import READ_THE_LOGS
 from replace_etcd.diagnosis.repairs import (
     NO_CURE,
     RECOVER,
@@ -318,7 +319,7 @@ def remedy_to_regain_quorum(incident: ObservedIncident, findings: Mapping[str, F
         )
     remedy = None if all_wait_for_peers else remedy_to_repair(incident, findings)
     if remedy is None:
-        remedy = Remedy.of("read the members' logs, and compare them with what has changed")
+        remedy = READ_THE_LOGS
     needs_only_time = not all_wait_for_peers and all(
         finding.cause.cure is Cure.WAIT or finding.is_waiting for finding in findings.values()
     )

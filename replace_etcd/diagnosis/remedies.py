@@ -31,6 +31,7 @@ DENIED = (
     "the members run, and this says nothing about their quorum: authentication is on in etcd's data, and the pods lack"
     " credentials that etcd accepts"
 )
+READ_THE_LOGS = Remedy.of("read the members' logs, and compare them with what has changed")
 ASKS_AS_ROOT = f"{DENIED}. A run asks as root from a client Pod, which must be able to reach the members"
 NEEDS_ROOT = Remedy.of(f"{DENIED}. Give any probe that logs in such credentials, and {ASK_FOR_SECRET}")
 FIXED_VARIABLES = (

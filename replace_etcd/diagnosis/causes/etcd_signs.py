@@ -28,7 +28,7 @@ from replace_etcd.diagnosis.never_formed import (
     move_that_hides_data,
 )
 from replace_etcd.diagnosis.pod import Finding, has_failed_probes
-from replace_etcd.diagnosis.remedies import remedy_outside_template
+from replace_etcd.diagnosis.remedies import READ_THE_LOGS, remedy_outside_template
 from replace_etcd.diagnosis.repair import templates_of
 from replace_etcd.diagnosis.repairs import (
     advises_repair,
@@ -162,7 +162,7 @@ def never_formed(incident: ObservedIncident, found: EtcdDiagnosis) -> Explanatio
     if not repair and (unpublished := unpublished_names(incident, found)):
         return unpublished
     remedy = repair or remedy_to_repair(incident, findings)
-    remedy = remedy or Remedy.of("compare --initial-cluster with the pods' names")
+    remedy = remedy or READ_THE_LOGS
     if found.clues and not repair:
         return Explanation([NOT_KNOWN, findings], remedy, clues=found.clues)
     return Explanation([findings], remedy)

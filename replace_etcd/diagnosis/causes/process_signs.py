@@ -4,7 +4,6 @@ import math
 import re
 from dataclasses import replace
 from datetime import datetime, timedelta
-from pathlib import PurePosixPath
 
 from replace_etcd.diagnosis.case import NOT_STARTED, OPENS_DATA, SERVING, STARTS_SERVER, Case, PodStage
 from replace_etcd.diagnosis.changes import SLOWEST_START
@@ -19,14 +18,27 @@ from replace_etcd.diagnosis.etcd_log import (
     unfinished_defragmentation,
 )
 from replace_etcd.diagnosis.etcd_messages import OF_PEERS, LoggedCause
-from replace_etcd.diagnosis.pod import SIGNALS, STARTUP_SECONDS, describe_exit, failed_probe, output_of_probe
+from replace_etcd.diagnosis.pod import (
+    SIGNALS,
+    STARTUP_SECONDS,
+    Mark,
+    describe_exit,
+    failed_probe,
+    output_of_probe,
+)
 from replace_etcd.diagnosis.quoting import quoted
 from replace_etcd.diagnosis.safe_start import has_option, pods_with_option
 from replace_etcd.diagnosis.slowness import slowness_of
-from replace_etcd.kubernetes.objects import Object, Pod, Probe
+from replace_etcd.diagnosis.unknown_error import (
+    facts_about_error,
+    file_of_error,
+    is_error_of_storage,
+    is_shared_by_all,
+    mounted_file,
+)
+from replace_etcd.kubernetes.objects import Pod, Probe
 from replace_etcd.kubernetes.shapes.known_shapes import BEFORE_HIDDEN_START, has_start_scripts
 from replace_etcd.models.large_database import LARGE_DATABASE
-from replace_etcd.observation.value import MemberEvidence
 from replace_etcd.runtime.read_time import seconds_to_read
 
 CRASH_LOOP_SECONDS = 600.0
@@ -68,7 +80,9 @@ def denied_access(*, by_owner: bool) -> Sign:
         if (evidence := logs(LoggedCause.PERMISSION)(case)) is None:
             return None
         member = case.member
-        source = _volume_with(evidence.said, member)
+        path = _DENIED_PATH.search(evidence.said)
+        file = mounted_file(path[1], member) if path else None
+        source = file.source if file else {}
         kind = next((kind for kind in _WITHOUT_FS_GROUP if kind in source), "")
         of_pod = (member.pod or Pod()).security_context
         user = of_pod.with_fields(member.own_container.security_context.json).user
@@ -82,19 +96,13 @@ def denied_access(*, by_owner: bool) -> Sign:
     return sign
 
 
-def _volume_with(error: str, member: MemberEvidence) -> Object:
-    """Return the source of the volume with the path that the error names; empty if that volume is not known."""
-    path = _DENIED_PATH.search(error)
-    mounts = [
-        mount
-        for mount in member.own_container.mounts
-        if path and PurePosixPath(path[1]).is_relative_to(mount.path)
-    ]
-    if not mounts:
-        return {}
-    name = max(mounts, key=lambda mount: len(mount.path)).name
-    volume = (member.pod or Pod()).volume(name)
-    return member.volumes[volume.claim_name].spec if volume.claim_name in member.volumes else volume.json
+def refused_operation(case: Case) -> Evidence | None:
+    """The operating system has refused an operation on a file. A new volume may cure a fault of one claim."""
+    file = file_of_error(case)
+    if not (file and case.error and is_error_of_storage(case.error)):
+        return None
+    marks = Mark.NONE if file.is_on_claim and not is_shared_by_all(case) else Mark.ON_ANY_VOLUME
+    return Evidence(case.error, facts_about_error(case), names={"volume": file.volume}, marks=marks)
 
 
 def rejected_certificate(case: Case) -> Evidence | None:
@@ -240,7 +248,9 @@ def last_line(case: Case) -> Evidence:
     said = case.error or (lines[-1] if lines and not is_etcd_log(case.log) else "")
     return Evidence(
         said,
-        [] if case.error else [describe_exit(case.ended) + ("" if lines else ", without a log")],
+        facts_about_error(case)
+        if case.error
+        else [describe_exit(case.ended) + ("" if lines else ", without a log")],
         log=lines,
     )
 

@@ -27,7 +27,7 @@ from replace_etcd.diagnosis.causes.peer_signs import Lookup, failed_lookup
 from replace_etcd.diagnosis.causes.pod_signs import always, any_of, saying
 from replace_etcd.diagnosis.causes.process_signs import logs
 from replace_etcd.diagnosis.entry import Entry, findings_in
-from replace_etcd.diagnosis.etcd_messages import LoggedCause
+from replace_etcd.diagnosis.etcd_messages import LOCKED_LOG, LoggedCause
 from replace_etcd.diagnosis.incident import ObservedIncident
 from replace_etcd.diagnosis.never_formed import NEVER_FORMED
 from replace_etcd.diagnosis.password import wrong_password
@@ -284,6 +284,9 @@ TABLE: list[EtcdEntry | Entry] = [
           "{symptom}: etcd cannot listen on its address",
           "the pod lacks the quoted address: put 0.0.0.0 in its place in --listen-client-urls, --listen-peer-urls or"
           " --listen-metrics-urls", change=changes.rollback_of_options),
+    Entry("refused operation", PodStage.EXITED, process.refused_operation, Cause.VOLUME,
+          "crashes because the operating system refuses an operation on a file",
+          "look for the quoted error in the storage behind {volume}, and in the kernel's log on {node}"),
     Entry("limit of the system", PodStage.STARTED, logs(LoggedCause.RESOURCE_LIMIT), Cause.CONFIGURATION,
           "{symptom}: it exceeds a limit of the operating system",
           "raise the quoted limit in the container runtime or the kernel of {node}" + RETRIES),
@@ -315,7 +318,11 @@ TABLE: list[EtcdEntry | Entry] = [
     Entry("large database", PodStage.SILENT, process.unfinished_opening, Cause.STARTING,
           "is still opening its database",
           "wait until the member answers, at most until {deadline}"),
-    Entry("file lock", PodStage.STARTED, logs(LoggedCause.DATA_LOCKED), Cause.VOLUME,
+    Entry("locked log", PodStage.STARTED, saying(logs(LoggedCause.DATA_LOCKED), LOCKED_LOG), Cause.VOLUME,
+          "{symptom} because another process has locked its write-ahead log",
+          "end the process that locks the .wal files of {pod}, as /proc/locks on {node} shows. If there is no such"
+          " process, release the lock on the file server"),
+    Entry("file lock", PodStage.STARTED, saying(logs(LoggedCause.DATA_LOCKED), f"^(?!.*{LOCKED_LOG})"), Cause.VOLUME,
           "{symptom}: another process has locked its files",
           "end the process that has member/snap/db on {claim} open, as /proc/locks on {node} shows, or release the"
           " lock on the file server; etcd then goes on"),
