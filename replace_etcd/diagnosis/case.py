@@ -1,7 +1,7 @@
 """One failed member, as the table of causes sees it: how far its start has come, and which run's log counts. No I/O.
 
-A crash loop has phases. A container that was started again a moment ago has logged nothing yet, so its previous run
-counts, and the member gets the same finding as during the back-off.
+A crash loop has phases. Until a container gets further than its last finished run, that run counts, and the member gets
+the same finding as during the back-off.
 """
 
 import re
@@ -11,7 +11,14 @@ from datetime import datetime
 from enum import Flag, auto
 from functools import cached_property
 
-from replace_etcd.diagnosis.etcd_log import LogFinding, is_etcd_log, last_error, last_lines, read_log
+from replace_etcd.diagnosis.etcd_log import (
+    LogFinding,
+    is_campaigning,
+    is_etcd_log,
+    last_error,
+    last_lines,
+    read_log,
+)
 from replace_etcd.diagnosis.etcd_messages import CURED_BY_REPLACEMENT, OF_PEERS, LoggedCause
 from replace_etcd.diagnosis.pod import (
     SIGNALS,
@@ -27,6 +34,8 @@ from replace_etcd.observation.value import MemberEvidence, Observation
 SERVING = "ready to serve client requests"
 NOT_STARTED = ("StartError", "ContainerCannotRun")
 LOOPING_RESTARTS = 2
+CRASH_LOOP_SECONDS = 600.0
+"""The kubelet resets the crash back-off of a container that has run for this long."""
 OPENS_DATA = re.compile(r'already initialized|"member-initialized": ?true|db file is flocked')
 """etcd logs these words before it opens existing data; the last after ten seconds, with or without a lock."""
 STARTS_SERVER = re.compile(rf"starting (etcd )?server|{SERVING}")
@@ -103,20 +112,38 @@ class Case:
 
     @cached_property
     def is_between_crashes(self) -> bool:
-        """Whether the container of a crash loop has only just been started again, or has yet to reach the damage."""
+        """Whether the container of a crash loop runs again, and has yet to get further than its last run."""
         if self._is_opening_damaged_data:
             return True
         member, logs, ended = self.member, self.member.logs, self.member.container_status.last_termination
         is_looping = member.container_status.restarts >= LOOPING_RESTARTS
-        if not (member.is_running and is_looping) or self.seconds_running >= STARTUP_SECONDS:
+        if not (member.is_running and is_looping) or self.seconds_running >= self._seconds_to_fail_again:
             return False
+        has_given_up = ended.exit_code == 0 and self._repeats_script
         has_crashed = last_error(logs.previous) or (
-            logs.previous and ended.exit_code not in (None, 0, *SIGNALS)
+            logs.previous and (has_given_up or ended.exit_code not in (None, 0, *SIGNALS))
         )
         was_killed = ended.reason == "OOMKilled" or failed_probe(member)
         return bool(was_killed or (has_crashed and SERVING not in logs.current)) and not last_error(
             logs.current
         )
+
+    @property
+    def _repeats_script(self) -> bool:
+        """Whether the last run has ended in a start script, and the present run has not started etcd either."""
+        logs = self.member.logs
+        return bool(logs.previous) and not (is_etcd_log(logs.previous) or is_etcd_log(logs.current))
+
+    @property
+    def _seconds_to_fail_again(self) -> float:
+        """A start that has failed slowly fails as slowly again. A run that may have served shows nothing."""
+        logs, ended = self.member.logs, self.member.container_status.last_termination
+        if not (ended.started_at and ended.finished_at):
+            return STARTUP_SECONDS
+        lasted = max((ended.finished_at - ended.started_at).total_seconds(), 0)
+        has_loaded = SERVING in logs.previous + logs.current or is_campaigning(logs.current)
+        repeats_start = last_error(logs.previous) and lasted < CRASH_LOOP_SECONDS and not has_loaded
+        return STARTUP_SECONDS + (lasted if self._repeats_script or repeats_start else 0)
 
     @property
     def _is_opening_damaged_data(self) -> bool:

@@ -52,6 +52,15 @@ _RESPONSE_SIZE = re.compile(r"(?:^|size:)(\d+)$")
 _DURATION = re.compile(r"(\d+(?:\.\d+)?)(ms|s|m|h)")
 _SECONDS = {"ms": 0.001, "s": 1, "m": 60, "h": 3600}
 _PATH = re.compile(r"(?<![\w:/.])(?:/[\w.@+-]{1,255}){2,30}")
+_PROGRESS = re.compile(
+    r"\b(?:INFO|DEBUG|TRACE|NOTICE)\b|(?i:\[(?:info|debug)\]|level=(?:info|debug)|^(?:info|debug):)|^\++ "
+)
+"""The level of a line that a script has written, or the shell's trace of a command."""
+_FAILURE = re.compile(
+    r"(?i)\b(?:error|fatal|panic|fail(?:s|ed|ure)?|cannot|can't|could not|unable|denied|refused|invalid|unsupported"
+    r"|missing|not found|no such|timed out)\b"
+)
+_SCRIPT_LINES = 20
 _COLOUR = re.compile(r"\x1b\[[0-9;]{0,20}[A-Za-z]")
 _once_for_each_log = lru_cache(maxsize=32)
 """A diagnosis asks the same questions of each log many times, and no caller changes a result."""
@@ -260,6 +269,12 @@ def last_lines(text: str, count: int = 5) -> list[str]:
         if line and line not in lines:
             lines.append(line)
     return lines[::-1]
+
+
+def error_of_script(text: str) -> str:
+    """Return a script's last line with an error, or else its last line that is not progress; empty without either."""
+    lines = [line for line in last_lines(text, _SCRIPT_LINES) if not _PROGRESS.search(line)][::-1]
+    return next(filter(_FAILURE.search, lines), lines[0] if lines else "")
 
 
 def own_lines(text: str, count: int) -> list[str]:

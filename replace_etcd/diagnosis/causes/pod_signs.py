@@ -7,7 +7,7 @@ from datetime import datetime, timedelta
 
 from replace_etcd.diagnosis.case import Case
 from replace_etcd.diagnosis.entry import Evidence, Sign
-from replace_etcd.diagnosis.etcd_log import last_lines
+from replace_etcd.diagnosis.etcd_log import error_of_script, last_lines
 from replace_etcd.diagnosis.pod import (
     BEING_CREATED,
     IMAGE_REASONS,
@@ -242,10 +242,14 @@ def init_log(case: Case) -> Evidence:
 
 
 def init_failure(case: Case) -> Evidence | None:
-    """An init container has failed."""
-    return (
-        replace(init_log(case), names={"exit": describe_exit(case.ended)}) if case.ended.exit_code else None
-    )
+    """An init container has failed. While that container runs again, its last finished run counts."""
+    if not case.ended.exit_code:
+        return None
+    logs = case.member.logs
+    log = (logs.previous if case.container.is_running else "") or logs.current or logs.previous
+    lines = last_lines(log)
+    said = error_of_script(log) or "".join(lines[-1:])
+    return Evidence(said, names={"exit": describe_exit(case.ended)}, log=lines)
 
 
 def init_progress(case: Case) -> Evidence | None:

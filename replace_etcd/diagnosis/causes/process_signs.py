@@ -5,12 +5,21 @@ import re
 from dataclasses import replace
 from datetime import datetime, timedelta
 
-from replace_etcd.diagnosis.case import NOT_STARTED, OPENS_DATA, SERVING, STARTS_SERVER, Case, PodStage
+from replace_etcd.diagnosis.case import (
+    CRASH_LOOP_SECONDS,
+    NOT_STARTED,
+    OPENS_DATA,
+    SERVING,
+    STARTS_SERVER,
+    Case,
+    PodStage,
+)
 from replace_etcd.diagnosis.changes import SLOWEST_START
 from replace_etcd.diagnosis.doubts import SLOW_SYNCS
 from replace_etcd.diagnosis.entry import Evidence, Sign
 from replace_etcd.diagnosis.etcd_log import (
     client_rejections,
+    error_of_script,
     is_campaigning,
     is_etcd_log,
     last_lines,
@@ -41,8 +50,6 @@ from replace_etcd.kubernetes.shapes.known_shapes import BEFORE_HIDDEN_START, has
 from replace_etcd.models.large_database import LARGE_DATABASE
 from replace_etcd.runtime.read_time import seconds_to_read
 
-CRASH_LOOP_SECONDS = 600.0
-"""The kubelet resets the crash back-off of a container that has run for this long."""
 SCRIPT_SECONDS, SCRIPT_WITHOUT_QUORUM_SECONDS = 300.0, 60.0
 """A start script that has not started etcd after this long waits for something."""
 BACK_OFF, DEFRAGMENTATION = timedelta(minutes=6), timedelta(minutes=15)
@@ -245,7 +252,9 @@ def single_signal(case: Case) -> Evidence | None:
 def last_line(case: Case) -> Evidence:
     """The error of the run that has ended, or else the end of its log."""
     lines = last_lines(case.log)
-    said = case.error or (lines[-1] if lines and not is_etcd_log(case.log) else "")
+    said = case.error or (
+        (error_of_script(case.log) or lines[-1]) if lines and not is_etcd_log(case.log) else ""
+    )
     return Evidence(
         said,
         facts_about_error(case)
@@ -258,6 +267,11 @@ def last_line(case: Case) -> Evidence:
 def without_etcd(case: Case) -> Evidence | None:
     """The run has ended before etcd logged anything."""
     return None if is_etcd_log(case.log) else last_line(case)
+
+
+def only_progress(case: Case) -> Evidence | None:
+    """The run has ended in a script that has logged no error."""
+    return last_line(case) if case.has_only_script_log and not error_of_script(case.log) else None
 
 
 def script_error(words: str) -> Sign:

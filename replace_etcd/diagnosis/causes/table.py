@@ -398,6 +398,8 @@ TABLE: list[EtcdEntry | Entry] = [
           "exits before etcd starts: its start script has the ID of a member that was removed"),
     Entry("failed restore", PodStage.EXITED, process.script_error(AFTER_DELETION), Cause.LOST_DATA,
           "exits before etcd starts: its start script has deleted its data, and has failed to restore a snapshot"),
+    Symptom("exit without an error", PodStage.EXITED, process.only_progress, Cause.CONTAINER,
+            "exits before etcd starts, and logs no error", READ_THE_LOG, change=changes.rollback_of_start),
     Symptom("early exit", PodStage.EXITED, process.without_etcd, Cause.CONTAINER, "exits before etcd starts",
             "fix the quoted error in the command or the start script of container {container}" + RETRIES,
             change=changes.rollback_of_start),
