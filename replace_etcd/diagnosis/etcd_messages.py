@@ -52,6 +52,10 @@ CURED_BY_REPLACEMENT = frozenset(
 
 OF_PEERS = frozenset({LoggedCause.NAME_RESOLUTION, LoggedCause.PEERS_UNREACHABLE})
 """A sound member logs these whenever a peer is down."""
+OF_FILES = frozenset(
+    {LoggedCause.PERMISSION, LoggedCause.READ_ONLY_VOLUME, LoggedCause.VOLUME_FULL, LoggedCause.DISK_ERROR}
+)
+"""Any file can have these errors, also a file that is not on the member's claim."""
 NOBODY_TO_JOIN = "cannot fetch cluster info from peer urls"
 """Only a member without a write-ahead log exits with this error, which every log level shows."""
 LOCKED_LOG = "fileutil: file already locked"

@@ -4,7 +4,10 @@ from collections.abc import Mapping
 
 from replace_etcd.diagnosis.causes.table import incident_of
 from replace_etcd.diagnosis.doubts import has_slow_disk
+from replace_etcd.diagnosis.memory import is_autoscaled, shortfall_of
 from replace_etcd.diagnosis.pod import Mark, blocking_taints
+from replace_etcd.diagnosis.released_rollout import rollout_in
+from replace_etcd.diagnosis.template_proof import has_unproved_template
 from replace_etcd.models.commands import ours
 from replace_etcd.models.etcd_diagnosis import Cause, Cure, EtcdDiagnosis, Trait
 from replace_etcd.models.remedy import Remedy
@@ -48,10 +51,20 @@ def with_offer(
         )
     else:
         return remedy
+    if _start_would_refuse(observed, member.name):
+        return remedy
     command = ours("start", **which, replica=member.name, new_volume=True)
     before = [*remedy.afterwards_parts, "; "] if remedy.afterwards else []
     offer = [*before, f"{alternative} move {member.name} to a new volume, and keep the old one: ", command]
     return Remedy.of(remedy.sentence_parts, *remedy.typed_commands, afterwards=offer)
+
+
+def _start_would_refuse(observed: Observation, pod: str) -> bool:
+    """A move is a replacement, so the StatefulSet has to pass the same tests as before the advice to replace."""
+    incident = incident_of(observed)
+    if has_unproved_template(observed, incident.findings, pod) or rollout_in(incident).danger:
+        return True
+    return not is_autoscaled(observed) and bool(shortfall_of(observed, observed.stateful_set.template))
 
 
 def _fails_on_any_volume(observed: Observation, member: MemberEvidence) -> bool:

@@ -31,8 +31,7 @@ from replace_etcd.diagnosis.repairs import (
     remedy_to_repair,
     remedy_to_run_repair,
 )
-from replace_etcd.diagnosis.restarts import is_outdated
-from replace_etcd.diagnosis.template_proof import proof_of_template
+from replace_etcd.diagnosis.template_proof import has_unproved_template
 from replace_etcd.diagnosis.unfinished import continuation, held_back_by_replacement, voters_to_hand_over
 from replace_etcd.etcd.command_results import denial_in
 from replace_etcd.etcd.etcdctl import belongs_to
@@ -312,7 +311,7 @@ def _replacement(
     stated = {name for name, _ in initial_cluster_of(observed, pod)}
     if listed and stated and not by_learner and len(stated) != len(staying) + 1:
         obstacle = obstacle or f"--initial-cluster does not name the members that {pod} would join"
-    if _has_unproved_template(incident, pod):
+    if has_unproved_template(observed, incident.findings, pod):
         obstacle = obstacle or "no member has run with the pod template"
     if obstacle or (not listed and len(failed) > 1):
         why = obstacle or f"{len(failed)} members have failed"
@@ -320,20 +319,6 @@ def _replacement(
         needs_root = _is_denied(observed) and not obstacle
         return ActionKind.REPAIR, _as_root(observed, NO_MEMBER_LIST, which) if needs_root else by_plan
     return ActionKind.REPLACE, advise(f"replace {pod}", ours("start", **which))
-
-
-def _has_unproved_template(incident: ObservedIncident, pod: str) -> bool:
-    """A replacement is refused for this even if too little is known for a rollback."""
-    observed = incident.observed
-    if not all(member.own_container for member in observed.members):
-        return False
-    survivors = {name: observed.pods[name] for name in observed.following if name not in incident.findings}
-    are_behind = survivors and all(
-        is_outdated(survivor, observed.stateful_set) for survivor in survivors.values()
-    )
-    return bool(are_behind) and not proof_of_template(
-        observed.stateful_set, survivors, observed.pods[pod], incident.findings[pod].cause
-    )
 
 
 def _is_denied(observed: Observation) -> bool:

@@ -7,7 +7,7 @@ import re
 from collections.abc import Mapping
 
 from replace_etcd.diagnosis.pod import Finding
-from replace_etcd.diagnosis.restarts import why_not_deleted
+from replace_etcd.diagnosis.restarts import is_outdated, why_not_deleted
 from replace_etcd.kubernetes.edits.stateful_set import has_other_revision
 from replace_etcd.kubernetes.objects import Container, Object, Pod, PodTemplate, StatefulSet
 from replace_etcd.kubernetes.shapes.template_edits import differences
@@ -39,6 +39,19 @@ def proof_of_template(
     if differs_only_at_start and not (has_failed_with_it and stateful_set.update_strategy.json != ON_DELETE):
         return "the templates differ only in what matters when a member starts"
     return ""
+
+
+def has_unproved_template(observed: Observation, findings: Mapping[str, Finding], pod: str) -> bool:
+    """Whether a replacement of the pod's member is refused for lack of that proof, even if no rollback is known."""
+    if not all(member.own_container for member in observed.members):
+        return False
+    found = observed.stateful_set
+    survivors = {
+        name: observed.pods[name] for name in observed.following if name != pod and name not in findings
+    }
+    are_behind = survivors and all(is_outdated(survivor, found) for survivor in survivors.values())
+    cause = findings[pod].cause if pod in findings else None
+    return bool(are_behind) and not proof_of_template(found, survivors, observed.pods[pod], cause)
 
 
 def repair_of_unproved_template(observed: Observation, findings: Mapping[str, Finding]) -> Repair | None:

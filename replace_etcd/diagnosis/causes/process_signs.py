@@ -26,7 +26,7 @@ from replace_etcd.diagnosis.etcd_log import (
     slow_syncs,
     unfinished_defragmentation,
 )
-from replace_etcd.diagnosis.etcd_messages import OF_PEERS, LoggedCause
+from replace_etcd.diagnosis.etcd_messages import OF_FILES, OF_PEERS, LoggedCause
 from replace_etcd.diagnosis.pod import (
     SIGNALS,
     STARTUP_SECONDS,
@@ -71,11 +71,11 @@ def logs(logged_cause: LoggedCause) -> Sign:
 
     def sign(case: Case) -> Evidence | None:
         found = case.logged
-        return (
-            Evidence(found.quote, logged_cause=logged_cause)
-            if found and found.logged_cause is logged_cause
-            else None
-        )
+        if not (found and found.logged_cause is logged_cause):
+            return None
+        file = file_of_error(case) if logged_cause in OF_FILES else None
+        marks = Mark.ON_ANY_VOLUME if file and not file.is_on_claim else Mark.NONE
+        return Evidence(found.quote, logged_cause=logged_cause, marks=marks)
 
     return sign
 

@@ -5,6 +5,7 @@ import pytest
 from replace_etcd.diagnosis.next_action import assess
 from replace_etcd.observation.value import Logs, NodeEvidence
 from tests.unit.diagnosis import examples as ex
+from tests.unit.diagnosis.installed import Installed, crashes, serves
 from tests.unit.diagnosis.observations import SLOW, with_member
 
 TAINTED = NodeEvidence("node", is_ready=True, taints=("retired:NoSchedule",))
@@ -55,3 +56,49 @@ def test_a_tolerated_taint_is_no_reason_to_move():
     pod = ex.pod(ex.BACK_OFF, {"exitCode": 1})
     pod["spec"]["tolerations"] = [{"key": "retired", "value": "yes"}]
     assert "--new-volume" not in str(advice("damaged", node=TAINTED, pod=pod))
+
+
+FULL = ex.line("fatal", "failed to create WAL", "write /data/0.tmp: no space left on device")
+OLDER = serves() | {"revision": 1}
+
+
+def is_offered(observed):
+    return OFFER in str(assess(observed).next.remedy)
+
+
+@pytest.mark.parametrize(
+    ("error", "is_cured"),
+    [
+        ("open /data/member: permission denied", True),
+        ("open /token/key: permission denied", False),
+        ("open /token/log: read-only file system", False),
+        ("write /token/log: no space left on device", False),
+        ("read /token/key: input/output error", False),
+        ("flock /token/key: errno 524", False),
+    ],
+)
+def test_move_is_offered_only_for_a_file_on_a_claim(error, is_cured):
+    mounts = [{"name": "data", "mountPath": "/data"}, {"name": "token", "mountPath": "/token"}]
+    failed = crashes(ex.line("fatal", "discovery failed", error))
+    assert is_offered(Installed(volumeMounts=mounts).observation(serves(), failed, serves())) is is_cured
+
+
+@pytest.mark.parametrize(("strategy", "is_accepted"), [("OnDelete", True), ("RollingUpdate", False)])
+def test_no_move_is_offered_while_a_rollout_would_restart_a_survivor(strategy, is_accepted):
+    etcd = Installed().change(image="other.example/etcd:3.5.1")
+    etcd.stateful_set["spec"]["updateStrategy"] = {"type": strategy}
+    assert is_offered(etcd.observation(serves(), crashes(FULL) | {"revision": 1}, OLDER)) is is_accepted
+
+
+def test_no_move_is_offered_with_a_template_that_no_member_has_run():
+    etcd = Installed().change(image="other.example/etcd:3.5.1")
+    etcd.stateful_set["spec"]["updateStrategy"] = {"type": "OnDelete"}
+    assert not is_offered(etcd.observation(OLDER, crashes(FULL), OLDER))
+
+
+def test_no_move_is_offered_if_the_new_pod_would_lack_memory():
+    etcd = Installed(resources={"limits": {"memory": "1Gi"}})
+    observed = etcd.observation(serves(), crashes(FULL), serves())
+    assert is_offered(observed)
+    etcd.container["resources"] = {"limits": {"memory": "32Mi"}}
+    assert not is_offered(etcd.observation(serves(), crashes(FULL), serves()))
