@@ -5,7 +5,7 @@ from typing import Any, Protocol
 
 from replace_etcd.models.etcd_diagnosis import EtcdDiagnosis, Statement
 from replace_etcd.models.failure import Failure
-from replace_etcd.models.in_words import enumerated
+from replace_etcd.models.in_words import enumerated, number_in_words
 from replace_etcd.observation.value import Unread
 
 
@@ -21,8 +21,10 @@ class Described(Protocol):
         """The same clause, with its evidence apart."""
 
 
-def account_of(*causes: str | Mapping[str, Described], state: Sequence[str]) -> dict[str, Any]:
-    """Return the fields of a diagnosis. A cause is a sentence, or the findings by pod."""
+def account_of(
+    *causes: str | Mapping[str, Described], state: Sequence[str], members: int = 0
+) -> dict[str, Any]:
+    """Return the fields of a diagnosis. A cause is a sentence, or the findings by pod, of these many `members`."""
     sentences, statements = list[str](), list[Statement]()
     for cause in causes:
         if isinstance(cause, str):
@@ -30,7 +32,7 @@ def account_of(*causes: str | Mapping[str, Described], state: Sequence[str]) -> 
             statements.append(Statement(text=cause))
         else:
             sentences += [f"{pod} {each.text}." for pod, each in cause.items()]
-            statements += _shared(cause)
+            statements += _shared(cause, members)
     rest = " ".join(filter(None, state))
     return {"summary": " ".join([*sentences, rest]).strip(), "causes": statements, "state": rest}
 
@@ -50,22 +52,27 @@ def ending_with(diagnosis: EtcdDiagnosis, sentence: str) -> EtcdDiagnosis:
     )
 
 
-def _shared(findings: Mapping[str, Described]) -> list[Statement]:
+def _shared(findings: Mapping[str, Described], members: int) -> list[Statement]:
     by_clause: dict[str, dict[str, Failure]] = {}
     for pod, finding in findings.items():
         parts = finding.parts or Failure(cause=finding.text)
         by_clause.setdefault(parts.cause, {})[pod] = parts
-    return [_statement(clause, alike) for clause, alike in by_clause.items()]
+    return [_statement(clause, alike, members) for clause, alike in by_clause.items()]
 
 
-def _statement(clause: str, alike: Mapping[str, Failure]) -> Statement:
+def _statement(clause: str, alike: Mapping[str, Failure], members: int) -> Statement:
     """If the members' evidence differs, that of the first stands for all. `failed` has the evidence of each."""
     quotes = {
-        pod: "; ".join([*([f"`{each.said}`"] if each.said else []), *each.findings])
-        for pod, each in alike.items()
+        pod: (*([f"`{each.said}`"] if each.said else []), *each.findings) for pod, each in alike.items()
     }
-    first, evidence = next(((pod, each) for pod, each in quotes.items() if each), ("", ""))
+    first, evidence = next(((pod, [*each]) for pod, each in quotes.items() if each), ("", []))
     if len({*quotes.values()}) > 1:
-        evidence = f"in {first}: {evidence}"
-    subject = enumerated(alike) if len(alike) == 1 else f"Each of {enumerated(alike)}"
-    return Statement(text=f"{subject} {clause}.", evidence=[evidence] if evidence else [])
+        evidence[0] = f"in {first}: {evidence[0]}"
+    subject = enumerated(alike)
+    if len(alike) > 1:
+        subject = (
+            f"Each of the {number_in_words(members)} members"
+            if len(alike) == members
+            else f"Each of {subject}"
+        )
+    return Statement(text=f"{subject} {clause}.", evidence=evidence)

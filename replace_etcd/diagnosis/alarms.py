@@ -77,8 +77,8 @@ def repair_of_space(observed: Observation) -> Repair | None:
         if not space.higher_quota:
             return None
         raised = space.model_copy(update={"quota": space.higher_quota, "higher_quota": 0, "edits": []})
-        return Repair(
-            sentence=f"{_full_of(live, quota)}: raise the quota to {in_mebibytes(space.higher_quota)}",
+        return Repair.of(
+            Remedy.of(f"raise the quota to {in_mebibytes(space.higher_quota)}", why=_full_of(live, quota)),
             edits=space.edits,
             restarted=[*observed.pods],
             space=raised if has_alarm else None,
@@ -87,8 +87,8 @@ def repair_of_space(observed: Observation) -> Repair | None:
     size = max((status.db_size for status in members.values()), default=0)
     full = f"the database is full ({_share(size, quota)})" if size else "the database is full"
     raising = f", and raise the quota to {in_mebibytes(space.higher_quota)} if live data fills it"
-    sentence = f"{full}: take a snapshot, discard the history{raising if space.higher_quota else ''}"
-    return Repair(sentence=sentence, space=space, failed=killed)
+    remedy = Remedy.of(f"discard the history{raising if space.higher_quota else ''}")
+    return Repair.of(remedy.because(full, "the repair takes a snapshot first"), space=space, failed=killed)
 
 
 def _space(observed: Observation, quota: int | None) -> Space:
@@ -121,7 +121,7 @@ def _instead_of_raising(
     if change.is_by_hand:
         yield "raise --quota-backend-bytes where it is set"
     if why := _pending_obstacle(observed):
-        yield f"finish or revert the pending change, so that the quota can be raised: {why}"
+        yield f"finish or revert the pending change, so that the quota can be raised ({why})"
 
 
 def _pending_obstacle(observed: Observation) -> str:
@@ -155,22 +155,26 @@ def remedy_without_run(observed: Observation, members: Statuses) -> Remedy | Non
     size = max(status.db_size for status in members.values())
     if any(status.learner for status in members.values()):
         # Before 3.5.23 and 3.6.5, a defragmentation can corrupt a member that applies a snapshot.
-        return Remedy.of("the database is full, but a member is joining: wait until that member is a voter")
+        return Remedy.of(
+            "wait until that member is a voter", why="the database is full, but a member is joining"
+        )
     if quota and size < ROOMY * quota and works_in_pod(observed):
-        sentence = f"the database has room again ({_share(size, quota)}): disarm the alarm"
-        return Remedy.of(sentence, in_pod(observed, next(iter(members)), DISARM))
+        disarm = Remedy.of("disarm the alarm", in_pod(observed, next(iter(members)), DISARM))
+        return disarm.because(f"the database has room again ({_share(size, quota)})")
     live = _live_data(observed, members, quota)
     if live and (why := _pending_obstacle(observed)):
         undo = remedy_to_undo(observed, working_members(observed))
-        return undo.introduced(f"{_full_of(live, quota)}. A higher quota needs restarts, but {why}. First ")
+        return undo.because(_full_of(live, quota), f"a higher quota needs restarts, but {why}")
     if live and (why_not := _space(observed, quota).why_not_raised):
-        return Remedy.of(f"{_full_of(live, quota)}. {remedy_for_live_data(why_not).sentence}")
+        return remedy_for_live_data(why_not).because(_full_of(live, quota))
     return None
 
 
 def remedy_for_live_data(why_not_raised: str) -> Remedy:
     """Return what is left if the quota cannot be raised by a run."""
-    return Remedy.of(f"Delete keys through the application that owns them, or {why_not_raised}")
+    return Remedy.of("delete keys through the application that owns them").otherwise(
+        f"if you need all keys, {why_not_raised}"
+    )
 
 
 def why_alarm_may_return(absent: Sequence[str]) -> str:
@@ -183,11 +187,10 @@ def why_alarm_may_return(absent: Sequence[str]) -> str:
 
 def remedy_to_end_corrupt_alarm(observed: Observation, members: Statuses) -> Remedy:
     """Return the remedy for a CORRUPT alarm that no member's data explains."""
-    sentence = "the data hashes identify no corrupt member: find out why the alarm was raised, then disarm it"
     all_agree = len(observed.majority.hashes or {}) == len(members) == len(observed.members)
-    if not (all_agree and works_in_pod(observed)):
-        return Remedy.of(sentence)
-    return Remedy.of(sentence, in_pod(observed, next(iter(members)), DISARM))
+    disarm = [in_pod(observed, next(iter(members)), DISARM)] if all_agree and works_in_pod(observed) else []
+    why = "the data hashes identify no corrupt member"
+    return Remedy.of("find out why the alarm was raised", why=why).then("disarm the alarm", *disarm)
 
 
 def works_in_pod(observed: Observation) -> bool:

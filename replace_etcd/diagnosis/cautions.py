@@ -1,6 +1,7 @@
 """Says why an etcd would not come back if all its pods were restarted, and what stays suspended. No I/O."""
 
-from collections.abc import Iterator
+from collections.abc import Iterator, Sequence
+from typing import NamedTuple
 
 from replace_etcd.diagnosis import service
 from replace_etcd.diagnosis.hooks import REMOVES, harm_of_hook
@@ -13,9 +14,11 @@ from replace_etcd.kubernetes.shapes import probes
 from replace_etcd.kubernetes.shapes.data_directory import data_ends_with_pod
 from replace_etcd.kubernetes.shapes.disaster_recovery import DELETES, VARIABLE, may_be_on
 from replace_etcd.kubernetes.shapes.known_shapes import has_start_scripts
+from replace_etcd.models.in_words import as_sentence
 from replace_etcd.observation.value import Observation
 
 WOULD_NOT = "etcd would not come back by itself after a restart of all pods"
+IN_BRIEF = f"{WOULD_NOT}. --verbose says why."
 UNREADABLE = (
     f"The annotation {SUSPENDED} of the StatefulSet cannot be read, so no run puts back what the annotation lists."
     " Compare the probes, hooks and variables of the pod template with their source, then remove the annotation."
@@ -27,12 +30,22 @@ MAY_BE_EMPTY = (
 LATELY_SECONDS = 3600
 
 
-def cautions_about(observed: Observation) -> list[str]:
-    """Return a sentence for each reason."""
+class Cautions(NamedTuple):
+    """What a person should know besides the diagnosis."""
+
+    in_detail: Sequence[str] = ()
+    in_brief: Sequence[str] = ()
+    """The same with one line for all the risks of a restart, which are not today's problem."""
+
+
+def cautions_about(observed: Observation) -> Cautions:
+    """Return a paragraph for each reason."""
     reasons = reasons_against_restart(observed) if observed.container and observed.members else []
     unreadable = [UNREADABLE] if has_unreadable_note(observed.stateful_set) else []
     emptied = [MAY_BE_EMPTY] if _may_have_been_emptied(observed) else []
-    return [*emptied, *(f"{WOULD_NOT}: {why}." for why in reasons), *unreadable]
+    of_restart = [f"{WOULD_NOT}. {as_sentence(why)}" for why in reasons]
+    in_brief = [IN_BRIEF] if of_restart else []
+    return Cautions([*emptied, *of_restart, *unreadable], [*emptied, *in_brief, *unreadable])
 
 
 def _may_have_been_emptied(observed: Observation) -> bool:
@@ -49,7 +62,9 @@ def reasons_against_restart(observed: Observation) -> Iterator[str]:
     if has_option(observed):
         remedy = "The pod template has it off, but each pod keeps it until that pod is created again"
         if may_be_on(container):
-            remedy = "The chart turns it on for disasterRecovery.enabled. Set it to no; the snapshots do not need it"
+            remedy = (
+                "The chart turns it on for disasterRecovery.enabled. Set it to no, which keeps the snapshots"
+            )
         yield f"{DELETES}, and at best restores the last snapshot. {remedy}"
     waiting = probes.that_wait_for_quorum(container)
     if waits_in_order(observed):

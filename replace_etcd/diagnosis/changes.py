@@ -28,6 +28,7 @@ from replace_etcd.kubernetes.shapes.disaster_recovery import without_option
 from replace_etcd.kubernetes.shapes.hosted_etcd import has_config_file
 from replace_etcd.kubernetes.shapes.pod_template import usable_memory
 from replace_etcd.kubernetes.shapes.template_edits import differences, setting
+from replace_etcd.models.remedy import Remedy
 from replace_etcd.models.repair import Edit
 from replace_etcd.observation.value import MemberEvidence
 
@@ -42,10 +43,16 @@ _UNKNOWN_FLAG = re.compile(r"flag provided but not defined: -+([\w-]+)")
 class Change:
     """A change of the pod template, or of a ConfigMap that the template names."""
 
-    sentence: str
+    action: str
     edits: Sequence[Edit] = ()
     is_unknown: bool = False
     """Whether only a person knows the right value."""
+    why: str = ""
+
+    @property
+    def remedy(self) -> Remedy:
+        """The change in words, without a command."""
+        return Remedy.of(self.action, why=self.why)
 
     @property
     def is_by_hand(self) -> bool:
@@ -55,7 +62,9 @@ class Change:
         return self.is_unknown or has_password(variables)
 
 
-ALREADY_MADE = Change("the pod template has been changed since the pod was created, so create the pod again")
+ALREADY_MADE = Change(
+    "create the pod again", why="the pod template has been changed since the pod was created"
+)
 
 
 @dataclass(frozen=True)
@@ -167,8 +176,8 @@ def time_to_start(_: Finding, member: MemberEvidence, templates: Templates) -> C
         edits = templates.setting(name, probe, "initialDelaySeconds", to=SLOWEST_START)
         return Change(f"let the {probe} begin after {minutes}, so that the member can start", edits)
     patient = killing.json | {"failureThreshold": math.ceil(SLOWEST_START / killing.period_seconds)}
-    sentence = f"allow the member {minutes} for its start, with a {probes.STARTUP}"
-    return Change(sentence, templates.setting(name, probes.STARTUP, to=patient))
+    action = f"allow the member {minutes} for its start, with a {probes.STARTUP}"
+    return Change(action, templates.setting(name, probes.STARTUP, to=patient))
 
 
 def more_memory(_: Finding | None, member: MemberEvidence, templates: Templates) -> Change | None:
@@ -201,12 +210,10 @@ def release_for_data(_: Finding, member: MemberEvidence, templates: Templates) -
     why = f"etcd {release} has written the data, and an older release cannot open it" if release else ""
     image = image_for_data(own, release, have_run, member.node.images if member.node else ())
     if image is None:
-        sentence = f"{why}: set an image of etcd {release}" if why else "set the image that has run before"
-        return Change(sentence, is_unknown=True)
-    return Change(
-        f"{why}: set the image to {image}" if why else f"return to the image {image}",
-        templates.setting(member.container, "image", to=image),
-    )
+        action = f"set an image of etcd {release}" if why else "set the image that has run before"
+        return Change(action, is_unknown=True, why=why)
+    action = f"set the image to {image}" if why else f"return to the image {image}"
+    return Change(action, templates.setting(member.container, "image", to=image), why=why)
 
 
 def toleration(_: Finding, member: MemberEvidence, templates: Templates) -> Change | None:
@@ -220,7 +227,7 @@ def toleration(_: Finding, member: MemberEvidence, templates: Templates) -> Chan
     added = [{"key": key, "operator": "Exists", "effect": effect} for key, effect in missing]
     keys = ", ".join(key for key, _ in missing)
     return Change(
-        f"if etcd may stay on that node, let its pods tolerate the taint {keys}",
+        f"let etcd's pods tolerate the taint {keys}, if etcd may stay on that node",
         setting(templates.template.json, ["spec", "tolerations"], [*(rule.json for rule in present), *added]),
     )
 
@@ -257,8 +264,8 @@ def _earlier_template(
     edits = differences(templates.template.json, found.template.json)
     if edits and all(map(_only_restarts, edits)):
         return None
-    sentence = f"the pod has failed since a change of the pod template: roll back to revision {found.number}"
-    return Change(sentence, edits)
+    why = "the pod has failed since a change of the pod template"
+    return Change(f"roll back to revision {found.number} of the pod template", edits, why=why)
 
 
 def _only_restarts(edit: Edit) -> bool:
@@ -282,7 +289,8 @@ def _moved_images(finding: Finding, member: MemberEvidence, templates: Templates
         ]
 
     if edits := moves(templates.template):
-        return Change(f"{MOVED}: use {' and '.join(dict.fromkeys(each.after for each in edits))}", edits)
+        images = " and ".join(dict.fromkeys(each.after for each in edits))
+        return Change(f"set the image to {images}", edits, why=MOVED)
     has_moved = member.pod and moves(member.pod) and is_outdated(member.pod, templates.stateful_set)
     return ALREADY_MADE if has_moved else None
 

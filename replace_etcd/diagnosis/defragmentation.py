@@ -75,7 +75,10 @@ def remedy_for_danger(space: Space, compact: Command | None) -> Remedy:
 
     Another limit or probe is not advised: during the alarm, the rollout could cost members or their data.
     """
-    sentence = "save a snapshot, and compact etcd yourself, which discards the history and shows how much data is live"
-    otherwise = f", or {space.why_not_raised}" if space.why_not_raised else ""
-    afterwards = f"then diagnose again; if too much is live, delete unneeded keys{otherwise}"
-    return Remedy.of(sentence, *([compact] if compact else []), afterwards=afterwards)
+    instead = f", or {space.why_not_raised}" if space.why_not_raised else ""
+    return (
+        Remedy.of("save a snapshot", why="a compaction discards the history, and shows how much data is live")
+        .then("compact etcd yourself", *([compact] if compact else []))
+        .then("diagnose again")
+        .otherwise(f"if too much data is live, delete unneeded keys{instead}")
+    )

@@ -17,7 +17,7 @@ from replace_etcd.observation.replica import RELEASED_VOLUMES
 from replace_etcd.observation.value import Observation
 
 FIRST_CLAIM_WITHIN = timedelta(minutes=1)
-BY_HAND = "do the following by hand, and then delete the pods"
+BY_HAND = "by hand, and then delete the pods"
 
 
 @dataclass(frozen=True)
@@ -75,7 +75,7 @@ def _moves(observed: Observation) -> Iterator[Moved]:
         place = place_under(observed, template, member.name)
         if place and place != own and place.volume.outlives_pod:
             edits = differences(present.json, template.json)
-            rollback = Change(f"return to the earlier data directory: roll back to {name}", edits)
+            rollback = Change(f"roll back to {name}, which has the earlier data directory", edits)
             evidence = f"{member.name} looks for its data in {own}, but {name} of the template has {place}"
             is_same = place.volume == own.volume and not member.never_had_volume
             yield Moved(evidence, template, rollback if edits else ALREADY_MADE, is_same)
@@ -131,7 +131,5 @@ TO_EARLIER_VOLUMES = (
 
 def question_about(to_data: str, to_empty_cluster: str) -> Remedy:
     """Return both answers. No run forms an empty cluster beside a trace of data."""
-    return Remedy.of(
-        f"decide whether you need earlier data. If so, {to_data}. Only for an empty cluster, {BY_HAND}:"
-        f" {to_empty_cluster}"
-    )
+    question = Remedy.of("decide whether you need earlier data").otherwise(f"if you do, {to_data}")
+    return question.otherwise(f"only for an empty cluster, {to_empty_cluster}. Do that {BY_HAND}")

@@ -11,7 +11,6 @@ from replace_etcd.diagnosis.pod import Finding, Mark, failed_probe
 from replace_etcd.diagnosis.quoting import quoted
 from replace_etcd.kubernetes.objects import Pod, StatefulSet
 from replace_etcd.kubernetes.shapes.data_directory import data_ends_with_pod
-from replace_etcd.models.commands import Command
 from replace_etcd.models.etcd_diagnosis import Cause
 from replace_etcd.models.failure import Failure, as_line
 from replace_etcd.models.remedy import Remedy
@@ -52,13 +51,15 @@ class Entry:
     clause: str
     """Follows the pod's name. It names no object of one pod, so that members can share a line."""
     remedy: str = ""
-    """Empty if a replacement cures the cause."""
+    """One action; empty if a replacement cures the cause."""
+    why: str = ""
+    """What a person has to know before that action."""
+    otherwise: str = ""
+    """An alternative, which begins with its condition."""
     change: Callable[[Finding, MemberEvidence, Templates], Change | None] | None = None
     """The change of the pod template, which takes the place of the remedy if there is one."""
-    commands: Callable[[MemberEvidence, StatefulSet, bool], list[Command]] | None = None
-    """The commands of the remedy. The function also gets the StatefulSet, and whether etcd has a quorum."""
-    about_commands: str = ""
-    """Follows the remedy if it has commands."""
+    commands: Callable[[Remedy, MemberEvidence, StatefulSet, bool], Remedy] | None = None
+    """Adds the commands to the remedy. The function also gets whether etcd has a quorum."""
     is_symptom: bool = False
     """Whether the entry only describes the failure, whose cause is then not known."""
     is_waiting: bool = False

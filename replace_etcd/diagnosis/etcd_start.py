@@ -133,10 +133,10 @@ def remedy_to_set_once(observed: Observation, variables: dict[str, Variable]) ->
         if each.config_map:
             commands += kubectl.edit_config_map(found, each.config_map, {"data": {each.key: None}})
     return Remedy.of(
-        "remove the variable; the pod that fails may start again once it is deleted",
+        "remove the variable",
         *{str(each): each for each in commands}.values(),
-        afterwards=kubectl.afterwards(found),
-    )
+        why="without the variable, the pod that fails may start again once it is deleted",
+    ).then(kubectl.strategy_afterwards(found))
 
 
 def _is_relied_on(observed: Observation, variable: str) -> bool:
@@ -150,10 +150,10 @@ def _is_relied_on(observed: Observation, variable: str) -> bool:
 def remedy_to_remove_flags(observed: Observation, variables: list[str]) -> Remedy:
     """Return the remedy that removes the flags of these variables from the command line."""
     return Remedy.of(
-        f"remove {', '.join(map(_flag, variables))} from the command line: running members need the ConfigMap",
+        f"remove {', '.join(map(_flag, variables))} from the command line",
         *kubectl.edit_by_hand(observed.stateful_set),
-        afterwards=kubectl.afterwards(observed.stateful_set),
-    )
+        why="running members need the ConfigMap",
+    ).then(kubectl.strategy_afterwards(observed.stateful_set))
 
 
 def check_force_new_cluster(observed: Observation) -> Check:
@@ -170,16 +170,13 @@ def check_force_new_cluster(observed: Observation) -> Check:
     if found:
         evidence = f"container {container.name} has it in {', '.join(place for place, _ in found)}; {danger}"
         operations = list(chain(*(_without(f"{base}/{place}", text) for place, text in reversed(found))))
-        remedy: Remedy | str = Remedy.of(
-            "remove it",
-            kubectl.edit_template(observed.stateful_set, operations),
-            afterwards=kubectl.afterwards(observed.stateful_set),
-        )
-        return Check.refuse(name, evidence, remedy)
+        remedy = Remedy.of("remove that option", kubectl.edit_template(observed.stateful_set, operations))
+        return Check.refuse(name, evidence, remedy.then(kubectl.strategy_afterwards(observed.stateful_set)))
     if pods:
-        remedy = "once every member is healthy, delete these pods one at a time; each comes back without it"
+        remedy = Remedy.of("delete these pods one at a time, once every member is healthy")
         if kubectl.is_without_claims(observed.stateful_set):
-            remedy = f"only a new pod is without it, but {kubectl.LOSES_DATA}"
+            remedy = Remedy.of("keep these pods for now", why=kubectl.LOSES_DATA)
+        remedy = remedy.because("only a new pod is without that option")
         return Check.warn(name, f"{', '.join(pods)} started with it; {danger}", remedy)
     return Check.ok(name, "not set")
 
@@ -188,7 +185,9 @@ def remedy_to_unforce_config_map(observed: Observation, origin: Origin) -> Remed
     """Return the remedy that sets the option to false. Deleting the key would break a `configMapKeyRef` to it."""
     change = None if origin.is_file else {"data": {origin.key: "false"}}
     edit = kubectl.edit_config_map(observed.stateful_set, origin.config_map, change)
-    return Remedy.of("set it to false", *edit, afterwards=kubectl.afterwards(observed.stateful_set))
+    return Remedy.of("set that option to false", *edit).then(
+        kubectl.strategy_afterwards(observed.stateful_set)
+    )
 
 
 def _forced_by_config_map(container: Container) -> Origin | None:
@@ -239,8 +238,7 @@ def check_membership_scripts(observed: Observation, joining: Joining, *, allows_
                 if removable
                 else kubectl.edit_by_hand(stateful_set)
             ),
-            afterwards=kubectl.afterwards(stateful_set),
-        )
+        ).then(kubectl.strategy_afterwards(stateful_set))
         return Check.refuse(name, statements, remedy)
     others = ", ".join(container.name for container in template.init_containers)
     return Check.ok(name, [joining.membership_evidence, others and f"init containers: {others}"])

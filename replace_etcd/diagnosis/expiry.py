@@ -28,10 +28,7 @@ REREAD = (
     "the kubelet updates the files within about two minutes, and etcd reads them for each connection, so restart"
     " nothing"
 )
-NOT_REREAD = (
-    "a running etcd sees neither a new certificate authority nor a file that is mounted by subPath, so then diagnose"
-    " again"
-)
+NOT_REREAD = "a running etcd sees neither a new certificate authority nor a file that is mounted by subPath"
 
 
 def says_expired(text: str) -> bool:
@@ -50,10 +47,8 @@ def expired_certificates(incident: ObservedIncident) -> tuple[str, Remedy] | Non
     said = next(filter(None, (_complaint(observed.member(pod), each) for pod, each in findings)), None)
     if said is None:
         return None
-    sentence = (
-        f"find the expired certificate in the Secrets that the pods mount, and renew it there; {REREAD}"
-    )
-    return f"A certificate has expired: {said}.", Remedy.of(sentence)
+    remedy = Remedy.of("find the expired certificate in the Secrets that the pods mount, and renew it there")
+    return f"A certificate has expired: {said}.", remedy.because(REREAD)
 
 
 def repair_of_authority(observed: Observation, findings: Mapping[str, Finding]) -> Repair | None:
@@ -72,11 +67,12 @@ def repair_of_authority(observed: Observation, findings: Mapping[str, Finding]) 
     ]
     if not older:
         return None
-    sentence = (
+    why = (
         f"the certificate authority is new since {since:%Y-%m-%d %H:%M} UTC, and {enumerated(older)} still trust the"
-        " former one: restart them together"
+        " former authority"
     )
-    return Repair(sentence=sentence, failed=[*findings], restarted=older, together=True)
+    remedy = Remedy.of(f"restart {enumerated(older)} together", why=why)
+    return Repair.of(remedy, failed=[*findings], restarted=older, together=True)
 
 
 def _complaint(member: MemberEvidence, finding: Finding) -> str:
@@ -94,7 +90,6 @@ def remedy_to_renew(observed: Observation, expired: list[CertificateFile]) -> Re
     sources = [secret_key_of(template, observed.container, path) for path in paths]
     has_sub_path = any(each and each.by_sub_path for each in sources)
     needs_restart = any(file.is_authority for file in expired) or has_sub_path
-    afterwards = NOT_REREAD if needs_restart else REREAD
     if not all(sources):
         return Remedy.of(f"renew {', '.join(paths)}, which are not all in a Secret")
     keys: dict[str, list[str]] = defaultdict(list)
@@ -110,11 +105,14 @@ def remedy_to_renew(observed: Observation, expired: list[CertificateFile]) -> Re
             observed.namespace, "patch", "secret", secret, "--type=merge", "--patch-file=/dev/stdin"
         )
         commands.append(ShellLine(parts=[data, " -o json | ", patch]))
-    sentence = (
-        "if a controller issues these certificates, have it renew them. Otherwise issue them again for the same names"
-        f" and by the same authority, save them as {', '.join(wanted)}, and store them"
+    remedy = (
+        Remedy.of("issue the certificates again, for the same names and by the same authority")
+        .because(NOT_REREAD if needs_restart else REREAD)
+        .then(f"save them as {', '.join(wanted)}")
+        .then("store them", *commands)
+        .otherwise("if a controller issues these certificates, have that controller renew them instead")
     )
-    return Remedy.of(sentence, *commands, afterwards=afterwards)
+    return remedy.then("diagnose again") if needs_restart else remedy
 
 
 def _with_key(observed: Observation, file: CertificateFile) -> list[str]:

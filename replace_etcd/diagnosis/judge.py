@@ -27,12 +27,14 @@ from replace_etcd.diagnosis.clues import NOT_KNOWN, clues_about, what_has_change
 from replace_etcd.diagnosis.doubts import doubts_about, suspicions_about, unexplained_slowness
 from replace_etcd.diagnosis.incident import ObservedIncident
 from replace_etcd.diagnosis.members import may_need_recovery, may_regain_quorum
+from replace_etcd.diagnosis.never_formed import may_be_empty
+from replace_etcd.diagnosis.password import LOGIN_IS_UNTRIED, may_reject_its_clients
 from replace_etcd.diagnosis.pod import Finding, Mark, seconds_running
 from replace_etcd.diagnosis.quoting import quoted, without_passwords
 from replace_etcd.diagnosis.remedies import READ_THE_LOGS
 from replace_etcd.diagnosis.repairs import (
+    IF_NONE_RETURNS,
     NO_CURE,
-    RECOVER,
     advises_repair,
     first_step,
     recover_instead,
@@ -42,12 +44,12 @@ from replace_etcd.diagnosis.repairs import (
 from replace_etcd.diagnosis.slowness import slow_members
 from replace_etcd.kubernetes.objects import Object, StatefulSet
 from replace_etcd.models.etcd_diagnosis import Cure, Doubt, EtcdDiagnosis, MemberDiagnosis
+from replace_etcd.models.in_words import number_in_words
 from replace_etcd.models.remedy import Remedy
 from replace_etcd.observation.value import MemberEvidence, Observation
 
 FORMING_SECONDS = 60.0
 """For this long after a member's start, its name may be missing from the DNS, so that the members find no leader."""
-NUMBERS = ("no", "one", "two", "three", "four", "five", "six", "seven", "eight", "nine")
 CONCLUSIONS = {
     Cure.REPLACE: "A replacement cures this.",
     Cure.REPAIR: NO_CURE,
@@ -121,7 +123,9 @@ def _account_fields(
     suspicions = {pod: suspicion for pod, suspicion in suspicions_about(observed).items() if is_serving(pod)}
     slow = {pod: slowness for pod, slowness in unexplained_slowness(observed).items() if is_serving(pod)}
     introduction = [NOT_KNOWN] if is_unknown else []
-    account = account_of(*introduction, {**findings, **suspicions}, slow, state=state)
+    account = account_of(
+        *introduction, {**findings, **suspicions}, slow, state=state, members=len(observed.members)
+    )
     return account | {"clues": clues_about(observed) if is_unknown else None}
 
 
@@ -211,8 +215,12 @@ def _diagnose_with_majority(
             no_cure = "" if observed.learner_pods else ", and a replacement does not cure this"
             account = _account_fields(observed, {}, f"Every member answers{no_cure}.{caveat}")
             return EtcdDiagnosis(cure=Cure.NONE_NEEDED, doubts=doubts, slow=slow, **account)
+        if may_reject_its_clients(observed):
+            return EtcdDiagnosis(cure=Cure.NONE_NEEDED, summary=f"{LOGIN_IS_UNTRIED}{caveat}")
         subject = (
-            "The only member is" if healthy_count == 1 else f"All {_in_words(healthy_count)} members are"
+            "The only member is"
+            if healthy_count == 1
+            else f"All {number_in_words(healthy_count)} members are"
         )
         return EtcdDiagnosis(cure=Cure.NONE_NEEDED, summary=f"{subject} healthy.{caveat}")
     worst = max(failed, key=lambda member: list(CONCLUSIONS).index(member.cause.cure))
@@ -221,12 +229,11 @@ def _diagnose_with_majority(
     conclusion = findings[worst.pod].conclusion or conclusions[cure]
     if len(failed) > 1 and cure is Cure.REPLACE:
         conclusion = "They form a quorum, so new members cure this."
+    count, is_one = number_in_words(healthy_count), healthy_count == 1
+    others = f"The other {count} {'is' if is_one else 'are'} healthy."
     if doubts or slow:
-        condition = "answers" if healthy_count == 1 else "answer"
-    else:
-        condition = "is healthy" if healthy_count == 1 else "are healthy"
-    others = f"The other {_in_words(healthy_count)} {condition}.{about_data}"
-    account = _account_fields(observed, findings, others, conclusion)
+        others = f"{count.capitalize()} of the members still {'answers' if is_one else 'answer'}."
+    account = _account_fields(observed, findings, others + about_data, conclusion)
     return EtcdDiagnosis(cure=cure, failed=failed, remedy=worst.remedy, doubts=doubts, slow=slow, **account)
 
 
@@ -250,9 +257,11 @@ def _diagnose_without_majority(incident: ObservedIncident) -> EtcdDiagnosis:
         return EtcdDiagnosis(
             cure=Cure.UNKNOWN, failed=failed, remedy=remedy_to_repair(incident, own_causes), **account
         )
-    lost = f"No majority of the {_in_words(observed.voters)} members follows one leader: the quorum is lost."
+    seen = f"No majority of the {number_in_words(observed.voters)} members follows one leader"
     if observed.voters == 1:
-        lost = "The only member does not serve: the quorum is lost."
+        seen = "The only member does not serve"
+    # Only a member's data shows that there has ever been a quorum.
+    lost = f"{seen}, so {'etcd has no quorum' if may_be_empty(observed) else 'the quorum is lost'}."
     account = _account_fields(
         observed, outage_findings, lost, is_unknown=_all_wait_too_long(observed, outage_findings)
     )
@@ -324,14 +333,8 @@ def remedy_to_regain_quorum(incident: ObservedIncident, findings: Mapping[str, F
         finding.cause.cure is Cure.WAIT or finding.is_waiting for finding in findings.values()
     )
     if not needs_only_time:
-        remedy = remedy.introduced("the data may be intact, so restore nothing yet: ")
+        remedy = remedy.because("the data may be intact, so restore nothing yet")
     if advises_repair(remedy) or not (all_wait_for_peers or may_need_recovery(observed, findings)):
         return remedy
-    earlier_steps = [*remedy.afterwards_parts, ". "] if remedy.afterwards else []
-    return remedy.with_afterwards(
-        [*earlier_steps, f"{RECOVER}: ", *recover_instead(observed.stateful_set).typed_commands]
-    )
-
-
-def _in_words(count: int) -> str:
-    return NUMBERS[count] if count < len(NUMBERS) else str(count)
+    recover = recover_instead(observed.stateful_set).typed_commands
+    return remedy.otherwise([f"{IF_NONE_RETURNS}, recover the cluster with ", *recover])

@@ -23,17 +23,17 @@ from replace_etcd.kubernetes.shapes.known_shapes import accepts_learners
 from replace_etcd.kubernetes.shapes.pod_template import option
 from replace_etcd.models.commands import ours
 from replace_etcd.models.plan import Member
-from replace_etcd.models.remedy import RESOLVE_RETRY, START_AGAIN, Remedy, Sentence
+from replace_etcd.models.remedy import Remedy
 from replace_etcd.models.repair import Repair
 from replace_etcd.observation.value import Observation
 
 DEFAULT_PEER_URL = "http://localhost:2380"
-WHICH_DATA = (
-    "restore nothing. If the remaining members were started anew or with --force-new-cluster, first make sure that"
-    " they have the right data"
+WHICH_DATA = Remedy.of(
+    "make sure that the remaining members have the right data, if they were started anew or with --force-new-cluster",
+    why="etcd has a quorum, so restore nothing",
 )
-ADD_AGAIN = Remedy.of(
-    [f"{WHICH_DATA}. Then add the members again as learners, one at a time; ", ours("plan"), " says how"]
+ADD_AGAIN = WHICH_DATA.then(
+    ["add the members again as learners, one at a time, as ", ours("plan"), " describes"]
 )
 
 
@@ -69,8 +69,9 @@ def add_by_recovery(stateful_set: StatefulSet) -> Remedy:
     """Return the remedy for members that have left. The recovery compares the data on their volumes first."""
     namespace, name = stateful_set.namespace, stateful_set.name
     return Remedy.of(
-        "restore nothing. A recovery checks that no volume has newer data, and adds the members as learners",
+        "add the members again as learners",
         ours("recover", user_cluster=namespace, stateful_set=name),
+        why="restore nothing. A recovery checks that no volume has newer data",
     )
 
 
@@ -92,7 +93,7 @@ def remedy_to_scale_back(observed: Observation) -> tuple[str, Remedy]:
 def remedy_to_scale(namespace: str, stateful_set: str, size: int) -> Remedy:
     """Return the command that undoes a scale-down."""
     scale = kubectl(namespace, "scale", "statefulset", stateful_set, f"--replicas={size}")
-    return Remedy.of("scale it back, which restarts no pod", scale)
+    return Remedy.of("scale the StatefulSet back, which restarts no pod", scale)
 
 
 def former_size(observed: Observation) -> int:
@@ -123,26 +124,19 @@ def after_pods_left(observed: Observation) -> tuple[str, Remedy]:
         evidence = f"the StatefulSet was scaled down, but etcd still lists {evidence}"
     if any(belongs_to(member, pod) for member in members for pod in observed.claims_without_replica):
         return evidence, remedy_to_scale_back(observed)[1]
-    return evidence, remedy_to_remove(observed, members)
+    return evidence, remedy_to_remove(observed, members).then_start_again()
 
 
-def remedy_to_remove(
-    observed: Observation,
-    members: list[Member],
-    sentence: str = "",
-    afterwards: Sentence = "",
-) -> Remedy:
-    """Return the remedy that removes members, with `etcdctl` in the pod of a voter that stays.
-
-    Without a `sentence`, the remedy is that of a run which refuses because of these members.
-    """
+def remedy_to_remove(observed: Observation, members: list[Member]) -> Remedy:
+    """Return the remedy that removes members, with `etcdctl` in the pod of a voter that stays."""
     leaving = {member.id for member in members}
     answers = observed.following.items()
     pod = next(pod for pod, each in answers if not (each.learner or each.member_id in leaving))
     removals = [["member", "remove", each.id] for each in members] if observed.etcdctl else []
     commands = [in_pod(observed, pod, each, seconds=8) for each in removals]
-    remedy = Remedy.of(sentence or f"remove it, then {START_AGAIN}", *commands, afterwards=afterwards)
-    return remedy if sentence else remedy.with_hold(sentence=f"remove it, then {RESOLVE_RETRY}")
+    return Remedy.of(
+        f"remove {', '.join(each.name or each.id for each in members)} from the members", *commands
+    )
 
 
 def remedy_to_be_reachable(observed: Observation, listed: list[Member]) -> Remedy | None:
@@ -151,8 +145,8 @@ def remedy_to_be_reachable(observed: Observation, listed: list[Member]) -> Remed
         return None
     urls = ",".join(peer_urls_of(observed, pod, listed[0].name, []))
     update = in_pod(observed, pod, ["member", "update", listed[0].id, f"--peer-urls={urls}"], seconds=8)
-    sentence = f"first give {pod} a peer URL that other pods reach, instead of {listed[0].peer_urls[0]}"
-    return Remedy.of(sentence, update, afterwards="then diagnose again")
+    action = f"give {pod} a peer URL that other pods reach, instead of {listed[0].peer_urls[0]}"
+    return Remedy.of(action, update).then("diagnose again")
 
 
 def _pod_on_loopback(observed: Observation, listed: list[Member]) -> str:
@@ -172,8 +166,8 @@ def repair_of_listener(observed: Observation) -> Repair | None:
             name = observed.container.name
             etcd = spec_as_started(running, name, observed.config_maps, pod).container_spec(name)
             if _listens_on_loopback(etcd) and not _listens_on_loopback(observed.container):
-                sentence = f"first restart {pod}, so that it listens for peers where other pods reach it"
-                return Repair(sentence=sentence, restarted=[pod], together=True)
+                remedy = Remedy.of(f"restart {pod}, so that it listens for peers where other pods reach it")
+                return Repair.of(remedy, restarted=[pod], together=True)
     return None
 
 

@@ -55,7 +55,7 @@ class Shortfall:
         return f"a new pod gets a memory limit of {as_quantity(self.limit)}, while {enumerated(names)} {have} {theirs}"
 
     @property
-    def sentence(self) -> str:
+    def action(self) -> str:
         """The cure."""
         return f"raise the memory limit in the pod template to {as_quantity(no_less_than(self.members))}"
 
@@ -127,18 +127,14 @@ def remedy_to_raise(observed: Observation, shortfall: Shortfall) -> Remedy:
     stateful_set = observed.stateful_set
     if stateful_set.owners:  # its controller would undo the edit, and could start a rollout
         owners = enumerated(f"{owner.kind} {owner.name}" for owner in stateful_set.owners)
-        return Remedy.of(f"{shortfall.sentence} through {owners}, without a restart of a member that serves")
+        return Remedy.of(f"{shortfall.action} through {owners}", why="no member that serves may restart")
     edits = shortfall.edits(stateful_set)
     operations = [*halting(stateful_set), *as_patch(stateful_set, edits)]
-    to_commit = [
-        f"once every member serves, {sentence}"
-        for sentence in what_to_commit(stateful_set, observed.container, edits)[:1]
-    ]
-    return Remedy.of(
-        before_an_edit(stateful_set, f"{shortfall.sentence}, which restarts no pod"),
-        kubectl_commands.patch(stateful_set.namespace, "statefulset", stateful_set.name, operations),
-        afterwards="; ".join(["then diagnose again", *to_commit]),
-    )
+    patch = kubectl_commands.patch(stateful_set.namespace, "statefulset", stateful_set.name, operations)
+    remedy = Remedy.of(f"{shortfall.action}, which restarts no pod", patch).then("diagnose again")
+    for commit in what_to_commit(stateful_set, observed.container, edits)[:1]:
+        remedy = remedy.then("wait until every member serves").then(commit)
+    return before_an_edit(stateful_set, remedy)
 
 
 def as_quantity(size: float) -> str:

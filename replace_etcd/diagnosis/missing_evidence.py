@@ -13,19 +13,18 @@ from replace_etcd.diagnosis.pod import seconds_running
 from replace_etcd.diagnosis.quoting import quoted
 from replace_etcd.diagnosis.remedies import remedy_to_ask
 from replace_etcd.kubernetes.kubectl_commands import kubectl
-from replace_etcd.models.commands import Command, ours
+from replace_etcd.models.commands import ours
 from replace_etcd.models.etcd_diagnosis import Cause, Cure
 from replace_etcd.models.in_words import enumerated
+from replace_etcd.models.remedy import Remedy
 from replace_etcd.observation.replica import EVENTS
 from replace_etcd.observation.value import MemberEvidence, Observation
 
 INSTALLATION = timedelta(minutes=1)
 """The objects of one installation are written within this time."""
-Look = tuple[str, Command]
-"""What to look at, and the command that shows it."""
 
 
-def what_to_look_at(incident: ObservedIncident) -> Look | None:
+def what_to_look_at(incident: ObservedIncident) -> Remedy | None:
     """Return the first open question; None if there is none, or if known causes have cost the quorum anyway."""
     observed = incident.observed
     if not observed.has_majority and (look := _unasked(observed) or _unknown_past(observed)):
@@ -45,7 +44,7 @@ def what_to_look_at(incident: ObservedIncident) -> Look | None:
     return None
 
 
-def _unasked(observed: Observation) -> Look | None:
+def _unasked(observed: Observation) -> Remedy | None:
     """Without any status the member list is not known, and may be shorter than the list of pods."""
     said = [
         member.answer.words
@@ -55,11 +54,11 @@ def _unasked(observed: Observation) -> Look | None:
     ]
     if observed.statuses or not said:
         return None
-    sentence = f"a Ready member could not be asked, and may serve: {remedy_to_ask(said).sentence}; then diagnose again"
-    return sentence, ours("diagnose", user_cluster=observed.namespace)
+    remedy = remedy_to_ask(said).because("a Ready member could not be asked, and may serve")
+    return remedy.then("diagnose again", ours("diagnose", user_cluster=observed.namespace))
 
 
-def _unknown_past(observed: Observation) -> Look | None:
+def _unknown_past(observed: Observation) -> Remedy | None:
     """If the members whose logs were not read have no data either, there is nothing to restore."""
     others = [member for member in observed.members if not has_no_history(member)]
     has_lost_node = any(member.node and not member.node.is_ready for member in others)
@@ -71,15 +70,19 @@ def _unknown_past(observed: Observation) -> Look | None:
     return _unread(others[0], observed.namespace) if are_unread and not observed.statuses else None
 
 
-def _unread(member: MemberEvidence, namespace: str) -> Look | None:
+def _unread(member: MemberEvidence, namespace: str) -> Remedy | None:
     if why := member.logs.unread or member.logs.part_unread:
-        sentence = f"the log of {member.name} may show the cause, but was not read ({quoted(why)})"
-        return f"{sentence}. Read that log", kubectl(
-            namespace, "logs", member.runs_in, "-c", member.container
+        return Remedy.of(
+            f"read the log of {member.name}",
+            kubectl(namespace, "logs", member.runs_in, "-c", member.container),
+            why=f"the log of {member.name} may show the cause, but was not read ({quoted(why)})",
         )
     if member.container_status.restarts and any(fact.what == EVENTS for fact in member.unread):
-        sentence = f"only the Events of {member.name} show whether a probe restarts it. Read those Events"
-        return sentence, kubectl(namespace, "describe", "pod", member.name)
+        return Remedy.of(
+            f"read the Events of {member.name}",
+            kubectl(namespace, "describe", "pod", member.name),
+            why=f"only the Events of {member.name} show whether a probe restarts that pod",
+        )
     return None
 
 
@@ -89,7 +92,7 @@ def changed_inputs(observed: Observation) -> list[str]:
     return [source for source, at in times.items() if at > _last_proof(observed)[0]]
 
 
-def _unproved_input(observed: Observation, pod: str) -> Look | None:
+def _unproved_input(observed: Observation, pod: str) -> Remedy | None:
     if not observed.changed_at:
         return None
     _, event = _last_proof(observed)
@@ -99,13 +102,11 @@ def _unproved_input(observed: Observation, pod: str) -> Look | None:
         change = f"may have changed after {event}"
     else:
         return None
-    sentence = (
-        f"{enumerated(sources)} {change}, so a new member may fail as {pod} does. Compare the content with the quoted"
-        " error, and correct it. To see the keys"
-    )
-    return sentence, kubectl(
-        observed.namespace, "describe", *(source.lower().replace(" ", "/") for source in sources)
-    )
+    names = [source.lower().replace(" ", "/") for source in sources]
+    return Remedy.of(
+        "compare that content with the quoted error, and correct the content",
+        why=f"{enumerated(sources)} {change}, so a new member may fail as {pod} does",
+    ).with_aid("to see the keys", kubectl(observed.namespace, "describe", *names))
 
 
 def _last_proof(observed: Observation) -> tuple[datetime, str]:

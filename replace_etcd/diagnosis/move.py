@@ -40,23 +40,20 @@ def with_offer(
     if failed and failed.cause.has(Trait.OF_PLACE) and _fails_on_any_volume(observed, member):
         return remedy
     if is_cured_by_move(member, failed.cause) if failed else has_slow_disk(member):
-        alternative = "or"
+        why, condition = "", "alternatively"
     elif failed and failed.cause is Cause.NODE_DOWN and member.is_volume_lost:
-        alternative = (
-            "but its volume needs that node, so the run waits for the node. If the node is gone for good,"
-        )
+        why = f"the volume of {member.name} needs that node, so the run waits for the node"
+        condition = "if the node is gone for good"
     elif failed and failed.cause.cure is Cure.REPLACE and (taints := blocking_taints(member)):
-        alternative = (
-            f"but no new pod can start on its node, which has the taint {taints}: remove the taint first, or"
-        )
+        why = f"no new pod can start on the node of {member.name} until you remove the taint {taints}"
+        condition = "if the taint has to stay"
     else:
         return remedy
     if _start_would_refuse(observed, member.name):
         return remedy
     command = ours("start", **which, replica=member.name, new_volume=True)
-    before = [*remedy.afterwards_parts, "; "] if remedy.afterwards else []
-    offer = [*before, f"{alternative} move {member.name} to a new volume, and keep the old one: ", command]
-    return Remedy.of(remedy.sentence_parts, *remedy.typed_commands, afterwards=offer)
+    offer = f"{condition}, move {member.name} to a new volume, and keep the old one, with "
+    return remedy.because(why).otherwise([offer, command])
 
 
 def _start_would_refuse(observed: Observation, pod: str) -> bool:

@@ -17,6 +17,7 @@ from replace_etcd.kubernetes.shapes import probes
 from replace_etcd.kubernetes.shapes.data_directory import data_ends_with_pod
 from replace_etcd.kubernetes.shapes.pod_template import FLAG, find_flag, option, write_pointer
 from replace_etcd.kubernetes.shapes.template_edits import differences
+from replace_etcd.models.remedy import Remedy, joined
 from replace_etcd.models.repair import Edit, Repair
 from replace_etcd.observation.value import MemberEvidence, Observation
 
@@ -88,19 +89,20 @@ def repair_to_form(observed: Observation) -> Repair | None:
     """Return the repair for an obstacle in the template. No member has a vote, so all restart at once."""
     if moved := move_that_hides_data(observed):
         pods, edits = [member.name for member in observed.members], [*moved.change.edits]
-        rollback = Repair(sentence=moved.change.sentence, edits=edits, failed=pods, together=True)
+        rollback = Repair.of(moved.change.remedy, edits=edits, failed=pods, together=True)
         return None if moved.change.is_by_hand else rollback
     if not looks_empty(observed):
         return None
     change, suspended = change_to_form(observed), _probes_that_hold_back(observed)
     if (change and change.is_by_hand) or not (change or suspended):
         return None
-    of_probes = (
-        "the StatefulSet creates the next pod only when this pod is Ready, and this pod waits for a quorum: suspend"
-        f" the {' and the '.join(each.path[-1] for each in suspended)} until the cluster has formed"
-    )
-    return Repair(
-        sentence="; ".join([*([change.sentence] if change else []), *([of_probes] if suspended else [])]),
+    remedies = [change.remedy] if change else []
+    if suspended:
+        names = " and the ".join(each.path[-1] for each in suspended)
+        why = "the StatefulSet creates the next pod only when this pod is Ready, and this pod waits for a quorum"
+        remedies.append(Remedy.of(f"suspend the {names} until the cluster has formed", why=why))
+    return Repair.of(
+        joined(remedies),
         edits=[*change.edits] if change else [],
         suspended=suspended,
         failed=[each.name for each in observed.members],
@@ -130,13 +132,13 @@ def change_to_form(observed: Observation) -> Change | None:
     has_started = any(each.logs.current or each.logs.previous for each in observed.members)
     if not has_started or option(observed.container, FLAG.lstrip("-")) != "existing":
         return None
-    sentence = f"the members wait for a cluster that does not exist: set {FLAG} to new"
+    action, why = f"set {FLAG} to new", "the members wait for a cluster that does not exist"
     template = observed.stateful_set.template
     try:
         flag = find_flag(template, observed.container.name)
     except NotFound:
-        return Change(sentence, is_unknown=True)
+        return Change(action, is_unknown=True, why=why)
     changed = copy.deepcopy(observed.stateful_set.json)
     write_pointer(changed, flag.path, flag.original.replace("existing", "new"))
     edits = differences(template.json, StatefulSet(changed).template.json)
-    return Change(sentence, edits, is_unknown=flag.original.count("existing") != 1)
+    return Change(action, edits, is_unknown=flag.original.count("existing") != 1, why=why)

@@ -40,7 +40,7 @@ from replace_etcd.kubernetes.kubectl_commands import kubectl
 from replace_etcd.kubernetes.shapes.data_directory import data_ends_with_pod
 from replace_etcd.kubernetes.shapes.hosted_etcd import is_of_runbook, read_etcd, why_not_in_place
 from replace_etcd.kubernetes.shapes.known_shapes import accepts_learners, recognise
-from replace_etcd.models.commands import Command, OurCommand, ours
+from replace_etcd.models.commands import Command, ours
 from replace_etcd.models.etcd_diagnosis import (
     ActionKind,
     Cause,
@@ -54,13 +54,13 @@ from replace_etcd.models.etcd_diagnosis import (
 from replace_etcd.models.in_words import enumerated
 from replace_etcd.models.plan import NOTHING_TO_REPLACE, Member
 from replace_etcd.models.procedures import InPlace, ReplacementProcedure, Runbook
-from replace_etcd.models.remedy import Parts, Remedy, Sentence
+from replace_etcd.models.remedy import Remedy, Sentence
 from replace_etcd.observation.value import NO_TEMPLATES, STATUS, Observation
 from replace_etcd.runs.situations import remedy_to_let_go
 
 Advice = tuple[ActionKind, Remedy]
 NO_MEMBER_LIST = (
-    "only root may read the member list; a run reads that list from a client Pod, and names the cure"
+    "only root may read the member list. A run reads that list from a client Pod, and names the cure"
 )
 
 
@@ -88,9 +88,11 @@ def assess(
         remedy = with_offer(remedy, observed, diagnosis, which)
     changes_members = kind in (ActionKind.REPLACE, ActionKind.ADD_MEMBERS, ActionKind.RESTORE)
     etcd = read_etcd(observed.stateful_set) if changes_members else None
-    if etcd and etcd.own_remedy and not observed.unfinished_recovery:
+    if etcd and etcd.typed_own_remedy and not observed.unfinished_recovery:
         kind = ActionKind.DECIDE
-        remedy = advise(f"{etcd.recognised_as} manages it; its own remedy: {etcd.own_remedy}")
+        remedy = etcd.typed_own_remedy.because(
+            f"{etcd.recognised_as} manages this etcd, and has its own remedy"
+        )
     elif not has_other_advice:
         # The plan's remedy for an obstacle may end with the return to the update strategy.
         leads_to_plan = remedy.typed_commands == [ours("plan", **which)] and diagnosis.cure is Cure.REPLACE
@@ -141,7 +143,7 @@ def _with_rollout(
         return ending_with(diagnosis, f"But {rollout.danger}.")
     if kind is ActionKind.REPLACE and procedure.uses_template:
         return ending_with(diagnosis, f"A rollout has yet to restart {enumerated(rollout.waiting)}.")
-    return ending_with(diagnosis, f"That releases a rollout: {rollout.release}.")
+    return ending_with(diagnosis, f"The run releases a rollout: {rollout.release}.")
 
 
 def _look_before(action: NextAction, incident: ObservedIncident) -> NextAction | None:
@@ -149,11 +151,11 @@ def _look_before(action: NextAction, incident: ObservedIncident) -> NextAction |
     look = what_to_look_at(incident) if action.kind in (ActionKind.REPLACE, ActionKind.RESTORE) else None
     if look is None:
         return None
-    afterwards: Sentence = [
+    instead: Sentence = [
         "only if you find no cause outside the data, continue with ",
         *action.remedy.typed_commands,
     ]
-    return NextAction(kind=ActionKind.REPAIR, remedy=advise(*look).with_afterwards(afterwards))
+    return NextAction(kind=ActionKind.REPAIR, remedy=look.otherwise(instead))
 
 
 def _suggested_procedure(observed: Observation) -> ReplacementProcedure:
@@ -177,10 +179,9 @@ def next_action(  # noqa: PLR0911
     if observed.unfinished_recovery:  # any other advice could disturb the recovery
         return ActionKind.RESTORE, observed.unfinished_recovery
     if observed.deletion:
-        release = remedy_to_let_go(observed.namespace)
-        return ActionKind.REPAIR, advise(f"{observed.deletion}; {release.sentence}", *release.typed_commands)
+        return ActionKind.REPAIR, remedy_to_let_go(observed.namespace).because(observed.deletion)
     if not observed.members:
-        stopped = ActionKind.NOTHING, advise("the StatefulSet is scaled to 0")
+        stopped = ActionKind.NOTHING, advise("do nothing").because("the StatefulSet is scaled to 0")
         return (
             (ActionKind.REPAIR, remedy_to_scale_back(observed)[1])
             if observed.claims_without_replica
@@ -203,7 +204,7 @@ def next_action(  # noqa: PLR0911
         by_learner = procedure.runs_learner_pod and runs_learners(observed)
         return _replacement(incident, diagnosis, which, obstacle, by_learner)
     if diagnosis.cluster_cause is ClusterCause.MEMBERS_LEFT and remedy:
-        by_plan = advise(remedy.sentence_parts, ours("plan", **which))
+        by_plan = remedy.with_aid("to see the plan", ours("plan", **which))
         return ActionKind.ADD_MEMBERS, remedy if remedy.commands else by_plan
     if remedy:
         return _remedy(observed, diagnosis, remedy)
@@ -227,10 +228,14 @@ def _without_failure(observed: Observation, diagnosis: EtcdDiagnosis, which: Map
     return ActionKind.REPAIR, _then_diagnose_again(remedy, observed)
 
 
-def _as_root(observed: Observation, sentence: str, which: Mapping[str, str]) -> Remedy:
+def _as_root(observed: Observation, why: str, which: Mapping[str, str]) -> Remedy:
     """A run can ask as root only with a Secret. `start` refuses fewer than three members before it asks."""
     command = ours("start" if len(observed.members) > 2 else "recover", **which)
-    return NEEDS_ROOT if observed.lacks_root_secret else advise(sentence, command)
+    return (
+        NEEDS_ROOT
+        if observed.lacks_root_secret
+        else advise("start a run that asks as root", command).because(why)
+    )
 
 
 def _after_lost_quorum(incident: ObservedIncident, diagnosis: EtcdDiagnosis, remedy: Remedy) -> Advice:
@@ -252,21 +257,22 @@ def _after_doubts(incident: ObservedIncident, pods: list[str]) -> Remedy:
     """Every member answers. A member that is killed again and again for lack of memory needs a higher limit, too."""
     if repair := remedy_to_run_repair(incident):
         return repair
-    sentence = f"replace nothing; check the disk, the node and the limits of {enumerated(pods)}"
+    remedy = advise(f"check the disk, the node and the limits of {enumerated(pods)}")
     first = incident.observed.member(pods[0])
     if slowness := unexplained_slowness(incident.observed).get(first.name):
-        sentence = f"replace nothing; {slowness.remedy}"
+        remedy = slowness.remedy
     elif (probe := failing_probe(first)) and not has_slow_disk(first):
-        sentence = (
-            f"replace nothing; compare the {probe} of container {first.container} with etcd's ports, TLS and login."
-            " The kubelet has no client certificate, so its requests need a plain URL of --listen-metrics-urls"
+        remedy = advise(
+            f"compare the {probe} of container {first.container} with etcd's ports, TLS and login"
+        ).because(
+            "the kubelet has no client certificate, so its requests need a plain URL of --listen-metrics-urls"
         )
-    return _with_description([sentence], incident.observed, pods[0])
+    return _with_description(remedy.because("replace nothing"), incident.observed, pods[0])
 
 
-def _with_description(sentence: Parts, observed: Observation, pod: str) -> Remedy:
+def _with_description(remedy: Remedy, observed: Observation, pod: str) -> Remedy:
     command = kubectl(observed.namespace, "describe", "pod", pod)
-    return advise([*sentence, ". To see the pod's settings and Events"], command)
+    return remedy.with_aid("to see the pod's settings and Events", command)
 
 
 def _remedy(observed: Observation, diagnosis: EtcdDiagnosis, remedy: Remedy) -> Advice:
@@ -281,7 +287,7 @@ def _remedy(observed: Observation, diagnosis: EtcdDiagnosis, remedy: Remedy) -> 
     if remedy.commands:
         return kind, remedy
     if pods and kind is not ActionKind.WAIT:
-        return kind, _with_description(remedy.sentence_parts, observed, pods[0])
+        return kind, _with_description(remedy, observed, pods[0])
     return kind, _then_diagnose_again(remedy, observed)
 
 
@@ -315,7 +321,7 @@ def _replacement(
         obstacle = obstacle or "no member has run with the pod template"
     if obstacle or (not listed and len(failed) > 1):
         why = obstacle or f"{len(failed)} members have failed"
-        by_plan = advise(f"{why}; the plan has the details", ours("plan", **which))
+        by_plan = advise("read the details in the plan", ours("plan", **which)).because(why)
         needs_root = _is_denied(observed) and not obstacle
         return ActionKind.REPAIR, _as_root(observed, NO_MEMBER_LIST, which) if needs_root else by_plan
     return ActionKind.REPLACE, advise(f"replace {pod}", ours("start", **which))
@@ -358,16 +364,16 @@ def _several(
         if not leaving:
             return ActionKind.ADD_MEMBERS, add_by_recovery(observed.stateful_set)
         first = leaving
-        afterwards: Sentence = ["then ", ours("recover"), " adds them again, and restores nothing"]
+        then: Sentence = ["add them again with ", ours("recover"), ", which restores nothing"]
     else:
         # A learner that answers is not the member to replace while another pod has no member.
         answering = {status.member_id for status in observed.following.values() if status.learner}
         first = [each for each in leaving if each is not leaving[0] or each.id in answering]
-        afterwards = "then diagnose again"
-    names = ", ".join(each.name or each.id for each in first)
-    why = "etcd adds no member while another is disconnected or a learner"
-    sentence = f"{why}, so remove {names} first; no write is lost"
-    return (ActionKind.REPAIR, remedy_to_remove(observed, first, sentence, afterwards)) if first else None
+        then = "diagnose again"
+    if not first:
+        return None
+    reasons = "etcd adds no member while another is disconnected or a learner", "the removal loses no write"
+    return ActionKind.REPAIR, remedy_to_remove(observed, first).because(*reasons).then(then)
 
 
 def _unsettled(incident: ObservedIncident, survivors: ClusterHealth, failed: list[str]) -> Advice | None:
@@ -377,20 +383,17 @@ def _unsettled(incident: ObservedIncident, survivors: ClusterHealth, failed: lis
     why = ""
     if survivors.leader is None and not any(pod in observed.following for pod in failed):
         if leader := _silent_leader(observed, survivors, failed):
-            return ActionKind.WAIT, advise(
-                f"the survivors still follow {leader}, so wait a minute for an election. If {leader} stays the leader,"
-                " it serves its peers but not its clients: check its log, its client connections and its limit of"
-                " open files; then diagnose again",
-                _diagnose_again(observed),
+            wait = advise("wait a minute for an election").because(f"the survivors still follow {leader}")
+            return ActionKind.WAIT, _then_diagnose_again(wait, observed).otherwise(
+                f"if {leader} stays the leader, it serves its peers but not its clients. In that case, check its log,"
+                " its client connections and its limit of open files"
             )
         why = "the survivors have elected a leader"
     elif survivors.raft_distance > CLOSE_RAFT_INDEXES or not observed.majority.is_agreed:
         why = "the slow survivor has caught up"
     if why:
-        return ActionKind.WAIT, advise(
-            f"wait until {why}; if that takes more than a minute, check their disks; then diagnose again",
-            _diagnose_again(observed),
-        )
+        wait = _then_diagnose_again(advise(f"wait until {why}"), observed)
+        return ActionKind.WAIT, wait.otherwise("if that takes more than a minute, check the survivors' disks")
     # If a member was removed, the alarm may be that of the removed member.
     is_complete = len(listed) == len(observed.members)
     if is_complete and any(alarm.is_left_behind(listed) for alarm in observed.majority.alarms or []):
@@ -412,8 +415,4 @@ def advise(sentence: Sentence, *commands: Command) -> Remedy:
 
 
 def _then_diagnose_again(remedy: Remedy, observed: Observation) -> Remedy:
-    return advise([*remedy.sentence_parts, "; then diagnose again"], _diagnose_again(observed))
-
-
-def _diagnose_again(observed: Observation) -> OurCommand:
-    return ours("diagnose", user_cluster=observed.namespace)
+    return remedy.then("diagnose again", ours("diagnose", user_cluster=observed.namespace))

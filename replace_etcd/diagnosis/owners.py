@@ -15,11 +15,11 @@ from replace_etcd.kubernetes.edits.field_owners import appliers, healers_of
 from replace_etcd.kubernetes.objects import Container, Object, StatefulSet
 from replace_etcd.kubernetes.shapes.charts import helm_release_of, notes_on_values, values_for
 from replace_etcd.kubernetes.shapes.template_edits import diff_of
-from replace_etcd.models.commands import Command, in_sequence
+from replace_etcd.models.commands import in_sequence
 from replace_etcd.models.healer import Application, Healer
 from replace_etcd.models.in_words import enumerated
 from replace_etcd.models.plan import Check
-from replace_etcd.models.remedy import Remedy
+from replace_etcd.models.remedy import Remedy, joined
 from replace_etcd.models.repair import Edit
 
 DANGER = (
@@ -28,7 +28,8 @@ DANGER = (
 PAUSE = "pause"
 TO_READ_ARGO = f"; that needs `list {argo_cd.RESOURCE}`, and the Application in this cluster"
 TO_RESUME_ARGO = (
-    " (argocd app diff NAME --refresh; --sync-policy automated restores neither --auto-prune nor --self-heal)"
+    "for Argo CD, `argocd app diff NAME --refresh` shows the difference. `--sync-policy automated` restores neither"
+    " --auto-prune nor --self-heal"
 )
 
 
@@ -65,7 +66,7 @@ def refuse_active(healers: Sequence[Healer], consequence: str) -> list[Check]:
     """Refuse a procedure that has no hold for healers, if the run sees that a sync may come."""
     if not any(healer.is_active for healer in healers):
         return []
-    remedy = remedy_to_pause_healers(healers).introduced("before you start again, ")
+    remedy = remedy_to_pause_healers(healers).because("the pause has to come before you start again")
     return [Check.refuse(PAUSE, [*state_in_words(healers), consequence], remedy)]
 
 
@@ -73,80 +74,70 @@ def check_upgrades(stateful_set: StatefulSet) -> list[Check]:
     """Return the plan's warning of what people start, which no pause prevents."""
     if not (source := _source_of(stateful_set)):
         return []
-    shared = (
-        "; tell the others that nobody may end a pause, also of a parent" if healers_of(stateful_set) else ""
-    )
     evidence = "an upgrade or a sync while a member is down can restart another member"
-    return [
-        Check.warn(
-            "upgrade", evidence, f"do not change, upgrade or sync {source} until the run has ended{shared}"
-        )
-    ]
+    remedy = Remedy.of(f"do not change, upgrade or sync {source} until the run has ended")
+    if healers_of(stateful_set):
+        remedy = remedy.then("tell the others that nobody may end a pause, also of a parent")
+    return [Check.warn("upgrade", evidence, remedy)]
 
 
 def remedy_to_pause_healers(healers: Sequence[Healer]) -> Remedy:
     """The commands include a paused child, because its parent may end that pause at any moment."""
-    afterwards = list[Command | str]()
+    remedy = how_to_pause(healers).with_commands(*map(argo_cd.pause, _with_policy(healers)))
     for application in (healer.application for healer in healers):
         if application and application.is_syncing:
-            afterwards += ["let the sync finish, or end it with ", argo_cd.terminate_sync(application), "; "]
-    afterwards.append("resume after the run, or if no run follows")
+            remedy = remedy.then(
+                ["let the sync finish, or end it with ", argo_cd.terminate_sync(application)]
+            )
     if _with_policy(healers):
-        afterwards.append(f"; the annotation {argo_cd.FORMER_POLICY} keeps the former policy")
-    return Remedy.of(
-        how_to_pause(healers),
-        *map(argo_cd.pause, _with_policy(healers)),
-        afterwards=afterwards,
-    )
+        remedy = remedy.because(f"the annotation {argo_cd.FORMER_POLICY} keeps the former policy")
+    return remedy.then("resume after the run, or if no run follows")
 
 
-def before_an_edit(stateful_set: StatefulSet, sentence: str) -> str:
-    """Return the sentence about a person's edit, after the pause of each tool that would undo the edit."""
+def before_an_edit(stateful_set: StatefulSet, edit: Remedy) -> Remedy:
+    """Return a person's edit, after the pause of each tool that would undo the edit."""
     if not (healers := healers_of(stateful_set)):
-        return sentence
+        return edit
+    until = "the pause has to last until the source has this change and every member serves"
     pause = how_to_pause(healers)
-    return f"first {pause}, until the source has this change and every member serves; then {sentence}"
+    return Remedy.of(pause.action).because(*edit.advice.why, *pause.advice.why, until).followed_by(edit)
 
 
 def remedy_to_pause(stateful_set: StatefulSet) -> Remedy:
     """Return the remedy for an edit that was reverted. After `retry`, the run reads the healers again."""
-    return Remedy.of(f"{how_to_pause(healers_of(stateful_set))}, and start no sync or upgrade")
+    return how_to_pause(healers_of(stateful_set)).qualified(", and start no sync or upgrade")
 
 
-def how_to_pause(healers: Sequence[Healer]) -> str:
-    """Return the clause that names each healer, with the way to pause it if that is known."""
-    names = [f"{healer.name} ({healer.pause})" if healer.pause else healer.name for healer in healers]
-    return f"pause {', then '.join(names) or 'whatever applies the StatefulSet'}"
+def how_to_pause(healers: Sequence[Healer]) -> Remedy:
+    """Return the action that names each healer, after the way to pause each, as far as that is known."""
+    names = enumerated(healer.name for healer in healers) if healers else "whatever applies the StatefulSet"
+    ways = [f"to pause {healer.name}, {healer.pause}" for healer in healers if healer.pause]
+    return Remedy.of(f"pause {names}{', in this order' if healers[1:] else ''}").because(*ways)
 
 
 def remedies_to_resume(healers: Sequence[Healer]) -> list[Remedy]:
     """Return the last steps after a run. A parent resumes its child, so nothing resumes until the child is in sync."""
-    when = "once every member serves and the source has each change that stays"
+    wait = Remedy.of("wait until every member serves, and the source has each change that stays")
     applications = [healer.application for healer in healers if healer.application]
-    known, remedies = _with_policy(healers), []
+    known, steps = _with_policy(healers), []
     if applications:
         own = applications[-1]
-        action = (
-            "resume Argo CD, if you have paused it for this run" if known else "let Argo CD compare again"
-        )
-        remedies.append(
-            Remedy.of(
-                f"{when}, {action}",
-                *map(argo_cd.refresh, applications),
-                in_sequence(argo_cd.wait_until_synced(own), *map(argo_cd.resume, reversed(known))),
-                afterwards=f"if {own.name} stays OutOfSync, a sync may undo the cure, so read its diff first"
-                + ("; if the values are in a parent's source, sync that parent" if applications[1:] else ""),
-            )
-        )
+        resume = Remedy.of(
+            "resume Argo CD, if you have paused it for this run" if known else "let Argo CD compare again",
+            *map(argo_cd.refresh, applications),
+            in_sequence(argo_cd.wait_until_synced(own), *map(argo_cd.resume, reversed(known))),
+        ).otherwise(f"if {own.name} stays OutOfSync, a sync may undo the cure, so read its diff first")
+        if applications[1:]:
+            resume = resume.otherwise("if the values are in a parent's source, sync that parent")
+        steps.append(resume)
     if others := [healer.name for healer in healers if healer.application not in known]:
-        remedies.append(
-            Remedy.of(
-                f"{'then' if remedies else f'{when},'} resume {enumerated(others)} with the former policy, if you have"
-                " paused that; first check that the tool has fetched your commit, and shows no difference"
-                + (TO_RESUME_ARGO if argo_cd.ARGO_CD in others else "")
-            )
+        check = Remedy.of("check that the tool has fetched your commit, and shows no difference")
+        steps.append(
+            check.then(
+                f"resume {enumerated(others)} with the former policy, if you have paused that"
+            ).otherwise(TO_RESUME_ARGO if argo_cd.ARGO_CD in others else "")
         )
-    return remedies
+    return [joined([wait, *steps])] if steps else []
 
 
 def what_makes_it_last(
@@ -165,12 +156,11 @@ def what_to_commit(stateful_set: StatefulSet, container: Container, edits: Seque
     sentences = [f"give {source} {_change(stateful_set, container, edits)}"]
     added = [edit.field for edit in edits if edit.before is None and not edit.is_word]
     if added and not stateful_set.owners:
-        is_probe = any(field.endswith("Probe") for field in added)
         sentences.append(
-            f"note that the run has added {enumerated(added)}: while the source lacks such a field, Helm and a sync"
-            " keep the field, even in a rollback"
-            + ("; an upgrade fails if it sets that probe with another handler" if is_probe else "")
+            f"note that Helm and a sync keep {enumerated(added)} while the source lacks that, even in a rollback"
         )
+        if any(field.endswith("Probe") for field in added):
+            sentences.append("note that an upgrade fails if it sets that probe with another handler")
     return sentences
 
 

@@ -6,12 +6,16 @@ from datetime import datetime, timedelta
 from replace_etcd.diagnosis.quoting import quoted
 from replace_etcd.etcd.command_results import PASSWORD_REJECTED, denial_in
 from replace_etcd.kubernetes.objects import Event
+from replace_etcd.kubernetes.shapes import probes
 from replace_etcd.kubernetes.shapes.etcdctl_access import ROOT_PASSWORD, credentials_of
 from replace_etcd.kubernetes.shapes.root_password import may_have_password, password_source
 from replace_etcd.models.commands import ours
 from replace_etcd.models.remedy import Remedy
 from replace_etcd.observation.value import MemberEvidence, Observation
 
+LOGIN_IS_UNTRIED = (
+    "Every member answers, but it is not known whether etcd accepts root's password from the pods."
+)
 RECENTLY = timedelta(minutes=10)
 """Twice the kubelet's longest back-off, during which no probe runs."""
 
@@ -34,14 +38,12 @@ def remedy_to_set_password(observed: Observation) -> Remedy:
     command = ours("recover", user_cluster=observed.namespace, stateful_set=observed.name)
     if not may_have_password(observed.container):
         return Remedy.of(
-            "no known variable of the pods has the password: set REPLACE_ETCD_CLIENT_SECRET to its Secret, as"
-            " NAME/KEY, and set root's password from that Secret",
-            command,
-        )
+            "set REPLACE_ETCD_CLIENT_SECRET to the password's Secret, as NAME/KEY",
+            why="no known variable of the pods has the password",
+        ).then("set root's password from that Secret", command)
     source = password_source(observed.stateful_set.template, observed.container)
-    return Remedy.of(
-        f"set root's password from {source}; the old password is not needed, and nothing is restored", command
-    )
+    why = "the old password is not needed, and nothing is restored"
+    return Remedy.of(f"set root's password from {source}", command, why=why)
 
 
 def untried_password(observed: Observation, said: Sequence[str]) -> Remedy | None:
@@ -52,12 +54,31 @@ def untried_password(observed: Observation, said: Sequence[str]) -> Remedy | Non
         or observed.etcdctl.logs_in_as_root
     ):
         return None
+    return remedy_to_try_password(observed)
+
+
+def may_reject_its_clients(observed: Observation) -> bool:
+    """Whether authentication is on, and neither etcdctl nor a probe has tried the password of the pods.
+
+    Up to release 3.5, members give their status without a login, so they look healthy with a wrong password, too.
+    """
+    container = observed.container
+    has_login = observed.etcdctl and observed.etcdctl.logs_in_as_root
+    may_log_in = any(container.probe(name).runs_command for name in (probes.READINESS, probes.LIVENESS))
+    wants_login = denial_in(observed.majority.why_no_hashes) and may_have_password(container)
+    return bool(wants_login) and not (has_login or may_log_in)
+
+
+def remedy_to_try_password(observed: Observation) -> Remedy:
+    """Return the recovery that tries root's password from a client Pod."""
     source = password_source(observed.stateful_set.template, observed.container)
     return Remedy.of(
-        "the members run, but etcdctl cannot read root's password in their pods. If etcd does not work, a recovery"
-        f" tries the password of {source}, and sets it only if etcd rejects it. It then asks the members as root from"
-        " a client Pod, and names any other cause",
+        "let a recovery try the password, if etcd does not work",
         ours("recover", user_cluster=observed.namespace, stateful_set=observed.name),
+    ).because(
+        "the members run, but etcdctl cannot read root's password in their pods",
+        f"a recovery tries the password of {source}, and sets that password only if etcd rejects it",
+        "the recovery then asks the members as root from a client Pod, and names any other cause",
     )
 
 

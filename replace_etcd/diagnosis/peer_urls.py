@@ -18,7 +18,10 @@ from replace_etcd.models.remedy import Remedy
 from replace_etcd.observation.value import MemberEvidence, Observation
 
 _POD = re.compile(r"(.+)-\d+")
-NEW_URLS = "A recovery gives the members new peer URLs, and keeps every write that their volumes have"
+NEW_URLS = Remedy.of(
+    "give the members new peer URLs", why="a recovery keeps every write that the members' volumes have"
+)
+NOT_THE_DATA = "the data is not the cause"
 
 
 def other_leader(observed: Observation) -> tuple[str, Remedy] | None:
@@ -38,8 +41,8 @@ def other_leader(observed: Observation) -> tuple[str, Remedy] | None:
             f"{follow}: their member list has the peer URLs of another cluster, such as {elsewhere[0]}, as on"
             " volumes that were copied. A write to these pods goes to that cluster."
         )
-        sentence = f"change no member through these pods. {NEW_URLS}; it does not change the other cluster"
-        return text, by_recovery(observed, sentence)
+        reasons = "change no member through these pods", "a recovery does not change the other cluster"
+        return text, by_recovery(observed, NEW_URLS.because(*reasons))
     pods = [*(each.name for each in observed.members), *observed.pods]
     leader = next((each for each in listed if each.id in leaders), None)
     if leader is None or any(belongs_to(leader, pod) for pod in pods):
@@ -50,9 +53,9 @@ def other_leader(observed: Observation) -> tuple[str, Remedy] | None:
         return None  # a member need not have the name of its pod, so a silent pod may lead
     text = f"{follow}: {leader.name or leader.id} at {', '.join(leader.peer_urls)}."
     return text, Remedy.of(
-        "these pods are part of a larger cluster, which replace-etcd does not change. If they were added to migrate the"
-        " data, move the leadership here with `etcdctl move-leader`, and remove the other members"
-    )
+        "move the leadership here with `etcdctl move-leader`, if these pods were added to migrate the data",
+        why="these pods are part of a larger cluster, which replace-etcd does not change",
+    ).then("remove the other members")
 
 
 def renamed(observed: Observation) -> tuple[str, Remedy] | None:
@@ -70,7 +73,7 @@ def renamed(observed: Observation) -> tuple[str, Remedy] | None:
                 else ", which is none of these pods"
             )
             text = f"The peer URLs have changed: the member list has {former[0].removeprefix('//')}{now}."
-            return text, by_recovery(observed, f"the data is not the cause. {NEW_URLS}")
+            return text, by_recovery(observed, NEW_URLS.because(NOT_THE_DATA))
     return None
 
 
@@ -86,13 +89,12 @@ def template_of_other_etcd(observed: Observation) -> tuple[str, Remedy] | None:
                     f"The pod template gives {member.name} the peer URL {url}, which names a pod in another namespace."
                     " So these pods talk to the etcd there, and a write to them may go to that etcd."
                 )
-                sentence = (
-                    f"delete no pod; replace .{labels[2]}.svc by .{observed.namespace}.svc in --initial-cluster and the"
-                    " advertised URLs of the pod template"
+                action = (
+                    f"replace .{labels[2]}.svc by .{observed.namespace}.svc in --initial-cluster and the advertised"
+                    " URLs of the pod template"
                 )
-                return text, remedy_to_change_by_hand(
-                    observed.stateful_set, Change(sentence, is_unknown=True)
-                )
+                change = Change(action, is_unknown=True, why="delete no pod")
+                return text, remedy_to_change_by_hand(observed.stateful_set, change)
     return None
 
 
@@ -110,15 +112,11 @@ def _former_addresses(observed: Observation) -> tuple[str, Remedy] | None:
                 now = observed.advertised_peer_url(member.name)
                 text = f"The peer URLs have changed: the member list has {url}, and no pod has that address any more."
                 if not is_address(now):
-                    return text, by_recovery(observed, f"the data is not the cause. {NEW_URLS}")
+                    return text, by_recovery(observed, NEW_URLS.because(NOT_THE_DATA))
                 name = f"$(POD_NAME).{observed.stateful_set.service_name}.{observed.namespace}.svc"
-                sentence = (
-                    "the data is not the cause. Let --initial-advertise-peer-urls have a name that a pod keeps, such as"
-                    f" {name}, in place of the pod's address"
-                )
-                return text, remedy_to_change_by_hand(
-                    observed.stateful_set, Change(sentence, is_unknown=True)
-                )
+                action = f"give --initial-advertise-peer-urls a name that a pod keeps, such as {name}"
+                change = Change(action, is_unknown=True, why=NOT_THE_DATA)
+                return text, remedy_to_change_by_hand(observed.stateful_set, change)
     return None
 
 

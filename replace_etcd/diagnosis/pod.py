@@ -13,6 +13,7 @@ from replace_etcd.kubernetes.placement.scheduling import untolerated_taints
 from replace_etcd.kubernetes.shapes.probes import seconds_until_ready
 from replace_etcd.models.etcd_diagnosis import Cause, Cure
 from replace_etcd.models.failure import Failure
+from replace_etcd.models.remedy import Remedy
 from replace_etcd.observation.value import MemberEvidence
 
 IMAGE_REASONS = (
@@ -45,19 +46,23 @@ class TableEntry(Protocol):
 
     @property
     def remedy(self) -> str:
-        """The advice, with the finding's names still to be filled in."""
+        """The action, with the finding's names still to be filled in."""
+
+    @property
+    def why(self) -> str:
+        """The same for the reason."""
+
+    @property
+    def otherwise(self) -> str:
+        """The same for the alternative."""
 
     @property
     def change(self) -> Callable[..., Any] | None:
         """Derives the change of the pod template."""
 
     @property
-    def commands(self) -> Callable[..., Any] | None:
-        """Derives the commands of the advice."""
-
-    @property
-    def about_commands(self) -> str:
-        """Follows advice that has commands."""
+    def commands(self) -> Callable[..., Remedy] | None:
+        """Adds the commands to the remedy."""
 
     @property
     def is_symptom(self) -> bool:

@@ -109,23 +109,23 @@ def _written_in(container: Container, observed: Observation) -> int | None:
 
 def quota_change(observed: Observation, quota: int) -> Change:
     """Return the change of the option where it is written, or else a new variable or line of the config file."""
-    sentence = f"raise the quota to {in_mebibytes(quota)}"
+    action = f"raise the quota to {in_mebibytes(quota)}"
     if (written := _written_in(observed.container, observed)) in (quota, None):
-        return Change(sentence, is_unknown=written is None)
+        return Change(action, is_unknown=written is None)
     if edits := _rewritten(observed, _WRITTEN, rf"\g<1>{quota}"):
-        return Change(sentence, edits)
+        return Change(action, edits)
     template, name = observed.stateful_set.template, observed.container.name
     container = template.container_spec(name)
     if config_file_in(container) or has_config_file(observed.container):
         edits = [] if written else _rewritten(observed, _LINE_OF_A_CONFIG_FILE, rf"\1{OPTION}: {quota}\n\1")
-        return Change(sentence, edits, is_unknown=not edits)
+        return Change(action, edits, is_unknown=not edits)
     edits = _value_after_flag(observed, quota) or with_variable(
         template, name, variable_of_quota(container), str(quota)
     )
     edited = spec_as_started(edited_template(template, edits), name, observed.config_maps)
     # A flag may use a variable as only a part of its value.
     has_effect = _written_in(edited.container_spec(name), observed) == quota
-    return Change(sentence, edits) if has_effect else Change(sentence, is_unknown=True)
+    return Change(action, edits) if has_effect else Change(action, is_unknown=True)
 
 
 def _rewritten(observed: Observation, pattern: re.Pattern[str], replacement: str) -> list[Edit]:

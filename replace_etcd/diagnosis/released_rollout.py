@@ -18,7 +18,7 @@ from replace_etcd.kubernetes.objects import Pod, StatefulSet
 from replace_etcd.kubernetes.ordinals import ordinal_of
 from replace_etcd.models.etcd_diagnosis import Cause, Cure, Trait
 from replace_etcd.models.in_words import enumerated
-from replace_etcd.models.remedy import RESOLVE_RETRY, START_AGAIN, Remedy
+from replace_etcd.models.remedy import START_AGAIN, Remedy
 
 NAME = "no rollout"
 KEEP_STOPPED = (
@@ -114,11 +114,12 @@ def damage_by_rollout(incident: ObservedIncident) -> str:
 
 def remedy_to_stop(stateful_set: StatefulSet, rollout: Rollout, then: str = "diagnose again") -> Remedy:
     """Return the patch that sets `OnDelete`. It notes no former strategy, so no run resumes that rollout."""
-    sentence = before_an_edit(stateful_set, "stop the rollout now, which restarts no pod")
-    afterwards = KEEP_STOPPED if rollout.damage else kubectl_commands.afterwards(stateful_set)
-    stop = kubectl_commands.stop_rollouts(stateful_set)
-    remedy = Remedy.of(f"{sentence}, then {then}", stop, afterwards=afterwards)
-    return remedy.with_hold(sentence=f"{sentence}, then {RESOLVE_RETRY}") if then == START_AGAIN else remedy
+    stop = Remedy.of(
+        "stop the rollout now, which restarts no pod", kubectl_commands.stop_rollouts(stateful_set)
+    )
+    remedy = stop.then_start_again() if then == START_AGAIN else stop.then(then)
+    last = KEEP_STOPPED if rollout.damage else kubectl_commands.strategy_afterwards(stateful_set)
+    return before_an_edit(stateful_set, remedy.then(last))
 
 
 def _stands_at(stateful_set: StatefulSet, failed: Pod, waiting: list[str]) -> bool:

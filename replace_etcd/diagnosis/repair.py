@@ -57,7 +57,13 @@ from replace_etcd.diagnosis.rollout import (
     working_members,
     would_leave_data,
 )
-from replace_etcd.diagnosis.safe_start import has_healthy_peers, has_option, pods_to_renew, turning_off
+from replace_etcd.diagnosis.safe_start import (
+    NO_START,
+    has_healthy_peers,
+    has_option,
+    pods_to_renew,
+    turning_off,
+)
 from replace_etcd.diagnosis.template_proof import repair_of_unproved_template
 from replace_etcd.etcd.quorum import quorum
 from replace_etcd.kubernetes.edits.halted_rollout import former_strategy, is_halted, suspended_in
@@ -66,16 +72,15 @@ from replace_etcd.kubernetes.shapes.disaster_recovery import DELETES, VARIABLE
 from replace_etcd.kubernetes.shapes.known_shapes import recognise
 from replace_etcd.kubernetes.shapes.template_edits import applied, differences, setting
 from replace_etcd.models.etcd_diagnosis import Cause
-from replace_etcd.models.remedy import Remedy
+from replace_etcd.models.remedy import Remedy, joined
 from replace_etcd.models.repair import Edit, Repair
 from replace_etcd.observation.value import MemberEvidence, Observation
 
 Findings = Mapping[str, Finding]
 NOTHING = Repair(sentence="")
-ONLY_THE_OPTION = (
-    f"start and delete no pod yet: {DELETES}. First turn that variable off until etcd is healthy"
-)
+ONLY_THE_OPTION = Remedy.of("turn that variable off until etcd is healthy").because(DELETES, NO_START)
 """Describes a repair that has no cause to cure, and only turns the option off."""
+BY_NO_RUN = "plan the change yourself, because no run can make the change safely"
 RESTART_SECONDS = 90
 """What the restart of one member may take, with its guard."""
 
@@ -134,11 +139,11 @@ def decide_repair(observed: Observation, findings: Findings) -> RepairAndObstacl
     if not repair.sentence:
         return None, None
     if why_kept and _needs_restart_of_working(repair, working):
-        return repair, remedy_to_undo(observed, working).introduced(f"{why_kept}. First ")
+        return repair, remedy_to_undo(observed, working).because(why_kept)
     obstacles = chain(
         _dangers_of_defragmentation(observed, repair),
-        map(Remedy.of, _obstacles_to(observed, repair)),
-        map(Remedy.of, _harms_of_pending_change(observed, repair, findings)),
+        _obstacles_to(observed, repair),
+        _harms_of_pending_change(observed, repair, findings),
     )
     return repair, next(obstacles, None)
 
@@ -163,8 +168,8 @@ def _with_memory_of_members(observed: Observation, repair: Repair) -> Repair:
     shortfall = shortfall_of(observed, changed.template)
     if not (shortfall and shortfall.is_resized and (repair.edits or repair.failed or repair.restarted)):
         return repair
-    sentence = f"{shortfall.sentence}, because {shortfall.evidence}"
-    return _merged(observed, [repair, Repair(sentence=sentence, edits=shortfall.edits(changed))])
+    remedy = Remedy.of(shortfall.action, why=shortfall.evidence)
+    return _merged(observed, [repair, Repair.of(remedy, edits=shortfall.edits(changed))])
 
 
 def _data_outlives_pods(observed: Observation) -> bool:
@@ -201,7 +206,7 @@ def _why_working_pods_must_stay(
     return "" if repair.together else untried_input(observed, working)
 
 
-def _harms_of_pending_change(observed: Observation, repair: Repair, findings: Findings) -> Iterator[str]:
+def _harms_of_pending_change(observed: Observation, repair: Repair, findings: Findings) -> Iterator[Remedy]:
     """Yield an obstacle for each pending change that is harmful although a member would start with the change.
 
     No trial reveals such a change: another data directory, or a quota below the size of the database.
@@ -209,9 +214,10 @@ def _harms_of_pending_change(observed: Observation, repair: Repair, findings: Fi
     for pod in repair.failed:
         has_run_with_data = pod in findings and findings[pod].cause in (Cause.OUT_OF_MEMORY, Cause.PROBE)
         if has_run_with_data and would_leave_data(observed, observed.member(pod), repair.edits):
-            yield f"first revert the pod template's data directory or its mount, or {pod} starts without its data"
+            why = f"{pod} would start without its data"
+            yield Remedy.of("revert the pod template's data directory or its mount", why=why)
     if not repair.space and is_lowered_below_size(as_changed(observed, repair)):
-        yield "first revert the pod template's quota, which is below the database's size"
+        yield Remedy.of("revert the pod template's quota, which is below the database's size")
 
 
 def _needs_restart_of_working(repair: Repair, working: Sequence[MemberEvidence]) -> bool:
@@ -272,10 +278,13 @@ def _repair_of_oom_kills(observed: Observation, _: Findings) -> Repair | None:
 
 def _repair_from_changes(changes: Sequence[Change], **pods: list[str]) -> Repair:
     """Return a repair that makes these changes. `pods` sets its lists of pods, such as `failed`."""
-    sentence = "; ".join(dict.fromkeys(change.sentence for change in changes))
-    return Repair.model_validate(
-        {"sentence": sentence, "edits": [edit for change in changes for edit in change.edits], **pods}
-    )
+    edits = [edit for change in changes for edit in change.edits]
+    return Repair.of(_in_words([change.remedy for change in changes]), edits=edits, **pods)
+
+
+def _in_words(parts: Sequence[Remedy]) -> Remedy:
+    """Return what all parts do; a remedy without words if no part does anything."""
+    return joined([part for part in parts if part.sentence] or [NOTHING.remedy])
 
 
 def _repair_of_full_database(observed: Observation, findings: Findings) -> Repair | None:
@@ -301,7 +310,7 @@ def _repair_of_unfinished_rollout(observed: Observation, findings: Findings) -> 
     if is_halted(stateful_set):
         clauses.append("finish the rollout that a run has halted, and restore updateStrategy")
     is_due = clauses and observed.has_majority and not findings
-    return Repair(sentence="; ".join(clauses)) if is_due else None
+    return Repair.of(joined([*map(Remedy.of, clauses)])) if is_due else None
 
 
 NEEDS: Sequence[Callable[[Observation, Findings], Repair | None]] = (
@@ -321,8 +330,8 @@ def _merged(observed: Observation, parts: Sequence[Repair]) -> Repair:
     template = observed.stateful_set.template.json
     edits = [edit for part in parts for edit in part.edits]
     changed = applied(template, [edit for edit in edits if not edit.config_map])
-    return Repair(
-        sentence="; ".join(part.sentence for part in parts),
+    return Repair.of(
+        _in_words([part.remedy for part in parts]),
         edits=[*differences(template, changed), *(edit for edit in edits if edit.config_map)],
         suspended=[edit for part in parts for edit in part.suspended],
         service=next((part.service for part in parts if part.service), {}),
@@ -370,11 +379,9 @@ def _with_precautions(
         for_higher_quota = [] if begins_with_restarts else suspended
         space = space.model_copy(update={"suspended": for_higher_quota, "together": cannot_roll})
 
-    sentence = repair.sentence
-    if not sentence and (suspended or renewed):
-        sentence = ONLY_THE_OPTION
+    if not repair.sentence and (suspended or renewed):
+        repair = repair.described_by(ONLY_THE_OPTION)
     update = {
-        "sentence": sentence,
         "suspended": suspended if begins_with_restarts else [],
         "suspended_earlier": suspended_in(stateful_set),
         "space": space,
@@ -481,19 +488,22 @@ def _removals_of_killing_probes(observed: Observation, repair: Repair) -> list[E
     return [Edit(path=[*path, probe], before=container.probe(probe).json) for probe in killing]
 
 
-def _obstacles_to(observed: Observation, repair: Repair) -> Iterator[str]:
+def _obstacles_to(observed: Observation, repair: Repair) -> Iterator[Remedy]:
     """Yield each reason why the repair's edits or restarts are unsafe. Only freeing space needs neither."""
     if repair.space and not (repair.begins_with_restarts or repair.suspended_earlier):
         return
     stateful_set = observed.stateful_set
     shape, _ = recognise(stateful_set, observed.container)
     if shape.own_remedy and (repair.edits or repair.suspended):
-        yield f"{shape.name} manages the StatefulSet, and would undo an edit: make the change there"
+        why = f"{shape.name} manages the StatefulSet, and would undo an edit"
+        yield Remedy.of(f"make the change through {shape.name}", why=why)
     for_higher_quota = repair.space.suspended if repair.space else []
     if Change("", [*repair.suspended, *for_higher_quota]).is_by_hand:
-        yield "a field that would be suspended contains a password, which a run must not store"
+        why = "a field that would be suspended contains a password, which a run must not store"
+        yield Remedy.of(BY_NO_RUN, why=why)
     if wrong_password(observed) and any(VARIABLE in edit.field for edit in repair.to_put_back):
-        yield f"with a wrong password no peer counts as healthy, and {DELETES}"
+        why = f"with a wrong password no peer counts as healthy, and {DELETES}"
+        yield Remedy.of(f"keep {VARIABLE} off until root's password is right", why=why)
     outdated = [
         name
         for name, pod in observed.pods.items()
@@ -505,11 +515,12 @@ def _obstacles_to(observed: Observation, repair: Repair) -> Iterator[str]:
             member.pod and member.name in to_restart and not (member.is_only_ready or repair.has_no_data)
         )
         if would_be_deleted and (why := why_not_deleted(member)):
-            yield f"do not delete {member.name}, because {why}"
+            yield Remedy.of(f"do not delete {member.name}, because {why}")
     if why := why_members_would_not_return(observed, repair):
-        yield why
+        yield Remedy.of(BY_NO_RUN, why=why)
     if repair.hook and repair.together and observed.has_majority and not killed_for_alarm(observed):
-        yield f"all members would have to restart at once, and their preStop hook {repair.hook}"
+        why = f"all members would have to restart at once, and their preStop hook {repair.hook}"
+        yield Remedy.of(BY_NO_RUN, why=why)
 
 
 def _dangers_of_defragmentation(observed: Observation, repair: Repair) -> Iterator[Remedy]:
@@ -532,7 +543,7 @@ def _dangers_of_defragmentation(observed: Observation, repair: Repair) -> Iterat
             arguments = compaction(*observed.following.values())
             command = in_pod(observed, pod, arguments) if works_in_pod(observed) else None
             remedy = remedy_for_danger(space, command)
-            yield remedy.introduced(f"do not defragment {pod}, because {danger}. First ")
+            yield remedy.because(f"do not defragment {pod}, because {danger}")
 
 
 def why_members_would_not_return(observed: Observation, repair: Repair) -> str:

@@ -1,6 +1,6 @@
 """Puts the remedies of all failed members together. Whatever restarts a member is one command: `recover`. No I/O."""
 
-from collections.abc import Mapping, Sequence
+from collections.abc import Mapping
 from dataclasses import replace
 
 from replace_etcd.diagnosis.alarms import Statuses, remedy_without_run
@@ -24,16 +24,19 @@ from replace_etcd.kubernetes.shapes.charts import helm_release_of
 from replace_etcd.models.commands import OurCommand, ours
 from replace_etcd.models.etcd_diagnosis import Cause, Cure, EtcdDiagnosis
 from replace_etcd.models.in_words import enumerated
-from replace_etcd.models.remedy import Parts, Remedy
+from replace_etcd.models.remedy import Remedy, joined
 from replace_etcd.observation.value import MemberEvidence, Observation
 
 NO_CURE = "A replacement does not cure this."
 IN_THE_SOURCE = (
-    ", in the source of the tool that applies the StatefulSet; the same commit has to set updateStrategy OnDelete until"
-    " every member serves"
+    "a tool applies the StatefulSet, so the change belongs in that tool's source. The same commit has to set"
+    " updateStrategy OnDelete until every member serves"
 )
 NO_QUORUM = "a member cannot be replaced without a quorum"
-RECOVER = "If no failed member can be brought back, recover the cluster"
+IF_NONE_RETURNS = "if no failed member can be brought back"
+DIAGNOSE_AGAIN = "diagnose again"
+NOT_LISTED = ("deadline", "room", "action", "why", "otherwise")
+"""The names of a finding of which one value stands for all members."""
 
 
 def remedy_to_run_repair(incident: ObservedIncident) -> Remedy | None:
@@ -41,7 +44,21 @@ def remedy_to_run_repair(incident: ObservedIncident) -> Remedy | None:
     if (repair := repair_of(incident)) is None:
         return None
     command = ours("recover", user_cluster=incident.observed.namespace, stateful_set=incident.observed.name)
-    return Remedy.of(repair.sentence, command.model_copy(update={"repairs": True}))
+    return _as_one_action(repair.remedy).with_commands(command.model_copy(update={"repairs": True}))
+
+
+def _as_one_action(changes: Remedy) -> Remedy:
+    """One run makes all the changes, so they are no steps for a person."""
+    advice = changes.advice
+    if len(advice.steps) == 1:
+        return changes
+    needs = [f"the repair has to {step.text}" for step in advice.steps]
+    return Remedy.of("run the repair, which makes all these changes").because(*advice.why, *needs)
+
+
+def actions_of(remedy: Remedy) -> str:
+    """Return the steps of a remedy as a part of a sentence."""
+    return ", and ".join(step.text for step in remedy.advice.steps)
 
 
 def advises_repair(remedy: Remedy | None) -> bool:
@@ -50,32 +67,34 @@ def advises_repair(remedy: Remedy | None) -> bool:
     return any(isinstance(each, OurCommand) and each.repairs for each in commands)
 
 
-def repair_or(incident: ObservedIncident, sentence: str) -> Remedy:
-    """Return the repair; if no run may make it, what is needed and why."""
+def repair_or(incident: ObservedIncident, needed: Remedy) -> Remedy:
+    """Return the repair; if no run may make it, what is needed and what stands in the way."""
     if obstacle := why_not_repaired(incident):
-        return obstacle.introduced(f"{sentence}; but ")
-    return remedy_to_run_repair(incident) or Remedy.of(sentence)
+        cure = f"the cure is to {actions_of(needed)}, but there is an obstacle"
+        return obstacle.because(*needed.advice.why, cure)
+    return remedy_to_run_repair(incident) or needed
 
 
 def cure_of_first_install(incident: ObservedIncident) -> str:
     """Return what the members need if no earlier template has ever served."""
     as_new = replace(incident, observed=replace(incident.observed, revisions=[]))
-    remedy = (
-        remedy_to_repair(as_new, as_new.own_causes) or repair_of(as_new) or change_to_form(as_new.observed)
-    )
-    return remedy.sentence if remedy else "correct the errors in the members' logs"
+    remedy = remedy_to_repair(as_new, as_new.own_causes)
+    if remedy is None or advises_repair(remedy):
+        cure = repair_of(as_new) or change_to_form(as_new.observed)
+        remedy = cure.remedy if cure else None
+    return actions_of(remedy) if remedy else "correct the errors in the members' logs"
 
 
 def remedy_to_free_space(incident: ObservedIncident, members: Statuses) -> Remedy:
     """Return the remedy for NOSPACE. `members` are those that follow the leader."""
-    in_words = "the database is full, and needs room before the alarm is disarmed"
-    return remedy_without_run(incident.observed, members) or repair_or(incident, in_words)
+    needed = Remedy.of("make room in the database before the alarm is disarmed", why="the database is full")
+    return remedy_without_run(incident.observed, members) or repair_or(incident, needed)
 
 
 def remedy_for_healthy_etcd(incident: ObservedIncident) -> Remedy | None:
     """Return what is left to do although every member serves, such as a rollout that a run has halted."""
     if obstacle := why_not_repaired(incident):
-        return obstacle.introduced("keep updateStrategy OnDelete: ")
+        return obstacle.because("keep updateStrategy OnDelete for now")
     return remedy_to_run_repair(incident)
 
 
@@ -109,7 +128,7 @@ def recover_instead(stateful_set: StatefulSet) -> Remedy:
     """Return the remedy for a lost quorum. The recovery itself refuses if something less than a restore helps."""
     namespace, name = stateful_set.namespace, stateful_set.name
     command = ours("recover", user_cluster=namespace, stateful_set=name)
-    return Remedy.of(f"{NO_QUORUM}. {RECOVER}", command)
+    return Remedy.of(f"recover the cluster, {IF_NONE_RETURNS}", command, why=NO_QUORUM)
 
 
 def remedy_for_finding(finding: Finding, member: MemberEvidence, stateful_set: StatefulSet) -> Remedy | None:
@@ -126,25 +145,25 @@ def remedy_to_change(stateful_set: StatefulSet, change: Change, member: MemberEv
         return remedy_to_change_by_hand(stateful_set, change)
     operations = [*halting(stateful_set), *as_patch(stateful_set, change.edits)]
     edit = [kubectl.patch(namespace, "statefulset", name, operations)] if operations else []
-    sentence = before_an_edit(stateful_set, change.sentence) if edit else change.sentence
     if why := why_not_deleted(member):
-        return Remedy.of(f"{sentence}; but do not delete {member.name}, because {why}", *edit)
-    return Remedy.of(sentence, *edit, kubectl.delete_pod(namespace, member.name))
+        remedy = change.remedy.with_commands(*edit).because(f"do not delete {member.name}, because {why}")
+    else:
+        remedy = change.remedy.with_commands(*edit, kubectl.delete_pod(namespace, member.name))
+    return before_an_edit(stateful_set, remedy) if edit else remedy
 
 
 def remedy_to_change_by_hand(stateful_set: StatefulSet, change: Change) -> Remedy:
     """Return the remedy for a change that only a person can make. Its command keeps a rollout from starting."""
     namespace, name = stateful_set.namespace, stateful_set.name
-    where = IN_THE_SOURCE if healers_of(stateful_set) else ""
+    reasons = [change.why, IN_THE_SOURCE if healers_of(stateful_set) else ""]
     editor = kubectl.editor(stateful_set)
     if not (halt := halting(stateful_set)):
-        return Remedy.of(f"{change.sentence}{where}", editor, afterwards="then diagnose again")
-    by_helm = ["; with Helm, set updateStrategy.type=OnDelete too"] if helm_release_of(stateful_set) else []
-    return Remedy.of(
-        f"{change.sentence}{where}; but first stop rollouts, which restarts no pod",
-        kubectl.patch(namespace, "statefulset", name, halt),
-        afterwards=["then make the change, as with ", editor, *by_helm, ", and diagnose again"],
-    )
+        return Remedy.of(change.action, editor).because(*reasons).then(DIAGNOSE_AGAIN)
+    if helm_release_of(stateful_set):
+        reasons.append("an upgrade with Helm has to set updateStrategy.type=OnDelete, too")
+    stop = kubectl.patch(namespace, "statefulset", name, halt)
+    remedy = Remedy.of("stop rollouts before you edit the pod template, which restarts no pod", stop)
+    return remedy.because(*reasons).then([change.action, ", with ", editor]).then(DIAGNOSE_AGAIN)
 
 
 def remedy_to_repair(incident: ObservedIncident, findings: Mapping[str, Finding]) -> Remedy | None:
@@ -156,7 +175,7 @@ def remedy_to_repair(incident: ObservedIncident, findings: Mapping[str, Finding]
     for pod, finding in _with_shared_names(findings).items():
         member = observed.member(pod)
         if finding.cause is Cause.CERTIFICATE and (authority := repair_of_authority(observed, findings)):
-            changes.append(repair_or(incident, authority.sentence))
+            changes.append(repair_or(incident, authority.remedy))
         elif change := change_for(finding, member, templates):
             changes.append(_remedy_to_make(change, member, incident))
         elif remedy := remedy_outside_template(finding, member, observed.stateful_set, has_quorum=has_quorum):
@@ -171,7 +190,7 @@ def remedy_to_repair(incident: ObservedIncident, findings: Mapping[str, Finding]
     }
     if not (changes or needed):
         needed = {pod: each for pod, each in others.items() if not findings[pod].is_waiting} or others
-    remedies = [*_by_sentence(needed, among=len(findings)), *changes]
+    remedies = [*_by_action(needed, has_others=bool(changes)), *changes]
     return joined(remedies) if remedies else None
 
 
@@ -183,7 +202,7 @@ def _with_shared_names(findings: Mapping[str, Finding]) -> dict[str, Finding]:
         values = {
             name: [*dict.fromkeys(each[name] for each in alike if name in each)] for name in finding.names
         }
-        names = {name: max(each) if name == "deadline" else enumerated(each) for name, each in values.items()}
+        names = {name: max(each) if name in NOT_LISTED else enumerated(each) for name, each in values.items()}
         return replace(finding, names=names)
 
     return {pod: shared(each) for pod, each in findings.items()}
@@ -195,38 +214,22 @@ def _remedy_to_make(change: Change, member: MemberEvidence, incident: ObservedIn
         return remedy_to_change(observed.stateful_set, change, member)
     if change.is_by_hand:
         return remedy_to_change_by_hand(observed.stateful_set, change)
-    return repair_or(incident, change.sentence)
+    return repair_or(incident, change.remedy)
 
 
-def by_recovery(observed: Observation, sentence: str) -> Remedy:
+def by_recovery(observed: Observation, remedy: Remedy) -> Remedy:
     """Return a remedy that another procedure of `recover` carries out, after its own checks."""
-    return Remedy.of(sentence, ours("recover", user_cluster=observed.namespace, stateful_set=observed.name))
+    return remedy.with_commands(ours("recover", user_cluster=observed.namespace, stateful_set=observed.name))
 
 
-def joined(remedies: Sequence[Remedy]) -> Remedy:
-    """Return several remedies as one, in their order, with each sentence and each command once."""
-    if len(remedies) == 1:
-        return remedies[0]
-    sentences = {each.sentence: each.sentence_parts for each in remedies}
-    commands = {str(command): command for each in remedies for command in each.typed_commands}
-    afterwards = {each.afterwards: each.afterwards_parts for each in remedies if each.afterwards}
-    return Remedy.of(
-        _separated(list(sentences.values())),
-        *commands.values(),
-        afterwards=_separated(list(afterwards.values())),
-    )
-
-
-def _separated(clauses: Sequence[Parts]) -> Parts:
-    return [part for clause in clauses for part in ("; ", *clause)][1:]
-
-
-def _by_sentence(by_pod: Mapping[str, Remedy], *, among: int) -> list[Remedy]:
-    """Return each sentence once, with all its commands, and with its pods unless it holds for all failed pods."""
+def _by_action(by_pod: Mapping[str, Remedy], *, has_others: bool) -> list[Remedy]:
+    """Return each action once, with all its commands. If there are several actions, each names its pods."""
     groups: dict[str, list[str]] = {}
     for pod, remedy in by_pod.items():
-        groups.setdefault(remedy.sentence, []).append(pod)
-    merged = [(pods, joined([by_pod[pod] for pod in pods])) for pods in groups.values()]
-    return [
-        each.introduced(f"for {enumerated(pods)}, ") if len(pods) < among else each for pods, each in merged
-    ]
+        groups.setdefault(remedy.action, []).append(pod)
+    remedies = []
+    for action, pods in groups.items():
+        remedy = joined([by_pod[pod] for pod in pods])
+        is_clear = (len(groups) == 1 and not has_others) or all(pod in action for pod in pods)
+        remedies.append(remedy if is_clear else remedy.qualified(f" (for {enumerated(pods)})"))
+    return remedies

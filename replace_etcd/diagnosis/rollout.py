@@ -157,19 +157,13 @@ def remedy_to_undo(observed: Observation, members: Sequence[MemberEvidence]) -> 
         return Remedy.of(
             "make sure that etcd accepts those options, and restart one member when etcd can spare that member"
         )
-    sentence = (
-        "give the template the values that the members run with, and make that change once etcd is healthy"
-    )
+    revert = "give the template the values that the members run with"
+    why = "that change has to wait until etcd is healthy"
     for revision in observed.revisions:
         if running == {revision.name} != {newest}:
-            undo = (
-                "rollout",
-                "undo",
-                f"statefulset/{observed.name}",
-                f"--to-revision={revision.number}",
-            )
-            return Remedy.of(sentence, kubectl(observed.namespace, *undo), afterwards="then diagnose again")
-    return Remedy.of(sentence if len(running) == 1 else "finish that rollout yourself")
+            undo = "rollout", "undo", f"statefulset/{observed.name}", f"--to-revision={revision.number}"
+            return Remedy.of(revert, kubectl(observed.namespace, *undo), why=why).then("diagnose again")
+    return Remedy.of(revert, why=why) if len(running) == 1 else Remedy.of("finish that rollout yourself")
 
 
 def _risky_edits(observed: Observation, member: MemberEvidence, edits: Sequence[Edit]) -> list[Edit]:

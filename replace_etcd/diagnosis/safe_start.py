@@ -18,6 +18,8 @@ from replace_etcd.models.remedy import Remedy
 from replace_etcd.models.repair import Edit
 from replace_etcd.observation.value import MemberEvidence, Observation
 
+NO_START = "start and delete no pod yet"
+
 
 def before_a_start(observed: Observation) -> Remedy | None:
     """Return how to turn the option off, if a new pod could get it. During a rollout, it may get an old template."""
@@ -62,14 +64,13 @@ def remedy_to_turn_off(stateful_set: StatefulSet, container: str) -> Remedy:
         *halting(stateful_set, [*suspended_in(stateful_set), *edits]),
         *as_patch(stateful_set, edits),
     ]
-    healers = healers_of(stateful_set)
-    pause = f"; before that, {how_to_pause(healers)}" if healers else ""
-    return Remedy.of(
-        f"start and delete no pod yet: {DELETES}. First set that variable to no, which restarts no pod and keeps the"
-        f" snapshots{pause}",
+    remedy = Remedy.of(
+        "set that variable to no, which restarts no pod and keeps the snapshots",
         kubectl.patch(namespace, "statefulset", name, operations),
-        afterwards="then diagnose again at once",
-    )
+    ).then("diagnose again at once")
+    if healers := healers_of(stateful_set):
+        remedy = how_to_pause(healers).followed_by(remedy)
+    return remedy.because(DELETES, NO_START)
 
 
 def pods_to_renew(observed: Observation) -> list[str]:

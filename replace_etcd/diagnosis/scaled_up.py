@@ -36,6 +36,7 @@ from replace_etcd.models.plan import Member
 from replace_etcd.models.remedy import Remedy
 from replace_etcd.observation.value import MemberEvidence, Observation
 
+NO_RESTORE = "nothing has to be restored"
 NEVER_ADDED = Finding(Cause.REMOVED, "is a new replica, and was never a member")
 
 
@@ -75,9 +76,11 @@ def diagnosis_after(scale_up: ScaleUp, incident: ObservedIncident, found: EtcdDi
 def remedy_to_add(incident: ObservedIncident) -> Remedy:
     """Return the remedy if the new pods have no data."""
     observed = incident.observed
-    addition = by_recovery(observed, "add the new members as learners, one at a time; nothing is restored")
+    addition = by_recovery(
+        observed, Remedy.of("add the new members as learners, one at a time", why=NO_RESTORE)
+    )
     if restart := repair_of_listener(observed):
-        return repair_or(incident, restart.sentence)
+        return repair_or(incident, restart.remedy)
     return remedy_to_be_reachable(observed, observed.majority.members or []) or addition
 
 
@@ -85,15 +88,15 @@ def remedy_to_keep_original(observed: Observation, scale_up: ScaleUp) -> Remedy:
     """Return the remedy if clients have written to the second cluster. Only that for the original data is pasted."""
     etcd = {"user_cluster": observed.namespace, "stateful_set": observed.name}
     original, second = min(scale_up.original), min(scale_up.second)
-    return Remedy.of(
-        f"keep the original data of {original}, and add the new pods to its cluster; nothing is restored. What"
-        " clients have written to the second cluster is set aside on its volumes",
-        ours("recover", **etcd, source=original),
-        afterwards=[
-            "then restart the clients, which may have seen the second cluster. Only if you need the second"
-            " cluster's data instead of the original data: ",
-            ours("start", **etcd, source=second),
-        ],
+    instead = "only if you need the second cluster's data instead of the original data, run "
+    return (
+        Remedy.of(
+            f"keep the original data of {original}, and add the new pods to its cluster",
+            ours("recover", **etcd, source=original),
+        )
+        .because(NO_RESTORE, "the recovery sets the second cluster's writes aside on its volumes")
+        .then("restart the clients, which may have seen the second cluster")
+        .otherwise([instead, ours("start", **etcd, source=second)])
     )
 
 

@@ -14,6 +14,7 @@ from replace_etcd.kubernetes.objects import Object, Service
 from replace_etcd.kubernetes.shapes import probes
 from replace_etcd.models.commands import Command
 from replace_etcd.models.etcd_diagnosis import Cause, Trait
+from replace_etcd.models.remedy import Remedy
 from replace_etcd.models.repair import Repair
 from replace_etcd.observation.value import CLOSED_BY_PEER, MemberEvidence, Observation, Unread
 
@@ -89,8 +90,8 @@ def repair_of_names(observed: Observation, findings: Mapping[str, Finding]) -> R
     has_own_causes = len(idle) < len(findings)
     if not (stuck or has_own_causes or has_option(observed)):
         return None
-    return Repair(
-        sentence=PUBLISH,
+    return Repair.of(
+        Remedy.of(PUBLISH),
         service=_spec(observed),
         failed=[each.name for each in idle if each.name in stuck or each.is_running],
     )

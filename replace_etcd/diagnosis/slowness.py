@@ -12,6 +12,7 @@ from replace_etcd.diagnosis.etcd_log import SlowRequest, slow_requests
 from replace_etcd.diagnosis.etcd_messages import SLOW_APPLY, SLOW_CALL
 from replace_etcd.models.failure import Failure
 from replace_etcd.models.in_words import size_in_words
+from replace_etcd.models.remedy import Remedy
 from replace_etcd.observation.container import THROTTLED
 from replace_etcd.observation.replica import TAIL_LINES
 from replace_etcd.observation.value import MemberEvidence, Observation
@@ -26,6 +27,10 @@ MANY_WARNINGS = 20
 VERY_SLOW_SECONDS, SMALL_RESPONSE = 1.0, 2**12
 """Fewer requests count only if they are this slow and this small, because a periodic large read is normal."""
 LARGE_RESPONSE = 2**20
+COMPARE_METRICS = Remedy.of(
+    "compare etcd's metrics of CPU, disk syncs and peer round trips",
+    why="the cause of the slowness is not known",
+)
 
 
 @dataclass(frozen=True)
@@ -33,7 +38,7 @@ class Slowness:
     """How slow a member is, and what may help."""
 
     parts: Failure
-    remedy: str
+    remedy: Remedy
 
     @property
     def text(self) -> str:
@@ -63,14 +68,15 @@ def slowness_of(member: MemberEvidence, now: datetime) -> Slowness | None:
         facts.append(
             f"its CPU limit of {member.cpu_limit} has throttled it in {member.throttled:.0%} of the periods"
         )
-        remedies.append(
-            f"raise resources.limits.cpu of container {member.container}, but start no rollout while a member is down"
-        )
+        action = f"raise resources.limits.cpu of container {member.container}"
+        remedies.append(Remedy.of(action, why="start no rollout while a member is down"))
     if (size := int(median(request.response_bytes for request in requests))) >= LARGE_RESPONSE:
         facts.append(f"their median response has {size_in_words(size)}")
-        remedies.append("let the clients read fewer keys in one request")
-    unknown = "the cause of the slowness is not known: compare etcd's metrics of CPU, disk syncs and peer round trips"
-    return Slowness(Failure(cause="answers slowly", findings=facts), "; or ".join(remedies) or unknown)
+        remedies.append(Remedy.of("let the clients read fewer keys in one request"))
+    remedy, *others = remedies or [COMPARE_METRICS]
+    for other in others:
+        remedy = remedy.otherwise(f"if that does not help, {other.action}")
+    return Slowness(Failure(cause="answers slowly", findings=facts), remedy)
 
 
 def _lasting(member: MemberEvidence, warning: str, now: datetime) -> Sequence[SlowRequest]:

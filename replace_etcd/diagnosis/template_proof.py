@@ -12,6 +12,7 @@ from replace_etcd.kubernetes.edits.stateful_set import has_other_revision
 from replace_etcd.kubernetes.objects import Container, Object, Pod, PodTemplate, StatefulSet
 from replace_etcd.kubernetes.shapes.template_edits import differences
 from replace_etcd.models.etcd_diagnosis import Cause, Cure, Trait
+from replace_etcd.models.remedy import Remedy
 from replace_etcd.models.repair import Repair
 from replace_etcd.models.variants import ON_DELETE
 from replace_etcd.observation.value import Observation
@@ -76,9 +77,9 @@ def repair_of_unproved_template(observed: Observation, findings: Mapping[str, Fi
         and findings[name].cause is not Cause.NODE_DOWN
         and not why_not_deleted(observed.member(name))
     ]
-    return Repair(
-        sentence=f"no member has run with the pod template, which a new member would need: roll back to revision"
-        f" {earlier.number}",
+    why = "no member has run with the pod template, which a new member would need"
+    return Repair.of(
+        Remedy.of(f"roll back to revision {earlier.number} of the pod template", why=why),
         edits=differences(found.template.json, earlier.template.json),
         failed=renewed,
     )

@@ -12,7 +12,7 @@ from replace_etcd.observation.value import MemberEvidence, Observation
 
 REMOVED = (Phase.CLEANING, Phase.ADDING)
 """The phases in which the old member is removed for certain, and the new member has not started."""
-DNS_CACHES = "its peers may have its former address until their DNS cache expires, so do not delete the pod"
+DNS_CACHES = "the peers may have the member's former address until their DNS cache expires"
 
 
 def remedy_to_take_over(namespace: str, record: Record) -> Remedy:
@@ -20,21 +20,22 @@ def remedy_to_take_over(namespace: str, record: Record) -> Remedy:
     stateful_set = record.recovery.stateful_set if record.recovery else record.replica.rpartition("-")[0]
     driver = f"the command of {record.held_by} still runs" if record.held_by else "another Temporal has it"
     is_undo = record.action is Action.UNDO
+    again = ours(record.kind.command, user_cluster=namespace, stateful_set=stateful_set, undo=is_undo)
     return Remedy.of(
-        f"this Temporal does not have the run; unless {driver}, take its record over, and then start again",
+        f"take the run's record over, unless {driver}",
         _take_over(namespace),
-        ours(record.kind.command, user_cluster=namespace, stateful_set=stateful_set, undo=is_undo),
-    )
+        why="this Temporal does not have the run",
+    ).then("start again", again)
 
 
 def if_temporal_is_lost(namespace: str, record: Record | None) -> Sentence:
-    """Return what follows the advice about an open run of a shared worker, for somebody who has not asked Temporal."""
+    """Return the alternative for an open run of a shared worker, for somebody who has not asked Temporal."""
     if record is None or record.outcome or record.held_by:
         return ""
     return [
         "if Temporal has lost that run, take its record over with ",
         _take_over(namespace),
-        "; if no Temporal is left, that command needs --local",
+        ". If no Temporal is left, that command needs --local",
     ]
 
 
@@ -48,13 +49,13 @@ def remedy_to_continue(namespace: str, replica: str, record: Record | None) -> R
     if record and record.outcome is None and not record.held_by:
         # By its ID, since the newest run may be a refused recovery.
         status = ours("status", record.workflow_id)
-        return Remedy.of(
-            f"{unfinished}; see where it stands", status, afterwards=if_temporal_is_lost(namespace, record)
-        )
-    sentence = f"{unfinished}; continue it"
+        remedy = Remedy.of("see where the run stands", status, why=unfinished)
+        return remedy.otherwise(if_temporal_is_lost(namespace, record))
+    action = "continue the replacement"
     if record and record.outcome is None:
-        sentence = f"{unfinished}; unless the command of {record.held_by} still runs, continue it"
-    return Remedy.of(sentence, ours("start", user_cluster=namespace, stateful_set=replica.rpartition("-")[0]))
+        action = f"continue the replacement, unless the command of {record.held_by} still runs"
+    start = ours("start", user_cluster=namespace, stateful_set=replica.rpartition("-")[0])
+    return Remedy.of(action, start, why=unfinished)
 
 
 def continuation(observed: Observation) -> Remedy | None:
@@ -76,8 +77,9 @@ def voters_to_hand_over(observed: Observation) -> list[str]:
 def remedy_to_hand_over(namespace: str, stateful_set: str) -> Remedy:
     """Return the remedy for voters that a run has left in learner Pods."""
     return Remedy.of(
-        "keep the learner Pods; a recovery moves their voters into the members' own pods, and restores nothing",
+        "move the voters from the learner Pods into the members' own pods",
         ours("recover", user_cluster=namespace, stateful_set=stateful_set),
+        why="keep the learner Pods. A recovery moves their voters, and restores nothing",
     )
 
 
@@ -111,7 +113,8 @@ def remedy_for_stale_dns(cause: Cause) -> Remedy | None:
     if not cause.has(Trait.OF_STALE_DNS):
         return None
     lasting = "the network between the members" if cause is Cause.NETWORK else "the member's certificate"
-    return Remedy.of(f"{DNS_CACHES}; if this lasts for minutes, check {lasting}")
+    remedy = Remedy.of("wait, and do not delete the pod", why=DNS_CACHES)
+    return remedy.otherwise(f"if this lasts for minutes, check {lasting}")
 
 
 def has_claims(observed: Observation, member: MemberEvidence) -> bool:

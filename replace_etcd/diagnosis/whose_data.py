@@ -24,27 +24,27 @@ def remedy_to_decide(
     etcd = {"user_cluster": namespace, "stateful_set": stateful_set}
     recoveries = [ours("recover", **etcd, source=pod, client_secret=client_secret) for pod in outsiders]
     replacement = ours("start", **etcd, source=survivor, client_secret=client_secret, **start_options or {})
-    sides = f": {', or '.join(described)}" if described else ""
-    sentence = (
-        f"decide whose data is right{sides}. Run only one of these commands. `recover` restores the data of"
-        f" {' or '.join(outsiders)} on every member, and `start` keeps the majority's data. Where the volume allows it,"
-        " each sets the other data aside"
+    return Remedy.of(
+        "decide whose data is right, and run only one of these commands", *recoveries, replacement
+    ).because(
+        f"the choice is between {' and '.join(described)}" if described else "",
+        f"`recover` restores the data of {' or '.join(outsiders)} on every member",
+        "`start` keeps the majority's data",
+        "where the volume allows it, each command sets the other data aside",
     )
-    return Remedy.of(sentence, *recoveries, replacement)
 
 
 def remedy_to_bring_back(namespace: str, stateful_set: str, kept: KeptDirectory) -> Remedy:
     """Return the recovery from data that a run has kept."""
-    sentence = f"to restore {kept} in place of the present data, or with --dry-run to compare the two"
-    return Remedy.of(
-        sentence, ours("recover", user_cluster=namespace, stateful_set=stateful_set, source=kept.source)
-    )
+    command = ours("recover", user_cluster=namespace, stateful_set=stateful_set, source=kept.source)
+    remedy = Remedy.of(f"restore {kept} in place of the present data, only if you need that data", command)
+    return remedy.otherwise("with --dry-run, that command only compares the two")
 
 
 def remedy_to_delete_kept_data(namespace: str, stateful_set: str) -> Remedy:
     """Return the run that lists all kept data in its plan, and deletes that data after an approval."""
     command = ours("recover", user_cluster=namespace, stateful_set=stateful_set, delete_old_data=True)
-    return Remedy.of("to delete all kept data, after a plan that lists it", command)
+    return Remedy.of("delete all kept data once you no longer need it, after a plan that lists it", command)
 
 
 def uses_of_kept_data(namespace: str, stateful_set: str, kept: Sequence[KeptDirectory]) -> list[Remedy]:

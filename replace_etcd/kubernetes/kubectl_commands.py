@@ -113,12 +113,6 @@ def strategy_afterwards(stateful_set: StatefulSet) -> str:
     return f"set updateStrategy back to {strategy.type} once every member is healthy"
 
 
-def afterwards(stateful_set: StatefulSet) -> str:
-    """Return the same step as the end of a sentence."""
-    step = strategy_afterwards(stateful_set)
-    return step and f"then {step}"
-
-
 def _replace_strategy(strategy: Object) -> Object:
     return {"op": "replace", "path": "/spec/updateStrategy", "value": strategy}
 

@@ -7,6 +7,7 @@ from pydantic import Field
 
 from replace_etcd.models import Message
 from replace_etcd.models.etcd_diagnosis import EtcdDiagnosis
+from replace_etcd.models.internal import Internal
 from replace_etcd.models.kept_data import KeptDirectory
 from replace_etcd.models.remedy import Remedy
 from replace_etcd.models.survey import Health, Replacement
@@ -56,6 +57,8 @@ class DiagnosedEtcd(Message):
     """None if nothing has to be done. A healthy etcd may still need the last step of a remedy."""
     cautions: IfSet[list[str]] = []
     """Why etcd would not come back after a restart of all its pods."""
+    typed_brief_cautions: Internal[list[str]] = []
+    """What a person reads in place of `cautions` while etcd has a more urgent problem."""
     kept: IfSet[list[KeptData]] = []
     kept_not_listed: IfSet[dict[str, str]] = {}
     """By pod, why its volume may have kept data that is not in `kept`."""

@@ -283,7 +283,7 @@ class EtcdDiagnosis(Message):
         paragraphs = [
             Statement(text="What has changed:" if self.changes else "", evidence=self.changes),
             Statement(text="What the logs repeat:" if clues.warnings else "", evidence=clues.warnings),
-            Statement(text=f"Ruled out: {'; '.join(clues.ruled_out)}." if clues.ruled_out else ""),
+            Statement(text=f"Ruled out: {', '.join(clues.ruled_out)}." if clues.ruled_out else ""),
             Statement(text=f"{self.state} {clues.do_not}".strip()),
         ]
         return [each for each in (*self.causes, *paragraphs) if each.text]

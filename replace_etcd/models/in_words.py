@@ -24,6 +24,12 @@ def counted(count: int, noun: str) -> str:
     return f"{count} {noun}{'' if count == 1 else 's'}"
 
 
+def number_in_words(count: int) -> str:
+    """Spell a number below ten."""
+    words = ("no", "one", "two", "three", "four", "five", "six", "seven", "eight", "nine")
+    return words[count] if count < len(words) else str(count)
+
+
 def size_in_words(size: int) -> str:
     """Format a number of bytes in KiB, MiB or GiB."""
     for unit, bytes_of_unit in (("GiB", 2**30), ("MiB", 2**20)):

@@ -22,6 +22,7 @@ NAMES = frozenset(
         "typed_advice",
         "typed_afterwards",
         "typed_alternatives",
+        "typed_brief_cautions",
         "typed_commands",
         "typed_excerpt",
         "typed_failure",

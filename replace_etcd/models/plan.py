@@ -116,7 +116,10 @@ class Check(Message):
     @classmethod
     def needless(cls, name: str, evidence: Evidence, remedy: Remedy | str) -> Self:
         """Return the refusal to replace a member that answers, which is good news."""
-        return cls.refuse(name, evidence, remedy).model_copy(update={"typed_good_news": True})
+        check = cls.refuse(name, evidence, remedy)
+        # Releases up to 0.4.0 recognise good news by its first words, in lower case.
+        text = check.remedy[:1].lower() + check.remedy[1:]
+        return check.model_copy(update={"typed_good_news": True, "remedy": text})
 
     @classmethod
     def require(cls, name: str, holds: bool, evidence: Evidence, remedy: Remedy | str) -> Self:

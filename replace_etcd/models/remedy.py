@@ -10,7 +10,7 @@ from replace_etcd.models.commands import PLAIN, Command, ShellLine, Spelling
 from replace_etcd.models.in_words import as_sentence, capitalized
 from replace_etcd.models.internal import Internal
 
-__all__ = ["RESOLVE_RETRY", "START_AGAIN", "HeldWords", "Parts", "Remedy", "Sentence"]
+__all__ = ["RESOLVE_RETRY", "START_AGAIN", "HeldWords", "Parts", "Remedy", "Sentence", "joined"]
 
 START_AGAIN = "start again"
 RESOLVE_RETRY = "resolve retry"
@@ -51,19 +51,13 @@ class Remedy(Message):
         action: Sentence,
         *commands: Command,
         why: str = "",
-        caption: str = "",
         while_held: Sentence = "",
-        afterwards: Sentence = "",
     ) -> Self:
         """Return the remedy of one action. A command among the parts of `action` is quoted in backticks.
 
-        `Instruction` describes the action's form, its `caption`, and the words `while_held`.
+        `Instruction` describes the action's form, and the words `while_held`.
         """
-        if afterwards:
-            return cls.from_released(action, commands, afterwards).because(why)
-        step = Instruction(
-            words=parts_of(action), commands=[*commands], caption=caption, while_held=parts_of(while_held)
-        )
+        step = Instruction(words=parts_of(action), commands=[*commands], while_held=parts_of(while_held))
         return cls.from_advice(Advice(steps=[step])).because(why)
 
     @classmethod
@@ -149,9 +143,19 @@ class Remedy(Message):
 
     def with_aid(self, caption: str, *commands: Command) -> Self:
         """Return the remedy with commands that only help with its action, such as one that shows a pod."""
+        return self._with_action(commands=[*commands], caption=caption)
+
+    def with_commands(self, *commands: Command) -> Self:
+        """Return the remedy with the commands that carry out its action."""
+        return self._with_action(commands=[*commands])
+
+    def qualified(self, words: str) -> Self:
+        """Return the remedy with these words at the end of its action."""
+        return self._with_action(words=[*self.advice.steps[0].words, words])
+
+    def _with_action(self, **fields: object) -> Self:
         action, *further = self.advice.steps
-        aided = action.model_copy(update={"commands": [*commands], "caption": caption})
-        return self._with(steps=[aided, *further])
+        return self._with(steps=[action.model_copy(update=fields), *further])
 
     def with_prose(self, change: Callable[[str], str]) -> Self:
         """Return the remedy with all its prose changed, such as to hide a password."""
@@ -163,21 +167,10 @@ class Remedy(Message):
         advice = self.advice.with_each(changed)
         return self.from_advice(advice.model_copy(update={"why": [*map(change, advice.why)]}))
 
-    def introduced(self, words: str) -> Self:
-        """Return the remedy with these words before its sentence."""
-        return self._as_released([words, *self.sentence_parts], self.afterwards_parts)
-
-    def with_afterwards(self, afterwards: Sentence) -> Self:
-        """Return the remedy with other words for what remains to be done."""
-        return self._as_released(self.sentence_parts, afterwards)
-
-    def _as_released(self, sentence: Sentence, afterwards: Sentence) -> Self:
-        return self.model_copy(update={**_fields(sentence, afterwards), "typed_advice": None})
-
     def with_hold(self, *, sentence: Sentence = "", afterwards: Sentence = "") -> Self:
         """Return a remedy of a release up to 0.4.0 with other words for a run that is held."""
         held = HeldWords(**_fields(sentence or self.sentence_parts, afterwards or self.afterwards_parts))
-        return self.model_copy(update={"typed_hold": held, "typed_advice": None})
+        return self.model_copy(update={"typed_hold": held})
 
     def while_held(self) -> Self:
         """Return the remedy for a run that is held: no new run can start until that run has ended."""
@@ -216,13 +209,24 @@ class Remedy(Message):
         return f"{text}; {self.afterwards}" if self.afterwards else text
 
 
+def joined(remedies: Sequence[Remedy]) -> Remedy:
+    """Return one or more remedies as one, in their order."""
+    first, *others = remedies
+    return first.followed_by(*others) if others else first
+
+
 def _as_held(step: Instruction) -> Instruction:
     return step.model_copy(update={"words": step.while_held}) if step.while_held else step
 
 
 def _distinct(steps: Sequence[Instruction]) -> list[Instruction]:
-    """A repeated step, such as a new diagnosis, keeps its last place."""
-    return [step for number, step in enumerate(steps, 1) if step not in steps[number:]]
+    """Steps with the same words become one, at the place of the last, as a new diagnosis has to come last."""
+    by_words: dict[str, Instruction] = {}
+    for step in steps:
+        earlier = by_words.pop(step.text, step)
+        commands = {str(command): command for command in (*earlier.commands, *step.commands)}
+        by_words[step.text] = step.model_copy(update={"commands": [*commands.values()]})
+    return [*by_words.values()]
 
 
 def _released(advice: Advice) -> tuple[Parts, Parts]:

@@ -3,6 +3,7 @@
 from typing import Any, Self
 
 from replace_etcd.models import Message
+from replace_etcd.models.internal import Internal
 from replace_etcd.models.remedy import Remedy
 from replace_etcd.models.target import IfSet
 
@@ -57,6 +58,8 @@ class Repair(Message):
     """The changes and the restarts that cure an etcd. `diagnose` and `recover` derive the same value."""
 
     sentence: str
+    typed_remedy: Internal[Remedy | None] = None
+    """What `sentence` was rendered from: the reasons, and a step for each change. None in releases up to 0.7.0."""
     edits: list[Edit] = []
     """The changes that last."""
     suspended: list[Edit] = []
@@ -97,6 +100,20 @@ class Repair(Message):
     """The pods whose members the run has seen serve with its latest change."""
     is_final: IfSet[bool] = False
     """Whether the change has helped, so that no rollback takes it back."""
+
+    @classmethod
+    def of(cls, remedy: Remedy, **fields: object) -> Self:
+        """Return the repair that this remedy describes."""
+        return cls.model_validate({"sentence": remedy.sentence, "typed_remedy": remedy, **fields})
+
+    def described_by(self, remedy: Remedy) -> Self:
+        """Return the same repair with other words."""
+        return self.model_copy(update={"sentence": remedy.sentence, "typed_remedy": remedy})
+
+    @property
+    def remedy(self) -> Remedy:
+        """Why the repair is needed, and what it does, without a command."""
+        return self.typed_remedy or Remedy.of(self.sentence)
 
     @property
     def all_edits(self) -> list[Edit]:

@@ -7,7 +7,7 @@ single member until the voter has started. So one pod starts etcd without the sc
 
 import shlex
 
-from replace_etcd.diagnosis.membership import recovery_adds_members
+from replace_etcd.diagnosis.membership import WHICH_DATA, recovery_adds_members
 from replace_etcd.etcd.etcdctl import belongs_to
 from replace_etcd.kubernetes import kubectl_commands
 from replace_etcd.kubernetes.shapes.data_directory import data_ends_with_pod
@@ -19,12 +19,8 @@ from replace_etcd.preflight.facts import Manifest, Members, ReplacedMember
 from replace_etcd.preflight.members.membership import initial_cluster_then, listed_by_template
 
 NAME = "members that have left"
-CHECK_DATA = Remedy.of(
-    "make sure that the remaining members have the right data, if they were started anew or with --force-new-cluster",
-    why="etcd has a quorum, so restore nothing",
-)
 BY_HAND = (
-    CHECK_DATA.then("add one member with `etcdctl member add --learner`")
+    WHICH_DATA.then("add one member with `etcdctl member add --learner`")
     .then("move that member's old data aside")
     .then("start its pod with the options that etcdctl prints, and with updateStrategy OnDelete")
     .then("promote the learner")
@@ -75,7 +71,7 @@ def remedy_to_add_as_learner(manifest: Manifest, members: Members, first: Replac
         f"let {first.replica} join as a learner", *commands, why=f"the old data of {first.replica} {old_data}"
     )
     return (
-        CHECK_DATA.followed_by(join)
+        WHICH_DATA.followed_by(join)
         .then("start again for the next pod")
         .then(kubectl_commands.strategy_afterwards(found))
     )

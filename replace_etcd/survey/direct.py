@@ -8,7 +8,8 @@ from typing import cast
 
 from replace_etcd.cluster import CONFIG_MAP, POD, STATEFUL_SET
 from replace_etcd.diagnosis.causes.table import incident_of
-from replace_etcd.diagnosis.cautions import cautions_about
+from replace_etcd.diagnosis.cautions import Cautions, cautions_about
+from replace_etcd.diagnosis.password import may_reject_its_clients, remedy_to_try_password
 from replace_etcd.diagnosis.quoting import quoted, without_passwords
 from replace_etcd.diagnosis.remedies import FIX_ACCESS
 from replace_etcd.diagnosis.repairs import remedy_for_healthy_etcd
@@ -23,7 +24,6 @@ from replace_etcd.kubernetes.shapes.hosted_etcd import read_etcd
 from replace_etcd.models.commands import ours
 from replace_etcd.models.diagnosed import Diagnosed, DiagnosedEtcd, DiagnosedMember, KeptData, State
 from replace_etcd.models.etcd_diagnosis import ActionKind, Cure
-from replace_etcd.models.failure import as_line
 from replace_etcd.models.invalid import did_you_mean
 from replace_etcd.models.record import Record
 from replace_etcd.models.remedy import Remedy
@@ -149,8 +149,8 @@ def _without_unchecked_advice(etcd: DiagnosedEtcd) -> DiagnosedEtcd:
     action = etcd.diagnosis.next if etcd.diagnosis else None
     if etcd.next is None or (action and action.kind is ActionKind.REPLACE):
         return etcd
-    remedy = remedy_to_diagnose(etcd.namespace).introduced(
-        "too little was read to advise a repair; try again to "
+    remedy = remedy_to_diagnose(etcd.namespace).because(
+        "too little was read to advise a repair, so try again"
     )
     return etcd.model_copy(update={"next": remedy})
 
@@ -161,7 +161,7 @@ async def _held_without_etcd(tools: Toolbox, namespace: str) -> Remedy | None:
     if found is None:
         return None
     (remedy,) = found.account.remedies
-    return remedy.model_copy(update={"sentence": as_line(found.account.description, remedy.sentence)})
+    return remedy.because(*found.account.statements)
 
 
 async def _kept_data(tools: Toolbox, found: ExaminedEtcd, *, in_detail: bool) -> dict[str, Kept]:
@@ -174,9 +174,9 @@ async def _kept_data(tools: Toolbox, found: ExaminedEtcd, *, in_detail: bool) ->
     return {member.name: kept for member, kept in zip(observed.members, answers, strict=True)}
 
 
-async def _cautions(tools: Toolbox, observed: Observation | None) -> list[str]:
+async def _cautions(tools: Toolbox, observed: Observation | None) -> Cautions:
     if observed is None or not observed.container:  # only the listing is known, without etcd's options
-        return []
+        return Cautions()
     return cautions_about(await with_service(tools.cluster, observed))
 
 
@@ -191,11 +191,11 @@ def _state(found: ExaminedEtcd) -> State:
         return State.UNHEALTHY
     statuses = found.evidence.statuses.values()
     is_proved = statuses and all(each.is_healthy_voter for each in statuses) and not found.refusals
-    return State.HEALTHY if is_proved else State.UNKNOWN
+    return State.HEALTHY if is_proved and not may_reject_its_clients(found.evidence) else State.UNKNOWN
 
 
 def _diagnosed(
-    found: ExaminedEtcd, kept: dict[str, Kept], cautions: list[str], records: Sequence[Record] = ()
+    found: ExaminedEtcd, kept: dict[str, Kept], cautions: Cautions, records: Sequence[Record] = ()
 ) -> DiagnosedEtcd:
     surveyed, state = found.surveyed, _state(found)
     statuses = found.evidence.statuses if found.evidence else {}
@@ -210,7 +210,8 @@ def _diagnosed(
         next=next_step(found)
         if state in (State.UNHEALTHY, State.UNKNOWN)
         else _last_step(found, state, records),
-        cautions=cautions,
+        cautions=[*cautions.in_detail],
+        typed_brief_cautions=[*cautions.in_brief],
         kept=[
             KeptData(**dict(each), rollback=remedy_to_bring_back(surveyed.namespace, surveyed.name, each))
             for on_volume in kept.values()
@@ -229,16 +230,13 @@ def next_step(found: ExaminedEtcd) -> Remedy:
     if found.recovery:
         return found.recovery.remedy
     if diagnosis is None or diagnosis.next is None or diagnosis.next.kind is ActionKind.NOTHING:
-        return Remedy.of(f"{FIX_ACCESS}; then diagnose again", again)
-    step = diagnosis.next.remedy
-    sentence = [without_passwords(each) if isinstance(each, str) else each for each in step.sentence_parts]
-    commands = step.typed_commands or [again]
-    if not step.typed_commands:
-        sentence += ["; then diagnose again"]
+        if found.evidence and may_reject_its_clients(found.evidence):
+            return remedy_to_try_password(found.evidence)
+        return FIX_ACCESS.then("diagnose again", again)
+    step = diagnosis.next.remedy.with_prose(without_passwords)
     if diagnosis.cure is Cure.RESTORE and diagnosis.next.kind is ActionKind.RESTORE:
-        report = ours("diagnose", user_cluster=found.etcd.namespace, report="etcd-report.json")
-        sentence += [" (", report, " saves the evidence first)"]
-    return Remedy.of(sentence, *commands, afterwards=step.afterwards_parts)
+        step = step.because("a restore changes the evidence, which `diagnose --report FILE` saves")
+    return step if step.commands else step.then("diagnose again", again)
 
 
 def _last_step(found: ExaminedEtcd, state: State, records: Sequence[Record]) -> Remedy | None:
@@ -257,7 +255,7 @@ def _summary(found: ExaminedEtcd, state: State) -> str:
         return "The pods could not be read."
     if state is State.HEALTHY and len(found.evidence.statuses) < len(found.evidence.members):
         return "All pods are Ready, and a member reports a leader and no alarm."
-    if state is not State.UNKNOWN or not found.diagnosis.is_healthy:
+    if state is not State.UNKNOWN or not found.diagnosis.is_healthy or may_reject_its_clients(found.evidence):
         return found.diagnosis.summary
     errors = [error for each in found.evidence.statuses.values() for error in each.errors]
     said = next(map(quoted, [*errors, *found.refusals]), "no answer within the time limit")

@@ -98,11 +98,10 @@ def remedy_to_finish(stateful_set: StatefulSet, records: Collection[Record]) -> 
         if record.outcome is None and not record.held_by:
             run = f"the {record.kind.noun} of {subject}"
             state = "is held, and waits for a decision" if record.phase is Phase.HELD else "has not finished"
-            return Remedy.of(
-                f"{run} {state}; see where it stands",
-                ours("status", record.workflow_id),
-                afterwards=if_temporal_is_lost(namespace, record),
+            remedy = Remedy.of(
+                "see where the run stands", ours("status", record.workflow_id), why=f"{run} {state}"
             )
+            return remedy.otherwise(if_temporal_is_lost(namespace, record))
         if record.recovery:
             return how_to_continue(namespace, name, record)
         return remedy_to_continue(namespace, record.replica, record)

@@ -137,6 +137,6 @@ async def test_tenant_states_a_pause_that_a_parent_has_ended(product, install, t
             assert (await product.stateful_set())["spec"]["template"] == before["spec"]["template"]
             await team.paste(pauses)
             await team.retry(handle)
-            assert "resume Argo CD" in (await team.result(handle)).situation.remedy[-1].sentence
+            assert "resume Argo CD" in str((await team.result(handle)).situation.remedy[-1])
     finally:
         await product.replace_worker()

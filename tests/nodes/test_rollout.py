@@ -145,7 +145,7 @@ async def template_ends_etcd(product):
         ),
         pytest.param(
             Situation("scaled", scaled_to_two, failed="kube-etcd-2", group="printed commands"),
-            "scale it back",
+            "scale the StatefulSet back",
             id="scaled-to-two",
         ),
     ],

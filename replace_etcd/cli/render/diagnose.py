@@ -87,7 +87,9 @@ def _block(etcd: DiagnosedEtcd, *, verbose: bool) -> list[str]:
     for use in uses_of_kept_data(etcd.namespace, etcd.name, etcd.kept) if verbose else []:
         kept += _advice(use)
     paragraphs = diagnosis.paragraphs if diagnosis else [Statement(text=etcd.summary)]
-    return [*lines, *lines_about(paragraphs, etcd.next, kept, etcd.cautions)]
+    in_detail = verbose or etcd.state is State.HEALTHY
+    cautions = etcd.cautions if in_detail else etcd.typed_brief_cautions
+    return [*lines, *lines_about(paragraphs, etcd.next, kept, cautions)]
 
 
 def lines_about(

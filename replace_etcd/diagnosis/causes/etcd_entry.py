@@ -83,7 +83,8 @@ class EtcdEntry:
             return _introduced(explained.basis or found, explained).model_copy(update=kind)
         if self.explains is Explains.SYMPTOMS:
             return self._of_symptoms(incident, found, explained).model_copy(update=kind)
-        account = account_of(*explained.causes, state=[self.consequence])
+        members = len(incident.observed.members)
+        account = account_of(*explained.causes, state=[self.consequence], members=members)
         failed = found.failed if explained.failed is None else explained.failed
         diagnosis = EtcdDiagnosis(
             cure=Cure.REPAIR, failed=failed, remedy=explained.remedy, clues=explained.clues, **account
@@ -96,6 +97,7 @@ class EtcdEntry:
         own, remedy = incident.own_causes, explained.remedy
         symptoms = incident.findings.keys() - own.keys()
         is_lost = found.cure is Cure.RESTORE and self.kind is not RootCause.OTHER_LEADER
+        state = [UNTIL_CURED if is_lost else self.consequence]
         return EtcdDiagnosis(
             cure=Cure.RESTORE if is_lost else Cure.REPAIR,
             failed=[
@@ -104,7 +106,7 @@ class EtcdEntry:
             ],
             remedy=remedy,
             cluster_cause=found.cluster_cause,
-            **account_of(*explained.causes, own, state=[UNTIL_CURED if is_lost else self.consequence]),
+            **account_of(*explained.causes, own, state=state, members=len(incident.observed.members)),
         )
 
 

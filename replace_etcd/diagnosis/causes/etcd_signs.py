@@ -29,12 +29,12 @@ from replace_etcd.diagnosis.never_formed import (
 )
 from replace_etcd.diagnosis.pod import Finding, has_failed_probes
 from replace_etcd.diagnosis.remedies import READ_THE_LOGS, remedy_outside_template
-from replace_etcd.diagnosis.repair import templates_of
+from replace_etcd.diagnosis.repair import repair_of, templates_of
 from replace_etcd.diagnosis.repairs import (
+    actions_of,
     advises_repair,
     by_recovery,
     cure_of_first_install,
-    joined,
     remedy_to_change_by_hand,
     remedy_to_free_space,
     remedy_to_repair,
@@ -45,16 +45,15 @@ from replace_etcd.etcd.etcdctl import ALL_MEMBERS, CORRUPT, NOSPACE, Alarm, alar
 from replace_etcd.kubernetes.shapes import probes
 from replace_etcd.models.etcd_diagnosis import Cause, Cure, EtcdDiagnosis, MemberDiagnosis, Trait
 from replace_etcd.models.in_words import enumerated
-from replace_etcd.models.remedy import Remedy
+from replace_etcd.models.remedy import Remedy, joined
 from replace_etcd.observation.value import MemberEvidence, Observation
 
-STARTS_HELD_BACK = (
-    "a recovery starts the pods that OrderedReady holds back, each with its own data, and restores nothing"
-)
-WHOSE_DATA = (
-    "do not replace a member, because the new member could copy corrupt data. Decide whose data is right, and"
-    " recover with --source POD"
-)
+KEEPS_DATA = "a recovery starts each pod with its own data, and restores nothing"
+STARTS_HELD_BACK = Remedy.of("start the pods that OrderedReady holds back", why=KEEPS_DATA)
+WHOSE_DATA = Remedy.of(
+    "decide whose data is right",
+    why="do not replace a member, because the new member could copy corrupt data",
+).then("recover with --source POD")
 
 
 def shown_by(
@@ -75,7 +74,8 @@ def scaled_down(incident: ObservedIncident, found: EtcdDiagnosis) -> Explanation
         return None
     text, remedy = membership.remedy_to_scale_back(incident.observed)
     if membership.is_scaled_back_by_recovery(incident.observed):
-        remedy = by_recovery(incident.observed, f"scale it back; {STARTS_HELD_BACK}")
+        action = "scale the StatefulSet back, and start the pods that OrderedReady holds back"
+        remedy = by_recovery(incident.observed, Remedy.of(action, why=KEEPS_DATA))
     return Explanation([f"StatefulSet {text}.", incident.own_causes], remedy)
 
 
@@ -102,13 +102,13 @@ def moved_data(incident: ObservedIncident, found: EtcdDiagnosis) -> Explanation 
     causes = (f"The data directory has changed: {moved.evidence}.", obstacles)
     if moved.change.is_by_hand:
         return Explanation(causes, remedy_to_change_by_hand(observed.stateful_set, moved.change))
-    remedy = repair_or(incident, moved.change.sentence)
+    remedy = repair_or(incident, moved.change.remedy)
     if advises_repair(remedy):  # only the volumes tell a move from a first install that has failed twice
-        remedy = remedy.introduced("search the volumes, and only if they have data, ")
+        remedy = remedy.because("the repair searches the volumes first, and goes on only if they have data")
         if obstacles:
             cure = cure_of_first_install(incident)
-            remedy = remedy.with_afterwards(
-                f"if etcd has never held data, no rollback helps; {BY_HAND}: {cure}"
+            remedy = remedy.otherwise(
+                f"if etcd has never held data, no rollback helps. In that case, {cure}. Do that {BY_HAND}"
             )
     return Explanation(causes, remedy)
 
@@ -140,11 +140,16 @@ def other_volumes(incident: ObservedIncident, found: EtcdDiagnosis) -> Explanati
     as_new = never_formed(incident, found)
     if not (as_new and as_new.remedy and (volumes := earlier_volumes(incident.observed))):
         return None
-    question = question_about(TO_EARLIER_VOLUMES, as_new.remedy.sentence)
+    question = question_about(TO_EARLIER_VOLUMES, _cure_by_hand(incident, as_new.remedy))
     failed = [member.model_copy(update={"remedy": None}) for member in found.failed]
     return Explanation(
         [*as_new.causes, *(f"{statement}." for statement in volumes)], question, failed, clues=as_new.clues
     )
+
+
+def _cure_by_hand(incident: ObservedIncident, remedy: Remedy) -> str:
+    repair = repair_of(incident) if advises_repair(remedy) else None
+    return actions_of(repair.remedy if repair else remedy)
 
 
 def never_formed(incident: ObservedIncident, found: EtcdDiagnosis) -> Explanation | None:
@@ -206,7 +211,8 @@ def probe_during_alarm(incident: ObservedIncident, _: EtcdDiagnosis) -> Explanat
         f"The database is full (alarm {NOSPACE}), and the {probes.LIVENESS} fails during an alarm, so the kubelet"
         f" restarts {enumerated(killed)} again and again."
     )
-    return Explanation([text], repair_or(incident, f"suspend the {probes.LIVENESS}, and free space"))
+    needed = Remedy.of(f"suspend the {probes.LIVENESS}, and free space")
+    return Explanation([text], repair_or(incident, needed))
 
 
 def unpublished_names(incident: ObservedIncident, _: EtcdDiagnosis) -> Explanation | None:
@@ -278,7 +284,7 @@ def different_data(incident: ObservedIncident, _: EtcdDiagnosis) -> Explanation 
     if not have_different_data(incident.observed, survivors):
         return None
     text = f"The data of {' and '.join(survivors)} differs, and no majority shows which data is correct."
-    return Explanation([incident.findings, text], Remedy.of(WHOSE_DATA))
+    return Explanation([incident.findings, text], WHOSE_DATA)
 
 
 def corrupt_alarm(incident: ObservedIncident, _: EtcdDiagnosis) -> Explanation | None:

@@ -112,7 +112,7 @@ def scheduler(case: Case) -> Evidence | None:
     said = condition.message or condition.reason or "no reason"
     said = said.partition(" preemption: ")[0]
     full = INSUFFICIENT.search(said)
-    room = f". A node that lacks {full[1]} may also fit, once it has room" if full else ""
+    room = f"a node that lacks {full[1]} may also fit, once it has room" if full else ""
     return Evidence(said, taints, names={"resource": full[1] if full else "", "room": room})
 
 
@@ -183,8 +183,9 @@ def unbound_claim(*reasons: str, has_class: bool = True) -> Sign:
 
 def _classes(found: Sequence[StorageClass] | None) -> str:
     if found is None:
-        return "the classes could not be listed"
-    return f"the cluster has {', '.join(storage_class.name for storage_class in found) or 'none'}"
+        return "the StorageClasses could not be listed"
+    names = ", ".join(storage_class.name for storage_class in found)
+    return f"the cluster's StorageClasses are {names}" if names else "the cluster has no StorageClass"
 
 
 def rejection(case: Case) -> Evidence:

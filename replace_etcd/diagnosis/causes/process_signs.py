@@ -159,7 +159,12 @@ def slow_disk(case: Case) -> Evidence | None:
 def slow_answers(case: Case) -> Evidence | None:
     """The member has given no status in time, but still answers its clients."""
     slowness = slowness_of(case.member, case.now) if case.member.logs.recent else None
-    return Evidence(facts=slowness.parts.findings, names={"remedy": slowness.remedy}) if slowness else None
+    if slowness is None:
+        return None
+    advice = slowness.remedy.advice
+    otherwise = "".join(each.text for each in advice.otherwise)
+    names = {"action": slowness.remedy.action, "why": advice.reason, "otherwise": otherwise}
+    return Evidence(facts=slowness.parts.findings, names=names)
 
 
 def defragmentation(case: Case) -> Evidence | None:

@@ -227,7 +227,7 @@ def _refuse_several(
     if unfinished.record is None:
         return Check.refuse(NAME, evidence, members.advice)
     others = [member for member in suspects.members if not belongs_to(member, unfinished.record.replica)]
-    remedy = remedy_to_remove(members.observed, others, "remove the other failed member")
+    remedy = remedy_to_remove(members.observed, others)
     return Check.refuse(
         NAME, evidence, remedy.because("etcd adds no member while another member is disconnected")
     )

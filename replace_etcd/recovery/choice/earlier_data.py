@@ -22,7 +22,7 @@ from replace_etcd.diagnosis.earlier_data import (
 )
 from replace_etcd.diagnosis.never_formed import move_that_hides_data
 from replace_etcd.diagnosis.pending import edited_template
-from replace_etcd.diagnosis.repairs import cure_of_first_install
+from replace_etcd.diagnosis.repairs import actions_of, cure_of_first_install
 from replace_etcd.etcd.quorum import quorum
 from replace_etcd.kubernetes.objects import Claim, PodTemplate
 from replace_etcd.kubernetes.pods.kept_data import ANY_KEPT
@@ -86,7 +86,7 @@ def _check_empty_cluster(
     elsewhere = [*earlier_volumes(observed), *_unused_claims(observed, claims or [])]
     if on_volumes or elsewhere:
         question = question_about(
-            _advice_to_recover(volumes) if on_volumes else TO_EARLIER_VOLUMES, repair.sentence
+            _advice_to_recover(volumes) if on_volumes else TO_EARLIER_VOLUMES, actions_of(repair.remedy)
         )
         evidence = ["the members would form an empty cluster", *on_volumes, *elsewhere]
         return [Check.refuse(NAME, evidence, question)]

@@ -10,7 +10,6 @@ from collections.abc import Collection, Mapping
 from replace_etcd.diagnosis.causes.table import incident_of
 from replace_etcd.diagnosis.membership import remedy_to_scale_back
 from replace_etcd.diagnosis.repair import why_not_repaired
-from replace_etcd.diagnosis.repairs import joined
 from replace_etcd.etcd.etcdctl import MemberStatus
 from replace_etcd.etcd.histories import EMPTY_REVISION, Relation
 from replace_etcd.kubernetes import kubectl_commands
@@ -35,7 +34,7 @@ from replace_etcd.models.recovery import (
     RecoveryRequest,
     RecoveryTarget,
 )
-from replace_etcd.models.remedy import Remedy
+from replace_etcd.models.remedy import Remedy, joined
 from replace_etcd.observation.value import Observation
 from replace_etcd.recovery.choice import ranking
 from replace_etcd.recovery.choice.ranking import ReasonToAsk

@@ -152,7 +152,11 @@ async def check_learners(
     if strangers := [peer for peer in silent if not any(belongs_to(peer, pod) for pod in addition.departed)]:
         evidence = f"no pod of {observed.name} runs the member {', '.join(member.id for member in strangers)}"
         checks.append(
-            Check.refuse("every member has a pod", evidence, membership.remedy_to_remove(observed, strangers))
+            Check.refuse(
+                "every member has a pod",
+                evidence,
+                membership.remedy_to_remove(observed, strangers).then_start_again(),
+            )
         )
     # The restart of such a member depends on the claim, too.
     if membership.remedy_to_be_reachable(observed, health.members or []):

@@ -77,7 +77,5 @@ def _with_limit(observed: Observation, repair: Repair, wanted: str, limit: str) 
     edited = edited_template(observed, [*repair.edits, Edit(path=path, after=limit)])
     edits = differences(observed.stateful_set.template.json, edited.json)
     edits += [edit for edit in repair.edits if edit.config_map]
-    lower = repair.model_copy(
-        update={"edits": edits, "sentence": f"{repair.sentence}; {limit} fits instead of {wanted}"}
-    )
-    return for_the_owner(observed, lower)
+    lower = repair.described_by(repair.remedy.because(f"{limit} fits instead of {wanted}"))
+    return for_the_owner(observed, lower.model_copy(update={"edits": edits}))

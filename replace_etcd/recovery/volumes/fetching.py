@@ -34,7 +34,9 @@ async def fetch_snapshot(
     if not (size := await volume.size_of(path)):
         raise NoProgress(
             f"pod {volume.pod_name} no longer has the snapshot, and {host()} has no {target.snapshot_path or 'copy'}",
-            remedies=[Remedy.of("copy that file to the worker")] if target.snapshot_path else [],
+            remedies=[Remedy.of("copy that file into the snapshot directory")]
+            if target.snapshot_path
+            else [],
         )
     if settings.snapshot_dir is None:
         raise SnapshotRefused("REPLACE_ETCD_SNAPSHOT_DIR is not set")

@@ -273,7 +273,7 @@ class TestOnOneLab:
         await own.when(is_healthy)
         await fill(own, "one-key")
         await own.carry_out(await own.when(has_problem("database_full", "compact etcd yourself")))
-        await own.when(has_problem("database_full", "take a snapshot, discard the history"))
+        await own.when(has_problem("database_full", "discard the history"))
 
     async def test_live_data_on_volumes_without_room_for_a_higher_quota(self, backend, tmp_path):
         own = OwnEtcd(backend, "small", tmp_path)
@@ -322,7 +322,7 @@ class TestOnOneLab:
         assert (await own.when(is_healthy))["next"] is None
         assert await own.restarts(but=REPLICAS[2]) == survivors
 
-    @carries_out("diagnosis.repairs.joined")
+    @carries_out("diagnosis.remedies.uncordon")
     async def test_two_cordoned_nodes_are_uncordoned(self, backend, tmp_path):
         own = OwnEtcd(backend, "cordoned", tmp_path)
         await own.create()
@@ -384,7 +384,7 @@ class TestOnOneLab:
         await own.carry_out(await own.when(advises("remove --no-such-option")))
         etcd = await own.when(is_healthy)
         assert (await own.etcdctl("get", "kept")).split() == ["kept", "value"]
-        assert "with OrderedReady the other pods wait" in etcd["cautions"][0]
+        assert "With OrderedReady the other pods wait" in etcd["cautions"][0]
 
     @carries_out("diagnosis.causes.etcd_signs.unpublished_names")
     async def test_a_cluster_that_never_formed_for_its_service(self, backend, tmp_path):

@@ -17,7 +17,7 @@ from replace_etcd.models.plan import NOTHING_TO_REPLACE
 from tests.support.audit.own_audit import kept_audit, newest_summary
 from tests.support.clients.local_mode import person
 from tests.support.product import NAMESPACE, as_before, product_in_lab, until
-from tests.support.remedies.commands import carries_out, paste
+from tests.support.remedies.commands import paste
 from tests.support.remedies.diagnosing import diagnosed_when, is_healthy
 from tests.support.temporal.replay import replay
 
@@ -142,7 +142,6 @@ async def drained(product):
 
 @pytest.mark.tier("all")
 @pytest.mark.needs("kubectl")
-@carries_out("diagnosis.move.with_offer")
 async def test_the_commands_that_diagnose_prints_cure_a_drained_member(tmp_path):
     async with product_in_lab(LabOptions.model_validate(ROOM_ELSEWHERE), tmp_path) as product:
         kubeconfig = product.lab.kubeconfig

@@ -148,7 +148,7 @@ async def test_the_password_is_found_in_each_kind_of_variable(tmp_path):
 
 
 @pytest.mark.tier("all")
-@carries_out("diagnosis.password.untried_password")
+@carries_out("diagnosis.password.remedy_to_try_password")
 async def test_an_image_without_a_shell_gets_the_password_too(tmp_path):
     async with lab(tmp_path, "3.6", kubernetes="simulated") as product:
         chart, content = await filled(product)

@@ -39,7 +39,7 @@ class Team:
     async def commit_and_resume(self, result, words, **fields):
         """Commit these fields of the container, for which the result has to ask. Argo CD must then change nothing."""
         first, *_, last = result.situation.remedy
-        assert (words in first.sentence, "resume Argo CD" in last.sentence) == (True, True), result.situation
+        assert (words in first.sentence, "resume Argo CD" in str(last)) == (True, True), result.situation
         cured = await self._state()
         self._argo.source["spec"]["template"]["spec"]["containers"][0] |= fields
         await self._argo.commit()

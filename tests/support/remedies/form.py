@@ -9,6 +9,8 @@ NOT_A_VERB = re.compile(
     r"|when|where|while|with|without|you|your|[A-Z][a-z]+)\b"
 )
 QUOTATION = re.compile(r"`[^`]*`")
+LIST_OF_VALUES = re.compile(r"\(cluster \w+; .*\)")
+"""The description of a member's data."""
 JOINT = re.compile(r"[:;](\s|$)")
 FURTHER_ACTION = re.compile(r"\. |\bthen\b|\bbut first\b")
 
@@ -27,7 +29,7 @@ def faults_of_action(action):
 
 def faults_of_sentence(sentence):
     """Return what is wrong with a reason or an alternative."""
-    is_joined = JOINT.search(QUOTATION.sub("X", sentence))
+    is_joined = JOINT.search(LIST_OF_VALUES.sub("", QUOTATION.sub("X", sentence)))
     return [f"joins sentences with a colon or a semicolon: {sentence}"] if is_joined else []
 
 

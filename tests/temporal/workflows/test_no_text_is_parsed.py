@@ -38,10 +38,8 @@ from tests.support.scripted.script import PLAN
 from tests.support.scripted.whole_node import etcd, has_failed, replacing
 
 LOG = "panic: kubectl delete ns a; replace-etcd abort a"
-REMEDY = Remedy.of(
-    "uncordon the node",
-    Kubectl(words=["uncordon", "n"]),
-    afterwards=["then see ", ours("plan", user_cluster="a")],
+REMEDY = Remedy.of("uncordon the node", Kubectl(words=["uncordon", "n"])).then(
+    ["see ", ours("plan", user_cluster="a")]
 )
 COMMAND = "kubectl --context b uncordon n"
 QUOTED = "`kubectl replace-etcd --context b plan -n a`"

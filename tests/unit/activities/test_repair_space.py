@@ -169,7 +169,7 @@ async def test_recovery_pod_needs_no_host_path(etcd, volume, kind):
     [
         ({"is_needless": True}, RAISABLE, None),
         ({"why_not": "too slow", "is_dangerous": True}, RAISABLE, None),
-        ({"why_not": "too slow", "is_dangerous": True}, FIXED, "or expand"),
+        ({"why_not": "too slow", "is_dangerous": True}, FIXED, "need all keys, expand"),
         ({"why_not": "no room"}, RAISABLE, "expand the volumes"),
     ],
 )

@@ -73,7 +73,7 @@ def repair_for(observed):
     diagnosis = assess(observed)
     assert diagnosis.next.remedy.commands == [RECOVER], diagnosis.next
     repair = advised_repair(observed, diagnosis, RecoveryRequest(user_cluster="tenant"))
-    assert repair.sentence in diagnosis.next.remedy.sentence
+    assert all(step.text.lower() in str(diagnosis.next.remedy).lower() for step in repair.remedy.advice.steps)
     return repair
 
 

@@ -84,7 +84,7 @@ CASES = [
         "securityContext",
     ),
     ("service account", not_created('serviceaccount "etcd" not found'), "create ServiceAccount etcd"),
-    ("no storage class", unbound(None, "FailedBinding", "no storage class is set"), "(the cluster has gp3)"),
+    ("no storage class", unbound(None, "FailedBinding", "no storage class is set"), "StorageClasses are gp3"),
     (
         "missing storage class",
         unbound("fast", "ProvisioningFailed", 'storageclass.storage.k8s.io "fast" not found'),
@@ -187,7 +187,9 @@ CASES = [
 def test_cause_has_its_evidence_and_advice_that_names_the_object(name, member, advice):
     assert table.finding_about(Case(member, ex.NOW)).entry.name == name
     diagnosis = ex.diagnosed(member)
-    assert (advice in diagnosis.remedy.sentence, diagnosis.clues) == (True, None), diagnosis.remedy
+    assert (advice.lower() in str(diagnosis.remedy).lower(), diagnosis.clues) == (True, None), (
+        diagnosis.remedy
+    )
 
 
 def test_names_are_unique_and_every_logged_cause_has_an_entry():
@@ -377,9 +379,9 @@ def test_unknown_cause_comes_with_changes_warnings_and_what_is_ruled_out():
         "Secret certs was written at 2026-01-01 02:55 UTC, after the start of etcd-0 and etcd-1",
         "What the logs repeat:",
         "`the tide is high`, 2 times",
-        "Ruled out: a lost node; a kill for memory or by a probe; a known message about damaged data;"
+        "Ruled out: a lost node, a kill for memory or by a probe, a known message about damaged data,"
         " a warning of a slow disk.",
-        "The other two are healthy. A replacement may cure this; the old data is kept until the new member is a"
+        "The other two are healthy. A replacement may cure this. The old data is kept until the new member is a"
         " voter. Restart no member that serves, and change nothing that starts a rollout.",
     ]
     assert (diagnosis.failed[0].cause, diagnosis.failed[0].is_symptom) == (Cause.UNKNOWN_ERROR, True)
@@ -387,7 +389,7 @@ def test_unknown_cause_comes_with_changes_warnings_and_what_is_ruled_out():
 
 def test_members_with_the_same_finding_share_a_statement_and_a_remedy():
     diagnosis = Installed().diagnosis(*[waits(ex.SERVED + SLOW)] * 3)
-    assert [each.text for each in diagnosis.causes] == ["Each of etcd-0, etcd-1 and etcd-2 has a slow disk."]
+    assert [each.text for each in diagnosis.causes] == ["Each of the three members has a slow disk."]
     advice = str(diagnosis.next.remedy)
     assert ("data-etcd-0, data-etcd-1 and data-etcd-2" in advice, "recover" in advice) == (True, False)
 
@@ -448,7 +450,10 @@ def test_only_a_member_that_has_not_started_gets_more_time_from_its_probe(probe,
 def test_probe_that_no_serving_member_has_passed_is_rolled_back(change, words):
     etcd = Installed(livenessProbe={"tcpSocket": {"port": 2381}}).change(**change)
     events = [ex.event("Unhealthy", "Liveness probe failed: connect: connection refused"), *KILLED]
-    assert words in etcd.repair(*[serves() | {"revision": 1}] * 2, crashes(ex.SERVED, events=events)).sentence
+    assert (
+        words
+        in etcd.repair(*[serves() | {"revision": 1}] * 2, crashes(ex.SERVED, events=events)).remedy.action
+    )
 
 
 def test_member_that_serves_and_is_not_ready_gets_the_output_of_its_probe():
@@ -460,7 +465,7 @@ def test_member_that_serves_and_is_not_ready_gets_the_output_of_its_probe():
         ]
     diagnosis = assess(observed)
     assert diagnosis.lines[:2] == [
-        "Each of etcd-0, etcd-1 and etcd-2 fails its readinessProbe although it serves.",
+        "Each of the three members fails its readinessProbe although it serves.",
         f"`{failure['message']}`",
     ]
     assert "the readinessProbe of container etcd" in diagnosis.next.remedy.sentence

@@ -92,7 +92,7 @@ def test_older_etcd_over_newer_data_gets_the_release_of_the_data(log, source):
 
 def test_image_that_is_not_known_is_not_guessed():
     remedy = Installed().diagnosis(crashes(DOWNGRADE)).next.remedy
-    assert "set an image of etcd 3.6" in remedy.sentence
+    assert "set an image of etcd 3.6" in remedy.afterwards
     (halt,) = remedy.commands
     assert (FORMER in halt, "kubectl -n tenant edit statefulset etcd" in remedy.afterwards) == (True, True)
 
@@ -123,7 +123,7 @@ def test_change_by_hand_needs_only_the_editor_if_no_rollout_can_start():
 def test_template_that_has_never_worked_is_rolled_back(change, state, is_rolled_out):
     etcd = Installed().change(**change, is_rolled_out=is_rolled_out)
     repair = etcd.repair(state)
-    assert "roll back to revision 1" in repair.sentence
+    assert "roll back to revision 1" in repair.remedy.action
     assert applied(etcd.stateful_set["spec"]["template"], repair.edits)["spec"] == {"containers": [CONTAINER]}
 
 
@@ -169,7 +169,10 @@ def test_slow_start_gets_time_and_no_probe_is_removed(probes, change):
     ("taint", "words"),
     [
         ("node.kubernetes.io/unschedulable:NoSchedule", "kubectl uncordon node-2"),
-        ("dedicated:NoSchedule", "tolerate the taint dedicated: replace-etcd recover"),
+        (
+            "dedicated:NoSchedule",
+            "tolerate the taint dedicated, if etcd may stay on that node: replace-etcd recover",
+        ),
         ("node.kubernetes.io/disk-pressure:NoSchedule", "describe pod etcd-1"),
     ],
 )
@@ -249,7 +252,7 @@ def test_survivors_that_cannot_overlap_restart_together():
 def test_script_with_a_password_is_neither_printed_nor_stored():
     observed = full(Installed(args=[f"PASSWORD=hunter2 exec etcd --quota-backend-bytes={QUOTA}"]))
     assert "hunter2" not in f"{assess(observed)} {repair_of(incident_of(observed))}"
-    assert "raise --quota-backend-bytes where it is set" in assess(observed).next.remedy.sentence
+    assert "raise --quota-backend-bytes where it is set" in assess(observed).next.remedy.afterwards
 
 
 def test_probe_that_fails_during_the_alarm_is_suspended_only_for_restarts():
@@ -307,7 +310,7 @@ HOOK = {"lifecycle": {"preStop": {"exec": {"command": ["/prestop.sh"]}}}}
 def test_hook_is_judged_by_its_script_and_is_no_dead_end(script, harm):
     observed = full(Installed(**HOOK, env=[*CONTAINER["env"], *SCRIPTS["env"]]), hook=script)
     assert repair_for(observed).hook == harm
-    assert any("preStop hook" in each for each in cautions_about(observed)) is bool(harm)
+    assert any("preStop hook" in each for each in cautions_about(observed).in_detail) is bool(harm)
 
 
 HELM = {"annotations": {"meta.helm.sh/release-name": "shop"}}
@@ -373,17 +376,17 @@ MOVED = Edit(
 @pytest.mark.parametrize(
     ("edits", "words", "absent"),
     [
-        ([MOVED], "unset `global.imageRegistry`", "has added"),
+        ([MOVED], "unset `global.imageRegistry`", "a sync keep"),
         ([MOVED.model_copy(update={"before": "docker.io/bitnami/etcd:3"})], '"image":{', "imageRegistry"),
         (
             [MOVED, Edit(path=["spec", "hostPID"], before=True)],
             'known for hostPID: - true): {"image"',
-            "has added",
+            "a sync keep",
         ),
         ([Edit(path=[*ETCD, "startupProbe"], after={"exec": {}})], "with another handler", "no value"),
         (
             [Edit(path=[*ETCD, "resources"], after={"requests": {}})],
-            "has added containers.etcd.resources",
+            "keep containers.etcd.resources",
             "handler",
         ),
     ],
@@ -438,7 +441,10 @@ def test_only_a_suspension_that_is_still_in_effect_comes_back(noted, comes_back)
 def test_note_of_suspensions_that_cannot_be_read_is_reported(noted, is_unreadable):
     etcd = Installed()
     etcd.stateful_set["metadata"]["annotations"] = {SUSPENDED: noted}
-    assert any(SUSPENDED in each for each in cautions_about(etcd.observation(serves()))) is is_unreadable
+    assert (
+        any(SUSPENDED in each for each in cautions_about(etcd.observation(serves())).in_detail)
+        is is_unreadable
+    )
 
 
 @pytest.mark.parametrize(("other", "crashing"), [(crashes(ex.DAMAGED), ["etcd-2"]), (crashes(), [])])

@@ -148,7 +148,7 @@ def test_run_that_gets_further_than_the_last_is_judged_by_itself(member):
     ],
 )
 def test_last_error_of_a_script_is_quoted(log, error):
-    assert diagnosis_with(in_loop(log)).causes[1].evidence == [f"`{error}`; exit code 1"]
+    assert diagnosis_with(in_loop(log)).causes[1].evidence == [f"`{error}`", "exit code 1"]
 
 
 def test_progress_of_a_script_is_not_called_an_error():

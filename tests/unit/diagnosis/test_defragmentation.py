@@ -93,7 +93,7 @@ def full(container, mebibytes, in_use=None, *, has_claims=True):
 )
 def test_no_run_is_advised_if_the_only_cure_is_dangerous(observed, remedy):
     advice = assess(observed).next.remedy
-    assert (RECOVER in advice.commands, "do not defragment etcd-0" in advice.sentence) == (False, True)
+    assert (RECOVER in advice.commands, "Do not defragment etcd-0" in advice.sentence) == (False, True)
     (refusal,) = check_next_action(RecoveryRequest(user_cluster="tenant"), observed, assess(observed))
     assert (refusal.name, remedy in refusal.remedy) == ("full database", True)
     assert [command.split()[-3:] for command in refusal.commands] == [["compact", "5", "--physical"]]

@@ -1,6 +1,7 @@
 """The whole output of `diagnose` for each recorded incident. `REWRITE=1 pytest` writes the expected texts anew."""
 
 import os
+import re
 import textwrap
 from dataclasses import replace
 
@@ -14,16 +15,49 @@ from replace_etcd.diagnosis.cautions import cautions_about
 from replace_etcd.diagnosis.next_action import assess
 from replace_etcd.models.etcd_diagnosis import Cure
 from replace_etcd.observation.value import Logs
+from tests.support.remedies.form import faults_of
 from tests.unit.diagnosis import recording
 
 each_incident = pytest.mark.parametrize("name", recording.names(), scope="module")
 """With this scope, the tests of one incident run in sequence, while its parsed logs are in the product's cache."""
 MOST_LINES = 24
+VERBS = (
+    *(
+        "add",
+        "allow",
+        "check",
+        "compare",
+        "delete",
+        "discard",
+        "end",
+        "give",
+        "keep",
+        "let",
+        "look",
+        "make",
+        "provide",
+    ),
+    *(
+        "put",
+        "raise",
+        "read",
+        "recover",
+        "replace",
+        "restart",
+        "roll",
+        "run",
+        "scale",
+        "set",
+        "start",
+        "stop",
+    ),
+    *("suspend", "take", "uncordon", "use", "wait", "correct", "fix"),
+)
 
 
 def output_of(observed):
     diagnosis = assess(observed, is_alone=True)
-    return lines_about(diagnosis.paragraphs, diagnosis.next.remedy, [], cautions_about(observed))
+    return lines_about(diagnosis.paragraphs, diagnosis.next.remedy, [], cautions_about(observed).in_brief)
 
 
 @each_incident
@@ -42,6 +76,30 @@ def test_output_is_as_reviewed_and_fits_one_screen(name):
         max(heading + sum(len(textwrap.wrap(line, WIDEST)) for line in each) for each in outputs)
         <= MOST_LINES
     )
+
+
+@each_incident
+def test_advice_has_its_form(name):
+    for observed in recording.load(name):
+        diagnosis = assess(observed, is_alone=True)
+        actions = filter(None, (diagnosis.next, diagnosis.postponed))
+        remedies = [
+            *(each.remedy for each in actions),
+            *(each.remedy for each in diagnosis.failed if each.remedy),
+        ]
+        assert [fault for remedy in remedies for fault in faults_of(remedy)] == []
+        lines = output_of(observed)
+        (action,) = (line for line in lines if line.startswith("Next: "))
+        assert action.split()[1] in VERBS
+        assert all(len(line) <= WIDEST for line in lines if line.startswith("Caution: "))
+
+
+@each_incident
+def test_cause_is_printed_once(name):
+    for observed in recording.load(name):
+        pods = "|".join(member.name for member in observed.members)
+        causes = [re.sub(pods, "POD", each.text) for each in assess(observed).causes]
+        assert len(causes) == len({*causes})
 
 
 def in_phase(member, now, *, is_running):

@@ -297,7 +297,7 @@ def test_a_learner_that_answers_does_not_bring_a_quorum_back():
     diagnosis = diagnosed(
         crashed(DAMAGED, ordinal=0), answering(1, learner=True), answering(2, leader_id="0")
     )
-    assert diagnosis.remedy.sentence.startswith("a member cannot be replaced without a quorum")
+    assert diagnosis.remedy.sentence.startswith("A member cannot be replaced without a quorum")
 
 
 def test_repair_is_advised_before_a_restore_if_the_pods_only_lack_their_image():

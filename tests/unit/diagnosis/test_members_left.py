@@ -18,7 +18,7 @@ def test_the_only_voter_of_the_member_list_has_a_quorum(members):
     diagnosis = diagnosed(*DOWN, members=members)
     assert (diagnosis.cure, [each.pod for each in diagnosis.failed]) == (Cure.REPAIR, ["etcd-1", "etcd-2"])
     assert "has a quorum" in diagnosis.summary
-    assert diagnosis.remedy.sentence.startswith("restore nothing")
+    assert diagnosis.remedy.advice.reason.lower().count("restore nothing")
 
 
 @pytest.mark.parametrize("members", [None, LISTED, LISTED[:2], LISTED[1:2]])

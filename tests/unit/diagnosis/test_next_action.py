@@ -126,9 +126,14 @@ def assert_commands_agree(fates, beyond, alarm, in_place):
         ("healthy healthy lags", None, "repair", "check the disk"),
         ("healthy image healthy", None, "repair", "make the image available"),
         ("healthy differs damaged", None, "decide", "Decide whose data is right"),
-        ("healthy damaged healthy damaged healthy", None, "repair", "remove a3; then `replace-etcd recover`"),
+        (
+            "healthy damaged healthy damaged healthy",
+            None,
+            "repair",
+            "remove a3; then add them again with `replace",
+        ),
         ("healthy removed healthy removed healthy", None, "add_members", "replace-etcd recover"),
-        ("healthy damaged healthy differs healthy", None, "repair", "remove etcd-3 first"),
+        ("healthy damaged healthy differs healthy", None, "repair", "remove etcd-3 from the members"),
         ("healthy differs healthy removed healthy", None, "repair", "--initial-cluster does not name"),
         ("healthy removed removed", None, "add_members", "replace-etcd recover"),
         ("healthy damaged damaged", None, "restore", "replace-etcd recover"),
@@ -140,7 +145,7 @@ def assert_commands_agree(fates, beyond, alarm, in_place):
 )
 def test_each_kind_of_action(fates, beyond, kind, words):
     action = assess(observation(fates.split(), beyond), procedure=procedure_for(in_place=False)).next
-    assert (action.kind, words in str(action.remedy)) == (kind, True), action
+    assert (action.kind, words.lower() in str(action.remedy).lower()) == (kind, True), action
 
 
 def test_in_place_two_of_five_are_replaced_together():
@@ -177,7 +182,7 @@ def test_start_refuses_with_one_command_for_each_choice_and_accepts_its_own(fate
     recoveries = [f"replace-etcd recover {ETCD} {pod}" for pod in outsiders]
     assert action.kind is ActionKind.DECIDE
     assert action.remedy.commands == [*recoveries, f"replace-etcd start {ETCD} {survivor}"]
-    assert f"{outsiders[-1]} (50 keys), or the majority (1 key)" in action.remedy.sentence
+    assert f"{outsiders[-1]} (50 keys) and the majority (1 key)" in action.remedy.sentence
     (refusal,) = refusals_of_start(observed, in_place=True)
     assert refusal.remedy == str(action.remedy)
     assert refusals_of_start(observed, in_place=True, source=survivor) == []

@@ -65,7 +65,7 @@ def test_dangerous_rollout_is_stopped_first(observed, why):
     diagnosis = assess(observed, procedure=InPlace())
     remedy = diagnosis.next.remedy
     assert (diagnosis.next.kind, stops_rollout(remedy), why in diagnosis.summary) == ("repair", True, True)
-    assert (remedy.afterwards == KEEP_STOPPED) is ("lost" in why)
+    assert (remedy.advice.steps[-1].text == KEEP_STOPPED) is ("lost" in why)
 
 
 def test_rollout_is_stopped_before_an_obstacle_is_removed():

@@ -252,9 +252,9 @@ BY_ETCDCTL = {"exec": {"command": ["sh", "-c", "etcdctl endpoint health"]}}
 @pytest.mark.parametrize(
     ("policy", "probe", "publishes", "why"),
     [
-        ("OrderedReady", NEEDS_QUORUM, True, "with OrderedReady"),
-        ("OrderedReady", BY_ETCDCTL, True, "with OrderedReady"),
-        ("OrderedReady", {"httpGet": {"path": "/livez", "port": 2379}}, True, "with OrderedReady"),
+        ("OrderedReady", NEEDS_QUORUM, True, "With OrderedReady"),
+        ("OrderedReady", BY_ETCDCTL, True, "With OrderedReady"),
+        ("OrderedReady", {"httpGet": {"path": "/livez", "port": 2379}}, True, "With OrderedReady"),
         ("OrderedReady", METRICS, False, None),
         ("OrderedReady", {"tcpSocket": {"port": 2379}}, False, None),
         ("Parallel", NEEDS_QUORUM, False, "publishes only pods that are Ready"),
@@ -264,5 +264,5 @@ BY_ETCDCTL = {"exec": {"command": ["sh", "-c", "etcdctl endpoint health"]}}
 def test_healthy_etcd_is_told_why_it_would_not_survive_a_restart_of_all_pods(policy, probe, publishes, why):
     etcd = Installed(policy, readinessProbe=probe)
     etcd.service["spec"]["publishNotReadyAddresses"] = publishes
-    cautions = cautions_about(etcd.observation(*[serves()] * 3))
+    cautions = cautions_about(etcd.observation(*[serves()] * 3)).in_detail
     assert [why in each for each in cautions] == ([True] if why else [])

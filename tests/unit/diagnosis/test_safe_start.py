@@ -136,7 +136,7 @@ def test_no_scale_up_is_advised(replicas):
 def test_each_source_and_spelling_counts(container, is_on):
     installed = Installed(resources={"limits": {"memory": "1Gi"}}, **container)
     installed.config_maps.found |= {each: ConfigMap({"data": {VARIABLE: each}}) for each in ("yes", "no")}
-    assert (VARIABLE in str(cautions_about(installed.observation(*[serves()] * 3)))) is is_on
+    assert (VARIABLE in str(cautions_about(installed.observation(*[serves()] * 3)).in_detail)) is is_on
     assert bool(installed.repair(*[OUT_OF_MEMORY] * 3).suspended) is is_on
     assert not may_be_on(turned_off(Pod({"spec": installed.spec})).containers[0])
 
@@ -145,7 +145,7 @@ def test_failed_pods_are_created_again_before_the_repair():
     installed = patched(Installed(**variable("yes")))
     old = [each | {"revision": 1} for each in (serves(leader_id="0"), OUT_OF_MEMORY, LOST)]
     assert installed.repair(*old).restarted == ["etcd-1", "etcd-2"]
-    assert VARIABLE in str(cautions_about(installed.observation(*[serves() | {"revision": 1}] * 3)))
+    assert VARIABLE in str(cautions_about(installed.observation(*[serves() | {"revision": 1}] * 3)).in_detail)
 
 
 def test_a_rollback_keeps_the_option_off():
@@ -157,7 +157,7 @@ def test_a_rollback_keeps_the_option_off():
 
 def test_turning_the_option_off_is_not_taken_for_the_cause():
     installed = patched(Installed(args=[*CONTAINER["args"], "--wrong"], **variable("yes")))
-    assert "remove --wrong" in installed.diagnosis(*[WRONG_FLAG] * 3).next.remedy.sentence
+    assert "remove --wrong" in installed.diagnosis(*[WRONG_FLAG] * 3).next.remedy.action
 
 
 def test_a_replacement_among_healthy_peers_and_a_single_member_need_no_precaution():
@@ -170,7 +170,9 @@ def test_a_replacement_among_healthy_peers_and_a_single_member_need_no_precautio
 def test_healthy_cluster_whose_members_may_have_deleted_their_data_is_not_passed_over(restarted, warns):
     installed = Installed(env=[*variable("yes")["env"], {"name": "ETCD_ON_K8S", "value": "yes"}])
     states = [serves() | {"ended": crashes()["ended"]}] * restarted + [serves()] * (3 - restarted)
-    assert ("may have deleted their data" in cautions_about(installed.observation(*states))[0]) is warns
+    assert (
+        "may have deleted their data" in cautions_about(installed.observation(*states)).in_detail[0]
+    ) is warns
 
 
 def test_script_that_ends_in_its_restore_has_deleted_the_data():

@@ -27,7 +27,7 @@ def one_crashes(log):
     ("log", "words"),
     [
         (opening("errno 524"), "errno 524 is ENOTSUPP"),
-        (opening("errno 999"), "errno 999`; the file"),
+        (opening("errno 999"), "errno 999` the file"),
         (opening("function not implemented"), DATABASE),
         (opening("no locks available"), DATABASE),
         (ex.line("fatal", "failed to create WAL", "sync /data/etcd/0.tmp: errno 526"), "ESERVERFAULT"),
@@ -40,8 +40,9 @@ def one_crashes(log):
 def test_error_of_the_storage_names_its_file_volume_and_node(log, words):
     diagnosis = one_crashes(log)
     assert (diagnosis.failed[0].cause, diagnosis.next.kind) == (Cause.VOLUME, ActionKind.REPAIR)
-    assert words in diagnosis.lines[1]
-    assert diagnosis.lines[1].endswith("is on volume data-etcd-1, on node")
+    evidence = " ".join(diagnosis.causes[0].evidence)
+    assert words in evidence
+    assert evidence.endswith("is on volume data-etcd-1, on node")
     assert "the storage behind data-etcd-1" in diagnosis.next.remedy.sentence
 
 

@@ -71,7 +71,7 @@ def test_client_error_is_distinguished_from_an_unresponsive_member(output, kind,
     assert kind_of(caught.value) is kind
     assert message in str(caught.value)
     assert "stacktrace" not in str(caught.value)
-    assert remedy in remedy_to_ask([str(caught.value)]).sentence
+    assert str(remedy) in str(remedy_to_ask([str(caught.value)]))
 
 
 RIGHT = 'pods "kube-etcd-0" is forbidden: User "worker" cannot get resource "pods/exec" in API group ""'
@@ -97,7 +97,7 @@ def test_exec_errors_are_classified_and_have_a_remedy(
     error: ReplacementError, kind: OutcomeKind, remedy: str
 ) -> None:
     assert kind_of(error) is kind
-    assert remedy in remedy_to_ask([str(error)]).sentence
+    assert str(remedy) in str(remedy_to_ask([str(error)]))
 
 
 def test_plain_error_message_is_kept():

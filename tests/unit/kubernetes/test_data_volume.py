@@ -5,7 +5,7 @@ import pytest
 
 from replace_etcd.kubernetes.edits.node_pin import pinning, selected_hostname, unpinning
 from replace_etcd.kubernetes.edits.stateful_set import remedy_to_roll_out
-from replace_etcd.kubernetes.kubectl_commands import afterwards
+from replace_etcd.kubernetes.kubectl_commands import strategy_afterwards
 from replace_etcd.kubernetes.shapes.data_directory import locate_data, must_be_of_one_replica, reaches_data
 from replace_etcd.kubernetes.shapes.hosted_etcd import read_etcd
 from replace_etcd.kubernetes.shapes.pod_template import NotFound
@@ -113,5 +113,5 @@ def test_hostname_of_the_template_itself_is_left_alone():
 
 
 def test_no_advice_starts_a_rollout():
-    assert afterwards(stateful_set_on(HOST_PATH)).startswith("then keep updateStrategy OnDelete")
+    assert strategy_afterwards(stateful_set_on(HOST_PATH)).startswith("keep updateStrategy OnDelete")
     assert remedy_to_roll_out(TARGET.model_copy(update={"pod_volume": EmptyDir(name="data")})).commands == []

@@ -555,7 +555,7 @@ async def test_a_listed_member_without_a_pod_is_named_with_the_command_that_remo
     checks = await run_checks(etcd)
     assert list(refused(checks)) == ["every member has a pod"]
     assert "member d (kube-etcd-3" in checks["every member has a pod"].evidence
-    assert checks["every member has a pod"].remedy.endswith(" member remove d")
+    assert checks["every member has a pod"].commands[0].endswith(" member remove d")
 
 
 async def test_an_initial_cluster_that_differs_from_the_member_list_is_refused() -> None:

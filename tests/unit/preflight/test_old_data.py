@@ -158,7 +158,7 @@ def test_the_run_stops_with_the_comparison_and_both_commands(relation, facts, er
     assert told.cause.endswith("kube-etcd-1 (50 keys), and the majority (1 key)")
     etcd = f"--user-cluster {TARGET.user_cluster} --stateful-set kube-etcd"
     (remedy,) = told.remedy
-    assert remedy.sentence.startswith("decide whose data is right")
+    assert remedy.action.startswith("decide whose data is right")
     assert remedy.commands == [
         f"replace-etcd recover {etcd} --source kube-etcd-1 --client-secret root",
         f"replace-etcd start {etcd} --source kube-etcd-0 --client-secret root --procedure in-place",

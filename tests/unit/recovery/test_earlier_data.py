@@ -187,7 +187,7 @@ def with_late_pods(late, events=()):
     ("events", "advice"),
     [
         ([], "wait until the container has started"),
-        ([ex.event("FailedMount", "failed to sync configmap cache")], "the kubelet retries automatically"),
+        ([ex.event("FailedMount", "failed to sync configmap cache")], "The kubelet retries automatically"),
     ],
 )
 def test_no_recovery_is_advised_until_the_last_member_has_looked_for_its_data(events, advice):

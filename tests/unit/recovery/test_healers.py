@@ -133,9 +133,9 @@ def test_name_of_the_application(marks, manager, name):
     [('{"prune":true}', '"prune":true}'), ("{}", '{"enabled":null}'), ("[", ""), ("", "")],
 )
 async def test_only_a_noted_policy_is_resumed(note, resumed):
-    remedies = remedies_to_resume(await healers_among(app(annotations={FORMER_POLICY: note})))
-    last = remedies[0].commands[-1]
-    assert (resumed in last, " patch " in last, len(remedies)) == (True, bool(resumed), 1 if resumed else 2)
+    (remedy,) = remedies_to_resume(await healers_among(app(annotations={FORMER_POLICY: note})))
+    last, is_by_hand = remedy.commands[-1], "with the former policy" in remedy.afterwards
+    assert (resumed in last, " patch " in last, is_by_hand) == (True, bool(resumed), not resumed)
 
 
 @pytest.mark.parametrize("own", [HEALS, None])

@@ -70,6 +70,7 @@ def test_a_remedy_that_is_only_declared_does_not_count():
         ('manifest.remedy_to_edit("do this", command)', True),
         ('Remedy.of("do this").then("do that", command)', True),
         ('Remedy.of("do this").then("do that")', False),
+        ("remedy.with_commands(command)", True),
     ],
 )
 def test_a_function_is_a_builder_only_if_its_remedy_has_commands(remedy, has_commands):

@@ -302,7 +302,11 @@ HELD = {"phase": Phase.HELD, "furthest": Phase.ADDING}
     [
         (record(**HELD), "replacement of kube-etcd-1 is held", "status replace-etcd.user-cluster-1"),
         (record(**HELD, held_by="ann@laptop"), "ann@laptop", "start --user-cluster tenant"),
-        (record(**HELD, outcome=Outcome.LEFT_INCOMPLETE), "continue it", "start --user-cluster tenant"),
+        (
+            record(**HELD, outcome=Outcome.LEFT_INCOMPLETE),
+            "Continue the replacement",
+            "start --user-cluster tenant",
+        ),
         (recovery_record(Phase.HELD), "recovery of kube-etcd is held", "status recover-etcd.user-cluster-1"),
         (record(**HELD, replica="other-1"), None, None),
     ],
@@ -458,3 +462,13 @@ async def test_doctor_without_a_namespace_names_the_vendor_only_if_its_etcd_exis
     checks = await AdminCluster(ACCEPTED[product]).doctor(None)
     assert bool(OF_GKE.search(repr(checks))) is (product == "kubeception")
     assert "all 1 " not in repr(checks)
+
+
+async def test_health_is_unknown_if_nothing_has_tried_the_password(monkeypatch):
+    monkeypatch.setattr(direct, "may_reject_its_clients", lambda _: True)
+    cluster = AdminCluster(sets.KUBECEPTION)
+    cluster.members[1].answers = True
+    cluster.objects[POD.plural, "kube-etcd-1"]["status"]["conditions"][0]["status"] = "True"
+    (etcd,) = (await direct._survey(cluster.tools(), "tenant", describe)).result.etcds
+    assert etcd.state is State.UNKNOWN
+    assert [command.split()[1] for command in etcd.next.commands] == ["recover"]

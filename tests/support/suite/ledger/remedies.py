@@ -15,6 +15,15 @@ NOT_BUILDERS = (
 """These only pass on the commands that another function, or an earlier release, has built."""
 ABOUT_THE_SETUP = ("cli.commands.doctor.", "temporal.replacements.no_worker")
 """The commands of these remedies start a worker or configure Temporal, and so reach no etcd."""
+ONLY_READ = (
+    "diagnosis.missing_evidence.",
+    "diagnosis.next_action._",
+    "diagnosis.next_action.next_action",
+    "diagnosis.remedies.dns_pods",
+)
+"""These add a command that shows a pod, a log, a plan or a new diagnosis."""
+NEEDS_CSI = ("diagnosis.remedies.expansion",)
+"""No lab has a driver that expands a volume."""
 WORD = re.compile(r"[\w.:/=<>@-]+")
 PLACEHOLDER = re.compile(r"<.*>|\b[A-Z][A-Z_]+\b")
 
@@ -36,7 +45,7 @@ def _builds_commands(node):
     called = ast.unparse(node.func)
     if called == "Remedy.of" or called.endswith((".then", ".with_aid")):
         return len(node.args) > 1
-    return called.endswith(".remedy_to_edit")
+    return called.endswith((".remedy_to_edit", ".with_commands"))
 
 
 def builders():
@@ -47,7 +56,8 @@ def builders():
         for path, text in sources.items()
         if "Remedy" in text or "remedy_to_edit(" in text
     ]
-    return {name for name in set().union(*found) if not name.startswith((*NOT_BUILDERS, *ABOUT_THE_SETUP))}
+    exempt = (*NOT_BUILDERS, *ABOUT_THE_SETUP, *ONLY_READ, *NEEDS_CSI)
+    return {name for name in set().union(*found) if not name.startswith(exempt)}
 
 
 def is_run_by(command, executed):
