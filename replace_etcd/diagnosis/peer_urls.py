@@ -11,6 +11,7 @@ from urllib.parse import urlsplit
 from replace_etcd.diagnosis.changes import Change
 from replace_etcd.diagnosis.etcd_log import logged_peer_urls, peer_errors, unresolved_hosts
 from replace_etcd.diagnosis.membership import initial_cluster_of
+from replace_etcd.diagnosis.quoting import quoted
 from replace_etcd.diagnosis.repairs import by_recovery, remedy_to_change_by_hand
 from replace_etcd.etcd.etcdctl import NOBODY, belongs_to, is_address
 from replace_etcd.models.in_words import enumerated
@@ -21,6 +22,9 @@ _POD = re.compile(r"(.+)-\d+")
 NEW_URLS = Remedy.of(
     "give the members new peer URLs", why="a recovery keeps every write that the members' volumes have"
 )
+SEPARATION = NEW_URLS.because(
+    "change no member through these pods", "a recovery does not change the other cluster"
+)
 NOT_THE_DATA = "the data is not the cause"
 
 
@@ -28,21 +32,22 @@ def other_leader(observed: Observation) -> tuple[str, Remedy] | None:
     """Return the evidence that the members belong to a cluster outside this StatefulSet, and the remedy."""
     led = [pod for pod, status in observed.statuses.items() if status.leader_id != NOBODY]
     leaders = {observed.statuses[pod].leader_id for pod in led}
-    leads_here = any(each.member_id == each.leader_id for each in observed.statuses.values())
-    if not led or leads_here:
+    if not led:
         return None
+    if _leads_here(observed):
+        return _copies_that_lead(observed)
     listed = observed.majority.members or []
     own_ids = {observed.statuses[pod].member_id for pod in led}
     own_urls = [url for each in listed if each.id in own_ids for url in each.peer_urls]
     urls = own_urls if listed else [url for pod in led for url in _logged_urls(observed.member(pod))]
     follow = f"{enumerated(led)} {'follows' if len(led) == 1 else 'follow'} a leader outside this StatefulSet"
-    if elsewhere := [url for url in urls if _is_elsewhere(url, observed)]:
+    elsewhere = [original.url for original in observed.originals if original.is_seen]
+    if elsewhere := elsewhere or [url for url in urls if _is_elsewhere(url, observed)]:
         text = (
             f"{follow}: their member list has the peer URLs of another cluster, such as {elsewhere[0]}, as on"
             " volumes that were copied. A write to these pods goes to that cluster."
         )
-        reasons = "change no member through these pods", "a recovery does not change the other cluster"
-        return text, by_recovery(observed, NEW_URLS.because(*reasons))
+        return text, by_recovery(observed, SEPARATION)
     pods = [*(each.name for each in observed.members), *observed.pods]
     leader = next((each for each in listed if each.id in leaders), None)
     if leader is None or any(belongs_to(leader, pod) for pod in pods):
@@ -56,6 +61,39 @@ def other_leader(observed: Observation) -> tuple[str, Remedy] | None:
         "move the leadership here with `etcdctl move-leader`, if these pods were added to migrate the data",
         why="these pods are part of a larger cluster, which replace-etcd does not change",
     ).then("remove the other members")
+
+
+def _leads_here(observed: Observation) -> bool:
+    return any(each.member_id == each.leader_id for each in observed.statuses.values())
+
+
+def _copies_that_lead(observed: Observation) -> tuple[str, Remedy] | None:
+    """A copy can win its original's election. The other copies then name the same ID, but follow another pod."""
+    original = next((original for original in observed.originals if original.is_seen), None)
+    if original is None:
+        return None
+    text = (
+        f"These pods take part in another etcd cluster. Their member list has the peer URL {original.url}, which leads"
+        f" to pod {original.namespace}/{original.pod}, as on volumes that were copied. A write to these pods goes to"
+        " that cluster."
+    )
+    return text, by_recovery(observed, SEPARATION)
+
+
+def unchecked_originals(observed: Observation) -> tuple[str, Remedy] | None:
+    """Return what could not be checked, if the members may be copies, and how to check that."""
+    original = next((original for original in observed.originals if not original.is_seen), None)
+    if original is None:
+        return None
+    text = (
+        "It could not be checked whether these pods run on copies of another etcd's volumes. Their member list has"
+        f" the peer URL {original.url}, and pod {original.namespace}/{original.pod} could not be read"
+        f" ({quoted(original.why_unread)})."
+    )
+    return text, Remedy.of(
+        f"use an identity that may get pods in namespace {original.namespace}",
+        why="if these pods are copies, a write or a change of their members goes to the original cluster",
+    )
 
 
 def renamed(observed: Observation) -> tuple[str, Remedy] | None:
@@ -79,7 +117,7 @@ def renamed(observed: Observation) -> tuple[str, Remedy] | None:
 
 def template_of_other_etcd(observed: Observation) -> tuple[str, Remedy] | None:
     """Return the evidence that the pods advertise the names of another namespace, as copied objects do."""
-    if any(each.member_id == each.leader_id for each in observed.statuses.values()):
+    if _leads_here(observed) and not any(original.is_seen for original in observed.originals):
         return None  # a member with data ignores that option, and the name may be an alias
     for member in observed.members:
         for url in _advertised(observed, member.name):

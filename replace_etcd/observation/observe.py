@@ -32,6 +32,7 @@ from replace_etcd.observation.container import with_container_files
 from replace_etcd.observation.files import read_certificates, with_hooks
 from replace_etcd.observation.learner_pods import with_learner_pods
 from replace_etcd.observation.namespace import read_options
+from replace_etcd.observation.originals import with_originals
 from replace_etcd.observation.outsiders import with_comparisons
 from replace_etcd.observation.peers import try_peers
 from replace_etcd.observation.value import MajorityView, MemberEvidence, Observation, of_objects
@@ -149,6 +150,7 @@ async def observe(
         _ask_majority_within(etcd, observed, limits), _with_the_rest(cluster, observed)
     )
     observed = await with_comparisons(etcd, replace(observed, majority=majority))
+    observed = await with_originals(etcd, observed, limits.answer)
     root_secrets, _ = client_secrets(observed, tools.settings)
     return replace(observed, now=replica.now_of(cluster), lacks_root_secret=not root_secrets)
 

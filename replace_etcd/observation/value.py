@@ -303,6 +303,21 @@ class MajorityView:
 
 
 @dataclass(frozen=True)
+class Original:
+    """A pod outside the StatefulSet, at whose name one of the StatefulSet's own members is listed."""
+
+    url: str
+    namespace: str
+    pod: str
+    why_unread: str = ""
+
+    @property
+    def is_seen(self) -> bool:
+        """Whether the pod was read. If it was not, the name may also be an alias."""
+        return not self.why_unread
+
+
+@dataclass(frozen=True)
 class CertificateFile:
     """A certificate file as a pod sees it."""
 
@@ -368,6 +383,8 @@ class Observation:
     """The pods whose data needs no decision: a person has chosen the majority's data, or a run has removed them."""
     peer_trials: list[PeerTrial] = field(default_factory=list)
     """Made only for a running member that is cut off from the majority, or logs failed connections."""
+    originals: list[Original] = field(default_factory=list)
+    """The pods of which the members that follow a leader are, or may be, copies. A survey reads none."""
     changed_at: dict[str, datetime | FailedRead] = field(default_factory=dict)
     """When each Secret and ConfigMap of the pod template was last written. Only `diagnose` reads this."""
     lacks_root_secret: bool = False
@@ -433,7 +450,12 @@ class Observation:
 
     @property
     def is_led_from_outside(self) -> bool:
-        """Whether members follow a leader that gave no status. A leader steps down when it loses its quorum."""
+        """Whether members follow a leader that gave no status, or may be copies, whose statuses prove nothing.
+
+        A leader steps down when it loses its quorum.
+        """
+        if self.originals:
+            return True
         leaders = {status.leader_id for status in self.following.values()}
         return bool(leaders) and leaders.isdisjoint(each.member_id for each in self.statuses.values())
 

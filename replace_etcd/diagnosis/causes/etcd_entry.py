@@ -64,6 +64,8 @@ class EtcdEntry:
     """What the cause does to the data and the service."""
     in_replacement: bool = False
     """Whether the cause counts during an unfinished replacement, which otherwise explains the `SYMPTOMS` itself."""
+    cure: Cure = Cure.REPAIR
+    """The cure of `SYMPTOMS`, unless the quorum is lost."""
 
     def diagnosis(self, incident: ObservedIncident, found: EtcdDiagnosis) -> EtcdDiagnosis | None:
         """Return the diagnosis with this cause, if the incident has its evidence."""
@@ -99,7 +101,7 @@ class EtcdEntry:
         is_lost = found.cure is Cure.RESTORE and self.kind is not RootCause.OTHER_LEADER
         state = [UNTIL_CURED if is_lost else self.consequence]
         return EtcdDiagnosis(
-            cure=Cure.RESTORE if is_lost else Cure.REPAIR,
+            cure=Cure.RESTORE if is_lost else self.cure,
             failed=[
                 each.model_copy(update={"remedy": remedy}) if each.pod in symptoms else each
                 for each in found.failed

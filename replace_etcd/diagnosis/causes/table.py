@@ -34,7 +34,7 @@ from replace_etcd.diagnosis.pod import Finding, Mark
 from replace_etcd.diagnosis.repair import decide_repair
 from replace_etcd.kubernetes.edits.held_pod import FINALIZER
 from replace_etcd.kubernetes.shapes.known_shapes import AFTER_DELETION, UNKNOWN_MEMBER_ID, WITHOUT_MEMBER_ID
-from replace_etcd.models.etcd_diagnosis import Cause, ClusterCause, RootCause
+from replace_etcd.models.etcd_diagnosis import Cause, ClusterCause, Cure, RootCause
 from replace_etcd.observation.value import Observation
 
 Symptom = partial(Entry, is_symptom=True)
@@ -54,11 +54,13 @@ OF_A_SOURCE = r'(?P<kind>secret|configmap) "(?P<name>[\w.-]+)" not found'
 
 # fmt: off
 TABLE: list[EtcdEntry | Entry] = [
-    # The whole etcd. The first two come first, because any other remedy could change that other cluster.
+    # The whole etcd. The first three come first, because any other remedy could change that other cluster.
     EtcdEntry("template of another etcd", Explains.SYMPTOMS, shown_by(peer_urls.template_of_other_etcd),
               RootCause.OTHER_LEADER),
     EtcdEntry("other leader", Explains.SYMPTOMS, shown_by(peer_urls.other_leader), RootCause.OTHER_LEADER,
               in_replacement=True),
+    EtcdEntry("possible copies", Explains.SYMPTOMS, shown_by(peer_urls.unchecked_originals), None,
+              "It is not known whether this etcd is healthy.", cure=Cure.UNKNOWN),
     EtcdEntry("scale-down", Explains.OUTAGE, etcd.scaled_down, RootCause.SCALED_DOWN,
               "etcd has no quorum without those members. Their data may be newer, so a restore could lose writes."),
     EtcdEntry("expired certificate", Explains.OUTAGE, etcd.expired_certificate, ClusterCause.EXPIRED_CERTIFICATE),

@@ -54,6 +54,7 @@ class PodTemplate(Resource):
     dns_policy = text("spec.dnsPolicy")
     host_aliases = many(View, "spec.hostAliases")
     node_name = text("spec.nodeName")
+    subdomain = text("spec.subdomain")
     node_selector = mapping("spec.nodeSelector")
     affinity = one(Affinity, "spec.affinity")
     tolerations = many(Toleration, "spec.tolerations")

@@ -170,7 +170,7 @@ async def judge_members(
     diagnosis = diagnose(members.observed)
     checks = [observed.why_no_trial_client] if observed.why_no_trial_client else []
     checks += check_certificates(members, required_validity(request))
-    if diagnosis.root_cause is RootCause.OTHER_LEADER:
+    if diagnosis.root_cause is RootCause.OTHER_LEADER or members.observed.originals:
         return Unidentified([*checks, etcd.refuse_for_whole_etcd(members, diagnosis)], members)
     if observed.why_no_trial_client and diagnosis.cure is not Cure.RESTORE:
         return Unidentified(checks, members)

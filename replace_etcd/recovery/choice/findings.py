@@ -78,8 +78,9 @@ def _check_before_restore(
         and not has_stale_followers(observed, advertised_peer_urls(observed))
     )
     # The member list shows whether that leader is another cluster's. If it is not, the examination refuses.
-    if diagnosis.cure is Cure.UNKNOWN and not observed.is_led_from_outside:
-        return [Check.refuse(NEEDED, "it is not certain that the quorum is lost", advice)]
+    if diagnosis.cure is Cure.UNKNOWN and (observed.originals or not observed.is_led_from_outside):
+        doubt = diagnosis.summary if observed.originals else "it is not certain that the quorum is lost"
+        return [Check.refuse(NEEDED, doubt, advice)]
     if diagnosis.cure is Cure.NONE_NEEDED and not names_other_data:
         evidence = f"etcd still has a quorum. {diagnosis.summary}"
         obstacle = why_not_repaired(incident_of(observed))

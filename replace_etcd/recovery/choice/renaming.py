@@ -13,6 +13,7 @@ from replace_etcd.etcd.command_results import answer_of
 from replace_etcd.etcd.etcdctl import MemberStatus
 from replace_etcd.etcd.quorum import quorum
 from replace_etcd.models.recovery import RecoveryTarget, Renaming
+from replace_etcd.observation.originals import originals_at
 from replace_etcd.recovery.answers import ANSWER_SECONDS, with_quorum
 from replace_etcd.recovery.choice import ranking
 from replace_etcd.recovery.choice.examination import Examination
@@ -32,7 +33,8 @@ async def renaming_of_followers(
 ) -> Renaming | None:
     """Return the renaming if members with stale peer URLs follow a leader, which may belong to another cluster.
 
-    Return None if the members have a leader and a quorum of their own.
+    Return None if the members have a leader and a quorum of their own. A copy that has won its original's election is
+    no such leader.
     """
     following = with_quorum(statuses)
     if not following:
@@ -46,7 +48,16 @@ async def renaming_of_followers(
     else:
         listed = _listed_in(await gather(*(_identity_of(volume) for volume in volumes if volume.has_data)))
     changes = changes_of(_advertised(target), listed, names)
-    has_own_leader = any(status.leader_id == status.member_id for status in following.values())
+    originals = await originals_at(
+        etcd.tools.cluster,
+        [url for pod, (_, urls) in listed.items() if pod in following for url in urls.split(",")],
+        namespace=names.namespace,
+        service=names.service,
+        own_pods=target.member_pods,
+    )
+    has_own_leader = not originals and any(
+        status.leader_id == status.member_id for status in following.values()
+    )
     at_other_pods = [change for change in changes if names.is_of_other_pod(change.old, change.pod)]
     is_own_quorum = has_own_leader and len(at_other_pods) < quorum(target.voters) <= len(following)
     return Renaming(changes=changes) if changes and not is_own_quorum else None
