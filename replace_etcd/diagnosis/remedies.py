@@ -1,6 +1,7 @@
 """The remedies for causes of failure outside the pod template, and for members that cannot be asked. No I/O."""
 
 import math
+import re
 from collections.abc import Collection
 
 from replace_etcd.diagnosis.hooks import has_hook
@@ -45,6 +46,7 @@ FIXED_VARIABLES = (
 )
 GRANT_EXEC = "grant get and create on pods/exec, as the role admin of the namespace does"
 ALLOW_EXEC = "ask the owner of that admission policy to allow exec into the etcd pods for this identity"
+KUBELET = re.compile(r"dial tcp (\S+):10250\b")
 # Pairs of an error text and its action. The first match wins.
 ACTIONS = (
     *((f"cannot {verb} resource", GRANT_EXEC) for verb in ("get", "create")),
@@ -78,6 +80,9 @@ def remedy_to_ask(said: Collection[str]) -> Remedy:
         return SET_PASSWORD if LOGIN_FAILED in text else NEEDS_ROOT
     if any(sign in text for sign in (NO_ENV, *OF_VARIABLES)):
         return FIXED_VARIABLES
+    if addresses := sorted({*KUBELET.findall(text)}):
+        why = "the API server cannot reach that kubelet, but etcd may still run on its node"
+        return Remedy.of(f"check the kubelet of the node at {' and at '.join(addresses)}", why=why)
     return next((Remedy.of(action) for sign, action in ACTIONS if sign in text), FIX_ACCESS)
 
 

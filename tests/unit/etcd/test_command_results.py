@@ -102,3 +102,9 @@ def test_exec_errors_are_classified_and_have_a_remedy(
 
 def test_plain_error_message_is_kept():
     assert error_message("  Error: etcdserver: permission denied\n") == "Error: etcdserver: permission denied"
+
+
+@pytest.mark.parametrize("address", ["10.77.0.11", "[fd00::11]", "node-1"])
+def test_kubelet_that_does_not_answer_is_named_and_no_proxy(address: str) -> None:
+    said = f"exec was refused with 500: error dialing backend: dial tcp {address}:10250: connect: connection refused"
+    assert remedy_to_ask([said]).action == f"check the kubelet of the node at {address}"
