@@ -181,9 +181,10 @@ class RecoveryPlanActivities:
         if target:
             target, of_template = with_planned_template(with_choice(target, choice), observed)
             checks += [*of_template, *check_released_rollout(observed, target)]
-            checks += await check_memory(self._tools, observed, target) or check_untried_changes(
-                observed, target
-            )
+            of_memory = await check_memory(self._tools, observed, target)
+            checks += of_memory
+            if not any_refusal(of_memory):
+                checks += check_untried_changes(observed, target)
         if target and request.action is not Action.RESTORE:
             checks += _check_mountable(target)
         if target and request.source and request.source_pod not in [member.pod for member in target.members]:

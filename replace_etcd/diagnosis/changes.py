@@ -48,6 +48,8 @@ class Change:
     is_unknown: bool = False
     """Whether only a person knows the right value."""
     why: str = ""
+    may_be_refused: bool = False
+    """Whether the change sets a memory limit that no serving member has. Only a run tries that limit first."""
 
     @property
     def remedy(self) -> Remedy:
@@ -191,7 +193,10 @@ def more_memory(_: Finding | None, member: MemberEvidence, templates: Templates)
     earlier = [usable_memory(revision.template, name) for revision in templates.revisions]
     higher = max(2 * limit, LEAST_MEMORY, of_others, *filter(math.isfinite, (stated, *earlier)))
     edits = raising(templates.stateful_set, name, member.pod or Pod(), higher)
-    return Change(f"raise the memory limit from {as_quantity(limit)} to {as_quantity(higher)}", edits)
+    action = f"raise the memory limit from {as_quantity(limit)} to {as_quantity(higher)}"
+    return Change(
+        action, edits, may_be_refused=bool(edits) and higher not in map(limit_of, templates.serving)
+    )
 
 
 def release_for_data(_: Finding, member: MemberEvidence, templates: Templates) -> Change:

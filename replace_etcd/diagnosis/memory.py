@@ -2,6 +2,9 @@
 
 A revision does not show a pod's limit: a resize in place and an autoscaler change the pod, and a LimitRange gives a
 default to new pods only. A lower limit is accepted if a member runs with that limit, or if the limit is ample.
+
+A limit that the namespace does not admit would keep the StatefulSet from creating any pod. So a patch needs a dry run,
+or a member that has its limit.
 """
 
 import math
@@ -9,17 +12,19 @@ from collections.abc import Iterable, Sequence
 from dataclasses import dataclass
 
 from replace_etcd.diagnosis.owners import before_an_edit, what_to_commit
-from replace_etcd.diagnosis.pending import origin_of
+from replace_etcd.diagnosis.pending import edited_template, origin_of
 from replace_etcd.kubernetes import kubectl_commands
 from replace_etcd.kubernetes.edits.field_owners import healers_of
 from replace_etcd.kubernetes.edits.halted_rollout import halting
 from replace_etcd.kubernetes.edits.patches import as_patch
 from replace_etcd.kubernetes.objects import Pod, PodTemplate, StatefulSet
 from replace_etcd.kubernetes.ordinals import is_below_partition
+from replace_etcd.kubernetes.pods.new_pod import Admission, new_pod
 from replace_etcd.kubernetes.quantity import quantity
 from replace_etcd.kubernetes.shapes.pod_template import memory_limit, usable_memory
 from replace_etcd.kubernetes.shapes.template_edits import setting
 from replace_etcd.models.in_words import enumerated
+from replace_etcd.models.plan import Check
 from replace_etcd.models.remedy import Remedy
 from replace_etcd.models.repair import Edit
 from replace_etcd.models.transfer import MEBIBYTE
@@ -31,6 +36,9 @@ LEAST_MEMORY = 1024 * MEBIBYTE
 AMPLE_FOR_EACH_BYTE = 8
 """A limit is ample with this multiple of the database's size, on top of `LEAST_MEMORY`. The index of small keys takes
 several times the memory that those keys take on the disk."""
+TOLERABLE_MEMORY = 256 * MEBIBYTE
+"""The same as `LEAST_MEMORY` for a limit that gets a warning, if nobody has ever chosen a limit for the members."""
+MAY_BE_REFUSED = "if a LimitRange or a quota refuses the new limit, the StatefulSet can create no pod"
 BY_AUTOSCALER = "vpaUpdates"
 """The annotation of a pod whose resources a VerticalPodAutoscaler has set at the pod's admission."""
 
@@ -53,6 +61,24 @@ class Shortfall:
         theirs = "no limit" if math.isinf(lowest) else as_quantity(lowest)
         have = "has" if len(names) == 1 else "have"
         return f"a new pod gets a memory limit of {as_quantity(self.limit)}, while {enumerated(names)} {have} {theirs}"
+
+    @property
+    def tolerable_limit(self) -> float:
+        """The lowest limit about which a run only warns; infinity if a member has a limit, or was killed."""
+        is_unlimited = all(
+            each.status and math.isinf(limit_of(each)) and not _was_killed(each) for each in self.members
+        )
+        return _ample_limit(self.members, least=TOLERABLE_MEMORY) if is_unlimited else math.inf
+
+    @property
+    def is_tolerable(self) -> bool:
+        """Whether a run only warns."""
+        return self.limit >= self.tolerable_limit
+
+    @property
+    def is_cure_in_use(self) -> bool:
+        """Whether a member has the limit that the cure sets."""
+        return no_less_than(self.members) in map(limit_of, self.members)
 
     @property
     def action(self) -> str:
@@ -122,8 +148,26 @@ def raising(stateful_set: StatefulSet, name: str, pod: PodTemplate, limit: float
     return edits
 
 
-def remedy_to_raise(observed: Observation, shortfall: Shortfall) -> Remedy:
-    """Return the edit, which restarts no pod. It notes the update strategy, so that a repair finishes the rollout."""
+def raised_pod(observed: Observation, shortfall: Shortfall, name: str) -> Pod:
+    """Return the pod that the StatefulSet would create after the cure, for a dry run."""
+    template = edited_template(observed, shortfall.edits(observed.stateful_set))
+    return new_pod(observed.stateful_set.with_template(template), name)
+
+
+def warning_about(shortfall: Shortfall) -> Check:
+    """Return the verdict on a tolerable shortfall."""
+    why = "the limit is far above the database's size, but heavy requests need more memory"
+    return Check.warn(NAME, shortfall.evidence, Remedy.of("watch etcd's memory after the run", why=why))
+
+
+def remedy_to_raise(observed: Observation, shortfall: Shortfall, tried: Admission | None = None) -> Remedy:
+    """Return the edit, which restarts no pod. It notes the update strategy, so that a repair finishes the rollout.
+
+    `tried` is the answer to a dry run of the `raised_pod`.
+    """
+    is_tried = tried is not None and not tried.unknown
+    if (tried and tried.refused) or not (is_tried or shortfall.is_cure_in_use):
+        return _remedy_to_admit(shortfall, tried.refused if tried else "")
     stateful_set = observed.stateful_set
     if stateful_set.owners:  # its controller would undo the edit, and could start a rollout
         owners = enumerated(f"{owner.kind} {owner.name}" for owner in stateful_set.owners)
@@ -134,7 +178,22 @@ def remedy_to_raise(observed: Observation, shortfall: Shortfall) -> Remedy:
     remedy = Remedy.of(f"{shortfall.action}, which restarts no pod", patch).then("diagnose again")
     for commit in what_to_commit(stateful_set, observed.container, edits)[:1]:
         remedy = remedy.then("wait until every member serves").then(commit)
-    return before_an_edit(stateful_set, remedy)
+    return before_an_edit(stateful_set, remedy if is_tried else remedy.because(MAY_BE_REFUSED))
+
+
+def _remedy_to_admit(shortfall: Shortfall, refusal: str) -> Remedy:
+    """Return the steps without a patch, for a limit that is refused or not known to be admitted."""
+    limit = as_quantity(no_less_than(shortfall.members))
+    remedy = (
+        Remedy.of(f"make sure that the policies of the namespace admit a memory limit of {limit}")
+        .because(refusal and f"the API server refuses a pod with {limit} (`{refusal}`)", MAY_BE_REFUSED)
+        .then("set updateStrategy to OnDelete, so that no member restarts")
+        .then(shortfall.action)
+        .then("diagnose again")
+    )
+    if math.isinf(least := shortfall.tolerable_limit):
+        return remedy
+    return remedy.otherwise(f"if no policy may change, a run accepts a limit of {as_quantity(least)} or more")
 
 
 def as_quantity(size: float) -> str:
@@ -170,11 +229,11 @@ def _is_ample(limit: float, members: Sequence[MemberEvidence]) -> bool:
     )
 
 
-def _ample_limit(members: Sequence[MemberEvidence], growth: int = 1) -> float:
+def _ample_limit(members: Sequence[MemberEvidence], growth: int = 1, least: int = LEAST_MEMORY) -> float:
     """A request counts, because an autoscaler derives the request from the memory in use."""
     size = max((member.status.db_size for member in members if member.status), default=0)
     requests = [quantity(member.own_container.resources.requests.get("memory", 0)) for member in members]
-    return max(LEAST_MEMORY + AMPLE_FOR_EACH_BYTE * growth * size, *map(int, requests))
+    return max(least + AMPLE_FOR_EACH_BYTE * growth * size, *map(int, requests))
 
 
 def _is_resized(observed: Observation, member: MemberEvidence) -> bool:

@@ -97,7 +97,7 @@ def assess(
         # The plan's remedy for an obstacle may end with the return to the update strategy.
         leads_to_plan = remedy.typed_commands == [ours("plan", **which)] and diagnosis.cure is Cure.REPLACE
         run = ActionKind.REPLACE if leads_to_plan else kind
-        if (changes_members or leads_to_plan) and (before := _edit_before(run, incident, procedure)):
+        if (changes_members or leads_to_plan) and (before := _edit_before(run, incident, procedure, which)):
             why, remedy = before
             kind, diagnosis = ActionKind.REPAIR, ending_with(diagnosis, f"But {why}.")
         elif run in (ActionKind.REPLACE, ActionKind.ADD_MEMBERS) or continuation(observed):
@@ -111,7 +111,7 @@ def assess(
 
 
 def _edit_before(
-    kind: ActionKind, incident: ObservedIncident, procedure: ReplacementProcedure
+    kind: ActionKind, incident: ObservedIncident, procedure: ReplacementProcedure, which: Mapping[str, str]
 ) -> tuple[str, Remedy] | None:
     """Return why the run would be refused because of the StatefulSet, and the edit that has to come first."""
     observed = incident.observed
@@ -129,7 +129,12 @@ def _edit_before(
     elif kind is ActionKind.REPLACE and is_autoscaled(observed):
         return None  # only the plan's dry run shows the new pod's limit
     shortfall = shortfall_of(observed, *successors)
-    return (shortfall.evidence, remedy_to_raise(observed, shortfall)) if shortfall else None
+    if shortfall is None or shortfall.is_tolerable:
+        return None
+    if kind is ActionKind.REPLACE and not shortfall.is_cure_in_use:
+        action = "get the patch for a higher limit from the plan, which tries that limit in a dry run"
+        return shortfall.evidence, advise(action, ours("plan", **which))
+    return shortfall.evidence, remedy_to_raise(observed, shortfall)
 
 
 def _with_rollout(

@@ -7,6 +7,7 @@ from replace_etcd.diagnosis.alarms import Statuses, remedy_without_run
 from replace_etcd.diagnosis.changes import Change, Templates, change_for
 from replace_etcd.diagnosis.expiry import repair_of_authority
 from replace_etcd.diagnosis.incident import ObservedIncident
+from replace_etcd.diagnosis.memory import MAY_BE_REFUSED
 from replace_etcd.diagnosis.never_formed import change_to_form
 from replace_etcd.diagnosis.owners import before_an_edit
 from replace_etcd.diagnosis.pod import Finding
@@ -143,6 +144,8 @@ def remedy_to_change(stateful_set: StatefulSet, change: Change, member: MemberEv
     namespace, name = stateful_set.namespace, stateful_set.name
     if change.is_by_hand:
         return remedy_to_change_by_hand(stateful_set, change)
+    if change.may_be_refused:
+        return remedy_to_change_by_hand(stateful_set, change).because(MAY_BE_REFUSED)
     operations = [*halting(stateful_set), *as_patch(stateful_set, change.edits)]
     edit = [kubectl.patch(namespace, "statefulset", name, operations)] if operations else []
     if why := why_not_deleted(member):

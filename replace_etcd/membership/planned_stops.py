@@ -10,7 +10,7 @@ from replace_etcd.diagnosis.rollout import remedy_to_undo, untried_change, untri
 from replace_etcd.etcd.quorum import quorum
 from replace_etcd.kubernetes.edits.stateful_set import has_other_revision, pods_of
 from replace_etcd.kubernetes.objects import Pod
-from replace_etcd.kubernetes.pods.new_pod import as_admitted, new_pod
+from replace_etcd.kubernetes.pods.new_pod import as_admitted, new_pod, try_admission
 from replace_etcd.kubernetes.shapes.pod_template import memory_limit
 from replace_etcd.membership.successors import Start, why_successors_are_refused, why_successors_cannot_start
 from replace_etcd.models.failure import Failure
@@ -61,7 +61,7 @@ def check_untried_changes(observed: Observation, target: RecoveryTarget) -> list
 
 
 async def check_memory(tools: Toolbox, observed: Observation, target: RecoveryTarget) -> list[Check]:
-    """Return the refusal if the pods that the run creates would have less memory than the members need.
+    """Return a verdict if the pods that the run creates would have less memory than the members need.
 
     The diagnosis has judged the template of a repair, but only a dry run shows the default of a LimitRange.
     """
@@ -76,9 +76,17 @@ async def check_memory(tools: Toolbox, observed: Observation, target: RecoveryTa
         return []
     if (shortfall := memory.shortfall_of(observed, pod)) is None:
         return []
-    refusal = Check.refuse(memory.NAME, shortfall.evidence, memory.remedy_to_raise(observed, shortfall))
+    if shortfall.is_tolerable:
+        verdict = memory.warning_about(shortfall)
+    else:
+        first = observed.stateful_set.first_pod
+        leaving = [each for name, each in observed.pods.items() if name == first]
+        tried = await try_admission(tools.cluster, memory.raised_pod(observed, shortfall, first), leaving)
+        verdict = Check.refuse(
+            memory.NAME, shortfall.evidence, memory.remedy_to_raise(observed, shortfall, tried)
+        )
     impact = Impact.STOPS_ALL if target.password_change else Impact.STARTS_PODS
-    return [refusal] if repair else impact.concerns(refusal)
+    return [verdict] if repair else impact.concerns(verdict)
 
 
 def _creates_pods(target: RecoveryTarget, repair: Repair | None) -> bool:

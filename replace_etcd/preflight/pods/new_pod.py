@@ -3,12 +3,11 @@
 from datetime import datetime
 
 from replace_etcd.cluster import SECRET
-from replace_etcd.diagnosis import memory
 from replace_etcd.kubernetes import kubectl_commands
 from replace_etcd.kubernetes.edits.held_pod import is_held
 from replace_etcd.kubernetes.edits.stateful_set import has_other_revision
 from replace_etcd.kubernetes.kubectl_commands import kubectl, patch
-from replace_etcd.kubernetes.objects import Node, Pod, PodTemplate
+from replace_etcd.kubernetes.objects import Node, Pod
 from replace_etcd.kubernetes.ordinals import ordinal_of
 from replace_etcd.kubernetes.placement import node_fit
 from replace_etcd.kubernetes.pods.learner_pod import learner_pod_name
@@ -24,7 +23,7 @@ from replace_etcd.models.plan import Check, introduced
 from replace_etcd.models.remedy import Remedy
 from replace_etcd.observation.namespace import References
 from replace_etcd.observation.surroundings import Surroundings
-from replace_etcd.observation.value import Observation, Unread
+from replace_etcd.observation.value import Unread
 from replace_etcd.preflight.facts import (
     CertificateMounts,
     Judged,
@@ -146,14 +145,6 @@ def check_admission(answer: Admission, replica: str, resumption: Resumption) -> 
     if answer.unknown:
         return Check.warn(name, f"a dry run is not possible: {answer.unknown}")
     return Check.ok(name, "admitted in a dry run")
-
-
-def check_memory(observed: Observation, successors: list[PodTemplate], resumption: Resumption) -> list[Check]:
-    """Check that each pod in which the new member runs has the memory that the running members need."""
-    if (shortfall := memory.shortfall_of(observed, *successors)) is None:
-        return []
-    remedy = memory.remedy_to_raise(observed, shortfall)
-    return [resumption.refuse_unless_removed(memory.NAME, shortfall.evidence, remedy)]
 
 
 def check_scheduler(

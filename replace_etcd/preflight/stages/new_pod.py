@@ -1,8 +1,9 @@
 """The seventh stage: whether the new pod is created, scheduled and started, and whether its member can join."""
 
-from replace_etcd.diagnosis.memory import held_back_templates
+from replace_etcd.diagnosis import memory
 from replace_etcd.errors import ReplacementError
 from replace_etcd.kubernetes.objects import Pod, PodTemplate
+from replace_etcd.kubernetes.pods.new_pod import try_admission
 from replace_etcd.kubernetes.pods.trial_pod import owner_of_trial
 from replace_etcd.kubernetes.shapes.flag_in_config_map import copy_name
 from replace_etcd.models.plan import Check, any_refusal
@@ -171,13 +172,21 @@ async def examine_new_pod(
 async def _examine_memory(
     tools: Toolbox, procedure: PlannedProcedure, etcd: IdentifiedEtcd, planned: Pod, admitted: Pod
 ) -> list[Check]:
+    """Check that each pod in which the new member runs has the memory that the running members need."""
     observed = etcd.members.observed
     successors: list[PodTemplate] = [admitted]
     if procedure.runs_learner:
         successors.append(await try_limits_of_learner(tools, planned, admitted))
     if not procedure.edit_policy.allows_edits:
-        successors += held_back_templates(observed, [etcd.replica])
-    return new_pod.check_memory(observed, successors, etcd.resumption)
+        successors += memory.held_back_templates(observed, [etcd.replica])
+    if (shortfall := memory.shortfall_of(observed, *successors)) is None:
+        return []
+    if shortfall.is_tolerable:
+        return [memory.warning_about(shortfall)]
+    raised = memory.raised_pod(observed, shortfall, etcd.replica)
+    tried = await try_admission(tools.cluster, raised, [etcd.manifest.pods[etcd.replica]])
+    remedy = memory.remedy_to_raise(observed, shortfall, tried)
+    return [etcd.resumption.refuse_unless_removed(memory.NAME, shortfall.evidence, remedy)]
 
 
 async def _try_start(

@@ -9,10 +9,12 @@ import pytest
 
 from replace_etcd.diagnosis.case import Case
 from replace_etcd.diagnosis.causes.table import finding_about
+from replace_etcd.diagnosis.changes import Templates, change_for
 from replace_etcd.diagnosis.etcd_log import read_log
 from replace_etcd.diagnosis.etcd_messages import CURED_BY_REPLACEMENT
 from replace_etcd.diagnosis.judge import diagnose_member
 from replace_etcd.diagnosis.pod import IMAGE_REASONS, Finding
+from replace_etcd.diagnosis.repairs import remedy_to_change
 from replace_etcd.diagnosis.waiting import LASTING_SECONDS, needs_a_person
 from replace_etcd.etcd.etcdctl import Alarm
 from replace_etcd.etcd.histories import Relation
@@ -311,11 +313,13 @@ def test_remedy_of_a_held_replacement_does_not_delete_a_pod_whose_claim_is_termi
     member = silent(pod(BACK_OFF, OOM), claims=[{"metadata": {}}])
     etcd = Installed(resources={"limits": {"memory": "1Gi"}}).stateful_set
     finding = finding_about(Case(member, NOW))
-    edit, delete = diagnose_member(finding, member, etcd).remedy.commands
+    assert not any("2Gi" in each for each in diagnose_member(finding, member, etcd).remedy.commands)
+    change = replace(change_for(finding, member, Templates(etcd)), may_be_refused=False)
+    edit, delete = remedy_to_change(etcd, change, member).commands
     assert ('"OnDelete"' in edit, '"value":"2Gi"' in edit) == (True, True)
     assert delete == "kubectl -n tenant delete pod etcd-1"
     terminating = replace(member, claims=[{"metadata": {"deletionTimestamp": "now"}}])
-    assert diagnose_member(finding, terminating, etcd).remedy.commands == [edit]
+    assert remedy_to_change(etcd, change, terminating).commands == [edit]
 
 
 @pytest.mark.parametrize(

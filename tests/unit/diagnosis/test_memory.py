@@ -11,6 +11,9 @@ from replace_etcd.diagnosis.memory import BY_AUTOSCALER, shortfall_of
 from replace_etcd.diagnosis.next_action import assess
 from replace_etcd.diagnosis.pending import edited_template
 from replace_etcd.diagnosis.repair import why_not_repaired
+from replace_etcd.diagnosis.repairs import remedy_to_repair
+from replace_etcd.diagnosis.rollout import remedy_to_undo
+from replace_etcd.errors import Forbidden
 from replace_etcd.kubernetes.edits.halted_rollout import FORMER
 from replace_etcd.kubernetes.objects import Pod
 from replace_etcd.kubernetes.shapes.pod_template import usable_memory
@@ -20,6 +23,7 @@ from replace_etcd.models.recovery import Addition, Procedure
 from replace_etcd.models.repair import Repair
 from replace_etcd.observation.value import MajorityView
 from replace_etcd.recovery.procedures.memory import with_limit_that_fits
+from tests.support.remedies.form import faults_of
 from tests.unit.diagnosis import examples as ex
 from tests.unit.diagnosis.installed import Installed, crashes, full, repair_for, serves
 from tests.unit.recovery.targets import target
@@ -223,3 +227,54 @@ async def test_recovery_is_refused_for_the_template_or_for_the_default_of_a_limi
     checks = await check_memory(tools, observed, target().model_copy(update=fields))
     assert [check.typed_impact for check in checks] == impacts
     assert all(check.verdict == "refuse" and '"4Gi"' in check.commands[0] for check in checks)
+
+
+@pytest.mark.parametrize(("size", "kind"), [(16 * MI, "replace"), (16 * MI + 1, "repair")])
+def test_members_without_a_limit_tolerate_one_that_is_far_above_a_small_database(size, kind):
+    observed = one_failed(Installed(**limited("384Mi")), "", None, "", survivor=serves(db_size=size))
+    assert assess(observed).next.kind == kind
+
+
+def test_small_database_is_no_excuse_after_a_kill_or_below_a_request_or_a_limit():
+    etcd, small = Installed(**limited("384Mi")), serves(db_size=MI)
+    requesting = one_failed(etcd, "", None, "", survivor=small)
+    requesting.members[0].own_container["resources"]["requests"] = {"memory": "385Mi"}
+    killed = one_failed(etcd, "", None, "", survivor=small | {"ended": KILLED["ended"]})
+    for observed in (requesting, killed, one_failed(etcd, "", None, "1Gi", survivor=small)):
+        assert not shortfall(observed).is_tolerable
+
+
+def test_diagnosis_prints_no_patch_with_a_limit_that_no_member_has():
+    observed = one_failed(Installed(**limited("384Mi")), "", None, "")
+    remedy = assess(observed).next.remedy
+    assert ([each.split()[:2] for each in remedy.commands], faults_of(remedy)) == (
+        [["replace-etcd", "plan"]],
+        [],
+    )
+    observed.members[0].pod["metadata"]["labels"]["controller-revision-hash"] = "another"
+    remedy = remedy_to_undo(observed, observed.members)
+    assert ("admit a memory limit" in remedy.action, remedy.commands, faults_of(remedy)) == (True, [], [])
+
+
+@pytest.mark.parametrize(("of_survivors", "has_patch"), [("4Gi", True), ("384Mi", False), ("", False)])
+def test_killed_member_of_a_replacement_gets_a_patch_only_with_a_survivor_s_limit(of_survivors, has_patch):
+    observed = one_failed(Installed(**limited("384Mi")), of_survivors, None, of_survivors, failed=KILLED)
+    incident = incident_of(observed)
+    incident = replace(incident, observed=replace(observed, unfinished_replacement=Mock()))
+    remedy = remedy_to_repair(incident, incident.findings)
+    assert (any("memory" in each for each in remedy.commands), faults_of(remedy)) == (has_patch, [])
+
+
+@pytest.mark.parametrize(("size", "verdict"), [(MI, "warn"), (100 * MI, "refuse")])
+async def test_recovery_prints_no_patch_that_a_limit_range_refuses(size, verdict):
+    observed = one_failed(Installed(), None, None, None, survivor=serves(db_size=size))
+    observed = replace(observed, stateful_set=observed.stateful_set.with_metadata({"uid": "uid"}))
+    with_default = Pod({"spec": {"containers": [{"name": "etcd", **limited("384Mi")}]}})
+    answers = [with_default, Forbidden(403, "Forbidden", "the maximum is 1Gi")]
+    tools = Mock(cluster=Mock(create=AsyncMock(side_effect=answers)))
+    (check,) = await check_memory(
+        tools, observed, target().model_copy(update={"procedure": Procedure.RESTORE})
+    )
+    assert (check.verdict, any("patch" in each for each in check.commands)) == (verdict, False)
+    for words in ("the maximum is 1Gi", "accepts a limit of 1056Mi or more"):
+        assert (words in check.remedy) is (verdict == "refuse")

@@ -12,7 +12,9 @@ from replace_etcd.etcd.health import ClusterHealth
 from replace_etcd.kubernetes.objects import Pod
 from replace_etcd.kubernetes.pods.new_pod import new_pod, required_keys
 from replace_etcd.kubernetes.pods.trial_pod import NO_PROGRAM, failures, image_trial, unproved_images
+from replace_etcd.kubernetes.quantity import quantity
 from replace_etcd.kubernetes.shapes.hosted_etcd import read_etcd
+from replace_etcd.kubernetes.shapes.pod_template import memory_limit
 from replace_etcd.models.discovery import JoinMethod
 from replace_etcd.models.phase import Phase
 from replace_etcd.models.plan import Check, Verdict
@@ -312,9 +314,11 @@ def test_a_label_or_a_name_does_not_show_that_a_product_adds_the_member():
 class ClusterWithLimits(Cluster):
     """A pod without a limit gets the `default`, and a pod with a controller gets the `autoscaled` limit."""
 
-    default = autoscaled = ""
+    default = autoscaled = most = ""
 
     async def create(self, kind, manifest, namespace, *, dry_run):
+        if self.most and memory_limit(manifest.containers[0]) > quantity(self.most):
+            raise Forbidden(403, "Forbidden", f"maximum memory usage per Container is {self.most}")
         pod = copy.deepcopy(await super().create(kind, manifest, namespace, dry_run=dry_run))
         container = pod["spec"]["containers"][0]
         if self.default and not container.get("resources"):
@@ -338,9 +342,32 @@ class ClusterWithLimits(Cluster):
     ],
 )
 async def test_new_pod_needs_the_memory_of_the_running_survivors(stated, admission, in_place, step, verdicts):
+    checks = await of_memory(stated, "4Gi", admission, in_place, step)
+    assert [check.verdict for check in checks] == verdicts
+    assert all("384Mi" in check.evidence and '"4Gi"' in check.commands[0] for check in checks)
+
+
+@pytest.mark.parametrize(
+    ("running", "default", "most", "verdict", "has_patch"),
+    [
+        ("", "512Mi", "1Gi", "warn", False),
+        ("", "128Mi", "768Mi", "refuse", False),
+        ("", "128Mi", "2Gi", "refuse", True),
+        ("4Gi", "512Mi", "1Gi", "refuse", False),
+    ],
+)
+async def test_memory_patch_is_printed_only_if_its_pod_is_admitted(
+    running, default, most, verdict, has_patch
+):
+    (check,) = await of_memory("", running, {"default": default, "most": most})
+    assert (check.verdict, any("patch" in each for each in check.commands)) == (verdict, has_patch)
+    assert (f"per Container is {most}" in check.remedy) is (verdict == "refuse" and not has_patch)
+
+
+async def of_memory(stated, running, admission, in_place=False, step=None):
     situation = planning(resources={"limits": {"memory": stated}} if stated else {})
     for pod in situation.manifest.pods.values():
-        pod["spec"]["containers"][0]["resources"] = {"limits": {"memory": "4Gi"}}
+        pod["spec"]["containers"][0]["resources"] = {"limits": {"memory": running}} if running else {}
     observed = situation.members.observed.with_answers(ClusterHealth(situation.members.statuses))
     situation = replace(
         situation,
@@ -350,8 +377,4 @@ async def test_new_pod_needs_the_memory_of_the_running_survivors(stated, admissi
     )
     cluster = ClusterWithLimits()
     vars(cluster).update(admission)
-    checks = [
-        check for check in await of_new_pod(situation, cluster) if check.name == "memory of the new pod"
-    ]
-    assert [check.verdict for check in checks] == verdicts
-    assert all("384Mi" in check.evidence and '"4Gi"' in check.commands[0] for check in checks)
+    return [check for check in await of_new_pod(situation, cluster) if check.name == "memory of the new pod"]
