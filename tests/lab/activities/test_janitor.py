@@ -97,7 +97,9 @@ class Janitor:
 
     async def run(self, activity: Callable[[I], Awaitable[R]], input: I) -> R:
         environment = ActivityEnvironment()
-        environment.info = replace(environment.info, workflow_id=self.workflow_id)
+        environment.info = replace(
+            environment.info, workflow_id=self.workflow_id, workflow_run_id=self.run_id
+        )
         done: R = await asyncio.wait_for(environment.run(activity, input), 60)
         return done
 

@@ -180,7 +180,10 @@ async def examined(product):
     ids=["of an earlier step", "of another run"],
 )
 async def test_no_step_accepts_a_stale_attempt(examined, fence, words):
-    addition = {"examine_departed_data", "confirm_departed_data", "remove_learner", "start_learner"}
+    addition = {
+        *("examine_departed_data", "confirm_departed_data", "remove_learner", "start_learner"),
+        "verify_added_members",
+    }
     target = examined.target.model_copy(
         update={"procedure": Procedure.CHANGE_TEMPLATE, "repair": Repair(sentence="restart")}
     )
