@@ -14,7 +14,7 @@ from replace_etcd.kubernetes import argo_cd
 from replace_etcd.kubernetes.edits.field_owners import appliers, healers_of
 from replace_etcd.kubernetes.objects import Container, Object, StatefulSet
 from replace_etcd.kubernetes.shapes.charts import helm_release_of, notes_on_values, values_for
-from replace_etcd.kubernetes.shapes.template_edits import diff_of
+from replace_etcd.kubernetes.shapes.edit_words import changes_in_words
 from replace_etcd.models.commands import in_sequence
 from replace_etcd.models.healer import Application, Healer
 from replace_etcd.models.in_words import enumerated
@@ -187,8 +187,8 @@ def _source_of(stateful_set: StatefulSet) -> str:
 def _change(stateful_set: StatefulSet, container: Container, edits: Sequence[Edit]) -> str:
     values, others = values_for(stateful_set, container, edits)
     if not values or has_password(values) or stateful_set.owners:
-        return f"the same change ({', '.join(diff_of(edits))})"
+        return f"the same change ({', '.join(changes_in_words(edits))})"
     notes = notes_on_values(stateful_set, container, edits)
-    notes += [f"no value is known for {line}" for line in diff_of(others)]
+    notes += [f"no value is known to {change}" for change in changes_in_words(others)]
     note = f" ({'; '.join(notes)})" if notes else ""
     return f"these values{note}: {json.dumps(values, separators=(',', ':'))}"

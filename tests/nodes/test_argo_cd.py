@@ -100,7 +100,7 @@ async def test_memory(product, install, setup):
     async with keeping_quorum(product):
         result = await repair(product, team, setup)
         resources = {"limits": {"memory": "1Gi"}}
-        await team.commit_and_resume(result, "limits.memory: - 256Mi + 1Gi", resources=resources)
+        await team.commit_and_resume(result, "from 256Mi to 1Gi", resources=resources)
     assert (await product.judgement(is_pause_planned=True)).judgement.lost_writes == 0
 
 

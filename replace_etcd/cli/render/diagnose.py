@@ -17,7 +17,7 @@ from replace_etcd.models.advice_text import printable
 from replace_etcd.models.commands import ours
 from replace_etcd.models.diagnosed import Diagnosed, DiagnosedEtcd, DiagnosedMember, State
 from replace_etcd.models.etcd_diagnosis import Statement
-from replace_etcd.models.in_words import capitalized
+from replace_etcd.models.in_words import capitalized, size_in_words
 from replace_etcd.models.kept_data import kept_line
 from replace_etcd.models.remedy import Remedy
 from replace_etcd.models.survey import Health
@@ -132,7 +132,7 @@ def _kept_data(etcd: DiagnosedEtcd) -> list[str]:
 
 
 def _row(member: DiagnosedMember) -> tuple[str, ...]:
-    size = "" if member.database_bytes is None else f"{member.database_bytes / 2**20:.1f} MiB"
+    size = "" if member.database_bytes is None else size_in_words(member.database_bytes)
     cells = member.pod, member.node, HEALTH[member.health], member.role, member.version, size
     return tuple(cell or "-" for cell in cells)
 

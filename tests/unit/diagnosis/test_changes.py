@@ -380,7 +380,7 @@ MOVED = Edit(
         ([MOVED.model_copy(update={"before": "docker.io/bitnami/etcd:3"})], '"image":{', "imageRegistry"),
         (
             [MOVED, Edit(path=["spec", "hostPID"], before=True)],
-            'known for hostPID: - true): {"image"',
+            'known to remove hostPID of the pods, which is true): {"image"',
             "a sync keep",
         ),
         ([Edit(path=[*ETCD, "startupProbe"], after={"exec": {}})], "with another handler", "no value"),
