@@ -9,7 +9,7 @@ import time
 
 from activities import Activities
 from replace_etcd.cluster import CLAIM, LEASE, NODE, POD, Kind, Patch
-from replace_etcd.diagnosis.pod import BEING_CREATED
+from replace_etcd.diagnosis.evidence.pod import BEING_CREATED
 from replace_etcd.diagnosis.waiting import explaining_timeout
 from replace_etcd.errors import NotYet, PreconditionFailed, VolumeTaken
 from replace_etcd.etcd.learner import Learner

@@ -4,7 +4,7 @@ import time
 
 from activities import Activities
 from replace_etcd.cluster import POD, STATEFUL_SET
-from replace_etcd.diagnosis.safe_start import remedy_to_turn_off
+from replace_etcd.diagnosis.changes.safe_start import remedy_to_turn_off
 from replace_etcd.errors import (
     NotYet,
     PreconditionFailed,

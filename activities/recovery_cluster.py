@@ -10,7 +10,7 @@ from dataclasses import replace
 
 from activities import RecoveryActivities
 from replace_etcd.cluster import CLAIM, POD, STATEFUL_SET, VOLUME
-from replace_etcd.diagnosis.etcd_log import logged_cluster_ids
+from replace_etcd.diagnosis.evidence.etcd_log import logged_cluster_ids
 from replace_etcd.diagnosis.judge import diagnose
 from replace_etcd.diagnosis.waiting import EtcdWatch
 from replace_etcd.errors import NoProgress, NotYet, PreconditionFailed
@@ -41,14 +41,14 @@ from replace_etcd.observation.reading import if_permitted
 from replace_etcd.observation.replica import TAIL_LINES, visible_nodes
 from replace_etcd.record.fence import Attempt, fenced
 from replace_etcd.recovery.answers import ANSWER_SECONDS, ask_running_members, read_stateful_set, with_quorum
-from replace_etcd.recovery.choice.ranking import certain_revision
 from replace_etcd.recovery.etcd_files import identity
-from replace_etcd.recovery.members import (
+from replace_etcd.recovery.replicas import (
     WITHOUT_VOLUME,
     can_move,
     lost_node_of,
     on_lost_node,
 )
+from replace_etcd.recovery.restore.ranking import certain_revision
 from replace_etcd.recovery.volumes.pod import is_over, recovery_pod_name
 from replace_etcd.runs.situations import remedy_to_diagnose
 from replace_etcd.runtime.gather import gather

@@ -10,8 +10,8 @@ from typing import Any
 
 from activities import RecoveryActivities
 from replace_etcd.cluster import CLAIM, POD
-from replace_etcd.diagnosis.membership import remedy_to_scale
 from replace_etcd.diagnosis.next_action import assess
+from replace_etcd.diagnosis.repair.membership import remedy_to_scale
 from replace_etcd.errors import (
     CommandFailed,
     NoProgress,
@@ -55,32 +55,32 @@ from replace_etcd.recovery.answers import (
     with_quorum,
     without_outside_leader,
 )
-from replace_etcd.recovery.choice import ranking
-from replace_etcd.recovery.choice.earlier_data import check_earlier_data, directories_in_use
-from replace_etcd.recovery.choice.examination import Examination
-from replace_etcd.recovery.choice.findings import (
+from replace_etcd.recovery.etcd_files import identity
+from replace_etcd.recovery.held_back.plan import pods_to_start
+from replace_etcd.recovery.kept_data.plan import plan_deletion, plan_undo
+from replace_etcd.recovery.peer_urls.plan import DnsNames, check_hooks
+from replace_etcd.recovery.repair.plan import repair_in
+from replace_etcd.recovery.restore import ranking
+from replace_etcd.recovery.restore.earlier_data import check_earlier_data, directories_in_use
+from replace_etcd.recovery.restore.examination import Examination
+from replace_etcd.recovery.restore.findings import (
     action_instead,
     check_kept_source,
     check_need,
     check_v2_keys,
     with_learners,
 )
-from replace_etcd.recovery.choice.later_copy import plan_copy
-from replace_etcd.recovery.choice.renaming import renaming_of_followers, renaming_of_volumes
-from replace_etcd.recovery.choice.source import Reader, file_of
-from replace_etcd.recovery.choice.source_snapshot import (
+from replace_etcd.recovery.restore.later_copy import plan_copy
+from replace_etcd.recovery.restore.renaming import renaming_of_followers, renaming_of_volumes
+from replace_etcd.recovery.restore.source import Reader, file_of
+from replace_etcd.recovery.restore.source_snapshot import (
     check_room,
     refuse_snapshot_directory,
     save_source,
     with_peer_urls,
 )
-from replace_etcd.recovery.etcd_files import identity
-from replace_etcd.recovery.peer_urls import DnsNames, check_hooks
-from replace_etcd.recovery.procedures.held_back import pods_to_start
-from replace_etcd.recovery.procedures.kept_data import plan_deletion, plan_undo
-from replace_etcd.recovery.procedures.repair import repair_in
-from replace_etcd.recovery.procedures.selection import with_held_back_pods
-from replace_etcd.recovery.procedures.usable_volumes import mount_usable, with_usable_volumes
+from replace_etcd.recovery.selection import with_held_back_pods
+from replace_etcd.recovery.usable_volumes import mount_usable, with_usable_volumes
 from replace_etcd.recovery.volumes import in_place
 from replace_etcd.recovery.volumes.distribution import distribute, state_in, state_on_worker
 from replace_etcd.recovery.volumes.fetching import fetch_snapshot

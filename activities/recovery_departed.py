@@ -11,8 +11,8 @@ from temporalio import activity
 
 from activities import RecoveryActivities
 from replace_etcd.cluster import POD
-from replace_etcd.diagnosis.remedies import ASK_FOR_SECRET
-from replace_etcd.diagnosis.unfinished import remedy_to_hand_over
+from replace_etcd.diagnosis.advice.outside_template import ASK_FOR_SECRET
+from replace_etcd.diagnosis.evidence.unfinished_run import remedy_to_hand_over
 from replace_etcd.diagnosis.waiting import VotersOfQuorum
 from replace_etcd.errors import (
     CommandFailed,
@@ -56,17 +56,7 @@ from replace_etcd.models.steps import LeftInPlace, StepResult
 from replace_etcd.observation.observe import read_objects
 from replace_etcd.record.fence import Attempt, fenced
 from replace_etcd.recovery.answers import ANSWER_SECONDS, read_stateful_set
-from replace_etcd.recovery.choice.ranking import can_be_source
-from replace_etcd.recovery.choice.source import Reader
-from replace_etcd.recovery.choice.witness import VolumeWitness
-from replace_etcd.recovery.planned_template import must_be_as_planned
-from replace_etcd.recovery.procedures.addition import (
-    addition_of,
-    check_data,
-    check_learners,
-    with_comparison,
-)
-from replace_etcd.recovery.procedures.departed import (
+from replace_etcd.recovery.members.operations import (
     ask_voters,
     change_members,
     has_claim,
@@ -77,7 +67,17 @@ from replace_etcd.recovery.procedures.departed import (
     undo_edits_of_release_0_3,
     without_leftovers,
 )
-from replace_etcd.recovery.procedures.selection import without_addition
+from replace_etcd.recovery.members.plan import (
+    addition_of,
+    check_data,
+    check_learners,
+    with_comparison,
+)
+from replace_etcd.recovery.planned_template import must_be_as_planned
+from replace_etcd.recovery.restore.ranking import can_be_source
+from replace_etcd.recovery.restore.source import Reader
+from replace_etcd.recovery.restore.witness import VolumeWitness
+from replace_etcd.recovery.selection import without_addition
 from replace_etcd.recovery.volumes.opened_copy import delete_copies
 from replace_etcd.recovery.volumes.pod import recovery_pod_name
 from replace_etcd.recovery.volumes.pods import ATTEMPTS, mount, with_few_attempts

@@ -25,8 +25,8 @@ from replace_etcd.observation.observe import BRIEFLY, observe, read_objects
 from replace_etcd.observation.value import MemberEvidence, Observation
 from replace_etcd.record.fence import Attempt, fenced
 from replace_etcd.recovery.answers import read_stateful_set
-from replace_etcd.recovery.choice.findings import action_instead
 from replace_etcd.recovery.planned_template import must_be_as_planned
+from replace_etcd.recovery.restore.findings import action_instead
 from replace_etcd.step import FIRST, MONTH, report_progress, step
 
 AT_ONCE = replace(BRIEFLY, slow_answer=0.0, election=0.0)

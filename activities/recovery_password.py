@@ -7,11 +7,11 @@ from dataclasses import replace
 
 from activities import RecoveryActivities
 from replace_etcd.cluster import POD
-from replace_etcd.diagnosis.hooks import harm_of_hook
+from replace_etcd.diagnosis.changes.safe_start import pods_with_option
+from replace_etcd.diagnosis.changes.untried import remedy_to_undo, why_not_restarted
+from replace_etcd.diagnosis.evidence.hooks import harm_of_hook
 from replace_etcd.diagnosis.next_action import assess
-from replace_etcd.diagnosis.repair import why_members_would_not_return
-from replace_etcd.diagnosis.rollout import remedy_to_undo, why_not_restarted
-from replace_etcd.diagnosis.safe_start import pods_with_option
+from replace_etcd.diagnosis.repair.decision import why_members_would_not_return
 from replace_etcd.diagnosis.waiting import EtcdWatch
 from replace_etcd.errors import CommandFailed, NoProgress, NotYet, PreconditionFailed, RecordGone
 from replace_etcd.etcd.client import EtcdClient, output_of
@@ -38,15 +38,13 @@ from replace_etcd.observation.value import Observation
 from replace_etcd.record.fence import Attempt, fenced
 from replace_etcd.record.unfinished_replacement import with_unfinished_replacement
 from replace_etcd.recovery.answers import ANSWER_SECONDS, read_stateful_set
-from replace_etcd.recovery.choice.findings import check_next_action
-from replace_etcd.recovery.planned_template import with_planned_template
-from replace_etcd.recovery.procedures.logins import RunningMembers, try_on_copy
-from replace_etcd.recovery.procedures.maintenance import (
+from replace_etcd.recovery.password.logins import RunningMembers, try_on_copy
+from replace_etcd.recovery.password.maintenance import (
     first_with_quorum,
     peer_volumes,
     start_maintenance_pod,
 )
-from replace_etcd.recovery.procedures.password_change import (
+from replace_etcd.recovery.password.plan import (
     CHECK,
     Logins,
     change_of,
@@ -57,8 +55,10 @@ from replace_etcd.recovery.procedures.password_change import (
     refuse_maintenance,
     refuse_password,
 )
-from replace_etcd.recovery.procedures.repair import UNEXAMINED, only_root_can_tell, with_repair
-from replace_etcd.recovery.procedures.selection import without_password_change
+from replace_etcd.recovery.planned_template import with_planned_template
+from replace_etcd.recovery.repair.plan import UNEXAMINED, only_root_can_tell, with_repair
+from replace_etcd.recovery.restore.findings import check_next_action
+from replace_etcd.recovery.selection import without_password_change
 from replace_etcd.recovery.target import with_admitted_stop
 from replace_etcd.recovery.volumes import in_place
 from replace_etcd.recovery.volumes.files import read_databases

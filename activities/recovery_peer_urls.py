@@ -5,7 +5,7 @@ import time
 
 from activities import RecoveryActivities
 from replace_etcd.cluster import POD
-from replace_etcd.diagnosis.remedies import ASK_FOR_SECRET
+from replace_etcd.diagnosis.advice.outside_template import ASK_FOR_SECRET
 from replace_etcd.errors import NoProgress, NotStarted, NotYet, OutcomeUnknown, PreconditionFailed, RecordGone
 from replace_etcd.etcd.administration import administer, as_pods
 from replace_etcd.etcd.client import output_of

@@ -11,9 +11,9 @@ from temporalio import activity
 
 from activities import RecoveryActivities
 from replace_etcd.cluster import POD
-from replace_etcd.diagnosis.membership import former_size, is_scaled_back_by_recovery
-from replace_etcd.diagnosis.never_formed import may_be_empty
 from replace_etcd.diagnosis.next_action import assess
+from replace_etcd.diagnosis.repair.membership import former_size, is_scaled_back_by_recovery
+from replace_etcd.diagnosis.repair.never_formed import may_be_empty
 from replace_etcd.errors import NotSent, NotStarted
 from replace_etcd.etcd.client_pod import TrialClient
 from replace_etcd.kubernetes.edits.scale import size_of, with_size
@@ -73,22 +73,22 @@ from replace_etcd.record.unfinished_replacement import with_unfinished_replaceme
 from replace_etcd.recovery import for_recovery
 from replace_etcd.recovery.answers import read_stateful_set
 from replace_etcd.recovery.approval import differences
-from replace_etcd.recovery.choice.findings import (
+from replace_etcd.recovery.members.plan import plan_addition
+from replace_etcd.recovery.planned_template import CHANGED, is_as_planned, with_planned_template
+from replace_etcd.recovery.repair.plan import (
+    advised_repair,
+    asks_for_the_least,
+    check_repair,
+    with_login_of_root,
+)
+from replace_etcd.recovery.restore.findings import (
     NEEDED,
     UNDO_LOSES,
     check_next_action,
     check_snapshot_directory,
     differs_from,
 )
-from replace_etcd.recovery.planned_template import CHANGED, is_as_planned, with_planned_template
-from replace_etcd.recovery.procedures.addition import plan_addition
-from replace_etcd.recovery.procedures.repair import (
-    advised_repair,
-    asks_for_the_least,
-    check_repair,
-    with_login_of_root,
-)
-from replace_etcd.recovery.procedures.selection import (
+from replace_etcd.recovery.selection import (
     Selection,
     choose,
     may_add_members,

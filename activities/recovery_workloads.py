@@ -35,8 +35,8 @@ from replace_etcd.models.steps import LeftInPlace, StepResult
 from replace_etcd.record.fence import Attempt, fenced
 from replace_etcd.recovery.answers import read_stateful_set
 from replace_etcd.recovery.clients import SCALABLE
-from replace_etcd.recovery.members import new_claim
 from replace_etcd.recovery.planned_template import for_stopped_members, must_be_as_planned
+from replace_etcd.recovery.replicas import new_claim
 from replace_etcd.recovery.volumes import in_place
 from replace_etcd.recovery.volumes.pod import LABEL, member_pod, owner_of, recovery_pod_name
 from replace_etcd.runtime.gather import gather

@@ -6,9 +6,9 @@ from dataclasses import replace
 from activities import RecoveryActivities
 from replace_etcd.cluster import POD
 from replace_etcd.diagnosis.causes.table import incident_of
+from replace_etcd.diagnosis.changes.owners import must_be_paused
 from replace_etcd.diagnosis.next_action import assess
-from replace_etcd.diagnosis.owners import must_be_paused
-from replace_etcd.diagnosis.repair import has_spare_voter
+from replace_etcd.diagnosis.repair.decision import has_spare_voter
 from replace_etcd.errors import NoProgress
 from replace_etcd.etcd.client_pod import ClientPod, TrialClient
 from replace_etcd.kubernetes.edits.headless_service import publish_all_pods
@@ -24,9 +24,9 @@ from replace_etcd.observation.observe import observe, read_objects
 from replace_etcd.observation.value import Observation
 from replace_etcd.record.fence import fenced
 from replace_etcd.recovery.answers import read_stateful_set
-from replace_etcd.recovery.procedures.addition import plan_addition
-from replace_etcd.recovery.procedures.repair import repair_in
-from replace_etcd.recovery.procedures.repair_verdict import uncured_cause, why_writes_fail
+from replace_etcd.recovery.members.plan import plan_addition
+from replace_etcd.recovery.repair.plan import repair_in
+from replace_etcd.recovery.repair.verdict import uncured_cause, why_writes_fail
 from replace_etcd.recovery.target import new_token
 from replace_etcd.step import MONTH, step
 

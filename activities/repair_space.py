@@ -11,8 +11,11 @@ from functools import partial
 
 from activities import RecoveryActivities
 from replace_etcd.cluster import POD, CommandResult
-from replace_etcd.diagnosis.alarms import DISARM
-from replace_etcd.diagnosis.defragmentation import (
+from replace_etcd.diagnosis.advice.outside_template import ASK_FOR_SECRET
+from replace_etcd.diagnosis.changes.quota import in_mebibytes
+from replace_etcd.diagnosis.evidence.pod_deletion import COMMAND_SECONDS
+from replace_etcd.diagnosis.repair.alarms import DISARM
+from replace_etcd.diagnosis.repair.defragmentation import (
     bytes_to_copy,
     compaction,
     danger_to,
@@ -20,9 +23,6 @@ from replace_etcd.diagnosis.defragmentation import (
     is_only_cure,
     remedy_for_danger,
 )
-from replace_etcd.diagnosis.quota import in_mebibytes
-from replace_etcd.diagnosis.remedies import ASK_FOR_SECRET
-from replace_etcd.diagnosis.restarts import COMMAND_SECONDS
 from replace_etcd.diagnosis.waiting import EtcdWatch
 from replace_etcd.errors import NotYet, PreconditionFailed
 from replace_etcd.etcd.administration import administer
@@ -45,7 +45,7 @@ from replace_etcd.models.repair import Space
 from replace_etcd.models.repair_steps import CompactionDone, Defragmented, MemberInput
 from replace_etcd.models.steps import StepResult
 from replace_etcd.record.fence import Attempt, fenced
-from replace_etcd.recovery.procedures.repair import repair_in
+from replace_etcd.recovery.repair.plan import repair_in
 from replace_etcd.recovery.volumes.fetching import fetch_snapshot
 from replace_etcd.recovery.volumes.pod import source_for_repair
 from replace_etcd.recovery.volumes.pods import mount, with_few_attempts

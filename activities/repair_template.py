@@ -10,9 +10,9 @@ from functools import partial
 
 from activities import RecoveryActivities
 from replace_etcd.cluster import CONFIG_MAP, SERVICE, STATEFUL_SET, Kind, Patch
-from replace_etcd.diagnosis.owners import must_be_paused, remedy_to_pause_healers
-from replace_etcd.diagnosis.quota import FULL
-from replace_etcd.diagnosis.service import new_service
+from replace_etcd.diagnosis.changes.owners import must_be_paused, remedy_to_pause_healers
+from replace_etcd.diagnosis.changes.quota import FULL
+from replace_etcd.diagnosis.repair.service import new_service
 from replace_etcd.errors import Conflict, NotPaused, NotYet, PreconditionFailed
 from replace_etcd.etcd.quorum import quorum
 from replace_etcd.etcd.template import OBSERVED_SECONDS
@@ -53,7 +53,7 @@ from replace_etcd.observation.healers import read_healers
 from replace_etcd.record.fence import Attempt, fenced
 from replace_etcd.recovery.answers import read_stateful_set
 from replace_etcd.recovery.planned_template import is_as_planned, must_be_as_planned
-from replace_etcd.recovery.procedures.repair import repair_in
+from replace_etcd.recovery.repair.plan import repair_in
 from replace_etcd.step import FIRST, step
 
 HEALER_SECONDS = 12.0

@@ -18,7 +18,7 @@ async def _strategy_back(self: Any, attempt: Any, pins: Any) -> Any:
 
 
 async def _compare_history(self: Any, candidate: Any, newest: Any) -> Any:
-    witness = import_module("replace_etcd.recovery.choice.witness").VolumeWitness
+    witness = import_module("replace_etcd.recovery.restore.witness").VolumeWitness
     histories = import_module("replace_etcd.etcd.histories")
     names = {candidate.name, newest.name}
     if len(names & self.files.keys()) < 2:
@@ -96,12 +96,12 @@ NAMES = OldNames(
         **refiled(
             "replace_etcd.recovery",
             {
-                "recovery.choice": "examination findings only_copy source source_snapshot witness",
-                "recovery.procedures": "departed",
+                "recovery.restore": "examination findings only_copy source source_snapshot witness",
                 "recovery.volumes": "files opened_copy volume",
             },
         ),
-        "replace_etcd.recovery.choice": "replace_etcd.recovery.choice.ranking",
+        "replace_etcd.recovery.departed": "replace_etcd.recovery.members.operations",
+        "replace_etcd.recovery.choice": "replace_etcd.recovery.restore.ranking",
         "activities.announcing": "replace_etcd.record.events",
         "activities.asking_again": "replace_etcd.runtime.backoff",
         "activities.drain": "replace_etcd.kubernetes.edits.drain",
@@ -131,6 +131,7 @@ NAMES = OldNames(
         "replace_etcd.by_hand": "replace_etcd.record.by_hand",
         "replace_etcd.by_hand.way_back": "replace_etcd.record.by_hand.rollback",
         "replace_etcd.by_hand.way_forward": "replace_etcd.record.by_hand.completion",
+        **refiled("replace_etcd.diagnosis", {"diagnosis.evidence": "etcd_log etcd_messages pod"}),
         "replace_etcd.diagnosis.evidence": "replace_etcd.observation.value",
         "replace_etcd.kubernetes.shapes.variables": "replace_etcd.kubernetes.shapes.config_maps",
         "replace_etcd.models.addition": "replace_etcd.models.recovery",
@@ -143,7 +144,7 @@ NAMES = OldNames(
         "replace_etcd.kubernetes.answers": "replace_etcd.kubernetes.client.responses",
         "replace_etcd.kubernetes.connecting": "replace_etcd.kubernetes.client.connection_errors",
         "replace_etcd.kubernetes.eviction": "replace_etcd.kubernetes.edits.drain",
-        "replace_etcd.kubernetes.missing_pod": "replace_etcd.diagnosis.remedies",
+        "replace_etcd.kubernetes.missing_pod": "replace_etcd.diagnosis.advice.outside_template",
         "replace_etcd.kubernetes.probes": "replace_etcd.preflight.stateful_set.new_member",
         "replace_etcd.kubernetes.proxies": "replace_etcd.runtime.sessions",
         "replace_etcd.kubernetes.sessions": "replace_etcd.runtime.sessions",
@@ -251,7 +252,7 @@ NAMES = OldNames(
         },
         "replace_etcd.models.survey": {"Surveyed": "SurveyResult"},
         "replace_etcd.models.target": {"Pins": "ReplacementTarget"},
-        "replace_etcd.diagnosis.evidence": {"Evidence": "Observation"},
+        "replace_etcd.diagnosis.evidence": {"Evidence": "replace_etcd.observation.value.Observation"},
         "replace_etcd.process": {"leave_with": "run_and_exit"},
         "replace_etcd.record.config_map": {"pinned_fields": "target_fields"},
         "replace_etcd.record.events": {"is_news": "deserves_event"},
@@ -304,7 +305,7 @@ NAMES = OldNames(
         "replace_etcd.record.by_hand.steps.Steps": {"pins": "target", "no_utility_pod": "delete_utility_pod"},
         "replace_etcd.record.fence.Attempt": {"look": "peek", "hold": "check_before_change"},
         "replace_etcd.recovery.volumes.opened_copy.OpenedCopy": {"commit_index": property(_commit_index)},
-        "replace_etcd.recovery.choice.source.Reader": {"compare_history": _compare_history},
+        "replace_etcd.recovery.restore.source.Reader": {"compare_history": _compare_history},
         "replace_etcd.snapshot.file.TrailingChecksum": {
             "is_there": "is_present",
             "holds": "is_valid",

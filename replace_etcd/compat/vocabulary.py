@@ -22,8 +22,8 @@ NAMES = OldNames(
         "replace_etcd.models.way_out": {"WayOut": "Remedy"},
     },
     members={
-        "replace_etcd.diagnosis.etcd_log.LogFinding": _LOGGED_CAUSE,
-        "replace_etcd.diagnosis.etcd_messages.LogMessage": _LOGGED_CAUSE,
+        "replace_etcd.diagnosis.evidence.etcd_log.LogFinding": _LOGGED_CAUSE,
+        "replace_etcd.diagnosis.evidence.etcd_messages.LogMessage": _LOGGED_CAUSE,
         "replace_etcd.models.etcd_diagnosis.EtcdDiagnosis": {**_REMEDY, "problem": "cluster_cause"},
         "replace_etcd.models.etcd_diagnosis.MemberDiagnosis": _REMEDY,
         "replace_etcd.models.etcd_diagnosis.NextAction": _REMEDY,

@@ -4,11 +4,11 @@ from collections.abc import Callable, Collection, Iterable, Iterator, Mapping, S
 from dataclasses import dataclass, field
 from datetime import datetime
 
-from replace_etcd.diagnosis.case import Case, PodStage
-from replace_etcd.diagnosis.changes import Change, Templates
-from replace_etcd.diagnosis.etcd_messages import LoggedCause
-from replace_etcd.diagnosis.pod import Finding, Mark, failed_probe
-from replace_etcd.diagnosis.quoting import quoted
+from replace_etcd.diagnosis.changes.of_template import Change, Templates
+from replace_etcd.diagnosis.evidence.case import Case, PodStage
+from replace_etcd.diagnosis.evidence.etcd_messages import LoggedCause
+from replace_etcd.diagnosis.evidence.pod import Finding, Mark, failed_probe
+from replace_etcd.diagnosis.evidence.quoting import quoted
 from replace_etcd.kubernetes.objects import Pod, StatefulSet
 from replace_etcd.kubernetes.shapes.data_directory import data_ends_with_pod
 from replace_etcd.models.etcd_diagnosis import Cause

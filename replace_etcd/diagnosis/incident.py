@@ -4,9 +4,9 @@ from collections.abc import Callable, Mapping, Sequence
 from dataclasses import dataclass, replace
 from functools import cached_property
 
-from replace_etcd.diagnosis.case import Case
 from replace_etcd.diagnosis.entry import Entry, findings_in
-from replace_etcd.diagnosis.pod import Finding, Mark
+from replace_etcd.diagnosis.evidence.case import Case
+from replace_etcd.diagnosis.evidence.pod import Finding, Mark
 from replace_etcd.models.etcd_diagnosis import Cure, Trait
 from replace_etcd.models.remedy import Remedy
 from replace_etcd.models.repair import Repair

@@ -18,21 +18,8 @@ against the member itself.
 from collections.abc import Iterable, Mapping
 from datetime import timedelta
 
-from replace_etcd.diagnosis import unfinished
-from replace_etcd.diagnosis.account import account_of
-from replace_etcd.diagnosis.causes import table
-from replace_etcd.diagnosis.causes.etcd_entry import EtcdEntry, Explains
-from replace_etcd.diagnosis.causes.table import incident_of
-from replace_etcd.diagnosis.clues import NOT_KNOWN, clues_about, what_has_changed
-from replace_etcd.diagnosis.doubts import doubts_about, suspicions_about, unexplained_slowness
-from replace_etcd.diagnosis.incident import ObservedIncident
-from replace_etcd.diagnosis.members import may_need_recovery, may_regain_quorum
-from replace_etcd.diagnosis.never_formed import may_be_empty
-from replace_etcd.diagnosis.password import LOGIN_IS_UNTRIED, may_reject_its_clients
-from replace_etcd.diagnosis.pod import Finding, Mark, seconds_running
-from replace_etcd.diagnosis.quoting import quoted, without_passwords
-from replace_etcd.diagnosis.remedies import READ_THE_LOGS
-from replace_etcd.diagnosis.repairs import (
+from replace_etcd.diagnosis.advice.account import account_of
+from replace_etcd.diagnosis.advice.combined import (
     IF_NONE_RETURNS,
     NO_CURE,
     advises_repair,
@@ -41,7 +28,20 @@ from replace_etcd.diagnosis.repairs import (
     remedy_for_finding,
     remedy_to_repair,
 )
-from replace_etcd.diagnosis.slowness import slow_members
+from replace_etcd.diagnosis.advice.outside_template import READ_THE_LOGS
+from replace_etcd.diagnosis.causes import table
+from replace_etcd.diagnosis.causes.etcd_entry import EtcdEntry, Explains
+from replace_etcd.diagnosis.causes.table import incident_of
+from replace_etcd.diagnosis.evidence import unfinished_run as unfinished
+from replace_etcd.diagnosis.evidence.clues import NOT_KNOWN, clues_about, what_has_changed
+from replace_etcd.diagnosis.evidence.doubts import doubts_about, suspicions_about, unexplained_slowness
+from replace_etcd.diagnosis.evidence.lost_quorum import may_need_recovery, may_regain_quorum
+from replace_etcd.diagnosis.evidence.password import LOGIN_IS_UNTRIED, may_reject_its_clients
+from replace_etcd.diagnosis.evidence.pod import Finding, Mark, seconds_running
+from replace_etcd.diagnosis.evidence.quoting import quoted, without_passwords
+from replace_etcd.diagnosis.evidence.slowness import slow_members
+from replace_etcd.diagnosis.incident import ObservedIncident
+from replace_etcd.diagnosis.repair.never_formed import may_be_empty
 from replace_etcd.kubernetes.objects import Object, StatefulSet
 from replace_etcd.models.etcd_diagnosis import Cure, Doubt, EtcdDiagnosis, MemberDiagnosis
 from replace_etcd.models.in_words import number_in_words

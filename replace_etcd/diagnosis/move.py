@@ -3,11 +3,11 @@
 from collections.abc import Mapping
 
 from replace_etcd.diagnosis.causes.table import incident_of
-from replace_etcd.diagnosis.doubts import has_slow_disk
-from replace_etcd.diagnosis.memory import is_autoscaled, shortfall_of
-from replace_etcd.diagnosis.pod import Mark, blocking_taints
+from replace_etcd.diagnosis.changes.memory import is_autoscaled, shortfall_of
+from replace_etcd.diagnosis.changes.template_proof import has_unproved_template
+from replace_etcd.diagnosis.evidence.doubts import has_slow_disk
+from replace_etcd.diagnosis.evidence.pod import Mark, blocking_taints
 from replace_etcd.diagnosis.released_rollout import rollout_in
-from replace_etcd.diagnosis.template_proof import has_unproved_template
 from replace_etcd.models.commands import ours
 from replace_etcd.models.etcd_diagnosis import Cause, Cure, EtcdDiagnosis, Trait
 from replace_etcd.models.remedy import Remedy

@@ -5,34 +5,48 @@ The command that is advised accepts the same observation, and every other comman
 
 from collections.abc import Mapping
 
-from replace_etcd.diagnosis.account import ending_with, with_unread
-from replace_etcd.diagnosis.causes.table import incident_of
-from replace_etcd.diagnosis.doubts import failing_probe, has_slow_disk, unexplained_slowness
-from replace_etcd.diagnosis.incident import ObservedIncident
-from replace_etcd.diagnosis.judge import diagnosis_of
-from replace_etcd.diagnosis.members import may_regain_quorum
-from replace_etcd.diagnosis.membership import (
-    add_by_recovery,
-    initial_cluster_of,
-    recovery_adds_members,
-    remedy_to_remove,
-    remedy_to_scale_back,
-)
-from replace_etcd.diagnosis.memory import held_back_templates, is_autoscaled, remedy_to_raise, shortfall_of
-from replace_etcd.diagnosis.missing_evidence import what_to_look_at
-from replace_etcd.diagnosis.move import with_offer
-from replace_etcd.diagnosis.password import untried_password
-from replace_etcd.diagnosis.released_rollout import remedy_to_stop, rollout_in
-from replace_etcd.diagnosis.remedies import ASKS_AS_ROOT, NEEDS_ROOT, remedy_to_ask, remedy_to_create
-from replace_etcd.diagnosis.repairs import (
+from replace_etcd.diagnosis.advice.account import ending_with, with_unread
+from replace_etcd.diagnosis.advice.combined import (
     first_step,
     remedy_to_free_space,
     remedy_to_prove_template,
     remedy_to_repair,
     remedy_to_run_repair,
 )
-from replace_etcd.diagnosis.template_proof import has_unproved_template
-from replace_etcd.diagnosis.unfinished import continuation, held_back_by_replacement, voters_to_hand_over
+from replace_etcd.diagnosis.advice.missing_evidence import what_to_look_at
+from replace_etcd.diagnosis.advice.outside_template import (
+    ASKS_AS_ROOT,
+    NEEDS_ROOT,
+    remedy_to_ask,
+    remedy_to_create,
+)
+from replace_etcd.diagnosis.causes.table import incident_of
+from replace_etcd.diagnosis.changes.memory import (
+    held_back_templates,
+    is_autoscaled,
+    remedy_to_raise,
+    shortfall_of,
+)
+from replace_etcd.diagnosis.changes.template_proof import has_unproved_template
+from replace_etcd.diagnosis.evidence.doubts import failing_probe, has_slow_disk, unexplained_slowness
+from replace_etcd.diagnosis.evidence.lost_quorum import may_regain_quorum
+from replace_etcd.diagnosis.evidence.password import untried_password
+from replace_etcd.diagnosis.evidence.unfinished_run import (
+    continuation,
+    held_back_by_replacement,
+    voters_to_hand_over,
+)
+from replace_etcd.diagnosis.incident import ObservedIncident
+from replace_etcd.diagnosis.judge import diagnosis_of
+from replace_etcd.diagnosis.move import with_offer
+from replace_etcd.diagnosis.released_rollout import remedy_to_stop, rollout_in
+from replace_etcd.diagnosis.repair.membership import (
+    add_by_recovery,
+    initial_cluster_of,
+    recovery_adds_members,
+    remedy_to_remove,
+    remedy_to_scale_back,
+)
 from replace_etcd.etcd.command_results import denial_in
 from replace_etcd.etcd.etcdctl import belongs_to
 from replace_etcd.etcd.health import CLOSE_RAFT_INDEXES, ClusterHealth

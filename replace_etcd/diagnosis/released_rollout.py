@@ -7,11 +7,11 @@ cost that pod its member, its data or its start, the next pod would have the sam
 from collections.abc import Collection, Mapping
 from dataclasses import dataclass
 
-from replace_etcd.diagnosis.hooks import has_hook, may_run_harmful_hook
+from replace_etcd.diagnosis.causes.scaled_up import scale_up_of
+from replace_etcd.diagnosis.changes.owners import before_an_edit
+from replace_etcd.diagnosis.evidence.hooks import has_hook, may_run_harmful_hook
+from replace_etcd.diagnosis.evidence.pod_deletion import is_outdated
 from replace_etcd.diagnosis.incident import ObservedIncident
-from replace_etcd.diagnosis.owners import before_an_edit
-from replace_etcd.diagnosis.restarts import is_outdated
-from replace_etcd.diagnosis.scaled_up import scale_up_of
 from replace_etcd.kubernetes import kubectl_commands
 from replace_etcd.kubernetes.edits.stateful_set import has_other_revision, would_restart
 from replace_etcd.kubernetes.objects import Pod, StatefulSet

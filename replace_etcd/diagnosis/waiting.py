@@ -10,12 +10,12 @@ from contextlib import asynccontextmanager, suppress
 from dataclasses import replace
 
 from replace_etcd.cluster import NODE, POD, STATEFUL_SET
-from replace_etcd.diagnosis.case import Case
 from replace_etcd.diagnosis.causes.table import finding_about, incident_of
+from replace_etcd.diagnosis.evidence.case import Case
+from replace_etcd.diagnosis.evidence.pod import Finding
+from replace_etcd.diagnosis.evidence.unfinished_run import remedy_for_stale_dns
 from replace_etcd.diagnosis.judge import diagnose_member
 from replace_etcd.diagnosis.next_action import assess
-from replace_etcd.diagnosis.pod import Finding
-from replace_etcd.diagnosis.unfinished import remedy_for_stale_dns
 from replace_etcd.errors import (
     CannotStart,
     CommandFailed,

@@ -2,7 +2,7 @@
 
 from collections.abc import Sequence
 
-from replace_etcd.diagnosis.repair import as_changed
+from replace_etcd.diagnosis.repair.decision import as_changed
 from replace_etcd.membership.planned_stops import check_memory
 from replace_etcd.membership.successors import why_successors_are_refused, why_successors_cannot_start
 from replace_etcd.models.plan import Judged
@@ -11,8 +11,8 @@ from replace_etcd.models.repair import Edit, Repair
 from replace_etcd.observation.replica import visible_nodes
 from replace_etcd.observation.value import Observation
 from replace_etcd.recovery.planned_template import with_planned_template
-from replace_etcd.recovery.procedures.memory import with_limit_that_fits
-from replace_etcd.recovery.procedures.repair import with_repair
+from replace_etcd.recovery.repair.memory import with_limit_that_fits
+from replace_etcd.recovery.repair.plan import with_repair
 from replace_etcd.toolbox import Toolbox
 
 

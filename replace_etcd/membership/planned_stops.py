@@ -2,11 +2,17 @@
 
 from collections.abc import Sequence
 
-from replace_etcd.diagnosis import memory, released_rollout
+from replace_etcd.diagnosis import released_rollout
 from replace_etcd.diagnosis.causes.table import incident_of
-from replace_etcd.diagnosis.pending import edited_template
-from replace_etcd.diagnosis.repair import has_spare_voter
-from replace_etcd.diagnosis.rollout import remedy_to_undo, untried_change, untried_config_map, working_members
+from replace_etcd.diagnosis.changes import memory
+from replace_etcd.diagnosis.changes.untried import (
+    remedy_to_undo,
+    untried_change,
+    untried_config_map,
+    working_members,
+)
+from replace_etcd.diagnosis.evidence.pending_changes import edited_template
+from replace_etcd.diagnosis.repair.decision import has_spare_voter
 from replace_etcd.etcd.quorum import quorum
 from replace_etcd.kubernetes.edits.stateful_set import has_other_revision, pods_of
 from replace_etcd.kubernetes.objects import Pod

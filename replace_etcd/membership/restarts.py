@@ -11,10 +11,10 @@ from contextlib import asynccontextmanager, suppress
 from dataclasses import dataclass, field
 
 from replace_etcd.cluster import POD, Patch
-from replace_etcd.diagnosis.hooks import has_hook
-from replace_etcd.diagnosis.never_formed import has_history
-from replace_etcd.diagnosis.owners import remedy_to_pause
-from replace_etcd.diagnosis.pod import IMAGE_REASONS
+from replace_etcd.diagnosis.changes.owners import remedy_to_pause
+from replace_etcd.diagnosis.evidence.hooks import has_hook
+from replace_etcd.diagnosis.evidence.pod import IMAGE_REASONS
+from replace_etcd.diagnosis.repair.never_formed import has_history
 from replace_etcd.diagnosis.waiting import EtcdWatch, PodWatch
 from replace_etcd.errors import CannotStart, ChangeReverted, Conflict, NoProgress, NotYet, PreconditionFailed
 from replace_etcd.etcd.command_results import OutcomeKind
@@ -40,7 +40,7 @@ from replace_etcd.observation.value import MemberEvidence
 from replace_etcd.record.fence import Attempt
 from replace_etcd.record.template_guard import beside, guard_stateful_set
 from replace_etcd.recovery.answers import ANSWER_SECONDS, read_stateful_set
-from replace_etcd.recovery.procedures.repair import repair_in
+from replace_etcd.recovery.repair.plan import repair_in
 from replace_etcd.runtime.backoff import pause_after
 from replace_etcd.step import report_progress
 from replace_etcd.toolbox import Toolbox

@@ -12,7 +12,7 @@ from dataclasses import replace
 from functools import partial
 
 from replace_etcd.cluster import POD, STATEFUL_SET
-from replace_etcd.diagnosis.hooks import why_hook_may_remove
+from replace_etcd.diagnosis.evidence.hooks import why_hook_may_remove
 from replace_etcd.diagnosis.waiting import EtcdWatch
 from replace_etcd.errors import CannotStart, NotYet, PreconditionFailed
 from replace_etcd.etcd.administration import administer
@@ -32,8 +32,8 @@ from replace_etcd.observation.files import read_hook
 from replace_etcd.observation.observe import read_objects
 from replace_etcd.observation.replica import now_of, recent_log
 from replace_etcd.observation.value import MemberEvidence
+from replace_etcd.recovery.password.logins import OwnLogins
 from replace_etcd.recovery.planned_template import NOT_APPROVED, is_as_planned, why_options_differ
-from replace_etcd.recovery.procedures.logins import OwnLogins
 from replace_etcd.runtime.backoff import pause_after
 from replace_etcd.step import report_progress
 from replace_etcd.toolbox import Toolbox

@@ -5,8 +5,8 @@ from dataclasses import dataclass
 from datetime import datetime, timedelta
 from enum import Enum, auto
 
-from replace_etcd.diagnosis.etcd_log import is_etcd_log
-from replace_etcd.diagnosis.safe_start import remedy_to_turn_off
+from replace_etcd.diagnosis.changes.safe_start import remedy_to_turn_off
+from replace_etcd.diagnosis.evidence.etcd_log import is_etcd_log
 from replace_etcd.etcd.etcdctl import alarms_in, belongs_to
 from replace_etcd.etcd.health import unplanned_members
 from replace_etcd.etcd.quorum import quorum

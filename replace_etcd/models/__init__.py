@@ -7,12 +7,18 @@ command needs only a few of them.
 """
 
 import builtins
-from typing import Any
+from typing import Any, TypeVar
 
 from pydantic import BaseModel, ConfigDict, Field
 
 BUILT_AT_ONCE = ConfigDict(defer_build=False)
 """For the parameters of routes: FastAPI suppresses a spurious warning only while it declares a route."""
+Model = TypeVar("Model", bound=BaseModel)
+
+
+def changed(model: Model, /, **fields: object) -> Model:
+    """Return a copy with other values for these fields. mypy checks each name and type (scripts/mypy_changed.py)."""
+    return model.model_copy(update=fields)
 
 
 class Input(BaseModel):

@@ -152,7 +152,7 @@ class Action(StrEnum):
 class RecoveryProcedure(StrEnum):
     """How a recovery carries out its action.
 
-    `recovery/procedures/selection.py` chooses a procedure, and `workflows/recovery/procedures.py` defines each.
+    `recovery/selection.py` chooses a procedure, and `workflows/recovery/procedures.py` defines each.
     """
 
     RESTORE = auto()

@@ -2,11 +2,11 @@
 
 from dataclasses import replace
 
-from replace_etcd.diagnosis.case import Case
+from replace_etcd.diagnosis.advice.outside_template import remedy_to_ask, remedy_to_create
+from replace_etcd.diagnosis.evidence.case import Case
+from replace_etcd.diagnosis.evidence.unfinished_run import held_back_by_replacement
 from replace_etcd.diagnosis.judge import diagnose
-from replace_etcd.diagnosis.membership import after_pods_left
-from replace_etcd.diagnosis.remedies import remedy_to_ask, remedy_to_create
-from replace_etcd.diagnosis.unfinished import held_back_by_replacement
+from replace_etcd.diagnosis.repair.membership import after_pods_left
 from replace_etcd.errors import CommandFailed
 from replace_etcd.etcd.command_results import denial_in
 from replace_etcd.etcd.health import ClusterHealth

@@ -4,7 +4,7 @@ from collections.abc import Collection, Iterable
 from dataclasses import dataclass, field, replace
 from typing import Any, Self
 
-from replace_etcd.diagnosis.restarts import in_pod
+from replace_etcd.diagnosis.evidence.pod_deletion import in_pod
 from replace_etcd.etcd.client import BY_HAND_SECONDS
 from replace_etcd.etcd.etcdctl import MemberStatus
 from replace_etcd.kubernetes.kubectl_commands import strategy_afterwards

@@ -2,7 +2,7 @@
 
 from dataclasses import dataclass
 
-from replace_etcd.diagnosis.whose_data import remedy_to_decide
+from replace_etcd.diagnosis.advice.whose_data import remedy_to_decide
 from replace_etcd.errors import NoProgress, PreconditionFailed
 from replace_etcd.kubernetes.edits.stateful_set import stateful_set_name
 from replace_etcd.kubernetes.pods.kept_data import HISTORY

@@ -7,7 +7,7 @@ single member until the voter has started. So one pod starts etcd without the sc
 
 import shlex
 
-from replace_etcd.diagnosis.membership import WHICH_DATA, recovery_adds_members
+from replace_etcd.diagnosis.repair.membership import WHICH_DATA, recovery_adds_members
 from replace_etcd.etcd.etcdctl import belongs_to
 from replace_etcd.kubernetes import kubectl_commands
 from replace_etcd.kubernetes.shapes.data_directory import data_ends_with_pod

@@ -5,8 +5,8 @@ from contextlib import AsyncExitStack
 from datetime import UTC, datetime
 from typing import Any
 
+from replace_etcd.diagnosis.advice.combined import first_step
 from replace_etcd.diagnosis.causes.table import incident_of
-from replace_etcd.diagnosis.repairs import first_step
 from replace_etcd.models.plan import Check, Plan, any_refusal
 from replace_etcd.models.target import ReplacementTarget
 from replace_etcd.observation.healers import read_healers

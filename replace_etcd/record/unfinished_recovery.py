@@ -5,7 +5,7 @@ Its etcd may look merely scaled to 0. Scaled up with only some volumes switched,
 
 from dataclasses import dataclass
 
-from replace_etcd.diagnosis.unfinished import if_temporal_is_lost
+from replace_etcd.diagnosis.evidence.unfinished_run import if_temporal_is_lost
 from replace_etcd.errors import Forbidden, UnknownRecord
 from replace_etcd.kubernetes.edits.scale import is_stopped_by_recovery
 from replace_etcd.kubernetes.objects import StatefulSet

@@ -11,7 +11,7 @@ from collections.abc import Sequence
 from typing import Any
 
 from replace_etcd.cluster import CONFIG_MAP
-from replace_etcd.diagnosis.pending import pending_changes
+from replace_etcd.diagnosis.evidence.pending_changes import pending_changes
 from replace_etcd.errors import PreconditionFailed
 from replace_etcd.kubernetes.edits.halted_rollout import former_strategy
 from replace_etcd.kubernetes.edits.scale import is_stopped_by_recovery

@@ -10,11 +10,11 @@ from datetime import UTC, datetime
 from urllib.parse import urlsplit
 
 from replace_etcd.cluster import CONFIG_MAP, POD, SERVICE
-from replace_etcd.diagnosis.cautions import reasons_against_restart
+from replace_etcd.diagnosis.advice.cautions import reasons_against_restart
+from replace_etcd.diagnosis.changes.owners import check_pause, check_upgrades, refuse_active
+from replace_etcd.diagnosis.changes.safe_start import before_a_start, has_option, pods_with_option
 from replace_etcd.diagnosis.etcd_start import check_force_new_cluster
-from replace_etcd.diagnosis.hooks import may_run_harmful_hook
-from replace_etcd.diagnosis.owners import check_pause, check_upgrades, refuse_active
-from replace_etcd.diagnosis.safe_start import before_a_start, has_option, pods_with_option
+from replace_etcd.diagnosis.evidence.hooks import may_run_harmful_hook
 from replace_etcd.errors import Conflict, Forbidden, Invalid
 from replace_etcd.etcd.etcdctl import CLIENT_PORT
 from replace_etcd.kubernetes.edits.field_owners import appliers
@@ -43,10 +43,10 @@ from replace_etcd.observation.files import read_pod_needs
 from replace_etcd.observation.healers import read_healers
 from replace_etcd.observation.replica import visible_nodes
 from replace_etcd.observation.value import Observation
-from replace_etcd.recovery.choice.findings import check_v2_keys
 from replace_etcd.recovery.clients import find_clients
-from replace_etcd.recovery.members import describe_members
-from replace_etcd.recovery.peer_urls import check_advertised
+from replace_etcd.recovery.peer_urls.plan import check_advertised
+from replace_etcd.recovery.replicas import describe_members
+from replace_etcd.recovery.restore.findings import check_v2_keys
 from replace_etcd.recovery.volumes.in_place import UNKNOWN_DIGEST, stopped_pod
 from replace_etcd.recovery.volumes.pod import LABEL, recovery_pod, source_for_repair
 from replace_etcd.settings import PUBLIC_UTILITY_IMAGE, Settings

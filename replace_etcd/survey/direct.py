@@ -7,13 +7,13 @@ from datetime import UTC, datetime
 from typing import cast
 
 from replace_etcd.cluster import CONFIG_MAP, POD, STATEFUL_SET
+from replace_etcd.diagnosis.advice.cautions import Cautions, cautions_about
+from replace_etcd.diagnosis.advice.combined import remedy_for_healthy_etcd
+from replace_etcd.diagnosis.advice.outside_template import FIX_ACCESS
+from replace_etcd.diagnosis.advice.whose_data import remedy_to_bring_back
 from replace_etcd.diagnosis.causes.table import incident_of
-from replace_etcd.diagnosis.cautions import Cautions, cautions_about
-from replace_etcd.diagnosis.password import may_reject_its_clients, remedy_to_try_password
-from replace_etcd.diagnosis.quoting import quoted, without_passwords
-from replace_etcd.diagnosis.remedies import FIX_ACCESS
-from replace_etcd.diagnosis.repairs import remedy_for_healthy_etcd
-from replace_etcd.diagnosis.whose_data import remedy_to_bring_back
+from replace_etcd.diagnosis.evidence.password import may_reject_its_clients, remedy_to_try_password
+from replace_etcd.diagnosis.evidence.quoting import quoted, without_passwords
 from replace_etcd.errors import Forbidden, ReplacementError
 from replace_etcd.etcd.etcdctl import NOBODY, MemberStatus
 from replace_etcd.kubernetes.client.admin_cluster import ConfigException, connect

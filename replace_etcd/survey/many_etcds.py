@@ -12,10 +12,10 @@ import asyncio
 from collections.abc import Container, Sequence
 from dataclasses import dataclass, replace
 
-from replace_etcd.diagnosis.expiry import says_expired
 from replace_etcd.diagnosis.judge import diagnose
-from replace_etcd.diagnosis.never_formed import has_no_history
 from replace_etcd.diagnosis.next_action import assess
+from replace_etcd.diagnosis.repair.expiry import says_expired
+from replace_etcd.diagnosis.repair.never_formed import has_no_history
 from replace_etcd.errors import ClusterError, Forbidden, NotSent, Unreachable
 from replace_etcd.etcd.client import EtcdClient
 from replace_etcd.etcd.command_results import PASSWORD_REJECTED

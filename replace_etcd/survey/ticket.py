@@ -7,8 +7,8 @@ the messages of etcd itself. A message may still quote a secret, so every text i
 import re
 from typing import Any
 
-from replace_etcd.diagnosis.etcd_log import own_lines
-from replace_etcd.diagnosis.quoting import passwords_in, quoted, without_passwords
+from replace_etcd.diagnosis.evidence.etcd_log import own_lines
+from replace_etcd.diagnosis.evidence.quoting import passwords_in, quoted, without_passwords
 from replace_etcd.kubernetes.objects import Object, View
 from replace_etcd.kubernetes.shapes.pod_template import option
 from replace_etcd.observation.value import MemberEvidence, Observation

@@ -5,7 +5,11 @@ from contextlib import suppress
 from dataclasses import dataclass
 
 from replace_etcd.cluster import CONFIG_MAP, POD
-from replace_etcd.diagnosis.unfinished import if_temporal_is_lost, remedy_to_continue, remedy_to_take_over
+from replace_etcd.diagnosis.evidence.unfinished_run import (
+    if_temporal_is_lost,
+    remedy_to_continue,
+    remedy_to_take_over,
+)
 from replace_etcd.errors import Forbidden
 from replace_etcd.kubernetes.edits.held_pod import FINALIZER, has_finalizer
 from replace_etcd.kubernetes.objects import StatefulSet

@@ -31,7 +31,7 @@ from replace_etcd.preflight.members.last_start import last_start
 from replace_etcd.preflight.storage.volume import WIPE, VolumeTrial
 from replace_etcd.preflight.trials.certificates import check_in_utility_pod
 from replace_etcd.preflight.trials.volume import try_volume
-from replace_etcd.recovery.choice.only_copy import compare_with_survivors
+from replace_etcd.recovery.restore.only_copy import compare_with_survivors
 from replace_etcd.runs.situations import failure_of_checks
 from replace_etcd.runtime.gather import gather
 from replace_etcd.step import report_progress

@@ -42,7 +42,7 @@ async def are_back(chart):
     assert await chart._survivor() == chart.first_pod
 
 
-@carries_out("recovery.procedures.addition.check_taints")
+@carries_out("recovery.members.plan.check_taints")
 async def test_a_learner_that_cannot_start_is_rolled_back_and_the_next_run_adds_it(product):
     chart = await left_by_the_hook(product)
     await chart.kubectl("cordon", "node-3")

@@ -6,7 +6,7 @@ import pytest
 
 from lab.fixture.names import NAMESPACE
 from replace_etcd.models.recovery import Reading
-from replace_etcd.recovery.choice.ranking import BUMP
+from replace_etcd.recovery.restore.ranking import BUMP
 from tests.nodes.chart import PODS, Chart, exclusive
 from tests.nodes.failures import status_of
 from tests.nodes.hosted_api_server import STORAGES, HostedApiServer, publish_image
@@ -169,7 +169,7 @@ async def test_chart_with_a_hook_that_removes_members_and_claims_that_only_one_p
 
 
 @pytest.mark.tier("ci")
-@carries_out("recovery.choice.findings.remedy_to_stop_members")
+@carries_out("recovery.restore.findings.remedy_to_stop_members")
 async def test_claims_that_only_one_pod_may_mount_are_released_if_no_member_answers(product, tmp_path):
     def edit(spec):
         exclusive(spec)

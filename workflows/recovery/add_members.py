@@ -15,7 +15,7 @@ with workflow.unsafe.imports_passed_through():
     from activities.recovery_departed import RecoveryLearnerActivities as Learners
     from activities.recovery_workloads import RecoveryWorkloadActivities as Workloads
     from replace_etcd.models.phase import Phase
-    from replace_etcd.recovery.procedures.addition import addition_of
+    from replace_etcd.recovery.members.plan import addition_of
 
 SET_ASIDE = "the writes that the voters lacked are set aside"
 

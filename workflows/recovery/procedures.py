@@ -33,8 +33,8 @@ with workflow.unsafe.imports_passed_through():
     from replace_etcd.models.phase import Phase
     from replace_etcd.models.plan import Impact
     from replace_etcd.models.recovery import Procedure, RecoveryTarget
-    from replace_etcd.recovery.procedures import actions
-    from replace_etcd.recovery.procedures.repair import of_repair
+    from replace_etcd.recovery import actions
+    from replace_etcd.recovery.repair.plan import of_repair
 
 Step = Activity[Any, Any]
 

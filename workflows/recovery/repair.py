@@ -24,8 +24,8 @@ with workflow.unsafe.imports_passed_through():
     from activities.repair_restarts import RepairRestartActivities as Members
     from activities.repair_space import RepairSpaceActivities as Database
     from activities.repair_template import RepairTemplateActivities as Template
-    from replace_etcd.diagnosis.alarms import remedy_for_live_data, why_alarm_may_return
-    from replace_etcd.diagnosis.quota import FULL, in_mebibytes
+    from replace_etcd.diagnosis.changes.quota import FULL, in_mebibytes
+    from replace_etcd.diagnosis.repair.alarms import remedy_for_live_data, why_alarm_may_return
     from replace_etcd.errors import ChangeReverted, NoProgress, NotPaused
     from replace_etcd.kubernetes.shapes.edit_words import changes_in_words
     from replace_etcd.models.ending import Refusal
@@ -33,7 +33,7 @@ with workflow.unsafe.imports_passed_through():
     from replace_etcd.models.phase import Phase
     from replace_etcd.models.repair import Edit, Space
     from replace_etcd.models.repair_steps import Defragmented, Restarted
-    from replace_etcd.recovery.procedures.repair import repair_in
+    from replace_etcd.recovery.repair.plan import repair_in
 
 
 async def examine(run: Run) -> None:

@@ -12,7 +12,7 @@ from workflows.engine.snapshot_copy import SnapshotCopy
 from workflows.recovery.steps import Steps
 
 with workflow.unsafe.imports_passed_through():
-    from replace_etcd.diagnosis.owners import PAUSE, remedies_to_resume
+    from replace_etcd.diagnosis.changes.owners import PAUSE, remedies_to_resume
     from replace_etcd.models import writes
     from replace_etcd.models.ending import Statement, reason_from
     from replace_etcd.models.failure import Failure

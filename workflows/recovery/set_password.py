@@ -18,7 +18,7 @@ with workflow.unsafe.imports_passed_through():
     from replace_etcd.models.plan import Impact
     from replace_etcd.models.recovery import RecoveryTarget
     from replace_etcd.models.result import Outcome
-    from replace_etcd.recovery.procedures.password_change import change_of, needs_new_approval
+    from replace_etcd.recovery.password.plan import change_of, needs_new_approval
 
 
 def impacts(target: RecoveryTarget) -> list[Impact]:

@@ -10,7 +10,7 @@ from workflows.engine.audit import AuditTrail
 from workflows.engine.report import RunReport
 
 with workflow.unsafe.imports_passed_through():
-    from replace_etcd.diagnosis.owners import remedies_to_resume
+    from replace_etcd.diagnosis.changes.owners import remedies_to_resume
     from replace_etcd.models.ending import Statement
     from replace_etcd.models.failure import Failure
     from replace_etcd.models.request import ReplacementRequest

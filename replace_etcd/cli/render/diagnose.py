@@ -12,7 +12,7 @@ from collections.abc import Sequence
 import typer
 
 from replace_etcd.cli.wording import line_of, spelled, with_spelled_commands
-from replace_etcd.diagnosis.whose_data import uses_of_kept_data
+from replace_etcd.diagnosis.advice.whose_data import uses_of_kept_data
 from replace_etcd.models.advice_text import printable
 from replace_etcd.models.commands import ours
 from replace_etcd.models.diagnosed import Diagnosed, DiagnosedEtcd, DiagnosedMember, State

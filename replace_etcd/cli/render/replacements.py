@@ -29,7 +29,7 @@ from replace_etcd.cli.render.text import (
     print_lines,
     print_prose,
 )
-from replace_etcd.diagnosis.whose_data import uses_of_kept_data
+from replace_etcd.diagnosis.advice.whose_data import uses_of_kept_data
 from replace_etcd.models import kinds
 from replace_etcd.models.commands import ours
 from replace_etcd.models.failed_replicas import FailedReplica, Stage

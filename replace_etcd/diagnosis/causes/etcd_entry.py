@@ -4,10 +4,10 @@ from collections.abc import Callable, Mapping, Sequence
 from dataclasses import dataclass
 from enum import Enum, auto
 
-from replace_etcd.diagnosis.account import account_of, ending_with
+from replace_etcd.diagnosis.advice.account import account_of, ending_with
+from replace_etcd.diagnosis.advice.combined import NO_CURE
+from replace_etcd.diagnosis.evidence.pod import Finding
 from replace_etcd.diagnosis.incident import ObservedIncident
-from replace_etcd.diagnosis.pod import Finding
-from replace_etcd.diagnosis.repairs import NO_CURE
 from replace_etcd.models.etcd_diagnosis import (
     Clues,
     ClusterCause,

@@ -3,34 +3,8 @@
 from collections.abc import Callable
 from dataclasses import replace
 
-from replace_etcd.diagnosis import membership, scaled_up, service
-from replace_etcd.diagnosis.account import account_of
-from replace_etcd.diagnosis.alarms import Statuses, killed_for_alarm, remedy_to_end_corrupt_alarm
-from replace_etcd.diagnosis.case import Case, PodStage
-from replace_etcd.diagnosis.causes.etcd_entry import Explanation
-from replace_etcd.diagnosis.causes.member_signs import have_different_data
-from replace_etcd.diagnosis.changes import change_for
-from replace_etcd.diagnosis.clues import NOT_KNOWN
-from replace_etcd.diagnosis.earlier_data import (
-    BY_HAND,
-    TO_EARLIER_VOLUMES,
-    earlier_volumes,
-    question_about,
-    released_with_data,
-)
-from replace_etcd.diagnosis.expiry import expired_certificates, repair_of_authority
-from replace_etcd.diagnosis.incident import ObservedIncident
-from replace_etcd.diagnosis.members import may_regain_quorum, pods_held_back
-from replace_etcd.diagnosis.never_formed import (
-    change_to_form,
-    has_never_formed,
-    may_be_empty,
-    move_that_hides_data,
-)
-from replace_etcd.diagnosis.pod import Finding, has_failed_probes
-from replace_etcd.diagnosis.remedies import READ_THE_LOGS, remedy_outside_template
-from replace_etcd.diagnosis.repair import repair_of, templates_of
-from replace_etcd.diagnosis.repairs import (
+from replace_etcd.diagnosis.advice.account import account_of
+from replace_etcd.diagnosis.advice.combined import (
     actions_of,
     advises_repair,
     by_recovery,
@@ -40,6 +14,33 @@ from replace_etcd.diagnosis.repairs import (
     remedy_to_repair,
     remedy_to_run_repair,
     repair_or,
+)
+from replace_etcd.diagnosis.advice.outside_template import READ_THE_LOGS, remedy_outside_template
+from replace_etcd.diagnosis.causes import scaled_up
+from replace_etcd.diagnosis.causes.etcd_entry import Explanation
+from replace_etcd.diagnosis.causes.member_signs import have_different_data
+from replace_etcd.diagnosis.changes.earlier_data import (
+    BY_HAND,
+    TO_EARLIER_VOLUMES,
+    earlier_volumes,
+    question_about,
+    released_with_data,
+)
+from replace_etcd.diagnosis.changes.of_template import change_for
+from replace_etcd.diagnosis.evidence.case import Case, PodStage
+from replace_etcd.diagnosis.evidence.clues import NOT_KNOWN
+from replace_etcd.diagnosis.evidence.lost_quorum import may_regain_quorum, pods_held_back
+from replace_etcd.diagnosis.evidence.pod import Finding, has_failed_probes
+from replace_etcd.diagnosis.incident import ObservedIncident
+from replace_etcd.diagnosis.repair import membership, service
+from replace_etcd.diagnosis.repair.alarms import Statuses, killed_for_alarm, remedy_to_end_corrupt_alarm
+from replace_etcd.diagnosis.repair.decision import repair_of, templates_of
+from replace_etcd.diagnosis.repair.expiry import expired_certificates, repair_of_authority
+from replace_etcd.diagnosis.repair.never_formed import (
+    change_to_form,
+    has_never_formed,
+    may_be_empty,
+    move_that_hides_data,
 )
 from replace_etcd.etcd.etcdctl import ALL_MEMBERS, CORRUPT, NOSPACE, Alarm, alarms_in
 from replace_etcd.kubernetes.shapes import probes

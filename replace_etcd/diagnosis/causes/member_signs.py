@@ -3,10 +3,10 @@
 from collections import Counter
 from collections.abc import Collection, Hashable, Mapping, Sequence
 
-from replace_etcd.diagnosis import unfinished
-from replace_etcd.diagnosis.case import Case
+from replace_etcd.diagnosis.advice.whose_data import remedy_to_decide
 from replace_etcd.diagnosis.entry import Evidence, Sign
-from replace_etcd.diagnosis.whose_data import remedy_to_decide
+from replace_etcd.diagnosis.evidence import unfinished_run as unfinished
+from replace_etcd.diagnosis.evidence.case import Case
 from replace_etcd.etcd.etcdctl import CORRUPT, NOBODY, MemberStatus, belongs_to
 from replace_etcd.models.etcd_diagnosis import Cause, Cure, Trait
 from replace_etcd.models.remedy import Remedy

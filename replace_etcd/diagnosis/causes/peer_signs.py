@@ -12,11 +12,16 @@ import re
 from dataclasses import replace
 from enum import Enum, auto
 
-from replace_etcd.diagnosis.case import Case, PodStage
 from replace_etcd.diagnosis.entry import Evidence, Sign
-from replace_etcd.diagnosis.etcd_log import peer_errors
-from replace_etcd.diagnosis.etcd_messages import OF_PEERS, LoggedCause
-from replace_etcd.diagnosis.pod import STARTUP_SECONDS, failed_probe, seconds_running, seconds_since_exit
+from replace_etcd.diagnosis.evidence.case import Case, PodStage
+from replace_etcd.diagnosis.evidence.etcd_log import peer_errors
+from replace_etcd.diagnosis.evidence.etcd_messages import OF_PEERS, LoggedCause
+from replace_etcd.diagnosis.evidence.pod import (
+    STARTUP_SECONDS,
+    failed_probe,
+    seconds_running,
+    seconds_since_exit,
+)
 from replace_etcd.kubernetes.objects import Pod
 from replace_etcd.kubernetes.shapes import probes
 from replace_etcd.models.etcd_diagnosis import Cause, Cure

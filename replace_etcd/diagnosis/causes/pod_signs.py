@@ -5,17 +5,17 @@ from collections.abc import Callable, Sequence
 from dataclasses import replace
 from datetime import datetime, timedelta
 
-from replace_etcd.diagnosis.case import Case
 from replace_etcd.diagnosis.entry import Evidence, Sign
-from replace_etcd.diagnosis.etcd_log import error_of_script, last_lines
-from replace_etcd.diagnosis.pod import (
+from replace_etcd.diagnosis.evidence.case import Case
+from replace_etcd.diagnosis.evidence.etcd_log import error_of_script, last_lines
+from replace_etcd.diagnosis.evidence.pod import (
     BEING_CREATED,
     IMAGE_REASONS,
     blocking_taints,
     describe_exit,
     has_failed_probes,
 )
-from replace_etcd.diagnosis.quoting import quoted
+from replace_etcd.diagnosis.evidence.quoting import quoted
 from replace_etcd.kubernetes.held_back_pods import held_back
 from replace_etcd.kubernetes.objects import Event, Pod, StorageClass, Waiting
 from replace_etcd.kubernetes.placement.scheduling import CORDON

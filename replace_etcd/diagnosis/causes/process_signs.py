@@ -5,7 +5,10 @@ import re
 from dataclasses import replace
 from datetime import datetime, timedelta
 
-from replace_etcd.diagnosis.case import (
+from replace_etcd.diagnosis.changes.of_template import SLOWEST_START
+from replace_etcd.diagnosis.changes.safe_start import has_option, pods_with_option
+from replace_etcd.diagnosis.entry import Evidence, Sign
+from replace_etcd.diagnosis.evidence.case import (
     CRASH_LOOP_SECONDS,
     NOT_STARTED,
     OPENS_DATA,
@@ -14,10 +17,8 @@ from replace_etcd.diagnosis.case import (
     Case,
     PodStage,
 )
-from replace_etcd.diagnosis.changes import SLOWEST_START
-from replace_etcd.diagnosis.doubts import SLOW_SYNCS
-from replace_etcd.diagnosis.entry import Evidence, Sign
-from replace_etcd.diagnosis.etcd_log import (
+from replace_etcd.diagnosis.evidence.doubts import SLOW_SYNCS
+from replace_etcd.diagnosis.evidence.etcd_log import (
     client_rejections,
     error_of_script,
     is_campaigning,
@@ -26,8 +27,8 @@ from replace_etcd.diagnosis.etcd_log import (
     slow_syncs,
     unfinished_defragmentation,
 )
-from replace_etcd.diagnosis.etcd_messages import OF_FILES, OF_PEERS, LoggedCause
-from replace_etcd.diagnosis.pod import (
+from replace_etcd.diagnosis.evidence.etcd_messages import OF_FILES, OF_PEERS, LoggedCause
+from replace_etcd.diagnosis.evidence.pod import (
     SIGNALS,
     STARTUP_SECONDS,
     Mark,
@@ -35,10 +36,9 @@ from replace_etcd.diagnosis.pod import (
     failed_probe,
     output_of_probe,
 )
-from replace_etcd.diagnosis.quoting import quoted
-from replace_etcd.diagnosis.safe_start import has_option, pods_with_option
-from replace_etcd.diagnosis.slowness import slowness_of
-from replace_etcd.diagnosis.unknown_error import (
+from replace_etcd.diagnosis.evidence.quoting import quoted
+from replace_etcd.diagnosis.evidence.slowness import slowness_of
+from replace_etcd.diagnosis.evidence.unknown_error import (
     facts_about_error,
     file_of_error,
     is_error_of_storage,

@@ -13,11 +13,11 @@ following the majority's leader. `Entry.finding` fills each `{name}` from the ca
 
 from functools import partial
 
-from replace_etcd.diagnosis import changes, peer_urls, remedies
-from replace_etcd.diagnosis.case import Case, PodStage
+from replace_etcd.diagnosis.advice import outside_template as remedies
 from replace_etcd.diagnosis.causes import etcd_signs as etcd
 from replace_etcd.diagnosis.causes import member_signs as member
 from replace_etcd.diagnosis.causes import peer_signs as peers
+from replace_etcd.diagnosis.causes import peer_urls
 from replace_etcd.diagnosis.causes import pod_signs as pod
 from replace_etcd.diagnosis.causes import process_signs as process
 from replace_etcd.diagnosis.causes.etcd_entry import EtcdEntry, Explains
@@ -25,13 +25,15 @@ from replace_etcd.diagnosis.causes.etcd_signs import shown_by
 from replace_etcd.diagnosis.causes.peer_signs import Lookup, failed_lookup
 from replace_etcd.diagnosis.causes.pod_signs import always, any_of, saying
 from replace_etcd.diagnosis.causes.process_signs import logs
+from replace_etcd.diagnosis.changes import of_template as changes
 from replace_etcd.diagnosis.entry import Entry, findings_in
-from replace_etcd.diagnosis.etcd_messages import LOCKED_LOG, LoggedCause
+from replace_etcd.diagnosis.evidence.case import Case, PodStage
+from replace_etcd.diagnosis.evidence.etcd_messages import LOCKED_LOG, LoggedCause
+from replace_etcd.diagnosis.evidence.password import wrong_password
+from replace_etcd.diagnosis.evidence.pod import Finding, Mark
 from replace_etcd.diagnosis.incident import ObservedIncident
-from replace_etcd.diagnosis.never_formed import NEVER_FORMED
-from replace_etcd.diagnosis.password import wrong_password
-from replace_etcd.diagnosis.pod import Finding, Mark
-from replace_etcd.diagnosis.repair import decide_repair
+from replace_etcd.diagnosis.repair.decision import decide_repair
+from replace_etcd.diagnosis.repair.never_formed import NEVER_FORMED
 from replace_etcd.kubernetes.edits.held_pod import FINALIZER
 from replace_etcd.kubernetes.shapes.known_shapes import AFTER_DELETION, UNKNOWN_MEMBER_ID, WITHOUT_MEMBER_ID
 from replace_etcd.models.etcd_diagnosis import Cause, ClusterCause, Cure, RootCause

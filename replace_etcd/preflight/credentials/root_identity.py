@@ -7,7 +7,12 @@ such a Pod for the preflight.
 from dataclasses import replace
 
 from replace_etcd.cluster import CommandResult
-from replace_etcd.diagnosis.remedies import ASK_FOR_SECRET, LOGIN_FAILED, SECRET_SETTING, SET_PASSWORD
+from replace_etcd.diagnosis.advice.outside_template import (
+    ASK_FOR_SECRET,
+    LOGIN_FAILED,
+    SECRET_SETTING,
+    SET_PASSWORD,
+)
 from replace_etcd.etcd.command_results import denial_in, error_message
 from replace_etcd.etcd.health import ClusterHealth
 from replace_etcd.kubernetes.shapes.etcdctl_access import POD

@@ -2,8 +2,8 @@
 
 from dataclasses import replace
 
+from replace_etcd.diagnosis.advice.outside_template import remedy_to_ask
 from replace_etcd.diagnosis.move import is_cured_by_move, with_offer
-from replace_etcd.diagnosis.remedies import remedy_to_ask
 from replace_etcd.etcd.command_results import CommandOutcome, denial_in
 from replace_etcd.etcd.etcdctl import MemberStatus
 from replace_etcd.etcd.health import ClusterHealth

@@ -2,8 +2,8 @@
 
 from dataclasses import dataclass, field, replace
 
-from replace_etcd.diagnosis.membership import remedy_to_remove
 from replace_etcd.diagnosis.next_action import are_replaced_together
+from replace_etcd.diagnosis.repair.membership import remedy_to_remove
 from replace_etcd.etcd.etcdctl import belongs_to, is_address, reachable_urls
 from replace_etcd.kubernetes.ordinals import ordinal_of
 from replace_etcd.models.commands import ours

@@ -6,9 +6,9 @@ The survivors prove only the Secrets and ConfigMaps with which they have started
 import re
 from dataclasses import dataclass
 
-from replace_etcd.diagnosis.case import Case
-from replace_etcd.diagnosis.missing_evidence import changed_inputs
-from replace_etcd.diagnosis.quoting import quoted
+from replace_etcd.diagnosis.advice.missing_evidence import changed_inputs
+from replace_etcd.diagnosis.evidence.case import Case
+from replace_etcd.diagnosis.evidence.quoting import quoted
 from replace_etcd.kubernetes.shapes.pod_template import option
 from replace_etcd.models.commands import ours
 from replace_etcd.models.etcd_diagnosis import ActionKind, Cause, Cure, EtcdDiagnosis, NextAction

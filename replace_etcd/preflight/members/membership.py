@@ -2,7 +2,7 @@
 
 from urllib.parse import urlsplit
 
-from replace_etcd.diagnosis.membership import initial_cluster_of, peer_urls_of
+from replace_etcd.diagnosis.repair.membership import initial_cluster_of, peer_urls_of
 from replace_etcd.etcd.etcdctl import belongs_to
 from replace_etcd.kubernetes import kubectl_commands
 from replace_etcd.kubernetes.edits.patches import replaced, tested

@@ -2,7 +2,7 @@
 
 from contextlib import suppress
 
-from replace_etcd.diagnosis.doubts import has_slow_disk
+from replace_etcd.diagnosis.evidence.doubts import has_slow_disk
 from replace_etcd.kubernetes.objects import NotFound
 from replace_etcd.kubernetes.shapes.data_directory import locate_data
 from replace_etcd.models.data_volume import ClaimedVolume

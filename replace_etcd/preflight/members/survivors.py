@@ -4,8 +4,8 @@ from collections.abc import Collection
 from dataclasses import replace
 from pathlib import Path
 
+from replace_etcd.diagnosis.advice.combined import NO_QUORUM
 from replace_etcd.diagnosis.causes.etcd_signs import WHOSE_DATA
-from replace_etcd.diagnosis.repairs import NO_QUORUM
 from replace_etcd.etcd.etcdctl import (
     CORRUPT,
     NEWEST_TESTED,

@@ -5,7 +5,7 @@ from dataclasses import dataclass, field, replace
 from functools import partial
 
 from replace_etcd.diagnosis.judge import diagnose
-from replace_etcd.diagnosis.membership import pods_that_left, recovery_adds_members
+from replace_etcd.diagnosis.repair.membership import pods_that_left, recovery_adds_members
 from replace_etcd.errors import ReplacementError
 from replace_etcd.etcd.client_pod import TrialClient
 from replace_etcd.models.etcd_diagnosis import Cause, Cure, EtcdDiagnosis, RootCause

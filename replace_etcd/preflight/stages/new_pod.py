@@ -1,6 +1,6 @@
 """The seventh stage: whether the new pod is created, scheduled and started, and whether its member can join."""
 
-from replace_etcd.diagnosis import memory
+from replace_etcd.diagnosis.changes import memory
 from replace_etcd.errors import ReplacementError
 from replace_etcd.kubernetes.objects import Pod, PodTemplate
 from replace_etcd.kubernetes.pods.new_pod import try_admission

@@ -2,9 +2,9 @@
 
 from dataclasses import dataclass, field, replace
 
+from replace_etcd.diagnosis.advice.combined import recover_instead
+from replace_etcd.diagnosis.changes.owners import DANGER, refuse_active
 from replace_etcd.diagnosis.etcd_start import check_etcd_start
-from replace_etcd.diagnosis.owners import DANGER, refuse_active
-from replace_etcd.diagnosis.repairs import recover_instead
 from replace_etcd.errors import ReplacementError
 from replace_etcd.kubernetes.argo_cd import ARGO_CD
 from replace_etcd.kubernetes.edits.disruption_budget import usual_budget_name

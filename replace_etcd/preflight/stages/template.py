@@ -1,8 +1,8 @@
 """The fourth stage: whether a new member can start from the pod template, and be reached by its name."""
 
+from replace_etcd.diagnosis.advice.combined import remedy_to_prove_template
 from replace_etcd.diagnosis.causes.table import incident_of
 from replace_etcd.diagnosis.released_rollout import damage_by_rollout
-from replace_etcd.diagnosis.repairs import remedy_to_prove_template
 from replace_etcd.errors import ReplacementError
 from replace_etcd.models.etcd_diagnosis import Cure
 from replace_etcd.models.remedy import Remedy

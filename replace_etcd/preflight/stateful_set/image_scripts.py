@@ -10,8 +10,8 @@ import posixpath
 from contextlib import suppress
 from dataclasses import dataclass, replace
 
-from replace_etcd.diagnosis.hooks import REMOVES, why_hook_may_remove
-from replace_etcd.diagnosis.safe_start import has_healthy_peers, remedy_to_turn_off
+from replace_etcd.diagnosis.changes.safe_start import has_healthy_peers, remedy_to_turn_off
+from replace_etcd.diagnosis.evidence.hooks import REMOVES, why_hook_may_remove
 from replace_etcd.errors import ReplacementError
 from replace_etcd.kubernetes import kubectl_commands
 from replace_etcd.kubernetes.objects import Container, NotFound

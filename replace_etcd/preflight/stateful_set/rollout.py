@@ -5,8 +5,8 @@ sets `OnDelete` first; in place, the new member lets the rollout go on. Three ca
 progressing, a rollout that has itself cost the pod its member, and a template from which no etcd is known to start.
 """
 
+from replace_etcd.diagnosis.changes.template_proof import proof_of_template
 from replace_etcd.diagnosis.released_rollout import KEEP_STOPPED, NAME, Rollout, remedy_to_stop, rollout_of
-from replace_etcd.diagnosis.template_proof import proof_of_template
 from replace_etcd.kubernetes import kubectl_commands
 from replace_etcd.kubernetes.edits.stateful_set import has_other_revision
 from replace_etcd.kubernetes.objects import StatefulSet

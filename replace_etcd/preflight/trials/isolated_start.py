@@ -2,8 +2,8 @@
 
 from functools import partial
 
-from replace_etcd.diagnosis.etcd_log import last_error
-from replace_etcd.diagnosis.quoting import quoted
+from replace_etcd.diagnosis.evidence.etcd_log import last_error
+from replace_etcd.diagnosis.evidence.quoting import quoted
 from replace_etcd.errors import Forbidden, NotYet
 from replace_etcd.kubernetes.objects import NotFound, Pod
 from replace_etcd.kubernetes.pods import lifecycle, trial_pod

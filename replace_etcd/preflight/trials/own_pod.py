@@ -3,7 +3,7 @@
 from collections.abc import Sequence
 
 from replace_etcd.cluster import POD, Condition
-from replace_etcd.diagnosis.images import exact_release
+from replace_etcd.diagnosis.evidence.images import exact_release
 from replace_etcd.errors import Forbidden, Invalid, NotYet
 from replace_etcd.kubernetes.objects import Container, NodeSelectorTerm, Pod, StatusCondition
 from replace_etcd.kubernetes.ordinals import ordinal_of

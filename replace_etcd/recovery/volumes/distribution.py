@@ -14,7 +14,7 @@ from pathlib import Path
 from typing import NamedTuple
 from urllib.parse import urlsplit
 
-from replace_etcd.diagnosis.service import PEER_PORT
+from replace_etcd.diagnosis.repair.service import PEER_PORT
 from replace_etcd.errors import CommandFailed, NotYet, PreconditionFailed, SnapshotDamaged
 from replace_etcd.kubernetes.pods.utility_pod import SCRATCH
 from replace_etcd.recovery.etcd_files.database import BucketRow, Damaged, File, states_of

@@ -19,8 +19,8 @@ from cryptography import x509
 from cryptography.hazmat.primitives import hashes, serialization
 from cryptography.hazmat.primitives.asymmetric import ec
 
-from replace_etcd.diagnosis.etcd_log import read_log
-from replace_etcd.diagnosis.etcd_messages import CURED_BY_REPLACEMENT
+from replace_etcd.diagnosis.evidence.etcd_log import read_log
+from replace_etcd.diagnosis.evidence.etcd_messages import CURED_BY_REPLACEMENT
 from replace_etcd.errors import CommandFailed, NotYet, PreconditionFailed, ReplacementError, SnapshotDamaged
 from replace_etcd.etcd.client import output_of
 from replace_etcd.etcd.etcdctl import (

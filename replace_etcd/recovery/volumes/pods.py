@@ -10,7 +10,7 @@ from contextlib import asynccontextmanager, suppress
 from temporalio import activity
 
 from replace_etcd.cluster import CLAIM, POD, AdminCluster
-from replace_etcd.diagnosis.quoting import quoted
+from replace_etcd.diagnosis.evidence.quoting import quoted
 from replace_etcd.errors import CommandFailed, NoProgress, NotStarted, NotYet, SnapshotDamaged
 from replace_etcd.kubernetes.objects import Object, Pod
 from replace_etcd.kubernetes.pods import lifecycle

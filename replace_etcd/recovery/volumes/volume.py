@@ -22,8 +22,8 @@ from pathlib import Path
 from typing import IO, Self
 
 from replace_etcd.cluster import CommandResult, Sink
-from replace_etcd.diagnosis.etcd_log import last_error, last_lines
-from replace_etcd.diagnosis.quoting import quoted
+from replace_etcd.diagnosis.evidence.etcd_log import last_error, last_lines
+from replace_etcd.diagnosis.evidence.quoting import quoted
 from replace_etcd.errors import CommandFailed, NotStarted, OutcomeUnknown, PreconditionFailed
 from replace_etcd.etcd.client import output_of
 from replace_etcd.etcd.etcdctl import ENDPOINT_STATUS, etcdctl

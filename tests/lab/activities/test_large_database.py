@@ -5,7 +5,7 @@ import pytest
 from lab.fixture.names import CONTAINER, DATA_DIRECTORY, NAMESPACE, REPLICAS
 from lab.options import LabOptions
 from replace_etcd.models.recovery import Reading
-from replace_etcd.recovery.choice import examination
+from replace_etcd.recovery.restore import examination
 from tests.lab.activities.recovery_steps import RecoverySteps
 from tests.support.product import product_in_lab
 from tests.support.recoveries.recovery import read, write

@@ -6,7 +6,7 @@ from unittest.mock import Mock
 import pytest
 
 from lab.models import ClientHarm, Evidence, Probe
-from replace_etcd.diagnosis.alarms import why_alarm_may_return
+from replace_etcd.diagnosis.repair.alarms import why_alarm_may_return
 from tests.lab.disturbances.judge import LONGEST_ELECTION, Promise, after_vote, at_rest, losses, meanwhile
 
 

@@ -13,9 +13,9 @@ from activities.etcd_health import SurveyActivities
 from lab.binaries import etcd_assets
 from lab.fixture.names import NAMESPACE, REPLICAS, SECRET, node_of
 from lab.options import LabOptions
-from replace_etcd.diagnosis.changes import Change
-from replace_etcd.diagnosis.repairs import remedy_to_change, remedy_to_change_by_hand
-from replace_etcd.diagnosis.safe_start import remedy_to_turn_off
+from replace_etcd.diagnosis.advice.combined import remedy_to_change, remedy_to_change_by_hand
+from replace_etcd.diagnosis.changes.of_template import Change
+from replace_etcd.diagnosis.changes.safe_start import remedy_to_turn_off
 from replace_etcd.kubernetes.objects import StatefulSet
 from replace_etcd.kubernetes.shapes.template_edits import setting
 from replace_etcd.models.result import ReplacementResult
@@ -153,7 +153,7 @@ async def fill_with_live_data(own):
     "release",
     ["", pytest.param("3.5", marks=[pytest.mark.tier("all"), pytest.mark.needs("etcd-3.5")])],
 )
-@carries_out("diagnosis.repairs.remedy_to_run_repair", "survey.direct.next_step")
+@carries_out("diagnosis.advice.combined.remedy_to_run_repair", "survey.direct.next_step")
 @pytest.mark.kept_lab
 async def test_a_full_database(tmp_path, release):
     folders = [each for each in etcd_assets() if each.name.startswith(release)]
@@ -194,7 +194,9 @@ async def backend():
 @pytest.mark.needs("kubectl")
 @pytest.mark.asyncio(loop_scope="class")
 class TestOnOneLab:
-    @carries_out("diagnosis.alarms.remedy_to_end_corrupt_alarm", "diagnosis.alarms.remedy_without_run")
+    @carries_out(
+        "diagnosis.repair.alarms.remedy_to_end_corrupt_alarm", "diagnosis.repair.alarms.remedy_without_run"
+    )
     async def test_alarms_that_no_member_explains(self, backend, tmp_path):
         kubeconfig = backend.lab.kubeconfig
         for alarm, problem in (("NOSPACE", "database_full"), ("CORRUPT", "corrupt_alarm")):
@@ -206,7 +208,7 @@ class TestOnOneLab:
             await paste(etcd["next"]["commands"], kubeconfig, tmp_path)
             await diagnosed_when(kubeconfig, NAMESPACE, is_healthy)
 
-    @carries_out("diagnosis.expiry.remedy_to_renew")
+    @carries_out("diagnosis.repair.expiry.remedy_to_renew")
     async def test_expired_certificates(self, backend, tmp_path):
         """Simulated nodes update the files of a Secret only for a new pod, so the test deletes the pods."""
         own = OwnEtcd(backend, "expired", tmp_path)
@@ -244,7 +246,7 @@ class TestOnOneLab:
         assert (await own.when(is_healthy))["next"] is None
         assert "readinessProbe" in await own.kubectl("get", "pod", REPLICAS[0], "--output=json")
 
-    @carries_out("diagnosis.rollout.remedy_to_undo")
+    @carries_out("diagnosis.changes.untried.remedy_to_undo")
     async def test_pending_change_is_taken_back_before_the_quota_is_raised(self, backend, tmp_path):
         own = OwnEtcd(backend, "pending", tmp_path)
         own.set_flag("quota-backend-bytes", 3 * QUOTA)
@@ -260,7 +262,7 @@ class TestOnOneLab:
         await own.when(has_problem("database_full", "raise the quota to"))
         assert await own.restarts() == restarts
 
-    @carries_out("diagnosis.defragmentation.remedy_for_danger")
+    @carries_out("diagnosis.repair.defragmentation.remedy_for_danger")
     async def test_compaction_by_hand_shows_that_a_defragmentation_is_safe(self, backend, tmp_path):
         """Simulated nodes enforce no memory limit."""
         own = OwnEtcd(backend, "limited", tmp_path)
@@ -322,7 +324,7 @@ class TestOnOneLab:
         assert (await own.when(is_healthy))["next"] is None
         assert await own.restarts(but=REPLICAS[2]) == survivors
 
-    @carries_out("diagnosis.remedies.uncordon")
+    @carries_out("diagnosis.advice.outside_template.uncordon")
     async def test_two_cordoned_nodes_are_uncordoned(self, backend, tmp_path):
         own = OwnEtcd(backend, "cordoned", tmp_path)
         await own.create()
@@ -333,9 +335,9 @@ class TestOnOneLab:
         await own.when(is_healthy)
 
     @carries_out(
-        "diagnosis.repairs.remedy_to_change",
-        "diagnosis.repairs.remedy_to_change_by_hand",
-        "diagnosis.safe_start.remedy_to_turn_off",
+        "diagnosis.advice.combined.remedy_to_change",
+        "diagnosis.advice.combined.remedy_to_change_by_hand",
+        "diagnosis.changes.safe_start.remedy_to_turn_off",
         "recovery.target.refuse_rights",
     )
     async def test_edits_by_hand_start_no_rollout_and_a_repair_finishes_them(self, backend, tmp_path):

@@ -71,7 +71,7 @@ def remedy(plan, name):
 
 
 @pytest.mark.needs("kubectl")
-@carries_out("diagnosis.membership.remedy_to_remove")
+@carries_out("diagnosis.repair.membership.remedy_to_remove")
 @pytest.mark.kept_lab
 async def test_plan_names_each_half_finished_change_and_its_remedy(tmp_path):
     async with activities_in_lab(LabOptions(shapes=("on-delete",))) as harness:
@@ -152,7 +152,7 @@ async def test_a_member_that_was_added_by_hand_is_kept_and_started(tmp_path):
 
 @pytest.mark.tier("all")
 @pytest.mark.needs("kubectl")
-@carries_out("diagnosis.membership.remedy_to_remove")
+@carries_out("diagnosis.repair.membership.remedy_to_remove")
 async def test_two_of_five_members_come_back_as_the_refusal_advises(tmp_path):
     """etcd adds no member while a listed one is not connected, so both are removed first."""
     async with product_in_lab(LabOptions(kubernetes="simulated", members=5), tmp_path) as product:

@@ -80,7 +80,7 @@ async def test_a_recovery_is_undone_after_its_source_was_replaced(tmp_path):
         assert await files_with(product, f"{FIRST}/member/snap/db") == database != {}
 
 
-@carries_out("diagnosis.whose_data.remedy_to_delete_kept_data")
+@carries_out("diagnosis.advice.whose_data.remedy_to_delete_kept_data")
 async def test_a_replacements_data_is_one_quiet_line_until_it_is_deleted(tmp_path):
     async with lab(tmp_path) as product:
         await write(product, SECOND, "real")

@@ -27,7 +27,7 @@ def lab(tmp_path, series="", **options):
     return product_in_lab(simulated, tmp_path, REPLACE_ETCD_SNAPSHOT_DIR=str(tmp_path))
 
 
-@carries_out("diagnosis.membership.add_by_recovery")
+@carries_out("diagnosis.repair.membership.add_by_recovery")
 async def test_the_command_of_the_refused_plan_adds_two_of_three_although_its_run_is_terminated(tmp_path):
     async with lab(tmp_path) as product:
         await product.lab.start_traffic()

@@ -57,7 +57,7 @@ async def test_logs_beside_destroyed_databases_and_then_a_compressed_backup_into
 
 
 @pytest.mark.tier("all")
-@carries_out("diagnosis.whose_data.remedy_to_decide")
+@carries_out("diagnosis.advice.whose_data.remedy_to_decide")
 async def test_only_copy_of_a_history_is_shown_by_a_recovery_and_stops_a_replacement(tmp_path):
     """Two wiped members form a cluster under the old ID, and overtake the revision of the real data."""
     async with lab(tmp_path) as product:

@@ -130,7 +130,7 @@ async def test_restore_that_was_never_verified_is_undone_and_the_old_data_outliv
 
 
 @pytest.mark.needs("kubectl")
-@carries_out("diagnosis.membership.remedy_to_scale")
+@carries_out("diagnosis.repair.membership.remedy_to_scale")
 @pytest.mark.kept_lab
 async def test_newer_volumes_without_a_pod_are_scaled_back_and_nothing_is_restored(tmp_path):
     async with in_lab(tmp_path) as product:

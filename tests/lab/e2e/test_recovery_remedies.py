@@ -47,7 +47,7 @@ async def typed(product, command, *more):
     assert code == 0, said
 
 
-@carries_out("diagnosis.repairs.recover_instead", "activities.recovery_plan.check_unfinished")
+@carries_out("diagnosis.advice.combined.recover_instead", "activities.recovery_plan.check_unfinished")
 async def test_the_command_of_a_refused_plan_recovers_and_a_second_run_names_the_first(tmp_path):
     async with lab(tmp_path) as product:
         assert (await product.etcdctl("kube-etcd-2", "put", "before", "yes")).exit_code == 0

@@ -15,7 +15,7 @@ from replace_etcd.models.phase import Phase
 from replace_etcd.models.plan import Verdict
 from replace_etcd.models.recovery import Addition, RecoveryTarget
 from replace_etcd.models.result import Outcome, ReplacementResult
-from replace_etcd.recovery.procedures.departed import undo_edits_of_release_0_3
+from replace_etcd.recovery.members.operations import undo_edits_of_release_0_3
 from replace_etcd.settings import Settings
 from tests.support.activity_harness import activities_in_lab
 from tests.support.doubles.records import record
@@ -234,7 +234,7 @@ WITH_FLAGS = [
         "--initial-cluster",
         initial_cluster_lacks_a_member,
     ),
-    Row("diagnosis.memory.remedy_to_raise", "memory of the new pod", lower_memory_limit),
+    Row("diagnosis.changes.memory.remedy_to_raise", "memory of the new pod", lower_memory_limit),
     Row("preflight.stateful_set.new_member.check_probes", "probes of new pods", impatient_probe),
     Row(
         "preflight.stateful_set.new_member.remedy_to_publish_all_pods",
@@ -246,12 +246,12 @@ WITH_FLAGS = [
         "no other manager",
         controller_applies_the_strategy,
     ),
-    Row("diagnosis.membership.remedy_to_scale", "StatefulSet", scaled_to_two),
+    Row("diagnosis.repair.membership.remedy_to_scale", "StatefulSet", scaled_to_two),
     Row("preflight.objects.remedy_to_delete_config_map", "fleet-wide stop", fleet_is_stopped),
     Row("preflight.objects.remedy_to_delete_config_map", "StatefulSet", record_of_a_deleted_etcd),
     Row("preflight.members.resume.check_record", "no other replacement", record_is_taken_by_hand),
     Row(
-        "diagnosis.remedies.remedy_to_create",
+        "diagnosis.advice.outside_template.remedy_to_create",
         "every replica has a pod",
         pod_is_not_admitted,
         repair=admit_pods,
@@ -535,7 +535,7 @@ async def test_another_replacement_is_stopped_or_finished(tmp_path):
 
 
 @pytest.mark.tier("ci")
-@carries_out("recovery.procedures.departed.undo_edits_of_release_0_3")
+@carries_out("recovery.members.operations.undo_edits_of_release_0_3")
 async def test_the_edits_of_an_addition_of_release_0_3_are_undone(tmp_path):
     """Somebody has changed the template meanwhile, so the update strategy is left to a person."""
     async with activities_in_lab(LabOptions(kubernetes="simulated")) as harness:

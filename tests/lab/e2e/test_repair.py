@@ -43,7 +43,9 @@ async def full_of_live_data(product):
 
 @pytest.mark.tier("ci")
 @pytest.mark.needs("argo-cd", "git")
-@carries_out("diagnosis.owners.remedy_to_pause_healers", "diagnosis.owners.remedies_to_resume")
+@carries_out(
+    "diagnosis.changes.owners.remedy_to_pause_healers", "diagnosis.changes.owners.remedies_to_resume"
+)
 async def test_quota_is_raised_only_while_argo_cd_and_its_parent_are_paused(tmp_path):
     async with (
         product_behind_proxy(tmp_path, OPTIONS, REPLACE_ETCD_SNAPSHOT_DIR=str(tmp_path)) as product,

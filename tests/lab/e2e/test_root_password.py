@@ -64,7 +64,7 @@ async def run_printed(product, command):
 
 @pytest.mark.tier("ci")
 @pytest.mark.needs("kubernetes")
-@carries_out("diagnosis.password.remedy_to_set_password")
+@carries_out("diagnosis.evidence.password.remedy_to_set_password")
 @pytest.mark.kept_lab
 async def test_root_gets_the_password_of_the_secret_and_nothing_else_changes(tmp_path):
     """First the pods still have the old password, and then nobody has."""
@@ -148,7 +148,7 @@ async def test_the_password_is_found_in_each_kind_of_variable(tmp_path):
 
 
 @pytest.mark.tier("all")
-@carries_out("diagnosis.password.remedy_to_try_password")
+@carries_out("diagnosis.evidence.password.remedy_to_try_password")
 async def test_an_image_without_a_shell_gets_the_password_too(tmp_path):
     async with lab(tmp_path, "3.6", kubernetes="simulated") as product:
         chart, content = await filled(product)
@@ -243,7 +243,7 @@ async def test_with_a_lost_quorum_the_restore_sets_the_password(tmp_path):
 
 
 @pytest.mark.tier("all")
-@carries_out("recovery.procedures.password_change.remedy_to_restore_with_password")
+@carries_out("recovery.password.plan.remedy_to_restore_with_password")
 async def test_if_no_other_pod_can_have_the_peer_certificates_the_plan_offers_a_restore(tmp_path):
     peer = "/opt/bitnami/etcd/certs/peer"
     mounts = [{"name": "etcd-peer-certs", "mountPath": "/from"}, {"name": "copied", "mountPath": peer}]

@@ -45,7 +45,7 @@ async def assert_is_cured_without_restore(product, command):
 
 
 @pytest.mark.tier("ci")
-@carries_out("diagnosis.scaled_up.remedy_to_keep_original")
+@carries_out("diagnosis.causes.scaled_up.remedy_to_keep_original")
 async def test_the_second_cluster_gives_way_although_it_has_more_members_and_more_writes(tmp_path):
     async with lab(tmp_path) as product:
         await split_off(product, FIRST, ROUTES)
@@ -61,12 +61,14 @@ async def test_the_second_cluster_gives_way_although_it_has_more_members_and_mor
 
 @pytest.mark.tier("all")
 @pytest.mark.needs("kubectl")
-@carries_out("diagnosis.repairs.by_recovery")
+@carries_out("diagnosis.advice.combined.by_recovery")
 @pytest.mark.parametrize(
     "by_hand",
     [
         pytest.param(False, id="by a run"),
-        pytest.param(True, id="by hand", marks=carries_out("diagnosis.membership.remedy_to_be_reachable")),
+        pytest.param(
+            True, id="by hand", marks=carries_out("diagnosis.repair.membership.remedy_to_be_reachable")
+        ),
     ],
 )
 async def test_the_only_member_leaves_localhost_and_the_new_pods_join(tmp_path, by_hand):

@@ -41,7 +41,7 @@ def hold_request(product, path):
 @pytest.mark.parametrize(
     "pod_management", [pytest.param("OrderedReady", marks=CI), pytest.param("Parallel", marks=ALL)]
 )
-@carries_out("diagnosis.unfinished.remedy_to_hand_over")
+@carries_out("diagnosis.evidence.unfinished_run.remedy_to_hand_over")
 @pytest.mark.kept_lab
 async def test_added_voter_stays_in_its_learner_pod_while_its_node_is_cordoned(tmp_path, pod_management):
     options = LabOptions(kubernetes="real", pod_management=pod_management)

@@ -82,7 +82,7 @@ def is_whole(report):
 @pytest.mark.tier("ci")
 @carries_out(
     "preflight.pods.own_pod.remedy_to_uncordon",
-    "diagnosis.unfinished.remedy_to_continue",
+    "diagnosis.evidence.unfinished_run.remedy_to_continue",
     "runs.situations.remedy_to_let_go",
 )
 async def test_survivor_comes_back_voter_stays_until_its_pod_can_start_and_a_deletion_ends(

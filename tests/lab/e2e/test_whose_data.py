@@ -55,7 +55,9 @@ async def assert_all_have(product, keys, pods=REPLICAS):
     assert [await keys_of(product, pod) for pod in pods] == [keys] * len(pods)
 
 
-@carries_out("diagnosis.whose_data.remedy_to_decide", "diagnosis.whose_data.remedy_to_bring_back")
+@carries_out(
+    "diagnosis.advice.whose_data.remedy_to_decide", "diagnosis.advice.whose_data.remedy_to_bring_back"
+)
 async def test_the_majority_is_chosen_and_the_kept_data_is_brought_back(tmp_path):
     async with lab(tmp_path) as product:
         choices = await split(product)

@@ -9,11 +9,11 @@ from unittest.mock import patch
 from replace_etcd.errors import NotYet, PreconditionFailed
 from replace_etcd.models.plan import Verdict
 from replace_etcd.models.recovery import RecoveryRequest
-from replace_etcd.recovery.choice import ranking
-from replace_etcd.recovery.choice.examination import Examination
-from replace_etcd.recovery.choice.findings import check_need
-from replace_etcd.recovery.choice.source import Reader
-from replace_etcd.recovery.choice.source_snapshot import save_source
+from replace_etcd.recovery.restore import ranking
+from replace_etcd.recovery.restore.examination import Examination
+from replace_etcd.recovery.restore.findings import check_need
+from replace_etcd.recovery.restore.source import Reader
+from replace_etcd.recovery.restore.source_snapshot import save_source
 from replace_etcd.recovery.volumes.opened_copy import delete_copies, opened
 from replace_etcd.recovery.volumes.volume import SOURCE, MemberVolume
 from tests.lab.power_cut.cluster import cluster_of
@@ -84,7 +84,7 @@ async def refusal_of_slow_start(release, directory, size):
     def without_time(volume, directory, seconds=None):
         return opened(volume, directory, 0)
 
-    with patch("replace_etcd.recovery.choice.source.opened", without_time):
+    with patch("replace_etcd.recovery.restore.source.opened", without_time):
         try:
             await recover(release, directory, size)
         except PreconditionFailed as error:

@@ -8,9 +8,9 @@ from contextlib import AsyncExitStack
 import pytest
 
 from replace_etcd.etcd.etcdctl import ENDPOINT_STATUS, parse_status
-from replace_etcd.recovery.choice.examination import Examination
-from replace_etcd.recovery.choice.source import Reader
-from replace_etcd.recovery.choice.source_snapshot import save_source
+from replace_etcd.recovery.restore.examination import Examination
+from replace_etcd.recovery.restore.source import Reader
+from replace_etcd.recovery.restore.source_snapshot import save_source
 from replace_etcd.recovery.volumes.distribution import distribute, state_in
 from replace_etcd.recovery.volumes.opened_copy import WITHOUT_LOGIN, delete_copies
 from replace_etcd.recovery.volumes.volume import MemberVolume

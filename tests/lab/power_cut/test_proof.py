@@ -4,7 +4,7 @@ import pytest
 
 from replace_etcd.errors import CommandFailed
 from replace_etcd.etcd import running_member
-from replace_etcd.recovery.choice import witness
+from replace_etcd.recovery.restore import witness
 from replace_etcd.recovery.volumes.volume import MemberVolume
 from tests.lab.power_cut import people
 from tests.lab.power_cut.recovery import recover

@@ -6,7 +6,7 @@ from dataclasses import dataclass, field
 from pathlib import Path
 from unittest import mock
 
-from replace_etcd.recovery.choice import examination
+from replace_etcd.recovery.restore import examination
 from replace_etcd.recovery.volumes import files
 from tests.lab.power_cut.cluster import cluster_of, copy_directory
 from tests.lab.power_cut.evidence import remains_of

@@ -6,7 +6,7 @@ import pytest
 from temporalio.testing import ActivityEnvironment
 
 from activities.discovery import DiscoveryActivities
-from replace_etcd.diagnosis.unfinished import remedy_to_continue
+from replace_etcd.diagnosis.evidence.unfinished_run import remedy_to_continue
 from replace_etcd.kubernetes.objects import StatefulSet
 from replace_etcd.models.discovery import DiscoveryRequest
 from replace_etcd.models.janitor import JanitorAction, RecoveryTakenOver
@@ -37,7 +37,7 @@ class WithRecord(ScriptedEtcd):
         return await ActivityEnvironment().run(DiscoveryActivities(self.tools()).discover_etcd, request)
 
 
-@carries_out("diagnosis.unfinished.remedy_to_take_over")
+@carries_out("diagnosis.evidence.unfinished_run.remedy_to_take_over")
 @pytest.mark.parametrize("is_recovery", [False, True])
 async def test_status_prints_the_take_over(client, terminal, script, user_cluster, is_recovery):
     lost = recovery_record(Phase.STOPPING) if is_recovery else record(Phase.DRAINING)

@@ -10,7 +10,7 @@ from replace_etcd.models.plan import Resume
 from replace_etcd.models.recovery import Addition, Procedure
 from replace_etcd.models.recovery_steps import TargetUpdated, Verified
 from replace_etcd.models.result import Outcome
-from replace_etcd.recovery.procedures.selection import without_addition
+from replace_etcd.recovery.selection import without_addition
 from tests.support.scripted.script import VOTERS
 from tests.support.scripted.scripted_recovery import PODS, ended, in_time, script_recovery
 

@@ -13,7 +13,7 @@ from replace_etcd.models.recovery_steps import (
 )
 from replace_etcd.models.repair import Repair
 from replace_etcd.models.result import Outcome
-from replace_etcd.recovery.procedures.repair import with_repair
+from replace_etcd.recovery.repair.plan import with_repair
 from tests.support.scripted.scripted_recovery import (
     PODS,
     START,

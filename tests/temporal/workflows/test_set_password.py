@@ -8,7 +8,7 @@ from replace_etcd.models.plan import Resume
 from replace_etcd.models.recovery import PasswordChange, Procedure
 from replace_etcd.models.recovery_steps import TargetUpdated
 from replace_etcd.models.result import Outcome
-from replace_etcd.recovery.procedures.selection import without_password_change
+from replace_etcd.recovery.selection import without_password_change
 from tests.support.scripted.scripted_recovery import PODS, ended, script_recovery
 
 EXAMINE = ["plan_recovery", "claim_recovery_record", "examine_password"]

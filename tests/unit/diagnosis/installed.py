@@ -12,7 +12,7 @@ from replace_etcd.kubernetes.shapes.config_maps import ConfigMaps
 from replace_etcd.models.hashes import HashKv
 from replace_etcd.models.recovery import RecoveryRequest
 from replace_etcd.observation.value import Logs, MajorityView, MemberEvidence, of_objects
-from replace_etcd.recovery.procedures.repair import advised_repair
+from replace_etcd.recovery.repair.plan import advised_repair
 from tests.unit.diagnosis import examples as ex
 from tests.unit.diagnosis.observations import ACCESS
 

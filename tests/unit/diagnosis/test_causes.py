@@ -5,9 +5,9 @@ from datetime import timedelta
 
 import pytest
 
-from replace_etcd.diagnosis.case import Case
 from replace_etcd.diagnosis.causes import table
-from replace_etcd.diagnosis.etcd_messages import LoggedCause
+from replace_etcd.diagnosis.evidence.case import Case
+from replace_etcd.diagnosis.evidence.etcd_messages import LoggedCause
 from replace_etcd.diagnosis.next_action import assess
 from replace_etcd.errors import Forbidden
 from replace_etcd.models.etcd_diagnosis import ActionKind, Cause

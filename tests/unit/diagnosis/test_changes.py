@@ -5,13 +5,13 @@ from dataclasses import replace
 
 import pytest
 
-from replace_etcd.diagnosis.alarms import killed_for_alarm
+from replace_etcd.diagnosis.advice.cautions import cautions_about
+from replace_etcd.diagnosis.advice.combined import remedy_for_healthy_etcd
 from replace_etcd.diagnosis.causes.table import incident_of
-from replace_etcd.diagnosis.cautions import cautions_about
+from replace_etcd.diagnosis.changes.owners import what_to_commit
 from replace_etcd.diagnosis.next_action import assess
-from replace_etcd.diagnosis.owners import what_to_commit
-from replace_etcd.diagnosis.repair import for_the_owner, repair_of
-from replace_etcd.diagnosis.repairs import remedy_for_healthy_etcd
+from replace_etcd.diagnosis.repair.alarms import killed_for_alarm
+from replace_etcd.diagnosis.repair.decision import for_the_owner, repair_of
 from replace_etcd.etcd.client_pod import TrialClient
 from replace_etcd.etcd.etcdctl import Alarm
 from replace_etcd.kubernetes.edits.halted_rollout import FORMER, SUSPENDED, resuming
@@ -21,7 +21,7 @@ from replace_etcd.models.hashes import DataComparison, HashKv
 from replace_etcd.models.recovery import RecoveryRequest
 from replace_etcd.models.repair import Edit, Repair, Space
 from replace_etcd.observation.value import Logs, MajorityView, NodeEvidence
-from replace_etcd.recovery.procedures.repair import advised_repair
+from replace_etcd.recovery.repair.plan import advised_repair
 from tests.unit.diagnosis import examples as ex
 from tests.unit.diagnosis.installed import (
     CONTAINER,

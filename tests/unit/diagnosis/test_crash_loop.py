@@ -7,7 +7,7 @@ from datetime import timedelta
 import pytest
 
 from replace_etcd.cluster import CommandResult
-from replace_etcd.diagnosis.case import Case
+from replace_etcd.diagnosis.evidence.case import Case
 from replace_etcd.diagnosis.next_action import assess
 from replace_etcd.errors import ConnectionLost
 from replace_etcd.models.etcd_diagnosis import Cure

@@ -7,9 +7,9 @@ from pathlib import Path
 import pytest
 
 from lab.binaries import distributed_etcd_folder, etcd_assets
-from replace_etcd.diagnosis import etcd_messages as messages
-from replace_etcd.diagnosis.etcd_log import LogFinding, is_etcd_log, last_error, last_lines, read_log
-from replace_etcd.diagnosis.etcd_messages import CURED_BY_REPLACEMENT, LoggedCause
+from replace_etcd.diagnosis.evidence import etcd_messages as messages
+from replace_etcd.diagnosis.evidence.etcd_log import LogFinding, is_etcd_log, last_error, last_lines, read_log
+from replace_etcd.diagnosis.evidence.etcd_messages import CURED_BY_REPLACEMENT, LoggedCause
 from replace_etcd.observation.replica import TAIL_LINES
 
 LOGS = json.loads(lzma.decompress((Path(__file__).parent / "etcd_logs.json.xz").read_bytes()))

@@ -8,7 +8,7 @@ import pytest
 
 from replace_etcd.cluster import CommandResult
 from replace_etcd.diagnosis.causes.table import incident_of
-from replace_etcd.diagnosis.etcd_log import has_failed_for_alarm, unfinished_defragmentation
+from replace_etcd.diagnosis.evidence.etcd_log import has_failed_for_alarm, unfinished_defragmentation
 from replace_etcd.diagnosis.next_action import assess
 from replace_etcd.kubernetes.objects import PersistentVolume
 from replace_etcd.kubernetes.placement.storage import KEPT_FOR

@@ -8,10 +8,10 @@ from dataclasses import replace
 import pytest
 
 from replace_etcd.cli.render.diagnose import WIDEST, lines_about
-from replace_etcd.diagnosis.case import LOOPING_RESTARTS, NOT_STARTED
+from replace_etcd.diagnosis.advice.cautions import cautions_about
 from replace_etcd.diagnosis.causes import table
 from replace_etcd.diagnosis.causes.etcd_entry import EtcdEntry
-from replace_etcd.diagnosis.cautions import cautions_about
+from replace_etcd.diagnosis.evidence.case import LOOPING_RESTARTS, NOT_STARTED
 from replace_etcd.diagnosis.next_action import assess
 from replace_etcd.models.etcd_diagnosis import Cure
 from replace_etcd.observation.value import Logs

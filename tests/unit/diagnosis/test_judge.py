@@ -7,14 +7,14 @@ from pathlib import Path
 
 import pytest
 
-from replace_etcd.diagnosis.case import Case
+from replace_etcd.diagnosis.advice.combined import remedy_to_change
 from replace_etcd.diagnosis.causes.table import finding_about
-from replace_etcd.diagnosis.changes import Templates, change_for
-from replace_etcd.diagnosis.etcd_log import read_log
-from replace_etcd.diagnosis.etcd_messages import CURED_BY_REPLACEMENT
+from replace_etcd.diagnosis.changes.of_template import Templates, change_for
+from replace_etcd.diagnosis.evidence.case import Case
+from replace_etcd.diagnosis.evidence.etcd_log import read_log
+from replace_etcd.diagnosis.evidence.etcd_messages import CURED_BY_REPLACEMENT
+from replace_etcd.diagnosis.evidence.pod import IMAGE_REASONS, Finding
 from replace_etcd.diagnosis.judge import diagnose_member
-from replace_etcd.diagnosis.pod import IMAGE_REASONS, Finding
-from replace_etcd.diagnosis.repairs import remedy_to_change
 from replace_etcd.diagnosis.waiting import LASTING_SECONDS, needs_a_person
 from replace_etcd.etcd.etcdctl import Alarm
 from replace_etcd.etcd.histories import Relation

@@ -12,7 +12,12 @@ from replace_etcd.models.etcd_diagnosis import ActionKind, Cure
 from replace_etcd.models.plan import Verdict, any_refusal
 from replace_etcd.models.procedures import procedure_for
 from replace_etcd.models.recovery import Candidate, Reading, RecoveryMember, RecoveryRequest, RecoveryTarget
-from replace_etcd.recovery.choice.findings import action_instead, check_need, check_next_action, with_learners
+from replace_etcd.recovery.restore.findings import (
+    action_instead,
+    check_need,
+    check_next_action,
+    with_learners,
+)
 from tests.unit.diagnosis.observations import DOWN, OUTSIDE, SERVING, observation
 from tests.unit.diagnosis.refusals import refusals_of_start
 

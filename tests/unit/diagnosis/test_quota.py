@@ -2,7 +2,7 @@
 
 import pytest
 
-from replace_etcd.diagnosis.alarms import repair_of_space
+from replace_etcd.diagnosis.repair.alarms import repair_of_space
 from replace_etcd.etcd.etcdctl import Alarm
 from replace_etcd.kubernetes.shapes.template_edits import diff_of
 from replace_etcd.observation.value import MajorityView

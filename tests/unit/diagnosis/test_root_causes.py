@@ -2,7 +2,7 @@
 
 import pytest
 
-from replace_etcd.diagnosis.cautions import cautions_about
+from replace_etcd.diagnosis.advice.cautions import cautions_about
 from replace_etcd.models.etcd_diagnosis import ActionKind, Cause, Cure, RootCause
 from replace_etcd.models.plan import Member
 from replace_etcd.observation.value import Logs, MajorityView

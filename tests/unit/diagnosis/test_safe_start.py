@@ -4,10 +4,10 @@ from dataclasses import replace
 
 import pytest
 
+from replace_etcd.diagnosis.advice.cautions import cautions_about
 from replace_etcd.diagnosis.causes.table import incident_of
-from replace_etcd.diagnosis.cautions import cautions_about
 from replace_etcd.diagnosis.next_action import assess
-from replace_etcd.diagnosis.repair import suspension_of_option
+from replace_etcd.diagnosis.repair.decision import suspension_of_option
 from replace_etcd.etcd.etcdctl import Alarm
 from replace_etcd.kubernetes.objects import ConfigMap, Pod, PodTemplate
 from replace_etcd.kubernetes.shapes.disaster_recovery import VARIABLE, may_be_on, turned_off

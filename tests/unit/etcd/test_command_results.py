@@ -5,7 +5,7 @@ import json
 import pytest
 
 from replace_etcd.cluster import CommandResult
-from replace_etcd.diagnosis.remedies import FIX_ACCESS, remedy_to_ask
+from replace_etcd.diagnosis.advice.outside_template import FIX_ACCESS, remedy_to_ask
 from replace_etcd.errors import (
     CommandFailed,
     ConnectionLost,

@@ -12,7 +12,7 @@ import pytest
 
 from lab.binaries import etcd_folder
 from replace_etcd.cluster import CommandResult, Kind, Object
-from replace_etcd.diagnosis.remedies import remedy_to_ask
+from replace_etcd.diagnosis.advice.outside_template import remedy_to_ask
 from replace_etcd.errors import CommandFailed, NotYet, OutcomeUnknown
 from replace_etcd.etcd.command_results import OutcomeKind
 from replace_etcd.etcd.health import ClusterHealth, read_statuses

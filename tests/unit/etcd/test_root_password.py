@@ -8,7 +8,7 @@ from pathlib import Path
 import pytest
 
 from lab.binaries import etcd_folder
-from replace_etcd.diagnosis.remedies import remedy_to_ask
+from replace_etcd.diagnosis.advice.outside_template import remedy_to_ask
 from replace_etcd.etcd.command_results import error_message
 from replace_etcd.etcd.etcdctl import USER_LIST, etcdctl
 from replace_etcd.kubernetes.objects import Container

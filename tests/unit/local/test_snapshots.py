@@ -7,7 +7,7 @@ import pytest
 
 from replace_etcd.local.session import Session, local_settings
 from replace_etcd.local.state import State
-from replace_etcd.recovery.choice.source import file_of
+from replace_etcd.recovery.restore.source import file_of
 from replace_etcd.settings import Settings
 
 

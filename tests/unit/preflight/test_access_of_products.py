@@ -6,7 +6,7 @@ import subprocess
 
 import pytest
 
-from replace_etcd.diagnosis.remedies import remedy_to_ask
+from replace_etcd.diagnosis.advice.outside_template import remedy_to_ask
 from replace_etcd.etcd.etcdctl import etcdctl, reachable_urls
 from replace_etcd.kubernetes.objects import Container
 from replace_etcd.kubernetes.shapes.etcdctl_access import accesses, without_env

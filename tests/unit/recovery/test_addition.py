@@ -5,7 +5,7 @@ import pytest
 from replace_etcd.etcd.histories import Comparison, Relation
 from replace_etcd.kubernetes.objects import Pod
 from replace_etcd.models.recovery import Addition
-from replace_etcd.recovery.procedures.addition import check_data, check_taints, with_comparison
+from replace_etcd.recovery.members.plan import check_data, check_taints, with_comparison
 from tests.support.etcd.scripted_etcd import ScriptedEtcd
 from tests.unit.recovery.targets import copy, target
 

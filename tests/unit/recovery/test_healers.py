@@ -12,13 +12,13 @@ from rich.console import Console
 
 from activities import repair_restarts, repair_template
 from replace_etcd.cli.render.text import print_prose
-from replace_etcd.diagnosis.owners import (
+from replace_etcd.diagnosis.changes.owners import (
     must_be_paused,
     remedies_to_resume,
     remedy_to_pause,
     remedy_to_pause_healers,
 )
-from replace_etcd.diagnosis.safe_start import remedy_to_turn_off
+from replace_etcd.diagnosis.changes.safe_start import remedy_to_turn_off
 from replace_etcd.errors import ClusterError, NotPaused, NotYet
 from replace_etcd.kubernetes.argo_cd import FORMER_POLICY, tracked_by
 from replace_etcd.kubernetes.edits.field_owners import healers_of

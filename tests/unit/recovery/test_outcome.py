@@ -13,7 +13,7 @@ from replace_etcd.models.phase import Phase
 from replace_etcd.models.recovery import Action
 from replace_etcd.models.repair import Repair, Space
 from replace_etcd.models.result import EtcdNow
-from replace_etcd.recovery.procedures.repair_verdict import NO_SPACE, uncured_cause, why_writes_fail
+from replace_etcd.recovery.repair.verdict import NO_SPACE, uncured_cause, why_writes_fail
 from tests.support.scripted.scripted_recovery import PODS, recovery_record
 
 FIRST, SECOND, THIRD = PODS

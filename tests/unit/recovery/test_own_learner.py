@@ -18,7 +18,7 @@ from replace_etcd.models.recovery import Addition, RecoveryMember, RecoveryTarge
 from replace_etcd.models.recovery_steps import RecoveryInput
 from replace_etcd.models.steps import Fence
 from replace_etcd.record.config_map import new_record
-from replace_etcd.recovery.procedures import departed
+from replace_etcd.recovery.members import operations as departed
 from tests.support.etcd.scripted_etcd import ScriptedEtcd
 
 POD, URL = "etcd-1", "http://etcd-1.etcd:2380"

@@ -7,7 +7,7 @@ from datetime import UTC, datetime, timedelta
 
 import pytest
 
-from replace_etcd.diagnosis.password import wrong_password
+from replace_etcd.diagnosis.evidence.password import wrong_password
 from replace_etcd.errors import CommandFailed
 from replace_etcd.etcd.command_results import PASSWORD_REJECTED, CommandOutcome
 from replace_etcd.kubernetes.objects import Container, PodTemplate, StatefulSet
@@ -15,7 +15,7 @@ from replace_etcd.kubernetes.shapes.root_password import login_variables, passwo
 from replace_etcd.models.recovery import PasswordChange
 from replace_etcd.models.target import EtcdctlAccess
 from replace_etcd.observation.value import MemberEvidence, Observation
-from replace_etcd.recovery.procedures.password_change import (
+from replace_etcd.recovery.password.plan import (
     Logins,
     RootLogin,
     choose_change,

@@ -7,7 +7,7 @@ import pytest
 from replace_etcd.etcd.health import ClusterHealth
 from replace_etcd.kubernetes.objects import StatefulSet
 from replace_etcd.models.plan import Member
-from replace_etcd.recovery.peer_urls import (
+from replace_etcd.recovery.peer_urls.plan import (
     DnsNames,
     changes_of,
     check_advertised,

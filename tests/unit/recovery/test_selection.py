@@ -27,8 +27,8 @@ from replace_etcd.models.recovery import (
 )
 from replace_etcd.models.repair import Repair, Space
 from replace_etcd.observation.value import MajorityView
-from replace_etcd.recovery.procedures.repair import UNEXAMINED, with_repair
-from replace_etcd.recovery.procedures.selection import (
+from replace_etcd.recovery.repair.plan import UNEXAMINED, with_repair
+from replace_etcd.recovery.selection import (
     Options,
     Selection,
     choose,

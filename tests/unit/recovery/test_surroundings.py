@@ -11,7 +11,7 @@ from replace_etcd.kubernetes.edits.field_owners import healers_of
 from replace_etcd.kubernetes.objects import ConfigMap, Node, Pod, PodTemplate, StatefulSet
 from replace_etcd.kubernetes.pods.utility_pod import SCRATCH
 from replace_etcd.observation.value import Observation
-from replace_etcd.recovery.members import _relabels
+from replace_etcd.recovery.replicas import _relabels
 from replace_etcd.recovery.target import _check_healers
 from replace_etcd.recovery.volumes.pod import recovery_pod, volume_source
 from replace_etcd.recovery.volumes.pods import _can_be_used

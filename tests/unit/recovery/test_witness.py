@@ -5,8 +5,8 @@ from dataclasses import replace
 import pytest
 
 from replace_etcd.etcd.histories import NoProof
-from replace_etcd.recovery.choice.witness import VolumeWitness
 from replace_etcd.recovery.etcd_files.database import BucketRow, key_of
+from replace_etcd.recovery.restore.witness import VolumeWitness
 from tests.unit.recovery.logs import IDLE, encoded, volume
 
 DAMAGED_LOG = (1, 1, IDLE), None

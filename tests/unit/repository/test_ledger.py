@@ -81,7 +81,7 @@ def test_a_function_is_a_builder_only_if_its_remedy_has_commands(remedy, has_com
 def test_remedies_with_commands_have_public_names():
     """The marks `carries_out` name these functions."""
     names = remedies.builders()
-    assert "diagnosis.repairs.remedy_to_run_repair" in names
+    assert "diagnosis.advice.combined.remedy_to_run_repair" in names
     assert {name for name in names if "._" in name} == set()
 
 

@@ -42,7 +42,7 @@ EXEMPT = {
         "activities/restart:_replace",
         "kubernetes/held_back_pods:_create",
         "membership/restarts:until_back",
-        "recovery/procedures/departed:keep_stopped",
+        "recovery/members/operations:keep_stopped",
     ],
     "the Pod is ours, and a voter leaves a learner Pod by a hand-over": [
         "activities/learner_pod:_reusable_pod",

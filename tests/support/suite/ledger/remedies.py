@@ -16,13 +16,13 @@ NOT_BUILDERS = (
 ABOUT_THE_SETUP = ("cli.commands.doctor.", "temporal.replacements.no_worker")
 """The commands of these remedies start a worker or configure Temporal, and so reach no etcd."""
 ONLY_READ = (
-    "diagnosis.missing_evidence.",
+    "diagnosis.advice.missing_evidence.",
     "diagnosis.next_action._",
     "diagnosis.next_action.next_action",
-    "diagnosis.remedies.dns_pods",
+    "diagnosis.advice.outside_template.dns_pods",
 )
 """These add a command that shows a pod, a log, a plan or a new diagnosis."""
-NEEDS_CSI = ("diagnosis.remedies.expansion",)
+NEEDS_CSI = ("diagnosis.advice.outside_template.expansion",)
 """No lab has a driver that expands a volume."""
 WORD = re.compile(r"[\w.:/=<>@-]+")
 PLACEHOLDER = re.compile(r"<.*>|\b[A-Z][A-Z_]+\b")

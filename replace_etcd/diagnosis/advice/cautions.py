@@ -1,0 +1,89 @@
+"""Says why an etcd would not come back if all its pods were restarted, and what stays suspended. No I/O."""
+
+from collections.abc import Iterator, Sequence
+from typing import NamedTuple
+
+from replace_etcd.diagnosis.changes.safe_start import has_option, pods_with_option
+from replace_etcd.diagnosis.evidence.hooks import REMOVES, harm_of_hook
+from replace_etcd.diagnosis.evidence.pod import seconds_since_exit
+from replace_etcd.diagnosis.evidence.pod_deletion import waits_in_order
+from replace_etcd.diagnosis.repair import service
+from replace_etcd.kubernetes.edits.halted_rollout import SUSPENDED, has_unreadable_note
+from replace_etcd.kubernetes.pods.new_pod import new_pod
+from replace_etcd.kubernetes.shapes import probes
+from replace_etcd.kubernetes.shapes.data_directory import data_ends_with_pod
+from replace_etcd.kubernetes.shapes.disaster_recovery import DELETES, VARIABLE, may_be_on
+from replace_etcd.kubernetes.shapes.known_shapes import has_start_scripts
+from replace_etcd.models.in_words import as_sentence
+from replace_etcd.observation.value import Observation
+
+WOULD_NOT = "etcd would not come back by itself after a restart of all pods"
+IN_BRIEF = f"{WOULD_NOT}. --verbose says why."
+UNREADABLE = (
+    f"The annotation {SUSPENDED} of the StatefulSet cannot be read, so no run puts back what the annotation lists."
+    " Compare the probes, hooks and variables of the pod template with their source, then remove the annotation."
+)
+MAY_BE_EMPTY = (
+    f"Most members have restarted with {VARIABLE} on, so they may have deleted their data. If your keys are missing,"
+    " suspend the chart's CronJob before it replaces the last snapshot in /snapshots, and restore that snapshot."
+)
+LATELY_SECONDS = 3600
+
+
+class Cautions(NamedTuple):
+    """What a person should know besides the diagnosis."""
+
+    in_detail: Sequence[str] = ()
+    in_brief: Sequence[str] = ()
+    """The same with one line for all the risks of a restart, which are not today's problem."""
+
+
+def cautions_about(observed: Observation) -> Cautions:
+    """Return a paragraph for each reason."""
+    reasons = reasons_against_restart(observed) if observed.container and observed.members else []
+    unreadable = [UNREADABLE] if has_unreadable_note(observed.stateful_set) else []
+    emptied = [MAY_BE_EMPTY] if _may_have_been_emptied(observed) else []
+    of_restart = [f"{WOULD_NOT}. {as_sentence(why)}" for why in reasons]
+    in_brief = [IN_BRIEF] if of_restart else []
+    return Cautions([*emptied, *of_restart, *unreadable], [*emptied, *in_brief, *unreadable])
+
+
+def _may_have_been_emptied(observed: Observation) -> bool:
+    """Members that have all deleted their data form a new cluster, which looks healthy."""
+    if not (observed.has_majority and has_start_scripts(observed.container) and has_option(observed)):
+        return False
+    ages = [seconds_since_exit(each, observed.now) for each in pods_with_option(observed)]
+    return sum(age < LATELY_SECONDS for age in ages) >= observed.quorum
+
+
+def reasons_against_restart(observed: Observation) -> Iterator[str]:
+    """Yield each reason, with what would prevent it."""
+    container = observed.container
+    if has_option(observed):
+        remedy = "The pod template has it off, but each pod keeps it until that pod is created again"
+        if may_be_on(container):
+            remedy = (
+                "The chart turns it on for disasterRecovery.enabled. Set it to no, which keeps the snapshots"
+            )
+        yield f"{DELETES}, and at best restores the last snapshot. {remedy}"
+    waiting = probes.that_wait_for_quorum(container)
+    if waits_in_order(observed):
+        yield (
+            f"with OrderedReady the other pods wait until the first is Ready, and its {waiting[0]} needs a quorum. Use"
+            " podManagementPolicy Parallel, or a probe that passes without a quorum"
+        )
+    if why := service.why_no_names(observed):
+        yield why
+    elif waiting and service.hides_unready_pods(observed):
+        yield (
+            f"the headless Service publishes only pods that are Ready, and the {waiting[0]} needs a quorum. Set"
+            " publishNotReadyAddresses on the Service"
+        )
+    pod = new_pod(observed.stateful_set, observed.members[0].name)
+    if data_ends_with_pod(pod, container.name):
+        yield "the data is in an emptyDir, and is deleted with each pod"
+    elif len(observed.members) > 1 and has_start_scripts(container) and (harm := harm_of_hook(observed)):
+        yield (
+            f"the preStop hook {'removes each member from the cluster' if harm == REMOVES else harm}. In the chart, set"
+            " removeMemberOnContainerTermination=false"
+        )

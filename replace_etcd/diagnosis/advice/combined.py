@@ -1,0 +1,243 @@
+"""Puts the remedies of all failed members together. Whatever restarts a member is one command: `recover`. No I/O."""
+
+from collections.abc import Mapping
+from dataclasses import replace
+
+from replace_etcd.diagnosis.advice.outside_template import remedy_outside_template
+from replace_etcd.diagnosis.changes.memory import MAY_BE_REFUSED
+from replace_etcd.diagnosis.changes.of_template import Change, Templates, change_for
+from replace_etcd.diagnosis.changes.owners import before_an_edit
+from replace_etcd.diagnosis.changes.safe_start import (
+    before_a_start,
+    has_healthy_peers,
+    has_option,
+    pods_to_renew,
+)
+from replace_etcd.diagnosis.changes.template_proof import repair_of_unproved_template
+from replace_etcd.diagnosis.evidence.pod import Finding
+from replace_etcd.diagnosis.evidence.pod_deletion import why_not_deleted
+from replace_etcd.diagnosis.incident import ObservedIncident
+from replace_etcd.diagnosis.repair.alarms import Statuses, remedy_without_run
+from replace_etcd.diagnosis.repair.decision import repair_of, templates_of, why_not_repaired
+from replace_etcd.diagnosis.repair.expiry import repair_of_authority
+from replace_etcd.diagnosis.repair.never_formed import change_to_form
+from replace_etcd.kubernetes import kubectl_commands as kubectl
+from replace_etcd.kubernetes.edits.field_owners import healers_of
+from replace_etcd.kubernetes.edits.halted_rollout import halting
+from replace_etcd.kubernetes.edits.patches import as_patch
+from replace_etcd.kubernetes.objects import StatefulSet
+from replace_etcd.kubernetes.shapes.charts import helm_release_of
+from replace_etcd.models.commands import OurCommand, ours
+from replace_etcd.models.etcd_diagnosis import Cause, Cure, EtcdDiagnosis
+from replace_etcd.models.in_words import enumerated
+from replace_etcd.models.remedy import Remedy, joined
+from replace_etcd.observation.value import MemberEvidence, Observation
+
+NO_CURE = "A replacement does not cure this."
+IN_THE_SOURCE = (
+    "a tool applies the StatefulSet, so the change belongs in that tool's source. The same commit has to set"
+    " updateStrategy OnDelete until every member serves"
+)
+NO_QUORUM = "a member cannot be replaced without a quorum"
+IF_NONE_RETURNS = "if no failed member can be brought back"
+DIAGNOSE_AGAIN = "diagnose again"
+NOT_LISTED = ("deadline", "room", "action", "why", "otherwise")
+"""The names of a finding of which one value stands for all members."""
+
+
+def remedy_to_run_repair(incident: ObservedIncident) -> Remedy | None:
+    """Return the command that carries out the etcd's repair; None if the etcd has none."""
+    if (repair := repair_of(incident)) is None:
+        return None
+    command = ours("recover", user_cluster=incident.observed.namespace, stateful_set=incident.observed.name)
+    return _as_one_action(repair.remedy).with_commands(command.model_copy(update={"repairs": True}))
+
+
+def _as_one_action(changes: Remedy) -> Remedy:
+    """One run makes all the changes, so they are no steps for a person."""
+    advice = changes.advice
+    if len(advice.steps) == 1:
+        return changes
+    needs = [f"the repair has to {step.text}" for step in advice.steps]
+    return Remedy.of("run the repair, which makes all these changes").because(*advice.why, *needs)
+
+
+def actions_of(remedy: Remedy) -> str:
+    """Return the steps of a remedy as a part of a sentence."""
+    return ", and ".join(step.text for step in remedy.advice.steps)
+
+
+def advises_repair(remedy: Remedy | None) -> bool:
+    """Whether a remedy has the command of `remedy_to_run_repair`."""
+    commands = remedy.typed_commands if remedy else []
+    return any(isinstance(each, OurCommand) and each.repairs for each in commands)
+
+
+def repair_or(incident: ObservedIncident, needed: Remedy) -> Remedy:
+    """Return the repair; if no run may make it, what is needed and what stands in the way."""
+    if obstacle := why_not_repaired(incident):
+        cure = f"the cure is to {actions_of(needed)}, but there is an obstacle"
+        return obstacle.because(*needed.advice.why, cure)
+    return remedy_to_run_repair(incident) or needed
+
+
+def cure_of_first_install(incident: ObservedIncident) -> str:
+    """Return what the members need if no earlier template has ever served."""
+    as_new = replace(incident, observed=replace(incident.observed, revisions=[]))
+    remedy = remedy_to_repair(as_new, as_new.own_causes)
+    if remedy is None or advises_repair(remedy):
+        cure = repair_of(as_new) or change_to_form(as_new.observed)
+        remedy = cure.remedy if cure else None
+    return actions_of(remedy) if remedy else "correct the errors in the members' logs"
+
+
+def remedy_to_free_space(incident: ObservedIncident, members: Statuses) -> Remedy:
+    """Return the remedy for NOSPACE. `members` are those that follow the leader."""
+    needed = Remedy.of("make room in the database before the alarm is disarmed", why="the database is full")
+    return remedy_without_run(incident.observed, members) or repair_or(incident, needed)
+
+
+def remedy_for_healthy_etcd(incident: ObservedIncident) -> Remedy | None:
+    """Return what is left to do although every member serves, such as a rollout that a run has halted."""
+    if obstacle := why_not_repaired(incident):
+        return obstacle.because("keep updateStrategy OnDelete for now")
+    return remedy_to_run_repair(incident)
+
+
+def remedy_to_prove_template(incident: ObservedIncident) -> Remedy | None:
+    """Return the rollback that has to come before a replacement; None if there is none, or no run may make it."""
+    is_needed = repair_of_unproved_template(incident.observed, incident.findings)
+    return remedy_to_run_repair(incident) if is_needed else None
+
+
+def first_step(incident: ObservedIncident, diagnosis: EtcdDiagnosis) -> Remedy | None:
+    """Return what takes the place of every other remedy while a pod that starts could delete its data.
+
+    Almost any remedy starts a pod, if only by letting the kubelet succeed. A repair and a restore need no such step.
+    """
+    observed = incident.observed
+    is_replacing = observed.held or observed.unfinished_replacement
+    if is_replacing or (diagnosis.cure is Cure.REPLACE and observed.has_majority):
+        is_safe = observed.has_majority and has_healthy_peers(observed)
+        return None if is_safe else before_a_start(observed)
+    remedy = diagnosis.remedy
+    is_restore = diagnosis.cure is Cure.RESTORE and remedy == recover_instead(observed.stateful_set)
+    may_start = diagnosis.cure in (Cure.REPAIR, Cure.RESTORE) or (remedy and remedy.commands)
+    if not may_start or is_restore or advises_repair(remedy) or not has_option(observed):
+        return None
+    if has_healthy_peers(observed) or not (before_a_start(observed) or pods_to_renew(observed)):
+        return None
+    return remedy_to_run_repair(incident) or before_a_start(observed)
+
+
+def recover_instead(stateful_set: StatefulSet) -> Remedy:
+    """Return the remedy for a lost quorum. The recovery itself refuses if something less than a restore helps."""
+    namespace, name = stateful_set.namespace, stateful_set.name
+    command = ours("recover", user_cluster=namespace, stateful_set=name)
+    return Remedy.of(f"recover the cluster, {IF_NONE_RETURNS}", command, why=NO_QUORUM)
+
+
+def remedy_for_finding(finding: Finding, member: MemberEvidence, stateful_set: StatefulSet) -> Remedy | None:
+    """Return the remedy for the member of a replacement that holds; None if a replacement cures the member."""
+    if (change := change_for(finding, member, Templates(stateful_set))) is None:
+        return remedy_outside_template(finding, member, stateful_set, has_quorum=True)
+    return remedy_to_change(stateful_set, change, member)
+
+
+def remedy_to_change(stateful_set: StatefulSet, change: Change, member: MemberEvidence) -> Remedy:
+    """Return the edit for a pod that does not serve, while a replacement has the lock that a repair would need."""
+    namespace, name = stateful_set.namespace, stateful_set.name
+    if change.is_by_hand:
+        return remedy_to_change_by_hand(stateful_set, change)
+    if change.may_be_refused:
+        return remedy_to_change_by_hand(stateful_set, change).because(MAY_BE_REFUSED)
+    operations = [*halting(stateful_set), *as_patch(stateful_set, change.edits)]
+    edit = [kubectl.patch(namespace, "statefulset", name, operations)] if operations else []
+    if why := why_not_deleted(member):
+        remedy = change.remedy.with_commands(*edit).because(f"do not delete {member.name}, because {why}")
+    else:
+        remedy = change.remedy.with_commands(*edit, kubectl.delete_pod(namespace, member.name))
+    return before_an_edit(stateful_set, remedy) if edit else remedy
+
+
+def remedy_to_change_by_hand(stateful_set: StatefulSet, change: Change) -> Remedy:
+    """Return the remedy for a change that only a person can make. Its command keeps a rollout from starting."""
+    namespace, name = stateful_set.namespace, stateful_set.name
+    reasons = [change.why, IN_THE_SOURCE if healers_of(stateful_set) else ""]
+    editor = kubectl.editor(stateful_set)
+    if not (halt := halting(stateful_set)):
+        return Remedy.of(change.action, editor).because(*reasons).then(DIAGNOSE_AGAIN)
+    if helm_release_of(stateful_set):
+        reasons.append("an upgrade with Helm has to set updateStrategy.type=OnDelete, too")
+    stop = kubectl.patch(namespace, "statefulset", name, halt)
+    remedy = Remedy.of("stop rollouts before you edit the pod template, which restarts no pod", stop)
+    return remedy.because(*reasons).then([change.action, ", with ", editor]).then(DIAGNOSE_AGAIN)
+
+
+def remedy_to_repair(incident: ObservedIncident, findings: Mapping[str, Finding]) -> Remedy | None:
+    """Return the remedies of these members as one; None if none has a remedy."""
+    observed = incident.observed
+    templates, has_quorum = templates_of(observed), observed.has_majority
+    changes: list[Remedy] = []
+    others: dict[str, Remedy] = {}
+    for pod, finding in _with_shared_names(findings).items():
+        member = observed.member(pod)
+        if finding.cause is Cause.CERTIFICATE and (authority := repair_of_authority(observed, findings)):
+            changes.append(repair_or(incident, authority.remedy))
+        elif change := change_for(finding, member, templates):
+            changes.append(_remedy_to_make(change, member, incident))
+        elif remedy := remedy_outside_template(finding, member, observed.stateful_set, has_quorum=has_quorum):
+            others[pod] = remedy
+    if repair := next(filter(advises_repair, changes), None):  # the next diagnosis has what is left
+        return repair
+    # A member that only waits for the others needs no advice of its own. Without a quorum, it may show any symptom.
+    needed = {
+        pod: each
+        for pod, each in others.items()
+        if not findings[pod].is_waiting and (has_quorum or not findings[pod].is_symptom)
+    }
+    if not (changes or needed):
+        needed = {pod: each for pod, each in others.items() if not findings[pod].is_waiting} or others
+    remedies = [*_by_action(needed, has_others=bool(changes)), *changes]
+    return joined(remedies) if remedies else None
+
+
+def _with_shared_names(findings: Mapping[str, Finding]) -> dict[str, Finding]:
+    """Let members with the same cause share one remedy, which names the objects of them all."""
+
+    def shared(finding: Finding) -> Finding:
+        alike = [each.names for each in findings.values() if each.entry is finding.entry]
+        values = {
+            name: [*dict.fromkeys(each[name] for each in alike if name in each)] for name in finding.names
+        }
+        names = {name: max(each) if name in NOT_LISTED else enumerated(each) for name, each in values.items()}
+        return replace(finding, names=names)
+
+    return {pod: shared(each) for pod, each in findings.items()}
+
+
+def _remedy_to_make(change: Change, member: MemberEvidence, incident: ObservedIncident) -> Remedy:
+    observed = incident.observed
+    if observed.unfinished_replacement or observed.held:
+        return remedy_to_change(observed.stateful_set, change, member)
+    if change.is_by_hand:
+        return remedy_to_change_by_hand(observed.stateful_set, change)
+    return repair_or(incident, change.remedy)
+
+
+def by_recovery(observed: Observation, remedy: Remedy) -> Remedy:
+    """Return a remedy that another procedure of `recover` carries out, after its own checks."""
+    return remedy.with_commands(ours("recover", user_cluster=observed.namespace, stateful_set=observed.name))
+
+
+def _by_action(by_pod: Mapping[str, Remedy], *, has_others: bool) -> list[Remedy]:
+    """Return each action once, with all its commands. If there are several actions, each names its pods."""
+    groups: dict[str, list[str]] = {}
+    for pod, remedy in by_pod.items():
+        groups.setdefault(remedy.action, []).append(pod)
+    remedies = []
+    for action, pods in groups.items():
+        remedy = joined([by_pod[pod] for pod in pods])
+        is_clear = (len(groups) == 1 and not has_others) or all(pod in action for pod in pods)
+        remedies.append(remedy if is_clear else remedy.qualified(f" (for {enumerated(pods)})"))
+    return remedies

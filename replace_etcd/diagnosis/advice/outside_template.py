@@ -1,0 +1,157 @@
+"""The remedies for causes of failure outside the pod template, and for members that cannot be asked. No I/O."""
+
+import math
+import re
+from collections.abc import Collection
+
+from replace_etcd.diagnosis.evidence.hooks import has_hook
+from replace_etcd.diagnosis.evidence.pod import Finding
+from replace_etcd.diagnosis.evidence.pod_deletion import why_not_deleted
+from replace_etcd.etcd.command_results import denial_in
+from replace_etcd.kubernetes import kubectl_commands as kubectl
+from replace_etcd.kubernetes.objects import StatefulSet
+from replace_etcd.kubernetes.quantity import quantity
+from replace_etcd.models.commands import ShellLine, ours
+from replace_etcd.models.remedy import Remedy
+from replace_etcd.observation.access import NO_ENV, OF_VARIABLES
+from replace_etcd.observation.value import MemberEvidence
+
+GIBIBYTE = 2**30
+FIX_THE_CAUSE = Remedy.of("fix the cause")
+SECRET_SETTING = "REPLACE_ETCD_CLIENT_SECRET"  # noqa: S105
+ASK_FOR_SECRET = (
+    f"set {SECRET_SETTING} to the Secret with root's tls.crt and tls.key, or to NAME/KEY for root's password"
+)
+FILES = "REPLACE_ETCD_CA_FILE, REPLACE_ETCD_CERTIFICATE_FILE and REPLACE_ETCD_KEY_FILE"
+LOGIN_FAILED = "authentication failed"
+SET_PASSWORD = Remedy.of(
+    ["set root's password from the Secret with ", ours("recover")], why="etcd rejects the password for root"
+)
+DENIED = (
+    "the members run, and their denial says nothing about their quorum. Authentication is on in etcd's data, and the"
+    " pods lack credentials that etcd accepts"
+)
+READ_THE_LOGS = Remedy.of("read the members' logs, and compare them with what has changed")
+ASKS_AS_ROOT = f"{DENIED}. A run asks as root from a client Pod, which must be able to reach the members"
+NEEDS_ROOT = Remedy.of(ASK_FOR_SECRET, why=DENIED).then("give such credentials to any probe that logs in")
+FIXED_VARIABLES = (
+    Remedy.of("replace the member by hand")
+    .because(
+        "this image has neither env nor sh to unset the ETCDCTL_* variables, so etcdctl has to use them",
+        "that is not possible with ETCDCTL_WRITE_OUT, ETCDCTL_HEX, ETCDCTL_CLUSTER or ETCDCTL_DISCOVERY_SRV, with a"
+        " timeout above 10 s, or if ETCDCTL_ENDPOINTS names anything but the pod's own member",
+        "the running pods keep their variables, and must not be restarted while a member is down",
+    )
+    .then("correct the variables once every member is healthy")
+)
+GRANT_EXEC = "grant get and create on pods/exec, as the role admin of the namespace does"
+ALLOW_EXEC = "ask the owner of that admission policy to allow exec into the etcd pods for this identity"
+KUBELET = re.compile(r"dial tcp (\S+):10250\b")
+# Pairs of an error text and its action. The first match wins.
+ACTIONS = (
+    *((f"cannot {verb} resource", GRANT_EXEC) for verb in ("get", "create")),
+    *((sign, ALLOW_EXEC) for sign in ("admission webhook", "ValidatingAdmissionPolicy")),
+    ("is not valid for", "set tls-server-name in the kubeconfig to a name in the API server's certificate"),
+    (
+        "exec was refused",
+        "let any proxy before the API server pass WebSockets, or bypass that proxy with NO_PROXY",
+    ),
+    (
+        "x509",
+        f"set REPLACE_ETCD_CLIENT_ENDPOINT to a URL whose host is in etcd's server certificate, or set {FILES}",
+    ),
+    (
+        "no such host",
+        "set REPLACE_ETCD_CLIENT_ENDPOINT to a URL whose host name resolves in the etcd container",
+    ),
+    ("no such file", f"set {FILES} to the files that etcdctl uses in the container"),
+    ("tls:", f"set {FILES} to files that etcd accepts from a client"),
+    ("executable file not found", "give the etcd container an image that has etcdctl on its PATH"),
+)
+FIX_ACCESS = Remedy.of(
+    "check the API server and the nodes", why="the members were not reached in time, or with the quoted error"
+)
+
+
+def remedy_to_ask(said: Collection[str]) -> Remedy:
+    """Return the remedy for the first known error among these messages of etcdctl or the API server."""
+    text = "\n".join(said)
+    if denial_in(text):
+        return SET_PASSWORD if LOGIN_FAILED in text else NEEDS_ROOT
+    if any(sign in text for sign in (NO_ENV, *OF_VARIABLES)):
+        return FIXED_VARIABLES
+    if addresses := sorted({*KUBELET.findall(text)}):
+        why = "the API server cannot reach that kubelet, but etcd may still run on its node"
+        return Remedy.of(f"check the kubelet of the node at {' and at '.join(addresses)}", why=why)
+    return next((Remedy.of(action) for sign, action in ACTIONS if sign in text), FIX_ACCESS)
+
+
+def remedy_outside_template(
+    finding: Finding, member: MemberEvidence, stateful_set: StatefulSet, *, has_quorum: bool
+) -> Remedy | None:
+    """Return the remedy for a cause that is not in the pod template; None if a replacement cures the cause."""
+    entry = finding.entry
+    if entry is None or not entry.remedy:
+        return None
+    action, why, otherwise = (
+        text.format_map(finding.names) for text in (entry.remedy, entry.why, entry.otherwise)
+    )
+    remedy = Remedy.of(action, why=why).otherwise(otherwise)
+    return entry.commands(remedy, member, stateful_set, has_quorum) if entry.commands else remedy
+
+
+def retry(remedy: Remedy, member: MemberEvidence, stateful_set: StatefulSet, _: bool) -> Remedy:
+    """Add the command after which the StatefulSet creates the pod at once."""
+    return remedy_to_create(stateful_set.namespace, member.name, remedy)
+
+
+def uncordon(remedy: Remedy, member: MemberEvidence, *_: object) -> Remedy:
+    """Add the command that uncordons the member's node."""
+    return remedy.with_commands(kubectl.kubectl("", "uncordon", member.node.name)) if member.node else remedy
+
+
+def dns_pods(remedy: Remedy, *_: object) -> Remedy:
+    """Add the command that shows the pods of the cluster's DNS."""
+    pods = kubectl.kubectl("kube-system", "get", "pods", "--selector=k8s-app=kube-dns")
+    return remedy.with_aid("to see the pods of the DNS", pods)
+
+
+def new_pod(remedy: Remedy, member: MemberEvidence, stateful_set: StatefulSet, has_quorum: bool) -> Remedy:
+    """Begin with the deletion of a pod that is cut off, unless that could do harm."""
+    if why_not_deleted(member) or not (has_quorum or _returns_safely(member, stateful_set)):
+        return remedy
+    return Remedy.of(
+        f"delete pod {member.name}, so that it gets a new network interface",
+        kubectl.delete_pod(stateful_set.namespace, member.name),
+    ).otherwise(f"if that does not help, {remedy.action}")
+
+
+def _returns_safely(member: MemberEvidence, stateful_set: StatefulSet) -> bool:
+    """Whether a running pod may be deleted without a quorum: it has no hook, and nothing holds it back."""
+    return not has_hook(member.pod) and not stateful_set.is_ordered
+
+
+def expansion(remedy: Remedy, member: MemberEvidence, stateful_set: StatefulSet, _: bool) -> Remedy:
+    """Add the commands that double the member's claims. Only a CSI driver expands a volume."""
+    namespace, commands = stateful_set.namespace, []
+    for claim in member.claims:
+        name, size = claim.name, claim.capacity
+        if size and name in member.volumes and member.volumes[name].is_csi:
+            requests = {"storage": f"{math.ceil(2 * int(quantity(size)) / GIBIBYTE)}Gi"}
+            commands.append(
+                kubectl.patch(namespace, "pvc", name, {"spec": {"resources": {"requests": requests}}})
+            )
+    needs = "the expansion needs allowVolumeExpansion in the StorageClass"
+    return remedy.with_commands(*commands).because(needs) if commands else remedy
+
+
+def remedy_to_create(namespace: str, pod: str, fix: Remedy = FIX_THE_CAUSE) -> Remedy:
+    """Return the remedy for a pod that the StatefulSet cannot create.
+
+    The controller backs off after each failure, for up to 17 minutes, but retries at once if the StatefulSet changes.
+    So the command sets an annotation. It is not in the pod template, and therefore starts no rollout.
+    """
+    name = pod.rpartition("-")[0]
+    annotate = kubectl.kubectl(namespace, "annotate", "--overwrite", "statefulset", name)
+    annotation = ShellLine(parts=[annotate, ' replace-etcd/try-again="$(date)"'])
+    return fix.followed_by(Remedy.of("make the StatefulSet retry at once", annotation))

@@ -1,0 +1,95 @@
+"""Finds out whether a pod that starts could delete its data (`shapes/disaster_recovery.py`). No I/O."""
+
+from replace_etcd.diagnosis.changes.of_template import with_variable
+from replace_etcd.diagnosis.changes.owners import how_to_pause
+from replace_etcd.diagnosis.evidence.hooks import harm_of_hook
+from replace_etcd.diagnosis.evidence.pod_deletion import why_not_deleted
+from replace_etcd.etcd.etcdctl import alarms_in
+from replace_etcd.etcd.quorum import quorum
+from replace_etcd.kubernetes import kubectl_commands as kubectl
+from replace_etcd.kubernetes.edits.field_owners import healers_of
+from replace_etcd.kubernetes.edits.halted_rollout import halting, suspended_in
+from replace_etcd.kubernetes.edits.patches import as_patch
+from replace_etcd.kubernetes.objects import Container, PodTemplate, StatefulSet
+from replace_etcd.kubernetes.shapes.config_maps import spec_as_started
+from replace_etcd.kubernetes.shapes.disaster_recovery import DELETES, VARIABLE, may_be_on
+from replace_etcd.kubernetes.shapes.pod_template import option
+from replace_etcd.models.remedy import Remedy
+from replace_etcd.models.repair import Edit
+from replace_etcd.observation.value import MemberEvidence, Observation
+
+NO_START = "start and delete no pod yet"
+
+
+def before_a_start(observed: Observation) -> Remedy | None:
+    """Return how to turn the option off, if a new pod could get it. During a rollout, it may get an old template."""
+    strategy = observed.stateful_set.update_strategy
+    if has_option(observed) and (may_be_on(observed.container) or strategy.type != "OnDelete"):
+        return remedy_to_turn_off(observed.stateful_set, observed.container.name)
+    return None
+
+
+def has_option(observed: Observation) -> bool:
+    """Whether the template or a pod may have the option. The scripts ignore it in a cluster of one member."""
+    if not (may_be_on(observed.container) or pods_with_option(observed)):
+        return False
+    named = option(observed.container, "initial-cluster") or ""
+    return len(observed.members) + len(observed.former) > 1 or "," in named
+
+
+def has_healthy_peers(observed: Observation) -> bool:
+    """Whether the pod of a failed member would pass the check of the scripts, which count replicas and not members."""
+    serving = len(observed.following) + sum(each.is_only_ready for each in observed.members)
+    has_alarm = observed.majority.alarms or any(map(alarms_in, observed.following.values()))
+    return serving >= quorum(len(observed.members)) and not has_alarm
+
+
+def pods_with_option(observed: Observation) -> list[MemberEvidence]:
+    """Return the members whose container may have the option at its next start in the same pod."""
+    return [each for each in observed.members if may_be_on(_as_started(each, observed))]
+
+
+def turning_off(template: PodTemplate, container: Container) -> list[Edit]:
+    """Return the edits after which a new pod does not have the option. `container` has the options of ConfigMaps."""
+    name = container.name
+    is_on = may_be_on(container) or may_be_on(template.find_container(name))
+    return with_variable(template, name, VARIABLE, "no") if is_on else []
+
+
+def remedy_to_turn_off(stateful_set: StatefulSet, container: str) -> Remedy:
+    """Return one patch, for a run that waits. It restarts no pod, and notes what a later repair puts back."""
+    namespace, name = stateful_set.namespace, stateful_set.name
+    edits = with_variable(stateful_set.template, container, VARIABLE, "no")
+    operations = [
+        *halting(stateful_set, [*suspended_in(stateful_set), *edits]),
+        *as_patch(stateful_set, edits),
+    ]
+    remedy = Remedy.of(
+        "set that variable to no, which restarts no pod and keeps the snapshots",
+        kubectl.patch(namespace, "statefulset", name, operations),
+    ).then("diagnose again at once")
+    if healers := healers_of(stateful_set):
+        remedy = how_to_pause(healers).followed_by(remedy)
+    return remedy.because(DELETES, NO_START)
+
+
+def pods_to_renew(observed: Observation) -> list[str]:
+    """Return the failed pods in which the kubelet would still start etcd with the option."""
+    return [each.name for each in pods_with_option(observed) if _may_be_deleted(each, observed)]
+
+
+def _as_started(member: MemberEvidence, observed: Observation) -> Container:
+    if not member.pod or not may_be_on(member.own_container):
+        return Container()
+    pod = spec_as_started(member.pod, member.container, observed.config_maps, member.name)
+    return pod.container_spec(member.container)
+
+
+def _may_be_deleted(member: MemberEvidence, observed: Observation) -> bool:
+    """A member that may answer may have data that its files lack, and a preStop hook may remove a running member."""
+    if not member.pod or member.pod.is_terminating or why_not_deleted(member):
+        return False
+    if member.status or member.is_only_ready or member.could_not_be_asked:
+        return False
+    is_on_lost_node = member.node is not None and not member.node.is_ready
+    return is_on_lost_node or not (member.is_running and harm_of_hook(observed))

@@ -1,0 +1,1 @@
+"""What logs, Events, pods and records show about a member, before any cause is named."""

@@ -1,0 +1,100 @@
+"""What a person needs if no cause is known: what has changed, what the logs repeat, and what is ruled out. No I/O."""
+
+from collections import Counter
+from collections.abc import Iterator
+from datetime import datetime
+
+from replace_etcd.diagnosis.evidence.case import Case
+from replace_etcd.diagnosis.evidence.etcd_log import is_etcd_log, read_log, slow_syncs, warnings_in
+from replace_etcd.diagnosis.evidence.etcd_messages import CURED_BY_REPLACEMENT
+from replace_etcd.diagnosis.evidence.pod import failed_probe, seconds_running
+from replace_etcd.diagnosis.evidence.quoting import quoted
+from replace_etcd.kubernetes.shapes.template_edits import differences
+from replace_etcd.models.etcd_diagnosis import Clues
+from replace_etcd.models.in_words import counted, enumerated
+from replace_etcd.observation.value import MemberEvidence, Observation, Reach
+
+NOT_KNOWN = "The cause is not known."
+MOST_WARNINGS = 3
+MOST_FIELDS = 4
+WITH_QUORUM = "Restart no member that serves, and change nothing that starts a rollout."
+WITHOUT_QUORUM = "Delete no claim and no data, remove no member, and do not set --force-new-cluster."
+
+
+def clues_about(observed: Observation) -> Clues:
+    """Return the clues of the whole etcd: the cause of one member's failure may show in another member."""
+    logs = [log for each in observed.members for log in {each.logs.current, each.logs.previous}]
+    warnings = Counter(warning for log in logs for warning in warnings_in(log))
+    return Clues(
+        warnings=[f"{quoted(each)}, {counted(count, 'time')}" for each, count in _most_common(warnings)],
+        ruled_out=[*_ruled_out(observed)],
+        do_not=WITH_QUORUM if observed.has_majority else WITHOUT_QUORUM,
+    )
+
+
+def _most_common(warnings: Counter[str]) -> list[tuple[str, int]]:
+    return sorted(warnings.items(), key=lambda each: (-each[1], each[0]))[:MOST_WARNINGS]
+
+
+def _ruled_out(observed: Observation) -> Iterator[str]:
+    """Yield only what evidence that was read speaks against."""
+    failed = [
+        each for each in observed.members if each.name not in observed.following and not each.is_only_ready
+    ]
+    if not failed:
+        return
+    if all(each.node and each.node.is_ready for each in failed):
+        yield "a lost node"
+    if all(each.container_status and not each.unread and not _was_killed(each) for each in failed):
+        yield "a kill for memory or by a probe"
+    if observed.peer_trials and all(each.reach is Reach.REACHED for each in observed.peer_trials):
+        yield "names and connections between the pods"
+    logs = [log for each in failed for log in (each.logs.current, each.logs.previous)]
+    if all(is_etcd_log(Case(each, observed.now).log) for each in failed):
+        if not any(found.logged_cause in CURED_BY_REPLACEMENT for found in filter(None, map(read_log, logs))):
+            yield "a known message about damaged data"
+        if not any(map(slow_syncs, logs)):
+            yield "a warning of a slow disk"
+
+
+def _was_killed(member: MemberEvidence) -> bool:
+    return member.container_status.last_termination.reason == "OOMKilled" or bool(failed_probe(member))
+
+
+def what_has_changed(observed: Observation) -> list[str]:
+    """Return the last change of the pod template, and the Secrets and ConfigMaps that are newer than a process."""
+    return [*_of_template(observed), *_of_sources(observed)]
+
+
+def _of_template(observed: Observation) -> Iterator[str]:
+    """Only the names of the fields are given, because a value may be a password."""
+    revisions = observed.revisions
+    if len(revisions) < 2:
+        return
+    in_use = {pod.revision for pod in observed.pods.values()}
+    newest, *earlier = revisions
+    before = next((revision for revision in earlier if revision.name in in_use), earlier[0])
+    edits = differences(before.template.json, newest.template.json)
+    fields = [*dict.fromkeys(each.field for each in edits)]
+    more = [counted(len(fields) - MOST_FIELDS, "more field")] if len(fields) > MOST_FIELDS else []
+    pods = [name for name, pod in observed.pods.items() if pod.revision == newest.name]
+    if fields:
+        yield (
+            f"revision {newest.number} of the template ({', '.join(pods) or 'no pod yet'}) differs from revision"
+            f" {before.number} in {enumerated([*fields[:MOST_FIELDS], *more])}"
+        )
+
+
+def _of_sources(observed: Observation) -> Iterator[str]:
+    times = {source: at for source, at in observed.changed_at.items() if isinstance(at, datetime)}
+    if unread := [source for source in observed.changed_at if source not in times]:
+        yield f"not known for {enumerated(unread)}, which could not be read"
+    for source, at in times.items():
+        age = (observed.now - at).total_seconds()
+        older = [
+            each.name
+            for each in observed.members
+            if each.is_running and seconds_running(each, observed.now) > age
+        ]
+        if older:
+            yield f"{source} was written at {at:%Y-%m-%d %H:%M} UTC, after the start of {enumerated(older)}"

@@ -1,0 +1,177 @@
+"""Finds what a member's next pod gets besides the edits of a run. No I/O.
+
+The template may be ahead of the pods: `OnDelete`, a partition or an unready pod holds a rollout back. A pod may also
+have been changed in place, and what it reads at its start may have changed since.
+"""
+
+import json
+import re
+from collections.abc import Iterator, Sequence
+from datetime import datetime
+from typing import Any
+
+from replace_etcd.diagnosis.evidence.images import exact_release
+from replace_etcd.diagnosis.evidence.pod import seconds_running
+from replace_etcd.diagnosis.evidence.quoting import has_password
+from replace_etcd.kubernetes.objects import Object, PodTemplate, StatefulSet
+from replace_etcd.kubernetes.shapes.charts import Image
+from replace_etcd.kubernetes.shapes.probes import LIVENESS, READINESS, STARTUP
+from replace_etcd.kubernetes.shapes.template_edits import applied, differences, value_at
+from replace_etcd.models.planned_template import HIDDEN, PendingChange
+from replace_etcd.models.repair import Edit
+from replace_etcd.observation.value import MemberEvidence, Observation
+
+UNREAD = "any field that the template no longer has, because the pod's revision cannot be read"
+_NOT_BY_ADMISSION = {"command", "args", "envFrom", "lifecycle", LIVENESS, READINESS, STARTUP}
+_PUBLIC_FIELDS = {
+    *("image", "imagePullPolicy", "resources", "ports", "securityContext", "volumeMounts", "labels"),
+    *("tolerations", "nodeSelector", "affinity", "priorityClassName", "serviceAccountName"),
+}
+_PUBLIC_OPTION = re.compile(
+    r"(--?|ETCD_)[\w-]*(bytes|count|interval|timeout|retention|mode|level|state|urls|dir|file|cluster|recovery)=\S*"
+    r"|--[a-z0-9-]+(=true|=false)?",
+    re.IGNORECASE,
+)
+
+
+def pending_changes(observed: Observation, edits: Sequence[Edit]) -> list[PendingChange]:
+    """Return each difference between the pods and the edited template that is not one of the edits."""
+    template, edited = observed.stateful_set.template, edited_template(observed, edits)
+    by_text: dict[str, PendingChange] = {}
+    for member in observed.members:
+        foreign = foreign_edits(running_template(observed, member), template, edited)
+        for change in (*map(shown, foreign), *_outside_template(observed, member)):
+            pods = by_text.get(str(change), change).pods
+            by_text[str(change)] = change.model_copy(update={"pods": sorted({*pods, member.name})})
+    return [*by_text.values()]
+
+
+def edited_template(observed: Observation, edits: Sequence[Edit]) -> PodTemplate:
+    """Return the template with those of the edits that are not of a ConfigMap."""
+    of_template = [edit for edit in edits if not edit.config_map]
+    return PodTemplate(applied(observed.stateful_set.template.json, of_template))
+
+
+def foreign_edits(running: PodTemplate, template: PodTemplate, edited: PodTemplate) -> list[Edit]:
+    """Return the differences from `running` to `edited`, without those from `template` to `edited`."""
+    own = [(edit.path, edit.before, edit.after) for edit in differences(template.json, edited.json)]
+    return [
+        edit
+        for edit in differences(running.json, edited.json)
+        if (edit.path, edit.before, edit.after) not in own
+    ]
+
+
+def running_template(observed: Observation, member: MemberEvidence) -> PodTemplate:
+    """Return the template with which a member runs; without a pod, that of the last complete rollout."""
+    template = observed.stateful_set.template
+    origin = origin_of(observed, member)
+    if not (member.pod and member.own_container):
+        return origin or template
+    if origin is None:
+        origin = PodTemplate(_without_admission(member.pod.json, template.json))
+        origin = origin.with_spec({"volumes": _volumes_of(origin, observed.stateful_set)})
+    return PodTemplate(applied(origin.json, _changed_in_place(origin, member)))
+
+
+def config_maps_written_since_start(observed: Observation, member: MemberEvidence) -> list[str]:
+    """Return the ConfigMaps whose present options the member's etcd may not have read."""
+    return [
+        name
+        for name, config_map in observed.config_maps.found.items()
+        if any(
+            has_run_since_before(member, write.written_at)
+            for write in config_map.managed_fields
+            if write.written_at
+        )
+    ]
+
+
+def has_run_since_before(member: MemberEvidence, moment: datetime) -> bool:
+    """Whether etcd's container runs, and has started before that moment."""
+    return member.is_running and seconds_running(member, moment) > 0
+
+
+def shown(edit: Edit) -> PendingChange:
+    """Return an edit as it may be stored and printed."""
+    return PendingChange(field=edit.field, before=_text(edit, edit.before), after=_text(edit, edit.after))
+
+
+def origin_of(observed: Observation, member: MemberEvidence) -> PodTemplate | None:
+    """Return the template of a member's revision; None if that revision was not read."""
+    stateful_set = observed.stateful_set
+    name = member.pod.revision if member.pod else stateful_set.current_revision
+    if stateful_set.observed_generation == stateful_set.generation and name == stateful_set.update_revision:
+        return stateful_set.template
+    return next((revision.template for revision in observed.revisions if revision.name == name), None)
+
+
+def _without_admission(own: Any, stated: Any) -> Any:
+    """Return a part of a pod without what the controller, a default or a webhook may have added to the template."""
+    if isinstance(own, dict) and isinstance(stated, dict):
+        shared = {
+            key: _without_admission(own[key], stated[key]) for key in own if stated.get(key) is not None
+        }
+        return shared | {key: own[key] for key in own if key in _NOT_BY_ADMISSION}
+    if not (isinstance(own, list) and isinstance(stated, list)):
+        return own
+    if not all(isinstance(item, dict) and "name" in item for item in (*own, *stated)):
+        return stated if all(item in own for item in stated) else own
+    return [
+        item if item in stated else _without_admission(item, value_at(stated, [item["name"]]))
+        for item in own
+        if value_at(stated, [item["name"]]) or item["name"].startswith("ETCD_")
+    ]
+
+
+def _volumes_of(origin: PodTemplate, stateful_set: StatefulSet) -> list[Object] | None:
+    """The controller replaces a volume that has the name of a claim template, and puts that volume first."""
+    claims = {claim.name for claim in stateful_set.claim_templates}
+    volumes = [
+        volume if volume.name in claims else origin.volume(volume.name)
+        for volume in stateful_set.template.volumes
+    ]
+    return [volume.json for volume in volumes if volume] or None
+
+
+def _changed_in_place(origin: PodTemplate, member: MemberEvidence) -> Iterator[Edit]:
+    """Only the image and the resources of a container can change. A webhook for a mirror keeps the image's tag."""
+    path, own = ["spec", "containers", member.container], member.own_container
+    stated = origin.find_container(member.container)
+    if stated and Image.of(own.image).tag not in ("", Image.of(stated.image).tag):
+        yield Edit(path=[*path, "image"], after=own.image)
+    if resources := stated.resources.json:
+        yield Edit(path=[*path, "resources"], after=_without_admission(own.resources.json, resources))
+
+
+def _outside_template(observed: Observation, member: MemberEvidence) -> Iterator[PendingChange]:
+    if member.pod and origin_of(observed, member) is None:
+        yield PendingChange(field=UNREAD)
+    if not (member.status and member.is_running):
+        return
+    image = observed.container.image
+    if observed.container.image_pull_policy == "Always" and not ("@" in image or exact_release(image)):
+        yield PendingChange(field=f"whichever etcd release the registry has for {image} by now")
+    for name in config_maps_written_since_start(observed, member):
+        yield PendingChange(field=f"ConfigMap {name}, which was written after etcd's start")
+
+
+def _text(edit: Edit, value: Any) -> str:
+    """Any variable, argument or annotation may be a secret, whatever its name."""
+    if value is None:
+        return ""
+    match edit.path:
+        case ["spec", _, _, "env", name, *_]:
+            value = value.get("value", value) if isinstance(value, dict) else value
+            is_public = bool(_PUBLIC_OPTION.fullmatch(f"{name}={value}"))
+        case ["spec", _, _, "command" | "args", word]:
+            is_public = bool(_PUBLIC_OPTION.fullmatch(word))
+            if not is_public and (flag := re.match(r"--[a-z-]+=", word)):
+                return flag[0] + HIDDEN
+        case ["spec", "containers" | "initContainers", _, field, *_] | [_, field, *_]:
+            is_public = field in _PUBLIC_FIELDS or isinstance(value, int)
+        case _:
+            is_public = False
+    if not is_public or has_password(value):
+        return HIDDEN
+    return value if isinstance(value, str) else json.dumps(value, separators=(",", ":"))

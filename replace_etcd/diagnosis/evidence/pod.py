@@ -1,0 +1,161 @@
+"""The finding about a member, and what Kubernetes reports about its container. Does no I/O."""
+
+import re
+from collections.abc import Callable, Mapping
+from dataclasses import dataclass, field
+from datetime import datetime
+from enum import Flag, auto
+from typing import Any, Protocol
+
+from replace_etcd.diagnosis.evidence.etcd_messages import OF_PEERS, LoggedCause
+from replace_etcd.kubernetes.objects import Node, Termination
+from replace_etcd.kubernetes.placement.scheduling import untolerated_taints
+from replace_etcd.kubernetes.shapes.probes import seconds_until_ready
+from replace_etcd.models.etcd_diagnosis import Cause, Cure
+from replace_etcd.models.failure import Failure
+from replace_etcd.models.remedy import Remedy
+from replace_etcd.observation.value import MemberEvidence
+
+IMAGE_REASONS = (
+    *("ErrImagePull", "ImagePullBackOff", "ErrImageNeverPull", "InvalidImageName", "ImageInspectError"),
+    *("RegistryUnavailable", "SignatureValidationFailed"),
+)
+"""https://github.com/kubernetes/kubernetes/blob/master/pkg/kubelet/images/types.go"""
+BEING_CREATED = ("", "ContainerCreating", "PodInitializing")
+SIGNALS = (137, 143)
+"""The exit codes after SIGKILL and SIGTERM."""
+STARTUP_SECONDS = 30.0
+"""For this long after its start, a container that does not answer may still be opening its data."""
+_FAILED_PROBE = re.compile(r"failed (liveness|startup) probe")
+
+
+class Mark(Flag):
+    """What an entry of the table of causes means for the diagnosis of the whole etcd."""
+
+    NONE = 0
+    OF_LOAD = auto()
+    """The member answers at times, so members that have answered may have the cause, too. No restore cures it."""
+    OF_INPUT = auto()
+    """The cause may lie in a Secret or a ConfigMap, so the diagnosis says what has changed."""
+    ON_ANY_VOLUME = auto()
+    """The pod would have the cause on a new volume, too, so neither a move nor a restore is offered."""
+
+
+class TableEntry(Protocol):
+    """What the remedies need of an entry of the table of causes (`entry.py`), which imports them."""
+
+    @property
+    def remedy(self) -> str:
+        """The action, with the finding's names still to be filled in."""
+
+    @property
+    def why(self) -> str:
+        """The same for the reason."""
+
+    @property
+    def otherwise(self) -> str:
+        """The same for the alternative."""
+
+    @property
+    def change(self) -> Callable[..., Any] | None:
+        """Derives the change of the pod template."""
+
+    @property
+    def commands(self) -> Callable[..., Remedy] | None:
+        """Adds the commands to the remedy."""
+
+    @property
+    def is_symptom(self) -> bool:
+        """Whether the entry only describes the failure."""
+
+
+@dataclass(frozen=True)
+class Finding:
+    """The cause of a member's failure, and its description: a clause that follows the pod's name in a sentence."""
+
+    cause: Cause
+    text: str
+    log: tuple[str, ...] = ()
+    parts: Failure | None = field(default=None, compare=False)
+    """What `text` was rendered from, if it has evidence."""
+    logged_cause: LoggedCause | None = None
+    """The message of etcd's log that has shown the cause."""
+    is_waiting: bool = False
+    """Whether nothing is known against the member itself, which only waits for other members."""
+    entry: TableEntry | None = field(default=None, compare=False)
+    """The entry of the table of causes, which has the cure."""
+    names: Mapping[str, str] = field(default_factory=dict, compare=False)
+    """What the entry's remedy refers to."""
+    marks: Mark = field(default=Mark.NONE, compare=False)
+    conclusion: str = field(default="", compare=False)
+    """What a replacement would do, if the kind of the cause does not say enough."""
+
+    @property
+    def is_own_cause(self) -> bool:
+        """Whether the member has failed for a reason of its own, which would outlast the return of its peers."""
+        is_of_peers = self.is_waiting or self.logged_cause in OF_PEERS
+        return self.cause.cure in (Cure.REPAIR, Cure.REPLACE) and not is_of_peers
+
+    @property
+    def is_symptom(self) -> bool:
+        """Whether the finding says how the member fails, but not why."""
+        return bool(self.entry and self.entry.is_symptom)
+
+    @property
+    def said(self) -> str:
+        """The words of the tool that has shown the cause."""
+        return self.parts.said if self.parts else ""
+
+
+def failed_probe(member: MemberEvidence) -> str:
+    """Return "livenessProbe" or "startupProbe" if the kubelet restarts etcd because that probe fails; otherwise ""."""
+    kills = [event.message for event in member.events if event.reason == "Killing"]
+    of_etcd = [message for message in kills if member.container in message.split()]
+    found = [match[1] for message in of_etcd if (match := _FAILED_PROBE.search(message))]
+    return f"{found[-1]}Probe" if found else ""
+
+
+def output_of_probe(member: MemberEvidence, probe: str) -> str:
+    """Return the kubelet's last report of a failure of this probe; empty if there is none."""
+    failures = [event.message for event in member.events if event.reason == "Unhealthy"]
+    return next(
+        (each for each in reversed(failures) if each.lower().startswith(probe.removesuffix("Probe"))), ""
+    )
+
+
+def describe_exit(terminated: Termination) -> str:
+    """Format the reason and the exit code of a terminated container."""
+    reason = terminated.reason
+    code = f"exit code {terminated.exit_code}"
+    return code if reason in ("", "Error", "Completed") else f"{reason}, {code}"
+
+
+def seconds_since_exit(member: MemberEvidence, now: datetime) -> float:
+    """Return how long ago the etcd container has last ended; infinity if it has never ended."""
+    ended = member.container_status.last_termination.finished_at
+    return (now - ended).total_seconds() if ended else float("inf")
+
+
+def has_failed_probes(member: MemberEvidence, now: datetime) -> bool:
+    """Whether the pod is not Ready although each probe has had its turn."""
+    if not member.is_running or member.is_ready:
+        return False
+    turns = seconds_until_ready(member.own_container)
+    return 0 < turns < seconds_running(member, now)
+
+
+def seconds_running(member: MemberEvidence, now: datetime) -> float:
+    """Return how long the etcd container has been running; infinity if the kubelet reports no start time."""
+    started = member.container_status.running_since
+    return (now - started).total_seconds() if started else float("inf")
+
+
+def blocking_taints(member: MemberEvidence) -> str:
+    """Return the taints of the member's Ready node for whose keys its pod has no toleration."""
+    if member.pod is None or member.node is None or not member.node.is_ready:
+        return ""
+    values = {rule.key: rule.value for rule in member.pod.tolerations}
+    pairs = [taint.rsplit(":", 1) for taint in member.node.taints]
+    taints = [{"key": key, "effect": effect, "value": values.get(key)} for key, effect in pairs]
+    blocking = untolerated_taints(member.pod, Node({"spec": {"taints": taints}}))
+    return ", ".join(f"{taint.key}:{taint.effect}" for taint in blocking)

@@ -1,0 +1,125 @@
+"""Recognises certificates that have expired, and an authority that the running members do not know. Does no I/O.
+
+Members with expired certificates reject each other and `etcdctl`, so they look failed, or like a lost quorum. Their
+data is intact.
+"""
+
+import shlex
+from collections import defaultdict
+from collections.abc import Mapping
+from functools import partial
+
+from replace_etcd.diagnosis.evidence.pod import Finding, seconds_running
+from replace_etcd.diagnosis.incident import ObservedIncident
+from replace_etcd.etcd.etcdctl import NOBODY
+from replace_etcd.kubernetes.kubectl_commands import kubectl
+from replace_etcd.kubernetes.shapes.certificate_volumes import secret_key_of
+from replace_etcd.kubernetes.shapes.pod_template import expand, option
+from replace_etcd.models.commands import ShellLine
+from replace_etcd.models.etcd_diagnosis import Cause
+from replace_etcd.models.in_words import enumerated
+from replace_etcd.models.remedy import Remedy
+from replace_etcd.models.repair import Repair
+from replace_etcd.observation.value import CertificateFile, MemberEvidence, Observation
+from replace_etcd.runtime.certificates import time_left
+
+KEY_OPTIONS = {"cert-file": "key-file", "peer-cert-file": "peer-key-file"}
+REREAD = (
+    "the kubelet updates the files within about two minutes, and etcd reads them for each connection, so restart"
+    " nothing"
+)
+NOT_REREAD = "a running etcd sees neither a new certificate authority nor a file that is mounted by subPath"
+
+
+def says_expired(text: str) -> bool:
+    """Whether an error of Go's TLS is about an expired certificate, and not about one that is not valid yet."""
+    is_expired = "certificate has expired" in text or "tls: expired certificate" in text
+    return is_expired and " is before " not in text
+
+
+def expired_certificates(incident: ObservedIncident) -> tuple[str, Remedy] | None:
+    """Return which certificates have expired, and the remedy; None if no expired certificate is known."""
+    observed = incident.observed
+    if files := [each for each in observed.certificates if each.certificate.not_after <= observed.now]:
+        named = {f"{each.path} {time_left(each.certificate, observed.now)}": None for each in files}
+        return f"Certificates have expired: {', '.join(named)}.", remedy_to_renew(observed, files)
+    findings = sorted((incident.without_leader | incident.findings).items())
+    said = next(filter(None, (_complaint(observed.member(pod), each) for pod, each in findings)), None)
+    if said is None:
+        return None
+    remedy = Remedy.of("find the expired certificate in the Secrets that the pods mount, and renew it there")
+    return f"A certificate has expired: {said}.", remedy.because(REREAD)
+
+
+def repair_of_authority(observed: Observation, findings: Mapping[str, Finding]) -> Repair | None:
+    """A running etcd trusts the authority that it has read at its start, and turns away the members that began later.
+
+    No restart can be taken back here. So the files must prove that the members will accept each other.
+    """
+    since = observed.certificates_in_pods.authority_since
+    if since is None or all(each.cause is not Cause.CERTIFICATE for each in findings.values()):
+        return None
+    age = (observed.now - since).total_seconds()
+    older = [
+        each.name
+        for each in observed.members
+        if each.is_running and seconds_running(each, observed.now) > age
+    ]
+    if not older:
+        return None
+    why = (
+        f"the certificate authority is new since {since:%Y-%m-%d %H:%M} UTC, and {enumerated(older)} still trust the"
+        " former authority"
+    )
+    remedy = Remedy.of(f"restart {enumerated(older)} together", why=why)
+    return Repair.of(remedy, failed=[*findings], restarted=older, together=True)
+
+
+def _complaint(member: MemberEvidence, finding: Finding) -> str:
+    """Return the finding about a member if it quotes an expired certificate; otherwise ""."""
+    if member.answer is None or (member.status and member.status.leader_id != NOBODY):
+        return ""
+    is_expired = finding.cause is Cause.CERTIFICATE and says_expired(f"{finding.said} {member.answer.words}")
+    return f"{member.name} {finding.text}" if is_expired else ""
+
+
+def remedy_to_renew(observed: Observation, expired: list[CertificateFile]) -> Remedy:
+    """The commands change no Secret unless all its files exist, and put no private key on a command line."""
+    template = observed.stateful_set.template
+    paths = dict.fromkeys(path for file in expired for path in _with_key(observed, file))
+    sources = [secret_key_of(template, observed.container, path) for path in paths]
+    has_sub_path = any(each and each.by_sub_path for each in sources)
+    needs_restart = any(file.is_authority for file in expired) or has_sub_path
+    if not all(sources):
+        return Remedy.of(f"renew {', '.join(paths)}, which are not all in a Secret")
+    keys: dict[str, list[str]] = defaultdict(list)
+    for source in filter(None, sources):
+        keys[source.secret].append(source.key)
+    commands = []
+    wanted = []
+    for secret, names in keys.items():
+        wanted += [shlex.quote(f"{secret}/{name}") for name in dict.fromkeys(names)]
+        files = [f"--from-file={name}={secret}/{name}" for name in dict.fromkeys(names)]
+        data = kubectl(observed.namespace, "create", "secret", "generic", secret, *files, "--dry-run=client")
+        patch = kubectl(
+            observed.namespace, "patch", "secret", secret, "--type=merge", "--patch-file=/dev/stdin"
+        )
+        commands.append(ShellLine(parts=[data, " -o json | ", patch]))
+    remedy = (
+        Remedy.of("issue the certificates again, for the same names and by the same authority")
+        .because(NOT_REREAD if needs_restart else REREAD)
+        .then(f"save them as {', '.join(wanted)}")
+        .then("store them", *commands)
+        .otherwise("if a controller issues these certificates, have that controller renew them instead")
+    )
+    return remedy.then("diagnose again") if needs_restart else remedy
+
+
+def _with_key(observed: Observation, file: CertificateFile) -> list[str]:
+    """Return the path of a certificate and, if it has a private key in the pod, the path of that key."""
+    container, access = observed.container, observed.etcdctl
+    pairs = [(option(container, cert), option(container, key)) for cert, key in KEY_OPTIONS.items()]
+    pairs += [(access.cert, access.key)] if access else []
+    in_pod = partial(expand, container=container, pod=file.pod, namespace=observed.namespace)
+    keys = {in_pod(cert): in_pod(key) for cert, key in pairs if cert and key}
+    return [file.path, keys[file.path]] if file.path in keys else [file.path]

@@ -1,0 +1,168 @@
+"""Writes the list of actions that a person reads before approving a recovery. No I/O.
+
+Each `of_…` function describes one procedure from its target, as clauses that follow the word "will". Nothing is
+decided here. The clauses of a repair are in `repair.py`.
+"""
+
+from replace_etcd.models.large_database import estimates
+from replace_etcd.models.recovery import Loss, RecoveryTarget
+from replace_etcd.models.repair import Repair
+from replace_etcd.recovery.repair.plan import of_changes, of_return
+from replace_etcd.recovery.restore.ranking import describe
+
+
+def _name(target: RecoveryTarget) -> str:
+    return f"{target.user_cluster}/{target.stateful_set}"
+
+
+def _stop_clause(target: RecoveryTarget) -> str:
+    clients = f"the clients {', '.join(map(str, target.clients))}, then " if target.clients else ""
+    return f"stop {clients}every member of {_name(target)}"
+
+
+def _start_clause(target: RecoveryTarget) -> str:
+    return f"start the members{', then the clients' if target.clients else ''}"
+
+
+def of_deletion(target: RecoveryTarget) -> list[str]:
+    """Return the plan of the deletion of kept data."""
+    return [
+        *(f"delete {directory}" for directory in target.to_delete),
+        f"leave no kept data of {_name(target)} to restore; --undo is impossible afterwards",
+        "lose no write of the present data",
+    ]
+
+
+def of_undo(target: RecoveryTarget) -> list[str]:
+    """Return the plan of the return to the old data."""
+    undo = f"return to the data from before the recovery {target.token}, and keep the present data"
+    return [_stop_clause(target), undo, _start_clause(target)]
+
+
+def of_restore(target: RecoveryTarget) -> list[str]:
+    """Return the plan of a restore."""
+    source = target.source.name if target.source else None
+    source_first = sorted(target.candidates, key=lambda candidate: candidate.name != source)
+    repair = target.repair or Repair(sentence="")
+    return [
+        *repair.owner,
+        *_new_peer_urls(target),
+        *(_separation(target) if target.renaming else []),
+        *(
+            f"{'restore' if candidate.name == source else 'not use'} {describe(candidate)}"
+            for candidate in source_first
+        ),
+        *(["lose no write that any volume has"] if target.loss == Loss() else []),  # else a warning
+        *of_changes(repair),
+        _stop_clause(target),
+        *(["read the volumes again, and restore what they have by then"] if target.is_provisional else []),
+        *_new_volumes(target),
+        _switch_clause(target),
+        f"{_start_clause(target)}, and verify the cluster",
+        *of_return(repair),
+        *estimates(target.database_bytes, "etcd serves again"),
+    ]
+
+
+def of_additions(target: RecoveryTarget) -> list[str]:
+    """Return the plan of the addition of members."""
+    addition = target.addition
+    assert addition is not None  # noqa: S101 - the addition selects this procedure
+    scripts = ", without the image's start scripts" if addition.skips_scripts else ""
+    writes = "lose no write of the voters" if target.sets_other_history_aside else "lose no write"
+    return [
+        f"restore nothing, and {writes}: {', '.join(addition.voters)} and the clients keep running",
+        *(f"not use {describe(candidate)}" for candidate in target.candidates),
+        *([f"stop {', '.join(addition.to_add)}"] if addition.to_add else []),
+        *(
+            f"move the old data of {pod} aside, start the pod as a learner{scripts}, and promote it when in sync"
+            for pod in addition.to_add
+        ),
+        *(f"keep the voter of {pod}, which runs in its learner Pod" for pod in addition.joined),
+        *(["pause etcd while the second voter moves into its own pod"] if target.voters == 2 else []),
+        "verify the cluster, and let the members' own pods take over; the old data stays on each volume",
+    ]
+
+
+def of_start(target: RecoveryTarget) -> list[str]:
+    """Return the plan of the start of held-back pods."""
+    held = target.held_back
+    assert held is not None  # noqa: S101 - the held-back pods select this procedure
+    doubtful, service = ", ".join(held.doubtful_voters), target.service_to_widen
+    unsound = [
+        candidate for candidate in target.candidates if candidate.name not in held.sound and candidate.problem
+    ]
+    return [
+        *([f"scale {target.stateful_set} back to {held.replicas} replicas"] if held.replicas else []),
+        f"start the pods that OrderedReady holds back until {held.awaited} is Ready: {', '.join(held.pods)}",
+        f"restore nothing, wipe nothing, and lose no write: the data of {', '.join(held.sound)} is sound",
+        *([f"start the newest data first, because {doubtful} may vote without its data"] if doubtful else []),
+        *(f"leave {candidate.name} as it is: {candidate.problem}" for candidate in unsound),
+        *([f"let Service {service} publish pods that are not Ready, until they are"] if service else []),
+        "wait for the quorum, and say what is left to do",
+    ]
+
+
+def of_update(target: RecoveryTarget) -> list[str]:
+    """Return the plan of new peer URLs for members that have a quorum."""
+    return [*_new_peer_urls(target), "restore nothing, stop no pod, and lose no write: etcd has a quorum"]
+
+
+def _new_peer_urls(target: RecoveryTarget) -> list[str]:
+    changes = target.renaming.changes if target.renaming else []
+    return [f"give the members new peer URLs: {', '.join(map(str, changes))}"] if changes else []
+
+
+def _separation(target: RecoveryTarget) -> list[str]:
+    """Return the clauses that say why new peer URLs need a restore, and that the original cluster is left alone."""
+    hooks = ", and end etcd before the preStop hooks run" if target.pods_to_block else ""
+    return [
+        "do that with a restore, because etcd changes a peer URL only with a quorum of these pods",
+        f"change no cluster that still runs at the old peer URLs{hooks}; afterwards the two are separate",
+    ]
+
+
+def of_password(target: RecoveryTarget) -> list[str]:
+    """Return the plan of a change of root's password."""
+    change = target.password_change
+    assert change is not None  # noqa: S101 - the change selects this procedure
+    clauses = [
+        f"set root's password from the Secret, to that of {change.source}; authentication stays on",
+        "restore nothing, and lose no write: the cluster's ID, the revisions, and the other users and roles stay",
+    ]
+    if change.through:
+        restarted = ", ".join(change.restarted)
+        restart = f"restart etcd in {restarted}, one pod at a time, so that each reads the Secret again"
+        return [
+            *clauses,
+            f"log in from {change.through}, which is still root",
+            *([restart] if restarted else []),
+        ]
+    stops_all = change.stopped == target.member_pods
+    return [
+        *clauses,
+        _stop_clause(target)
+        if stops_all
+        else f"stop etcd in {', '.join(change.stopped)}; the others keep the quorum",
+        f"run {', '.join(change.maintained)} in a temporary Pod, in which root logs in with a one-time certificate",
+        f"start {'the members' if stops_all else 'that member'} again, and verify the logins",
+    ]
+
+
+def _new_volumes(target: RecoveryTarget) -> list[str]:
+    clauses = []
+    for member in target.members:
+        if not member.needs_volume:
+            continue
+        clause = f"give {member.pod} a new volume"
+        if member.lost_node:
+            clause += f" once {member.lost_node.name} is confirmed to be off"
+        if member.volume_to_keep:
+            clause += f": delete claim {member.volume}, and keep PersistentVolume {member.volume_to_keep}"
+        clauses.append(clause)
+    return clauses
+
+
+def _switch_clause(target: RecoveryTarget) -> str:
+    bump = f", with the revision raised by {target.revision_bump:,}" if target.revision_bump else ""
+    return f"switch to a new cluster{bump}; the old data stays on each volume"

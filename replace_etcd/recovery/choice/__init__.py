@@ -1,1 +1,0 @@
-"""Examines the data on the volumes, and chooses what is restored."""

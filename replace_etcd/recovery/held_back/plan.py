@@ -1,0 +1,74 @@
+"""Decides whether starting the pods that `OrderedReady` holds back helps, so that nothing is restored. No I/O.
+
+The StatefulSet waits for a pod that is not Ready, while the pods that it has not created may have the data for a
+quorum. The examination asks this module once it has read the volumes.
+"""
+
+from collections.abc import Collection, Mapping, Sequence
+
+from replace_etcd.etcd.quorum import quorum
+from replace_etcd.kubernetes.held_back_pods import held_back
+from replace_etcd.kubernetes.objects import Pod, StatefulSet
+from replace_etcd.models.data_volume import ClaimedVolume
+from replace_etcd.models.recovery import Candidate, HeldBack, Reading, RecoveryTarget
+from replace_etcd.recovery.restore import ranking
+
+
+def pods_to_start(
+    target: RecoveryTarget, stateful_set: StatefulSet, pods: Mapping[str, Pod], unsound: Collection[str]
+) -> HeldBack | None:
+    """Return the held-back pods to start, newest log first; None if starting pods is not the cure.
+
+    A pod qualifies if its data is sound and on a claim, since only a claim takes a new pod back to its data. etcd
+    must have a quorum with these pods, and there must be no histories between which a person has to choose. If the
+    sound logs differ, a member that runs without sound data is a *doubtful voter*: its vote could elect a leader that
+    lacks writes.
+    """
+    candidates = target.candidates
+    question = ranking.question_of(candidates)
+    if question and question.kind is ranking.ReasonToAsk.HISTORIES:
+        return None
+    waiting = held_back(stateful_set, pods)
+    with_claim = [pod for pod in waiting if isinstance(target.member(pod).volume, ClaimedVolume)]
+    sound = _sound_pods(target, [*unsound, *(pod for pod in waiting if pod not in with_claim)])
+    newest_first = sorted(
+        (candidate for candidate in candidates if candidate.name in sound), key=_end_of_log, reverse=True
+    )
+    to_start = [candidate.name for candidate in newest_first if candidate.name in waiting]
+    if not to_start:
+        return None
+    serving = [candidate.name for candidate in candidates if candidate.reading is Reading.SERVING]
+    others = [name for name in target.member_pods if name in pods and name not in (*sound, *serving)]
+    logs_differ = len({*map(_end_of_log, newest_first)}) > 1
+    return HeldBack(
+        pods=to_start,
+        awaited=waiting[to_start[0]],
+        sound=sorted(sound),
+        doubtful_voters=[
+            name for name in others if logs_differ and pods[name].container(target.container).is_running
+        ],
+    )
+
+
+def _end_of_log(candidate: Candidate) -> tuple[int, int]:
+    return candidate.term, candidate.raft_index
+
+
+def _sound_pods(target: RecoveryTarget, unsound: Collection[str]) -> list[str]:
+    """Return the pods whose members can run on their data; none unless they make a quorum, or join one."""
+    candidates, size = target.candidates, len(target.members)
+    if serving := next((candidate for candidate in candidates if candidate.reading is Reading.SERVING), None):
+        return ranking.sound_members(candidates, serving, unsound) if serving.history else []
+    if ranking.histories(candidates):
+        return ranking.sound_majority(candidates, unsound, size)
+    without_keys = [candidate.name for candidate in candidates if candidate.name not in unsound]
+    return without_keys if _have_no_key(candidates) and len(without_keys) >= quorum(size) else []
+
+
+def _have_no_key(candidates: Sequence[Candidate]) -> bool:
+    """Whether every volume has the whole log of one cluster that has elected a leader, and never got a key."""
+    facts = [candidate.facts for candidate in candidates]
+    are_whole = all(
+        volume and volume.term > 1 and not (volume.log_damage or volume.database_damage) for volume in facts
+    )
+    return are_whole and len({candidate.cluster_id for candidate in candidates}) == 1

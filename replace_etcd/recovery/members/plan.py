@@ -1,0 +1,248 @@
+"""Decides whether a recovery adds members instead of restoring, and checks that they can be added.
+
+If members have departed and the remaining *voters* have a quorum, an *addition* joins each departed replica as a
+learner in a learner Pod, and promotes it. The *hand-over* then moves the new voter into the replica's own pod. This
+module only plans and checks.
+"""
+
+from dataclasses import replace
+
+from replace_etcd.cluster import NODE
+from replace_etcd.diagnosis.causes.scaled_up import scale_up_of
+from replace_etcd.diagnosis.causes.table import incident_of
+from replace_etcd.diagnosis.etcd_start import check_etcd_start
+from replace_etcd.diagnosis.evidence.unfinished_run import voters_to_hand_over
+from replace_etcd.diagnosis.repair import membership
+from replace_etcd.errors import Forbidden, NotYet, PreconditionFailed
+from replace_etcd.etcd.client import EtcdClient
+from replace_etcd.etcd.etcdctl import (
+    LEARNERS_SINCE,
+    NOSPACE,
+    belongs_to,
+    is_address,
+    joins_as_learner,
+    version_tuple,
+)
+from replace_etcd.etcd.health import ClusterHealth
+from replace_etcd.etcd.histories import EMPTY_REVISION, Comparison, Relation
+from replace_etcd.kubernetes.kubectl_commands import kubectl
+from replace_etcd.kubernetes.objects import Pod
+from replace_etcd.kubernetes.ordinals import ordinal_of
+from replace_etcd.kubernetes.placement.scheduling import CORDON, untolerated_taints
+from replace_etcd.kubernetes.pods.new_pod import new_pod
+from replace_etcd.kubernetes.shapes.known_shapes import has_start_scripts
+from replace_etcd.models.commands import ours
+from replace_etcd.models.flag import FlagPlace
+from replace_etcd.models.plan import Check, Judged, introduced
+from replace_etcd.models.recovery import Action, Addition, Candidate, Reading, RecoveryRequest, RecoveryTarget
+from replace_etcd.models.remedy import Remedy
+from replace_etcd.models.variants import joining_for
+from replace_etcd.observation.access import ReachedBy
+from replace_etcd.observation.files import NotRead, read_entrypoint
+from replace_etcd.observation.value import Observation
+from replace_etcd.runs.situations import remedy_to_diagnose
+from replace_etcd.toolbox import Toolbox
+
+
+def addition_of(target: RecoveryTarget) -> Addition:
+    """Return the target's addition; `PreconditionFailed` if the recovery adds no member."""
+    if target.addition is None:
+        raise PreconditionFailed("this recovery adds no member")
+    return target.addition
+
+
+async def plan_addition(tools: Toolbox, observed: Observation, request: RecoveryRequest) -> Addition | None:
+    """Return the members to add or to hand over, if the others have a quorum and the request asks for no other data."""
+    joined = voters_to_hand_over(observed)
+    observed = _without_new_clusters(observed if joined else observed.without_learner_pods(), request.source)
+    following = observed.following
+    voters = [pod for pod, status in following.items() if not status.learner and pod not in joined]
+    asks_for_other_data = request.from_snapshot or request.source not in (None, *voters)
+    if not voters or request.action is not Action.RESTORE or asks_for_other_data:
+        return None
+    if not membership.recovery_adds_members(observed.stateful_set, observed.container):
+        return None
+    listed = await EtcdClient(tools).members_by(ReachedBy.of(observed), voters[0])
+    if not (departed := [*joined, *membership.pods_without_vote(observed, following, listed)]):
+        return None
+    if (revision := observed.stateful_set.update_revision) is None:
+        raise NotYet(f"the controller manager has not seen StatefulSet {observed.name} yet")
+    return Addition(
+        cluster_id=following[voters[0]].cluster_id,
+        voters=voters,
+        departed=sorted(departed, key=ordinal_of),
+        update_strategy=observed.stateful_set.update_strategy.json,
+        revision=revision,
+        command=observed.container.command,
+        joined=joined,
+        trusts_voters=request.source is not None,
+    )
+
+
+def _without_new_clusters(observed: Observation, source: str | None) -> Observation:
+    """Return the observation without the answers of members that have no writes, or whose cluster `source` gives up.
+
+    Pods without members can form a second cluster that outnumbers the real voters. If no answer would be left, the
+    observation is returned unchanged.
+    """
+    staying = {pod for pod, status in observed.statuses.items() if status.revision > EMPTY_REVISION}
+    if (scale_up := scale_up_of(incident_of(observed))) and source in scale_up.original:
+        staying -= scale_up.second.keys()
+    if not staying:
+        return observed
+    members = [
+        member if member.name in staying else replace(member, answer=None) for member in observed.members
+    ]
+    return replace(observed, members=members)
+
+
+def with_comparison(candidate: Candidate, comparison: Comparison) -> Candidate:
+    """Return the candidate of a member that has left, with the judgement of its data against the voters' data."""
+    has_more = comparison.has_more(candidate.name)
+    verdict = (
+        candidate.problem if candidate.reading is Reading.NONE else "it is not newer than the voters' data"
+    )
+    if has_more:
+        verdict = f"it has writes that the voters lack ({comparison.why})"
+    elif comparison.relation is Relation.UNKNOWN:
+        verdict = f"it cannot be compared with the voters' data ({comparison.why})"
+    judgement = {"relation": comparison.relation.value, "difference": comparison.why}
+    return candidate.model_copy(update=judgement | {"has_other_history": has_more, "verdict": verdict})
+
+
+def check_data(target: RecoveryTarget) -> Check:
+    """Refuse if a volume has data that the voters lack, unless the request has chosen the voters' data."""
+    addition = addition_of(target)
+    voters = f"etcd has a quorum in {', '.join(addition.voters)}, at revision {target.serving_revision}"
+    lacking = [
+        f"{candidate.name}: {candidate.verdict}"
+        for candidate in target.candidates
+        if candidate.has_other_history
+    ]
+    unknown = [
+        f"{candidate.name}: {candidate.verdict}"
+        for candidate in target.candidates
+        if candidate.relation == Relation.UNKNOWN
+    ]
+    if lacking and addition.trusts_voters:
+        return Check.warn(
+            "which data", [voters, *introduced("as requested, other data is set aside", lacking)]
+        )
+    if lacking:
+        remedy = Remedy.of(
+            f"start again with --source {addition.voters[0]} only if the voters have the right data"
+        ).otherwise("if the voters have the wrong data, name a snapshot with --from-snapshot FILE")
+        return Check.refuse(
+            "which data", introduced(f"{voters}, but may have been started anew", lacking), remedy
+        )
+    if unknown:
+        return Check.warn("which data", [voters, *unknown, "that data is set aside, and stays on its volume"])
+    return Check.ok("which data", f"{voters}, and no volume has newer data")
+
+
+async def check_learners(
+    tools: Toolbox, objects: Observation, target: RecoveryTarget, health: ClusterHealth
+) -> Judged[RecoveryTarget]:
+    """Check that learners can join these voters, and return the target with what the learners need."""
+    addition = addition_of(target)
+    observed = replace(objects.with_answers(health), etcdctl=target.etcdctl)
+    checks = _check_voters(health, allows_full=target.repair is not None)
+    answering = {status.member_id for status in health.statuses.values()}
+    silent = [member for member in health.members or [] if member.id not in answering]
+    if strangers := [peer for peer in silent if not any(belongs_to(peer, pod) for pod in addition.departed)]:
+        evidence = f"no pod of {observed.name} runs the member {', '.join(member.id for member in strangers)}"
+        checks.append(
+            Check.refuse(
+                "every member has a pod",
+                evidence,
+                membership.remedy_to_remove(observed, strangers).then_start_again(),
+            )
+        )
+    # The restart of such a member depends on the claim, too.
+    if membership.remedy_to_be_reachable(observed, health.members or []):
+        evidence = f"no learner could reach {addition.voters[0]}, whose peer URL is a loopback address"
+        checks.append(Check.refuse("peer URL", evidence, remedy_to_diagnose(target.user_cluster)))
+    for member in map(target.member, addition.departed):
+        listed = health.members or []
+        url = member.peer_url or ",".join(membership.peer_urls_of(observed, member.pod, member.name, listed))
+        target = target.with_members([member.model_copy(update={"peer_url": url})])
+        if not url or any(map(is_address, url.split(","))):
+            evidence = (
+                f"neither the pod template nor the voters show a peer URL with a host name for {member.pod}"
+            )
+            remedy = Remedy.of("set updateStrategy to OnDelete").then(
+                "name every member in --initial-cluster"
+            )
+            checks.append(Check.refuse("peer URL", evidence, remedy))
+        if member.lost_node:
+            evidence = f"{member.pod} cannot start, because {member.lost_node.name} is not Ready"
+            remedy = Remedy.of("bring the node back").otherwise(
+                "if you cannot, make sure that the machine is off, and then delete the pod's claim and the pod"
+            )
+            checks.append(Check.refuse("nodes", evidence, remedy))
+        elif member.node and member.pod not in addition.joined:
+            # The guard of the hand-over judges the members that have joined.
+            pod = objects.pods.get(member.pod) or new_pod(objects.stateful_set, member.pod)
+            checks += await check_taints(tools, pod, member.node)
+    # A preStop hook does no harm here: a learner Pod has none, and the pods that stop have no member.
+    joining = joining_for(joins_by_itself=False, flag=FlagPlace(pointer="", original="", existing=""))
+    checks += check_etcd_start(observed, joining, allows_pre_stop=True)
+    has_scripts, script_checks = await _has_scripts(tools, observed)
+    addition = addition.model_copy(update={"skips_scripts": has_scripts})
+    return Judged(target.model_copy(update={"addition": addition, "clients": []}), [*checks, *script_checks])
+
+
+async def check_taints(tools: Toolbox, pod: Pod, name: str) -> list[Check]:
+    """Refuse if the pod does not tolerate the taints of the node `name`. A node that cannot be read passes.
+
+    The learner Pod bypasses the scheduler, but the replica's own pod does not, so the hand-over would leave a voter
+    without a pod.
+    """
+    try:
+        node = await tools.cluster.get(NODE, name)
+    except Forbidden:
+        return []
+    if node is None or not (taints := [taint.key for taint in untolerated_taints(pod, node)]):
+        return []
+    evidence = f"the next pod {pod.name} does not tolerate {', '.join(taints)} on {name}"
+    remedy = Remedy.of(
+        f"let {name} accept the pod",
+        *([kubectl("", "uncordon", name)] if CORDON in taints else []),
+    ).then_start_again()
+    return [Check.refuse(f"scheduling on {name}", evidence, remedy)]
+
+
+def _check_voters(health: ClusterHealth, *, allows_full: bool) -> list[Check]:
+    """Check that the voters have no alarm and no difference in their data, and that their etcd supports learners.
+
+    `allows_full` accepts the alarm NOSPACE, which a repair disarms only after its restarts.
+    """
+    alarms = [alarm for alarm in health.alarms or [] if not (allows_full and alarm.alarm == NOSPACE)]
+    problems = [*map(str, alarms), *filter(None, [health.difference])]
+    remedy = Remedy.of(
+        ["fix this problem first, as ", ours("diagnose"), " advises"],
+        why="a new member would copy the problem",
+    )
+    evidence = problems or f"no alarm, and {health.comparison}"
+    checks = [Check.require("the voters", not problems, evidence, remedy)]
+    version = health.versions[0]
+    if version_tuple(version)[:2] < LEARNERS_SINCE:
+        checks.append(Check.refuse("learners", f"etcd {version} has no learners", "add the members by hand"))
+    elif not joins_as_learner(version, "auto"):
+        evidence = (
+            f"etcd {version} does not persist the promotion of a learner, which breaks an upgrade to 3.6"
+        )
+        checks.append(Check.warn("learners", evidence, "upgrade to the newest 3.5 before you upgrade to 3.6"))
+    return checks
+
+
+async def _has_scripts(tools: Toolbox, observed: Observation) -> Judged[bool]:
+    """Return whether the image has start scripts, which a learner has to skip; refuse if that cannot be read."""
+    if not has_start_scripts(observed.container):
+        return Judged(False, [])
+    try:
+        return Judged(bool(await read_entrypoint(tools.cluster, observed, observed.statuses)), [])
+    except NotRead as error:
+        evidence = f"it is not known whether the image has start scripts: {error}"
+        remedy = "put the voters' image back into the template"
+        return Judged(False, [Check.refuse("scripts of the image", evidence, remedy)])

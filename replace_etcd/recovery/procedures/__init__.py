@@ -1,1 +1,0 @@
-"""What single procedures need to plan and to act. `workflows/recovery/procedures.py` has the table of all."""

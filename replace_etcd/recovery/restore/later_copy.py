@@ -1,0 +1,59 @@
+"""Decides whether the source's snapshot may be copied to the worker later, so that the restore need not wait.
+
+The examination saves the snapshot in a recovery Pod. The transfer to the worker's snapshot directory takes time,
+during which etcd would stay down. The transfer is not postponed if the restore gives data up, or if the Pod with the
+snapshot is about to be replaced.
+"""
+
+import asyncio
+import hashlib
+from pathlib import Path
+
+from replace_etcd.models.recovery import RecoveryRequest, RecoveryTarget
+from replace_etcd.models.result import Snapshot
+from replace_etcd.models.steps import SnapshotToCopy
+from replace_etcd.recovery.restore.source import file_of
+from replace_etcd.recovery.volumes.fetching import name_of_copy
+from replace_etcd.recovery.volumes.pod import SHELL
+from replace_etcd.recovery.volumes.volume import SOURCE, MemberVolume
+from replace_etcd.settings import Settings
+from replace_etcd.snapshot.on_worker import host
+
+
+async def plan_copy(
+    settings: Settings, target: RecoveryTarget, request: RecoveryRequest, holder: MemberVolume
+) -> dict[str, Snapshot | SnapshotToCopy]:
+    """Return fields for the examination's result; no field if no copy is postponed.
+
+    `to_copy` describes the postponed copy. `given` describes the file of `--from-snapshot`, which needs no copy. The
+    Pod of `holder` has the snapshot. If that Pod lacks its volume so far, it is replaced after the members stop.
+    """
+    loses_snapshot = not (holder.has_data or target.is_provisional)
+    if request.dry_run or target.source is None or target.gives_data_up or loses_snapshot:
+        return {}
+    if request.from_snapshot:
+        path, _ = await asyncio.to_thread(file_of, settings, request.from_snapshot)
+        return {"given": await asyncio.to_thread(_describe_file, path, target.source.revision)}
+    size = await holder.size_of(SOURCE)
+    name = name_of_copy(target, "recovery")
+    to_copy = SnapshotToCopy(
+        user_cluster=target.user_cluster,
+        pod=holder.pod_name,
+        pod_uid=holder.pod_uid,
+        containers=[SHELL],
+        path_in_pod=SOURCE,
+        snapshot=Snapshot(host=host(), path=name, size=size, sha256="", revision=target.source.revision),
+    )
+    return {"to_copy": to_copy}
+
+
+def _describe_file(path: Path, revision: int) -> Snapshot:
+    """Describe a snapshot file by its checksum and its resolved path.
+
+    Local mode links the person's file into the snapshot directory, and removes that link after the run.
+    """
+    with path.open("rb") as file:
+        sha256 = hashlib.file_digest(file, "sha256").hexdigest()
+        return Snapshot(
+            host=host(), path=str(path.resolve()), size=file.tell(), sha256=sha256, revision=revision
+        )

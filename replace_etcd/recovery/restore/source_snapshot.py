@@ -1,0 +1,145 @@
+"""Saves the chosen copy as the snapshot that every member is restored from, and checks that it has room there.
+
+This follows the choice of the source, and precedes the switch. Only the opened copy is changed, never a member's
+data.
+"""
+
+from collections.abc import Collection, Sequence
+from contextlib import suppress
+
+from replace_etcd.errors import CommandFailed, PreconditionFailed
+from replace_etcd.kubernetes.pods.utility_pod import CLIENT_DIRECTORY, DATA, SCRATCH
+from replace_etcd.models.failure import Failure
+from replace_etcd.models.plan import Check, Judged
+from replace_etcd.models.recovery import Reading, RecoveryTarget
+from replace_etcd.models.remedy import Remedy
+from replace_etcd.recovery.etcd_files.database import states_of
+from replace_etcd.recovery.restore import ranking
+from replace_etcd.recovery.volumes.opened_copy import OpenedCopy
+from replace_etcd.recovery.volumes.root_password import objection_to_password
+from replace_etcd.recovery.volumes.volume import SOURCE, WAL_BYTES, MemberVolume
+from replace_etcd.runtime.gather import gather
+from replace_etcd.snapshot.file import mebibytes
+from replace_etcd.step import reporting
+
+WORTH_DEFRAGMENTING = 2**24
+
+
+async def save_source(
+    target: RecoveryTarget, copy: OpenedCopy, others: Sequence[MemberVolume] = ()
+) -> Judged[RecoveryTarget]:
+    """Prepare the opened copy and save its snapshot. Return the target with the revision bump and the source's pod.
+
+    A restore would carry over alarms, unused space and an outdated root password, so these are corrected first. The
+    Pods of the `others` take the same snapshot at once. A Pod that cannot reach the copy gets the worker's file.
+    """
+
+    async def share(other: MemberVolume) -> None:
+        with suppress(CommandFailed):
+            await copy.save_in(other, SOURCE)
+
+    volume = copy.volume
+    update = dict[str, object]()
+    checks = []
+    if alarms := await copy.disarm_alarms():
+        shrunk = "; the database is compacted and defragmented" if "NOSPACE" in alarms else ""
+        checks.append(
+            Check.warn(
+                "alarms", f"the source has the alarm {', '.join(sorted(alarms))}, which is disarmed{shrunk}"
+            )
+        )
+    elif copy.status.db_size - copy.status.db_size_in_use > max(
+        WORTH_DEFRAGMENTING, copy.status.db_size // 4
+    ):
+        await copy.defragment()
+    is_rejected = await copy.rejects_password()
+    has_authentication = is_rejected or await copy.has_authentication()
+    if is_rejected:
+        checks.append(await _set_password(copy))
+    if has_authentication:  # a simple token names a Raft index, and etcd waits for that index
+        evidence = (
+            "authentication stays on, and a client that has logged in before hangs until it logs in again"
+        )
+        checks.append(Check.warn("logins", evidence, "restart the clients that the recovery does not stop"))
+    has_secret = await volume.shell("test", 'ls "$1" 2>/dev/null || true', CLIENT_DIRECTORY)
+    if not (has_authentication and has_secret):
+        update |= {"client_secret": "", "client_password_key": ""}
+    if others and target.source and target.source.reading is Reading.FILE:
+        copy.unchanged_snapshot = ""  # the file may be of an older release, which the copy has upgraded
+    with reporting("saving a snapshot of the source"):
+        await gather(copy.save(SOURCE), *map(share, others))
+    _, can_bump = await volume.restore_tool()
+    if can_bump:
+        file = volume.database_file(SOURCE, await volume.size_of(SOURCE))
+        states, _ = await states_of(volume.member.pod, file)
+        last = states[0].last_change if states else 0
+        update["revision_bump"] = ranking.revision_bump(target.candidates, last)
+    else:
+        evidence = "this release of etcd cannot raise the revision, so watchers may miss changes"
+        remedy = "restart every client that caches data after the recovery, also outside this cluster"
+        checks.append(Check.warn("revision", evidence, remedy))
+    update["source_pod"] = volume.member.pod
+    return Judged(target.model_copy(update=update), checks)
+
+
+async def _set_password(copy: OpenedCopy) -> Check:
+    mismatch = "the source has another password for root"
+    if objection := await objection_to_password(copy.volume):
+        evidence = f"{mismatch}, which stays, because the pod template {objection.value}"
+        remedy = Remedy.of("correct the password in the pod template").then(
+            "run recover again after this recovery"
+        )
+        return Check.warn("authentication", evidence, remedy)
+    await copy.set_password()
+    return Check.warn("authentication", f"{mismatch}; it gets the password of etcd's pods")
+
+
+async def with_peer_urls(target: RecoveryTarget, copy: OpenedCopy, listed: Collection[str]) -> RecoveryTarget:
+    """Return the target with a peer URL for every member.
+
+    If a launcher hides the flags, a URL that is `listed` in the data is the pattern for all members.
+    """
+    if all(member.peer_url for member in target.members):
+        return target
+    named = ((member.pod, url) for url in listed for member in target.members if f"//{member.pod}." in url)
+    pattern = next(named, None)
+    if pattern is None and len(target.members) > 1:
+        raise PreconditionFailed("neither the pod template nor the data shows the members' peer URLs")
+    pod, url = pattern or ("", next(iter(listed), "") or await copy.peer_url())
+    urls = {member.pod: url.replace(f"//{pod}.", f"//{member.pod}.") for member in target.members}
+    return target.with_members(
+        [member.model_copy(update={"peer_url": urls[member.pod]}) for member in target.members]
+    )
+
+
+def refuse_snapshot_directory(problem: Failure) -> Check:
+    """Refuse because the worker cannot store the snapshot."""
+    return Check.refuse("snapshot directory", problem.cause, problem.remedies[0].then_start_again())
+
+
+async def check_room(target: RecoveryTarget, volumes: Sequence[MemberVolume], size: int) -> list[Check]:
+    """Refuse unless a snapshot of this size fits into etcd's quota, into each Pod, and beside the old data."""
+
+    async def shortage(volume: MemberVolume) -> str:
+        try:
+            if not await volume.size_of(SOURCE):
+                await volume.must_have_room(SCRATCH, size)
+            await volume.must_have_room(DATA, size + WAL_BYTES)
+        except PreconditionFailed as error:
+            return str(error)
+        return ""
+
+    short = [*dict.fromkeys(filter(None, await gather(*map(shortage, volumes))))]
+    remedy = Remedy.of(
+        "make that room, for example by expanding the claim or moving other files away"
+    ).then_start_again()
+    checks = [
+        Check.require("room", not short, short or f"each volume has room for {mebibytes(size)}", remedy)
+    ]
+    if size > target.quota > 0:
+        evidence = (
+            f"the data has {mebibytes(size)}, but etcd accepts no write above {mebibytes(target.quota)}"
+        )
+        remedy = Remedy.of("raise --quota-backend-bytes in the pod template").then_start_again()
+        checks.append(Check.refuse("quota", evidence, remedy))
+    return checks

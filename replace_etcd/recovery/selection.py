@@ -1,0 +1,188 @@
+"""Chooses the least invasive procedure that helps, in the preflight of a recovery. No I/O.
+
+`Options` has what each procedure could do for an observation, `choose` decides between the options, and the target
+stores the choice. The examination may still change that choice, through the functions at the end.
+"""
+
+from collections.abc import Sequence
+from dataclasses import dataclass, replace
+
+from replace_etcd.diagnosis.causes.table import incident_of
+from replace_etcd.diagnosis.changes.safe_start import before_a_start
+from replace_etcd.diagnosis.repair.decision import suspension_of_option
+from replace_etcd.models.data_volume import ClaimedVolume
+from replace_etcd.models.etcd_diagnosis import ClusterCause, EtcdDiagnosis, RootCause
+from replace_etcd.models.phase import IRREVERSIBLE, Phase
+from replace_etcd.models.plan import Check
+from replace_etcd.models.recovery import (
+    Action,
+    Addition,
+    HeldBack,
+    PasswordChange,
+    Procedure,
+    RecoveryRequest,
+    RecoveryTarget,
+    Renaming,
+    procedure_of_repair,
+)
+from replace_etcd.models.repair import Repair
+from replace_etcd.observation.value import Observation
+from replace_etcd.recovery.password.plan import plan_password_change
+from replace_etcd.recovery.peer_urls.plan import update_with_quorum
+from replace_etcd.recovery.repair.plan import (
+    UNEXAMINED,
+    advised_repair,
+    asks_for_the_least,
+    only_root_can_tell,
+)
+from replace_etcd.recovery.replicas import advertised_peer_urls
+from replace_etcd.recovery.restore.findings import check_next_action
+from replace_etcd.settings import Settings
+
+
+@dataclass(frozen=True)
+class Options:
+    """What each procedure could do for one observation and one request; None where a procedure does not apply."""
+
+    action: Action = Action.RESTORE
+    repair: Repair | None = None
+    needs_root: bool = False
+    """Whether the request leaves the choice to the run, and only root can find out what etcd needs."""
+    renaming: Renaming | None = None
+    addition: Addition | None = None
+    password_change: PasswordChange | None = None
+    password_refusals: Sequence[Check] = ()
+    need_checks: Sequence[Check] = ()
+    """Whether etcd needs the requested action at all."""
+    suspension: Repair | None = None
+    """The change of the pod template without which restored members would not start."""
+
+
+@dataclass(frozen=True)
+class Selection:
+    """A procedure, the part of the plan that belongs to that procedure, and the verdicts about its need."""
+
+    procedure: Procedure
+    checks: Sequence[Check] = ()
+    postponed: Sequence[Check] = ()
+    """The checks that the examination makes. A plan that is refused before its examination shows them itself."""
+    repair: Repair | None = None
+    suspension: Repair | None = None
+    renaming: Renaming | None = None
+    addition: Addition | None = None
+    password_change: PasswordChange | None = None
+
+
+def options_of(
+    observed: Observation, diagnosis: EtcdDiagnosis, request: RecoveryRequest, settings: Settings
+) -> Options:
+    """Return every option but the addition, which needs a further read of the member list."""
+    if repair := advised_repair(observed, diagnosis, request):
+        return Options(repair=repair, needs_root=only_root_can_tell(observed, diagnosis))
+    own_pods = observed.without_learner_pods()
+    is_least = asks_for_the_least(request)
+    password_change, password_refusals = plan_password_change(own_pods, diagnosis, request, settings)
+    needs_suspension = request.action is Action.RESTORE and before_a_start(own_pods)
+    return Options(
+        action=request.action,
+        needs_root=is_least and only_root_can_tell(own_pods, diagnosis),
+        renaming=update_with_quorum(own_pods, advertised_peer_urls(own_pods)) if is_least else None,
+        password_change=None if own_pods.is_led_from_outside else password_change,
+        password_refusals=password_refusals,
+        need_checks=check_next_action(request, observed, diagnosis),
+        suspension=suspension_of_option(incident_of(own_pods)) if needs_suspension else None,
+    )
+
+
+def may_add_members(own_pods: Observation, diagnosis: EtcdDiagnosis, *, is_replacing: bool) -> bool:
+    """Whether the recovery may add members. `own_pods` is the observation without the learner Pods."""
+    # `member add` would go to the cluster of a leader outside this StatefulSet.
+    if own_pods.is_led_from_outside or diagnosis.root_cause is RootCause.RENAMED:
+        return False
+    # An unfinished replacement adds its own member, unless too few voters are left for it.
+    return not is_replacing or diagnosis.cluster_cause is ClusterCause.MEMBERS_LEFT
+
+
+def choose(options: Options) -> Selection:
+    """Select the first option that applies: repair, new peer URLs, addition, root's password, the requested action."""
+    if repair := _repair_among(options):
+        return Selection(procedure_of_repair(repair), repair=repair)
+    choice = _choose_without_repair(options)
+    # Every choice keeps the suspension, because an examination may still select a restore.
+    return replace(choice, checks=options.password_refusals or choice.checks, suspension=options.suspension)
+
+
+def _repair_among(options: Options) -> Repair | None:
+    """Return the advised repair, if any; if only root can tell, a placeholder that the examination completes.
+
+    There is no placeholder if root's password has to be tried first, or its source is ambiguous.
+    """
+    if not options.needs_root:
+        return options.repair
+    # The advised repair counts the members that deny their status as down, so the examination derives it again.
+    sets_password = options.password_change and not (options.renaming or options.addition)
+    return None if sets_password or options.password_refusals else UNEXAMINED
+
+
+def _choose_without_repair(options: Options) -> Selection:
+    if options.renaming:
+        return Selection(Procedure.UPDATE_PEER_URLS, renaming=options.renaming)
+    if addition := options.addition:
+        # Voters in learner Pods have to be handed over, however healthy etcd is.
+        checks = () if addition.joined else options.need_checks
+        return Selection(Procedure.ADD_MEMBERS, checks, addition=addition)
+    if change := options.password_change:
+        postponed = () if change.is_denied else options.need_checks
+        return Selection(Procedure.SET_PASSWORD, postponed=postponed, password_change=change)
+    return Selection(Procedure(options.action), options.need_checks)
+
+
+def with_choice(target: RecoveryTarget, choice: Selection) -> RecoveryTarget:
+    """Return the target with a choice that is no repair. If a volume is no claim, an addition becomes a restore."""
+    chosen = target.model_copy(
+        update={
+            "procedure": choice.procedure,
+            "repair": choice.suspension,
+            "renaming": choice.renaming,
+            "addition": choice.addition,
+            "password_change": choice.password_change,
+        }
+    )
+    has_claims = all(isinstance(member.volume, ClaimedVolume) for member in target.members)
+    return chosen if has_claims else without_addition(chosen)
+
+
+def undo_of_unfinished(
+    unfinished: RecoveryTarget, furthest: Phase, request: RecoveryRequest
+) -> RecoveryTarget | None:
+    """Return the target of an `--undo` after a restore that has switched every volume, and has not finished."""
+    is_switched = furthest in IRREVERSIBLE and furthest is not Phase.SWITCHING
+    if not (request.action is Action.UNDO and unfinished.procedure is Procedure.RESTORE and is_switched):
+        return None
+    undo = {"action": Action.UNDO, "procedure": Procedure.UNDO}
+    return unfinished.without_lost_nodes().model_copy(update=undo)
+
+
+def without_addition(target: RecoveryTarget) -> RecoveryTarget:
+    """Turn an addition into a restore. A repair that was about to add members stays a repair."""
+    procedure = Procedure.RESTORE if target.procedure is Procedure.ADD_MEMBERS else target.procedure
+    return target.model_copy(update={"procedure": procedure, "addition": None})
+
+
+def without_password_change(target: RecoveryTarget) -> RecoveryTarget:
+    """Turn a change of root's password into a restore."""
+    return target.model_copy(update={"procedure": Procedure.RESTORE, "password_change": None})
+
+
+def with_held_back_pods(target: RecoveryTarget, held_back: HeldBack) -> RecoveryTarget:
+    """Turn a restore into the start of these pods, which has no source and stops no client."""
+    return target.model_copy(
+        update={
+            "procedure": Procedure.START_PODS,
+            "held_back": held_back,
+            "source": None,
+            "loss": None,
+            "clients": [],
+            "is_provisional": False,
+        }
+    )
