@@ -7,6 +7,7 @@ decided here. The clauses of a repair are in `repair.py`.
 from replace_etcd.models.large_database import estimates
 from replace_etcd.models.recovery import Loss, RecoveryTarget
 from replace_etcd.models.repair import Repair
+from replace_etcd.recovery.peer_urls.plan import new_peer_urls
 from replace_etcd.recovery.repair.plan import of_changes, of_return
 from replace_etcd.recovery.restore.ranking import describe
 
@@ -15,7 +16,8 @@ def _name(target: RecoveryTarget) -> str:
     return f"{target.user_cluster}/{target.stateful_set}"
 
 
-def _stop_clause(target: RecoveryTarget) -> str:
+def stop_clause(target: RecoveryTarget) -> str:
+    """Return the line of a plan that stops the clients and every member."""
     clients = f"the clients {', '.join(map(str, target.clients))}, then " if target.clients else ""
     return f"stop {clients}every member of {_name(target)}"
 
@@ -36,7 +38,7 @@ def of_deletion(target: RecoveryTarget) -> list[str]:
 def of_undo(target: RecoveryTarget) -> list[str]:
     """Return the plan of the return to the old data."""
     undo = f"return to the data from before the recovery {target.token}, and keep the present data"
-    return [_stop_clause(target), undo, _start_clause(target)]
+    return [stop_clause(target), undo, _start_clause(target)]
 
 
 def of_restore(target: RecoveryTarget) -> list[str]:
@@ -46,7 +48,7 @@ def of_restore(target: RecoveryTarget) -> list[str]:
     repair = target.repair or Repair(sentence="")
     return [
         *repair.owner,
-        *_new_peer_urls(target),
+        *new_peer_urls(target),
         *(_separation(target) if target.renaming else []),
         *(
             f"{'restore' if candidate.name == source else 'not use'} {describe(candidate)}"
@@ -54,33 +56,13 @@ def of_restore(target: RecoveryTarget) -> list[str]:
         ),
         *(["lose no write that any volume has"] if target.loss == Loss() else []),  # else a warning
         *of_changes(repair),
-        _stop_clause(target),
+        stop_clause(target),
         *(["read the volumes again, and restore what they have by then"] if target.is_provisional else []),
         *_new_volumes(target),
         _switch_clause(target),
         f"{_start_clause(target)}, and verify the cluster",
         *of_return(repair),
         *estimates(target.database_bytes, "etcd serves again"),
-    ]
-
-
-def of_additions(target: RecoveryTarget) -> list[str]:
-    """Return the plan of the addition of members."""
-    addition = target.addition
-    assert addition is not None  # noqa: S101 - the addition selects this procedure
-    scripts = ", without the image's start scripts" if addition.skips_scripts else ""
-    writes = "lose no write of the voters" if target.sets_other_history_aside else "lose no write"
-    return [
-        f"restore nothing, and {writes}: {', '.join(addition.voters)} and the clients keep running",
-        *(f"not use {describe(candidate)}" for candidate in target.candidates),
-        *([f"stop {', '.join(addition.to_add)}"] if addition.to_add else []),
-        *(
-            f"move the old data of {pod} aside, start the pod as a learner{scripts}, and promote it when in sync"
-            for pod in addition.to_add
-        ),
-        *(f"keep the voter of {pod}, which runs in its learner Pod" for pod in addition.joined),
-        *(["pause etcd while the second voter moves into its own pod"] if target.voters == 2 else []),
-        "verify the cluster, and let the members' own pods take over; the old data stays on each volume",
     ]
 
 
@@ -103,49 +85,12 @@ def of_start(target: RecoveryTarget) -> list[str]:
     ]
 
 
-def of_update(target: RecoveryTarget) -> list[str]:
-    """Return the plan of new peer URLs for members that have a quorum."""
-    return [*_new_peer_urls(target), "restore nothing, stop no pod, and lose no write: etcd has a quorum"]
-
-
-def _new_peer_urls(target: RecoveryTarget) -> list[str]:
-    changes = target.renaming.changes if target.renaming else []
-    return [f"give the members new peer URLs: {', '.join(map(str, changes))}"] if changes else []
-
-
 def _separation(target: RecoveryTarget) -> list[str]:
     """Return the clauses that say why new peer URLs need a restore, and that the original cluster is left alone."""
     hooks = ", and end etcd before the preStop hooks run" if target.pods_to_block else ""
     return [
         "do that with a restore, because etcd changes a peer URL only with a quorum of these pods",
         f"change no cluster that still runs at the old peer URLs{hooks}; afterwards the two are separate",
-    ]
-
-
-def of_password(target: RecoveryTarget) -> list[str]:
-    """Return the plan of a change of root's password."""
-    change = target.password_change
-    assert change is not None  # noqa: S101 - the change selects this procedure
-    clauses = [
-        f"set root's password from the Secret, to that of {change.source}; authentication stays on",
-        "restore nothing, and lose no write: the cluster's ID, the revisions, and the other users and roles stay",
-    ]
-    if change.through:
-        restarted = ", ".join(change.restarted)
-        restart = f"restart etcd in {restarted}, one pod at a time, so that each reads the Secret again"
-        return [
-            *clauses,
-            f"log in from {change.through}, which is still root",
-            *([restart] if restarted else []),
-        ]
-    stops_all = change.stopped == target.member_pods
-    return [
-        *clauses,
-        _stop_clause(target)
-        if stops_all
-        else f"stop etcd in {', '.join(change.stopped)}; the others keep the quorum",
-        f"run {', '.join(change.maintained)} in a temporary Pod, in which root logs in with a one-time certificate",
-        f"start {'the members' if stops_all else 'that member'} again, and verify the logins",
     ]
 
 

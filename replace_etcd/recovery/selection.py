@@ -11,7 +11,7 @@ from replace_etcd.diagnosis.causes.table import incident_of
 from replace_etcd.diagnosis.changes.safe_start import before_a_start
 from replace_etcd.diagnosis.repair.decision import suspension_of_option
 from replace_etcd.models.data_volume import ClaimedVolume
-from replace_etcd.models.etcd_diagnosis import ClusterCause, EtcdDiagnosis, RootCause
+from replace_etcd.models.etcd_diagnosis import EtcdDiagnosis
 from replace_etcd.models.phase import IRREVERSIBLE, Phase
 from replace_etcd.models.plan import Check
 from replace_etcd.models.recovery import (
@@ -92,15 +92,6 @@ def options_of(
         need_checks=check_next_action(request, observed, diagnosis),
         suspension=suspension_of_option(incident_of(own_pods)) if needs_suspension else None,
     )
-
-
-def may_add_members(own_pods: Observation, diagnosis: EtcdDiagnosis, *, is_replacing: bool) -> bool:
-    """Whether the recovery may add members. `own_pods` is the observation without the learner Pods."""
-    # `member add` would go to the cluster of a leader outside this StatefulSet.
-    if own_pods.is_led_from_outside or diagnosis.root_cause is RootCause.RENAMED:
-        return False
-    # An unfinished replacement adds its own member, unless too few voters are left for it.
-    return not is_replacing or diagnosis.cluster_cause is ClusterCause.MEMBERS_LEFT
 
 
 def choose(options: Options) -> Selection:

@@ -34,6 +34,9 @@ with workflow.unsafe.imports_passed_through():
     from replace_etcd.models.plan import Impact
     from replace_etcd.models.recovery import Procedure, RecoveryTarget
     from replace_etcd.recovery import actions
+    from replace_etcd.recovery.members.plan import of_additions
+    from replace_etcd.recovery.password.plan import of_password
+    from replace_etcd.recovery.peer_urls.plan import of_update
     from replace_etcd.recovery.repair.plan import of_repair
 
 Step = Activity[Any, Any]
@@ -132,7 +135,7 @@ PROCEDURES = {
     ),
     Procedure.ADD_MEMBERS: Definition(
         impacts=lambda _: [Impact.CHANGES_ETCD, Impact.STARTS_PODS, Impact.KEEPS_TEMPLATE],
-        plan=actions.of_additions,
+        plan=of_additions,
         examine=add_members.examine,
         carry_out=add_members.carry_out,
         compensations=(
@@ -156,7 +159,7 @@ PROCEDURES = {
     ),
     Procedure.UPDATE_PEER_URLS: Definition(
         impacts=lambda _: [Impact.CHANGES_ETCD],
-        plan=actions.of_update,
+        plan=of_update,
         examine=None,  # the member list of the quorum shows all that is needed
         carry_out=update_peer_urls.carry_out,
         compensations=(Record.delete_recovery_record,),
@@ -168,7 +171,7 @@ PROCEDURES = {
     ),
     Procedure.SET_PASSWORD: Definition(
         impacts=set_password.impacts,
-        plan=actions.of_password,
+        plan=of_password,
         examine=set_password.examine,
         carry_out=set_password.carry_out,
         compensations=(

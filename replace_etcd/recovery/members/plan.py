@@ -32,6 +32,7 @@ from replace_etcd.kubernetes.placement.scheduling import CORDON, untolerated_tai
 from replace_etcd.kubernetes.pods.new_pod import new_pod
 from replace_etcd.kubernetes.shapes.known_shapes import has_start_scripts
 from replace_etcd.models.commands import ours
+from replace_etcd.models.etcd_diagnosis import ClusterCause, EtcdDiagnosis, RootCause
 from replace_etcd.models.flag import FlagPlace
 from replace_etcd.models.plan import Check, Judged, introduced
 from replace_etcd.models.recovery import Action, Addition, Candidate, Reading, RecoveryRequest, RecoveryTarget
@@ -40,6 +41,7 @@ from replace_etcd.models.variants import joining_for
 from replace_etcd.observation.access import ReachedBy
 from replace_etcd.observation.files import NotRead, read_entrypoint
 from replace_etcd.observation.value import Observation
+from replace_etcd.recovery.restore.ranking import describe
 from replace_etcd.runs.situations import remedy_to_diagnose
 from replace_etcd.toolbox import Toolbox
 
@@ -49,6 +51,15 @@ def addition_of(target: RecoveryTarget) -> Addition:
     if target.addition is None:
         raise PreconditionFailed("this recovery adds no member")
     return target.addition
+
+
+def may_add_members(own_pods: Observation, diagnosis: EtcdDiagnosis, *, is_replacing: bool) -> bool:
+    """Whether the recovery may add members. `own_pods` is the observation without the learner Pods."""
+    # `member add` would go to the cluster of a leader outside this StatefulSet.
+    if own_pods.is_led_from_outside or diagnosis.root_cause is RootCause.RENAMED:
+        return False
+    # An unfinished replacement adds its own member, unless too few voters are left for it.
+    return not is_replacing or diagnosis.cluster_cause is ClusterCause.MEMBERS_LEFT
 
 
 async def plan_addition(tools: Toolbox, observed: Observation, request: RecoveryRequest) -> Addition | None:
@@ -246,3 +257,23 @@ async def _has_scripts(tools: Toolbox, observed: Observation) -> Judged[bool]:
         evidence = f"it is not known whether the image has start scripts: {error}"
         remedy = "put the voters' image back into the template"
         return Judged(False, [Check.refuse("scripts of the image", evidence, remedy)])
+
+
+def of_additions(target: RecoveryTarget) -> list[str]:
+    """Return the plan of the addition of members."""
+    addition = target.addition
+    assert addition is not None  # noqa: S101 - the addition selects this procedure
+    scripts = ", without the image's start scripts" if addition.skips_scripts else ""
+    writes = "lose no write of the voters" if target.sets_other_history_aside else "lose no write"
+    return [
+        f"restore nothing, and {writes}: {', '.join(addition.voters)} and the clients keep running",
+        *(f"not use {describe(candidate)}" for candidate in target.candidates),
+        *([f"stop {', '.join(addition.to_add)}"] if addition.to_add else []),
+        *(
+            f"move the old data of {pod} aside, start the pod as a learner{scripts}, and promote it when in sync"
+            for pod in addition.to_add
+        ),
+        *(f"keep the voter of {pod}, which runs in its learner Pod" for pod in addition.joined),
+        *(["pause etcd while the second voter moves into its own pod"] if target.voters == 2 else []),
+        "verify the cluster, and let the members' own pods take over; the old data stays on each volume",
+    ]

@@ -29,6 +29,7 @@ from replace_etcd.models.remedy import Remedy
 from replace_etcd.models.target import EtcdctlAccess
 from replace_etcd.observation.access import client_secrets
 from replace_etcd.observation.value import Observation
+from replace_etcd.recovery.actions import stop_clause
 from replace_etcd.recovery.volumes.root_password import Login, PasswordObjection
 from replace_etcd.settings import Settings
 
@@ -207,3 +208,30 @@ def needs_new_approval(approved: PasswordChange, now: PasswordChange) -> bool:
     interrupted = {*approved.stopped, *approved.restarted}
     has_lost_login = bool(approved.through) and not now.through
     return has_lost_login or not {*now.stopped, *now.restarted} <= interrupted
+
+
+def of_password(target: RecoveryTarget) -> list[str]:
+    """Return the plan of a change of root's password."""
+    change = target.password_change
+    assert change is not None  # noqa: S101 - the change selects this procedure
+    clauses = [
+        f"set root's password from the Secret, to that of {change.source}; authentication stays on",
+        "restore nothing, and lose no write: the cluster's ID, the revisions, and the other users and roles stay",
+    ]
+    if change.through:
+        restarted = ", ".join(change.restarted)
+        restart = f"restart etcd in {restarted}, one pod at a time, so that each reads the Secret again"
+        return [
+            *clauses,
+            f"log in from {change.through}, which is still root",
+            *([restart] if restarted else []),
+        ]
+    stops_all = change.stopped == target.member_pods
+    return [
+        *clauses,
+        stop_clause(target)
+        if stops_all
+        else f"stop etcd in {', '.join(change.stopped)}; the others keep the quorum",
+        f"run {', '.join(change.maintained)} in a temporary Pod, in which root logs in with a one-time certificate",
+        f"start {'the members' if stops_all else 'that member'} again, and verify the logins",
+    ]

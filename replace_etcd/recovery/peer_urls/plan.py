@@ -186,3 +186,14 @@ def check_hooks(target: RecoveryTarget, running: list[str]) -> list[Check]:
         f"scale {target.stateful_set} to 0"
     )
     return [Check.refuse("preStop hook", evidence, remedy.then_start_again())]
+
+
+def of_update(target: RecoveryTarget) -> list[str]:
+    """Return the plan of new peer URLs for members that have a quorum."""
+    return [*new_peer_urls(target), "restore nothing, stop no pod, and lose no write: etcd has a quorum"]
+
+
+def new_peer_urls(target: RecoveryTarget) -> list[str]:
+    """Return the line of a plan that names the new peer URLs; no line without a change."""
+    changes = target.renaming.changes if target.renaming else []
+    return [f"give the members new peer URLs: {', '.join(map(str, changes))}"] if changes else []

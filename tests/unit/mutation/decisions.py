@@ -16,7 +16,11 @@ class Decision:
 DECISIONS = {
     "guard": Decision({"membership.stop_rules": "*"}, ["membership/test_stop_rules.py"]),
     "procedure": Decision(
-        {"recovery.selection": "*", "models.recovery": "*procedure_of_*"},
+        {
+            "recovery.selection": "*",
+            "recovery.members.plan": "may_add_members",
+            "models.recovery": "*procedure_of_*",
+        },
         ["recovery/test_selection.py", "recovery/test_stored_procedure.py"],
     ),
     "quorum": Decision({"etcd.quorum": "*"}, ["etcd/test_quorum.py"]),

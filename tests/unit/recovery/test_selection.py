@@ -27,12 +27,12 @@ from replace_etcd.models.recovery import (
 )
 from replace_etcd.models.repair import Repair, Space
 from replace_etcd.observation.value import MajorityView
+from replace_etcd.recovery.members.plan import may_add_members
 from replace_etcd.recovery.repair.plan import UNEXAMINED, with_repair
 from replace_etcd.recovery.selection import (
     Options,
     Selection,
     choose,
-    may_add_members,
     options_of,
     undo_of_unfinished,
     with_choice,
