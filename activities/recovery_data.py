@@ -56,7 +56,7 @@ from replace_etcd.recovery.answers import (
     without_outside_leader,
 )
 from replace_etcd.recovery.etcd_files import identity
-from replace_etcd.recovery.held_back.plan import pods_to_start
+from replace_etcd.recovery.held_back.plan import pods_to_start, with_held_back_pods
 from replace_etcd.recovery.kept_data.plan import plan_deletion, plan_undo
 from replace_etcd.recovery.peer_urls.plan import DnsNames, check_hooks
 from replace_etcd.recovery.repair.plan import repair_in
@@ -79,7 +79,6 @@ from replace_etcd.recovery.restore.source_snapshot import (
     save_source,
     with_peer_urls,
 )
-from replace_etcd.recovery.selection import with_held_back_pods
 from replace_etcd.recovery.usable_volumes import mount_usable, with_usable_volumes
 from replace_etcd.recovery.volumes import in_place
 from replace_etcd.recovery.volumes.distribution import distribute, state_in, state_on_worker

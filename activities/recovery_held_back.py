@@ -18,13 +18,14 @@ from replace_etcd.kubernetes.edits.scale import scaled_up
 from replace_etcd.kubernetes.held_back_pods import create_held_back_pods
 from replace_etcd.membership.refusals import Refusals
 from replace_etcd.models.failure import Failure
-from replace_etcd.models.recovery import HeldBack, RecoveryTarget
+from replace_etcd.models.recovery import RecoveryTarget
 from replace_etcd.models.recovery_steps import QuorumReached, RecoveryInput
 from replace_etcd.models.steps import StepResult
 from replace_etcd.observation.observe import BRIEFLY, observe, read_objects
 from replace_etcd.observation.value import MemberEvidence, Observation
 from replace_etcd.record.fence import Attempt, fenced
 from replace_etcd.recovery.answers import read_stateful_set
+from replace_etcd.recovery.held_back.plan import held_back_in
 from replace_etcd.recovery.planned_template import must_be_as_planned
 from replace_etcd.recovery.restore.findings import action_instead
 from replace_etcd.step import FIRST, MONTH, report_progress, step
@@ -57,7 +58,7 @@ class RecoveryHeldBackActivities(RecoveryActivities):
         """
         target = input.target
         async with fenced(self._tools, input) as attempt:
-            planned = _held_back_of(target)
+            planned = held_back_in(target)
             must_be_as_planned(await read_stateful_set(self._tools, target), target)
             await publish_all_pods(self._tools, attempt, target)
             if planned.replicas:
@@ -106,7 +107,7 @@ class RecoveryHeldBackActivities(RecoveryActivities):
             not _has_quorum(observed := await self._observe(target)) and len(observed.pods) >= observed.quorum
         ):
             started = [
-                each for each in observed.members if each.pod and each.name in _held_back_of(target).pods
+                each for each in observed.members if each.pod and each.name in held_back_in(target).pods
             ]
             if waiting := [each.name for each in started if not each.is_running]:
                 if time.monotonic() > deadline:
@@ -122,7 +123,7 @@ class RecoveryHeldBackActivities(RecoveryActivities):
 
     async def _until_settled(self, attempt: Attempt, target: RecoveryTarget) -> Observation:
         """Wait for the quorum, and then until every sound member is Ready, and so keeps its name in the Service."""
-        planned = _held_back_of(target)
+        planned = held_back_in(target)
         to_start = self._tools.seconds_to_read(target.user_cluster)
         deadline = time.monotonic() + QUORUM_SECONDS + to_start
         refusals, watch = Refusals(), EtcdWatch(self._tools, target)
@@ -151,12 +152,6 @@ class RecoveryHeldBackActivities(RecoveryActivities):
     async def _observe(self, target: RecoveryTarget) -> Observation:
         objects = await read_objects(self._tools, await read_stateful_set(self._tools, target))
         return await observe(self._tools, objects, AT_ONCE)
-
-
-def _held_back_of(target: RecoveryTarget) -> HeldBack:
-    if target.held_back is None:
-        raise PreconditionFailed("this recovery starts no held-back pod")
-    return target.held_back
 
 
 def _is_settled(member: MemberEvidence) -> bool:

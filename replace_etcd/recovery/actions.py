@@ -66,25 +66,6 @@ def of_restore(target: RecoveryTarget) -> list[str]:
     ]
 
 
-def of_start(target: RecoveryTarget) -> list[str]:
-    """Return the plan of the start of held-back pods."""
-    held = target.held_back
-    assert held is not None  # noqa: S101 - the held-back pods select this procedure
-    doubtful, service = ", ".join(held.doubtful_voters), target.service_to_widen
-    unsound = [
-        candidate for candidate in target.candidates if candidate.name not in held.sound and candidate.problem
-    ]
-    return [
-        *([f"scale {target.stateful_set} back to {held.replicas} replicas"] if held.replicas else []),
-        f"start the pods that OrderedReady holds back until {held.awaited} is Ready: {', '.join(held.pods)}",
-        f"restore nothing, wipe nothing, and lose no write: the data of {', '.join(held.sound)} is sound",
-        *([f"start the newest data first, because {doubtful} may vote without its data"] if doubtful else []),
-        *(f"leave {candidate.name} as it is: {candidate.problem}" for candidate in unsound),
-        *([f"let Service {service} publish pods that are not Ready, until they are"] if service else []),
-        "wait for the quorum, and say what is left to do",
-    ]
-
-
 def _separation(target: RecoveryTarget) -> list[str]:
     """Return the clauses that say why new peer URLs need a restore, and that the original cluster is left alone."""
     hooks = ", and end etcd before the preStop hooks run" if target.pods_to_block else ""

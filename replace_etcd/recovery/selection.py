@@ -17,7 +17,6 @@ from replace_etcd.models.plan import Check
 from replace_etcd.models.recovery import (
     Action,
     Addition,
-    HeldBack,
     PasswordChange,
     Procedure,
     RecoveryRequest,
@@ -163,17 +162,3 @@ def without_addition(target: RecoveryTarget) -> RecoveryTarget:
 def without_password_change(target: RecoveryTarget) -> RecoveryTarget:
     """Turn a change of root's password into a restore."""
     return target.model_copy(update={"procedure": Procedure.RESTORE, "password_change": None})
-
-
-def with_held_back_pods(target: RecoveryTarget, held_back: HeldBack) -> RecoveryTarget:
-    """Turn a restore into the start of these pods, which has no source and stops no client."""
-    return target.model_copy(
-        update={
-            "procedure": Procedure.START_PODS,
-            "held_back": held_back,
-            "source": None,
-            "loss": None,
-            "clients": [],
-            "is_provisional": False,
-        }
-    )

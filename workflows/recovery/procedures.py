@@ -34,6 +34,7 @@ with workflow.unsafe.imports_passed_through():
     from replace_etcd.models.plan import Impact
     from replace_etcd.models.recovery import Procedure, RecoveryTarget
     from replace_etcd.recovery import actions
+    from replace_etcd.recovery.held_back.plan import of_start
     from replace_etcd.recovery.members.plan import of_additions
     from replace_etcd.recovery.password.plan import of_password
     from replace_etcd.recovery.peer_urls.plan import of_update
@@ -148,7 +149,7 @@ PROCEDURES = {
     ),
     Procedure.START_PODS: Definition(
         impacts=lambda _: [Impact.CHANGES_ETCD, Impact.STARTS_PODS, Impact.KEEPS_TEMPLATE],
-        plan=actions.of_start,
+        plan=of_start,
         examine=None,  # the examination for a restore has selected this procedure
         carry_out=start_pods.carry_out,
         compensations=(

@@ -6,12 +6,34 @@ quorum. The examination asks this module once it has read the volumes.
 
 from collections.abc import Collection, Mapping, Sequence
 
+from replace_etcd.errors import PreconditionFailed
 from replace_etcd.etcd.quorum import quorum
 from replace_etcd.kubernetes.held_back_pods import held_back
 from replace_etcd.kubernetes.objects import Pod, StatefulSet
+from replace_etcd.models import changed
 from replace_etcd.models.data_volume import ClaimedVolume
-from replace_etcd.models.recovery import Candidate, HeldBack, Reading, RecoveryTarget
+from replace_etcd.models.recovery import Candidate, HeldBack, Procedure, Reading, RecoveryTarget
 from replace_etcd.recovery.restore import ranking
+
+
+def held_back_in(target: RecoveryTarget) -> HeldBack:
+    """Return the target's held-back pods; `PreconditionFailed` if the recovery has none."""
+    if target.held_back is None:
+        raise PreconditionFailed("this recovery starts no held-back pod")
+    return target.held_back
+
+
+def with_held_back_pods(target: RecoveryTarget, pods: HeldBack) -> RecoveryTarget:
+    """Turn a restore into the start of these pods, which has no source and stops no client."""
+    return changed(
+        target,
+        procedure=Procedure.START_PODS,
+        held_back=pods,
+        source=None,
+        loss=None,
+        clients=[],
+        is_provisional=False,
+    )
 
 
 def pods_to_start(
@@ -72,3 +94,21 @@ def _have_no_key(candidates: Sequence[Candidate]) -> bool:
         volume and volume.term > 1 and not (volume.log_damage or volume.database_damage) for volume in facts
     )
     return are_whole and len({candidate.cluster_id for candidate in candidates}) == 1
+
+
+def of_start(target: RecoveryTarget) -> list[str]:
+    """Return the plan of the start of held-back pods."""
+    held = held_back_in(target)
+    doubtful, service = ", ".join(held.doubtful_voters), target.service_to_widen
+    unsound = [
+        candidate for candidate in target.candidates if candidate.name not in held.sound and candidate.problem
+    ]
+    return [
+        *([f"scale {target.stateful_set} back to {held.replicas} replicas"] if held.replicas else []),
+        f"start the pods that OrderedReady holds back until {held.awaited} is Ready: {', '.join(held.pods)}",
+        f"restore nothing, wipe nothing, and lose no write: the data of {', '.join(held.sound)} is sound",
+        *([f"start the newest data first, because {doubtful} may vote without its data"] if doubtful else []),
+        *(f"leave {candidate.name} as it is: {candidate.problem}" for candidate in unsound),
+        *([f"let Service {service} publish pods that are not Ready, until they are"] if service else []),
+        "wait for the quorum, and say what is left to do",
+    ]

@@ -46,7 +46,7 @@ def cluster(monkeypatch):
         monkeypatch.setattr(module, "fenced", lambda *_: nullcontext(FakeAttempt()))
     monkeypatch.setattr(recovery_workloads, "until_safe_to_stop_all", AsyncMock())
     monkeypatch.setattr(recovery_workloads, "guarded_patch", change)
-    monkeypatch.setattr(recovery_held_back, "_held_back_of", Mock())
+    monkeypatch.setattr(recovery_held_back, "held_back_in", Mock())
     monkeypatch.setattr(recovery_held_back, "publish_all_pods", change)
     monkeypatch.setattr(recovery_held_back, "create_held_back_pods", change)
     monkeypatch.setattr(recovery_departed, "with_few_attempts", nullcontext)

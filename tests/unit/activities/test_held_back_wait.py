@@ -15,7 +15,7 @@ from tests.unit.membership.cluster import PODS, Cluster, target_with
 async def test_refusal_ends_the_wait_only_if_it_prevents_the_quorum(monkeypatch, denied, is_ended):
     monkeypatch.setattr(refusals, "LASTING_SECONDS", 0)
     monkeypatch.setattr(recovery_held_back, "QUORUM_SECONDS", float("-inf"))
-    monkeypatch.setattr(recovery_held_back, "_held_back_of", lambda _: Mock(pods=PODS[1:]))
+    monkeypatch.setattr(recovery_held_back, "held_back_in", lambda _: Mock(pods=PODS[1:]))
     cluster = Cluster()
     cluster.denied_pods = denied
     observed = Mock(stateful_set=cluster.stateful_set, pods={}, members=[], has_majority=False, quorum=2)

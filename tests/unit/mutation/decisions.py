@@ -19,6 +19,7 @@ DECISIONS = {
         {
             "recovery.selection": "*",
             "recovery.members.plan": "may_add_members",
+            "recovery.held_back.plan": "with_held_back_pods",
             "models.recovery": "*procedure_of_*",
         },
         ["recovery/test_selection.py", "recovery/test_stored_procedure.py"],

@@ -27,6 +27,7 @@ from replace_etcd.models.recovery import (
 )
 from replace_etcd.models.repair import Repair, Space
 from replace_etcd.observation.value import MajorityView
+from replace_etcd.recovery.held_back.plan import with_held_back_pods
 from replace_etcd.recovery.members.plan import may_add_members
 from replace_etcd.recovery.repair.plan import UNEXAMINED, with_repair
 from replace_etcd.recovery.selection import (
@@ -36,7 +37,6 @@ from replace_etcd.recovery.selection import (
     options_of,
     undo_of_unfinished,
     with_choice,
-    with_held_back_pods,
     without_addition,
     without_password_change,
 )
