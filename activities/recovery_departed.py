@@ -1,4 +1,9 @@
-"""The steps for members that have left: examine their volumes, stop their pods, and add them again as learners.
+"""The activities that add members to an etcd which still has its quorum.
+
+A replica has *departed* if it has no voting member. Its volume is compared with the data of the remaining *voters*, and
+its pod is *held*: deleted, but kept from being created again by a finalizer. Its old data is moved aside, and a learner
+starts on the volume in a *learner Pod* of ours. After the promotion, the *hand-over* moves the new voter into the
+replica's own pod, once the *guard* has found that the quorum can spare the voter for that time.
 
 A learner does not count for the quorum, so the voters keep theirs whatever happens to its pod. Every decision rests on
 the leader's member list, never on the answer to a change.
@@ -40,6 +45,7 @@ from replace_etcd.kubernetes.edits.stateful_set import pods_of
 from replace_etcd.kubernetes.pods import lifecycle
 from replace_etcd.kubernetes.pods.utility_pod import DATA
 from replace_etcd.membership.learner_pod import becomes_voter, hand_over
+from replace_etcd.models import changed
 from replace_etcd.models.failure import Failure
 from replace_etcd.models.in_words import counted
 from replace_etcd.models.plan import Check, Judged, Member
@@ -56,25 +62,31 @@ from replace_etcd.models.steps import LeftInPlace, StepResult
 from replace_etcd.observation.observe import read_objects
 from replace_etcd.record.fence import Attempt, fenced
 from replace_etcd.recovery.answers import ANSWER_SECONDS, read_stateful_set
+from replace_etcd.recovery.members.examination import examine_learners
 from replace_etcd.recovery.members.operations import (
     ask_voters,
     change_members,
     has_claim,
-    is_own,
     keep_stopped,
-    learners_of,
     new_member,
-    undo_edits_of_release_0_3,
-    without_leftovers,
+    recorded_learners,
+    remove_leftovers,
 )
 from replace_etcd.recovery.members.plan import (
     addition_of,
     check_data,
-    check_learners,
+    needs_restore,
     with_comparison,
 )
+from replace_etcd.recovery.members.release_0_3 import undo_edits_of_release_0_3
+from replace_etcd.recovery.members.verdicts import (
+    left_by_rollback,
+    must_be_own_learner,
+    must_have_no_other_writes,
+    problems_after_addition,
+    second_of_two_voters,
+)
 from replace_etcd.recovery.planned_template import must_be_as_planned
-from replace_etcd.recovery.restore.ranking import can_be_source
 from replace_etcd.recovery.restore.source import Reader
 from replace_etcd.recovery.restore.witness import VolumeWitness
 from replace_etcd.recovery.selection import without_addition
@@ -108,29 +120,27 @@ class RecoveryDepartedActivities(RecoveryActivities):
         tools = self._tools
         addition = addition_of(input.target)
         async with with_few_attempts(), fenced(tools, input) as attempt:
-            target, refusals = await self._with_access(input.target)
+            target, refusals = await self._with_right_to_administer(input.target)
             if refusals:
                 return TargetUpdated(target=target, checks=refusals)
             members = [*map(target.member, addition.to_add)]
             pods = [each.pod for each in members if not (each.needs_volume or each.is_exclusive)]
             volumes = await gather(*(mount(tools, attempt, target, pod) for pod in pods))
-            read = await gather(*(self._read(target, volume) for volume in volumes))
+            candidates = await gather(*(self._compare_with_voters(target, volume) for volume in volumes))
             revision = (await ask_voters(tools, target)).status.revision
-            if not addition.trusts_voters and any(
-                each.has_other_history for each in filter(can_be_source, read)
-            ):
+            if needs_restore(addition, candidates):
                 restore = without_addition(input.target)
                 return TargetUpdated(target=restore, note="a volume has writes that the running members lack")
             target = target.with_members([volume.member for volume in volumes])
-            target = target.model_copy(update={"candidates": [*read], "serving_revision": revision})
-            of_data = check_data(target)
+            target = changed(target, candidates=[*candidates], serving_revision=revision)
+            data_check = check_data(target)
             health = await read_health(self._survivors, target, addition.voters, listed_by=addition.voters)
             if problems := [*filter(None, [health.why_silent]), *health.unanswered]:
                 raise NotYet(Failure.of(*problems))
             objects = await read_objects(tools, await read_stateful_set(tools, target))
-            target, of_learners = await check_learners(tools, objects, target, health)
+            target, learner_checks = await examine_learners(tools, objects, target, health)
         return TargetUpdated(
-            target=target, checks=[of_data, *of_learners], note=f"the voters are at revision {revision}"
+            target=target, checks=[data_check, *learner_checks], note=f"the voters are at revision {revision}"
         )
 
     @step(
@@ -147,10 +157,10 @@ class RecoveryDepartedActivities(RecoveryActivities):
         """
         tools, target = self._tools, input.target
         async with fenced(tools, input) as attempt:
-            if learners_of(attempt) is None:
+            if recorded_learners(attempt) is None:
                 await attempt.write_down(learners={})
             await publish_all_pods(tools, attempt, target)
-            pods = await without_leftovers(tools, attempt, target, input.pods)
+            pods = await remove_leftovers(tools, attempt, target, input.pods)
             await gather(*(keep_stopped(tools, attempt, target, pod) for pod in pods))
         return StepResult(note=", ".join(pods))
 
@@ -163,11 +173,14 @@ class RecoveryDepartedActivities(RecoveryActivities):
         reads_data=True,
     )
     async def confirm_departed_data(self, input: RecoveryInput) -> StepResult:
-        """Open again the data that has changed since the plan, or that could not be mounted beside its pod."""
+        """Compare the data that has changed since the plan, or that could not be mounted beside its pod.
+
+        It writes to no volume.
+        """
         tools, target, addition = self._tools, input.target, addition_of(input.target)
         if addition.trusts_voters:
             return StepResult(note="the request has chosen the voters' data")
-        before = {each.name: each.fingerprint for each in target.candidates}
+        planned = {each.name: each.fingerprint for each in target.candidates}
         async with with_few_attempts(), fenced(tools, input) as attempt:
             voters = await ask_voters(tools, target)
             pods = [
@@ -176,13 +189,11 @@ class RecoveryDepartedActivities(RecoveryActivities):
                 if not voters.votes(pod) and await has_claim(tools, target, pod)
             ]
             volumes = await gather(*(mount(tools, attempt, target, pod) for pod in pods))
-            changed = [each for each in volumes if before.get(each.member.pod) != await each.fingerprint()]
-            for found in await gather(*(self._read(target, volume) for volume in changed)):
-                if found.has_other_history:
-                    raise PreconditionFailed(
-                        f"{found.name} has other data than the plan knew: {found.verdict}"
-                    )
-        note = f"{len(changed)} of {counted(len(volumes), 'volume')} had changed and had to be read again"
+            written = [each for each in volumes if planned.get(each.member.pod) != await each.fingerprint()]
+            must_have_no_other_writes(
+                await gather(*(self._compare_with_voters(target, volume) for volume in written))
+            )
+        note = f"{len(written)} of {counted(len(volumes), 'volume')} had changed and had to be read again"
         return StepResult(note=note)
 
     @step("let the held pods start again", attempt=900, total=1800, gives_back=True, priority=FIRST)
@@ -210,19 +221,19 @@ class RecoveryDepartedActivities(RecoveryActivities):
                 await restore_headless_service(tools, attempt, target)
         return LeftInPlace.of(*left, *staying, note=[*left, *staying], is_incomplete=bool(staying))
 
-    async def _with_access(self, target: RecoveryTarget) -> Judged[RecoveryTarget]:
+    async def _with_right_to_administer(self, target: RecoveryTarget) -> Judged[RecoveryTarget]:
         """Return the target with root's Secret only if the etcd pods may not administer etcd themselves."""
-        pod, said = addition_of(target).voters[0], ""
+        pod, denial = addition_of(target).voters[0], ""
         for tried in (as_pods(target), *([target] if target.client_secret else [])):
             answer = await self._survivors.run(tried, pod, USER_LIST)
             if not denial_in(answer.stderr):
                 output_of("etcdctl user list", answer)
                 return Judged(tried, [])
-            said = error_message(answer.stderr)
-        refusal = Check.refuse("authentication", f"etcdctl may not administer etcd: {said}", ASK_FOR_SECRET)
+            denial = error_message(answer.stderr)
+        refusal = Check.refuse("authentication", f"etcdctl may not administer etcd: {denial}", ASK_FOR_SECRET)
         return Judged(target, [refusal])
 
-    async def _read(self, target: RecoveryTarget, volume: MemberVolume) -> Candidate:
+    async def _compare_with_voters(self, target: RecoveryTarget, volume: MemberVolume) -> Candidate:
         """Open the data of a member that has left, and compare it with the voters' data."""
         await delete_copies(volume)
         async with AsyncExitStack() as stack:
@@ -251,7 +262,7 @@ class RecoveryLearnerActivities(RecoveryActivities):
         tools, target, name = self._tools, input.target, input.pod
         async with with_few_attempts(), fenced(tools, input) as attempt:
             is_held = held_pod.is_held(await tools.cluster.get(POD, name, target.user_cluster))
-            if not is_held and await without_leftovers(tools, attempt, target, [name]):
+            if not is_held and await remove_leftovers(tools, attempt, target, [name]):
                 await keep_stopped(tools, attempt, target, name)
             if (voters := await ask_voters(tools, target)).votes(name):
                 return LeftInPlace(note=f"{name} has become a voter meanwhile")
@@ -291,7 +302,7 @@ class RecoveryLearnerActivities(RecoveryActivities):
         interruptible=True,
     )
     async def promote_learner(self, input: PromotionInput) -> StepResult:
-        """Wait until the learner serves clients, and promote it. Done if the pod's member is a voter."""
+        """Wait until the learner serves clients, and promote it. Idempotent: a voter is not promoted again."""
         tools, target, name = self._tools, input.target, input.pod
         async with fenced(tools, input) as attempt:
             learner = Learner(tools, attempt, target, name, target.member(name).name)
@@ -314,7 +325,7 @@ class RecoveryLearnerActivities(RecoveryActivities):
         reads_data=True,
     )
     async def hand_over_added_member(self, input: LearnerInput) -> StepResult:
-        """Move the new voter from the learner Pod into its own pod. Done if that pod runs the voter."""
+        """Move the new voter from the learner Pod into its own pod. Idempotent: a voter in that pod stays."""
         async with fenced(self._tools, input) as attempt:
             await _hand_over(Learner(self._tools, attempt, input.target, input.pod))
         return StepResult()
@@ -343,15 +354,9 @@ class RecoveryLearnerActivities(RecoveryActivities):
                 raise NotYet(f"not Ready: {', '.join(waiting)}")
             pods = [pod for pod in target.member_pods if pod not in voters.etcd.failed]
             health = await read_health(self._survivors, target, pods, listed_by=pods)
-            if health.has_different_sample:
-                raise NoProgress(health.difference)
-            members = health.members or []
-            problems = [f"{pod}: {why}" for pod, why in health.not_healthy.items()]
-            problems += [*health.unanswered, *map(str, health.alarms or []), health.difference]
-            if health.leader is None or not len(pods) <= len(members) <= len(target.members):
-                problems.append(f"{len(members)} members are listed, and the pods follow {health.followed}")
+            problems = problems_after_addition(health, pods, len(target.members))
             progress.report(Failure.of(*problems))
-            return not any(problems)
+            return not problems
 
         async with fenced(tools, input, changes=False):
             await wait_until(
@@ -380,7 +385,9 @@ class RecoveryLearnerActivities(RecoveryActivities):
         try:
             async with fenced(tools, input) as attempt:
                 await self._remove_second_voter(attempt, target)
-                pods = await without_leftovers(tools, attempt, target, departed, only=learners_of(attempt))
+                pods = await remove_leftovers(
+                    tools, attempt, target, departed, only=recorded_learners(attempt)
+                )
                 for pod in pods:
                     await Learner(tools, attempt, target, pod).delete()
                     await self._put_old_data_back(attempt, target, pod)
@@ -392,32 +399,23 @@ class RecoveryLearnerActivities(RecoveryActivities):
                 raise
             stays = f"a learner may be listed, and its pod's old data may be in {place}"
             return LeftInPlace.of(error.failure.prefixed(stays))
-        left = [f"the new voters stay: {', '.join(voting)}"] if voting else []
-        left += [
-            f"the member that somebody else has added for {pod} stays; the pod's old data may be in {place}"
-            for pod in listed
-            if pod not in voting
-        ]
+        left = left_by_rollback(listed, voting, place)
         put_back = [kept_by(target, pod, "old") for pod in pods]
         return LeftInPlace.of(*left, note=", ".join(pods), no_longer_kept=put_back)
 
     async def _remove_second_voter(self, attempt: Attempt, target: RecoveryTarget) -> None:
+        """Remove the second of two voters, but only while that voter is still in its learner Pod."""
         voters = await ask_voters(self._tools, target)
-        voting = [pod for pod in addition_of(target).departed if voters.votes(pod)]
-        if (
-            len(addition_of(target).voters) != 1
-            or len(voting) != 1
-            or not (second := voters.member_of(voting[0]))
-        ):
-            return
-        if await Learner(self._tools, attempt, target, voting[0]).find():
-            await change_members(self._tools, attempt, voters, "remove", second.id)
+        if second := second_of_two_voters(addition_of(target), voters):
+            pod, member = second
+            if await Learner(self._tools, attempt, target, pod).find():
+                await change_members(self._tools, attempt, voters, "remove", member.id)
 
     async def _add(self, attempt: Attempt, target: RecoveryTarget, pod: str) -> Member:
         """Add a learner, and note it in the record, because a rollback removes only the learners of this recovery."""
 
         async def note(member_id: str = "") -> None:
-            learners = learners_of(attempt) or {}
+            learners = recorded_learners(attempt) or {}
             if learners.get(pod) != member_id:
                 await attempt.write_down(learners=learners | {pod: member_id})
 
@@ -433,12 +431,12 @@ class RecoveryLearnerActivities(RecoveryActivities):
                 raise
             raise NoProgress(error.failure) from error
         found = find_member(added.members, added.member_id)
-        if not found.learner or found.started or not is_own(found, pod, learners_of(attempt)):
-            raise PreconditionFailed(f"somebody else has added member {found.id} for {pod}")
+        must_be_own_learner(found, pod, recorded_learners(attempt))
         await note(found.id)
         return found
 
     async def _put_old_data_back(self, attempt: Attempt, target: RecoveryTarget, pod: str) -> None:
+        """Reverse the move of a pod's old data, if that move has begun. The pod has no member."""
         if not await has_claim(self._tools, target, pod):
             return
         if target.member(pod).is_exclusive:
@@ -453,7 +451,10 @@ class RecoveryLearnerActivities(RecoveryActivities):
 
 
 async def _hand_over(learner: Learner, *, creates_pod: bool = True) -> None:
-    """`NoProgress` if the guard refuses, because a recovery must end: a restore may be the next thing to do."""
+    """Move the voter into its own pod, and raise `NoProgress` if the guard refuses.
+
+    A recovery must end, because a restore may be the next thing to do.
+    """
     seconds = READY_SECONDS + learner.tools.seconds_to_read(learner.target.user_cluster)
     try:
         await hand_over(learner, seconds=seconds, creates_pod=creates_pod)

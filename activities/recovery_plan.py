@@ -73,7 +73,8 @@ from replace_etcd.record.unfinished_replacement import with_unfinished_replaceme
 from replace_etcd.recovery import for_recovery
 from replace_etcd.recovery.answers import read_stateful_set
 from replace_etcd.recovery.approval import differences
-from replace_etcd.recovery.members.plan import may_add_members, plan_addition
+from replace_etcd.recovery.members.examination import plan_addition
+from replace_etcd.recovery.members.plan import may_add_members
 from replace_etcd.recovery.planned_template import CHANGED, is_as_planned, with_planned_template
 from replace_etcd.recovery.repair.plan import (
     advised_repair,

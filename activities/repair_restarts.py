@@ -24,7 +24,7 @@ from replace_etcd.observation.observe import observe, read_objects
 from replace_etcd.observation.value import Observation
 from replace_etcd.record.fence import fenced
 from replace_etcd.recovery.answers import read_stateful_set
-from replace_etcd.recovery.members.plan import plan_addition
+from replace_etcd.recovery.members.examination import plan_addition
 from replace_etcd.recovery.repair.plan import repair_in
 from replace_etcd.recovery.repair.verdict import uncured_cause, why_writes_fail
 from replace_etcd.recovery.target import new_token

@@ -1,20 +1,21 @@
-"""Decides whether a recovery adds members instead of restoring, and checks that they can be added.
+"""Decides whether a recovery adds members instead of restoring, checks that they can join, and writes the plan. No I/O.
 
-If members have departed and the remaining *voters* have a quorum, an *addition* joins each departed replica as a
-learner in a learner Pod, and promotes it. The *hand-over* then moves the new voter into the replica's own pod. This
-module only plans and checks.
+A replica has *departed* if it has no voting member. If the remaining *voters* have a quorum, an *addition* joins each
+departed replica as a learner, and promotes it. The learner runs in a *learner Pod*, a Pod of ours on the replica's
+volume. The *hand-over* then moves the new voter into the replica's own pod. A replica has *joined* if an earlier run
+has left its voter in a learner Pod, so that only the hand-over remains. A *candidate* is the data on the volume of a
+departed replica.
 """
 
-from dataclasses import replace
+from collections.abc import Mapping, Sequence
+from dataclasses import dataclass, replace
 
-from replace_etcd.cluster import NODE
 from replace_etcd.diagnosis.causes.scaled_up import scale_up_of
 from replace_etcd.diagnosis.causes.table import incident_of
 from replace_etcd.diagnosis.etcd_start import check_etcd_start
 from replace_etcd.diagnosis.evidence.unfinished_run import voters_to_hand_over
 from replace_etcd.diagnosis.repair import membership
-from replace_etcd.errors import Forbidden, NotYet, PreconditionFailed
-from replace_etcd.etcd.client import EtcdClient
+from replace_etcd.errors import NotYet, PreconditionFailed
 from replace_etcd.etcd.etcdctl import (
     LEARNERS_SINCE,
     NOSPACE,
@@ -26,24 +27,29 @@ from replace_etcd.etcd.etcdctl import (
 from replace_etcd.etcd.health import ClusterHealth
 from replace_etcd.etcd.histories import EMPTY_REVISION, Comparison, Relation
 from replace_etcd.kubernetes.kubectl_commands import kubectl
-from replace_etcd.kubernetes.objects import Pod
+from replace_etcd.kubernetes.objects import Node, Pod
 from replace_etcd.kubernetes.ordinals import ordinal_of
 from replace_etcd.kubernetes.placement.scheduling import CORDON, untolerated_taints
 from replace_etcd.kubernetes.pods.new_pod import new_pod
-from replace_etcd.kubernetes.shapes.known_shapes import has_start_scripts
+from replace_etcd.models import changed
 from replace_etcd.models.commands import ours
 from replace_etcd.models.etcd_diagnosis import ClusterCause, EtcdDiagnosis, RootCause
 from replace_etcd.models.flag import FlagPlace
-from replace_etcd.models.plan import Check, Judged, introduced
-from replace_etcd.models.recovery import Action, Addition, Candidate, Reading, RecoveryRequest, RecoveryTarget
+from replace_etcd.models.plan import Check, Judged, Member, introduced
+from replace_etcd.models.recovery import (
+    Action,
+    Addition,
+    Candidate,
+    Reading,
+    RecoveryMember,
+    RecoveryRequest,
+    RecoveryTarget,
+)
 from replace_etcd.models.remedy import Remedy
 from replace_etcd.models.variants import joining_for
-from replace_etcd.observation.access import ReachedBy
-from replace_etcd.observation.files import NotRead, read_entrypoint
 from replace_etcd.observation.value import Observation
-from replace_etcd.recovery.restore.ranking import describe
+from replace_etcd.recovery.restore.ranking import can_be_source, describe
 from replace_etcd.runs.situations import remedy_to_diagnose
-from replace_etcd.toolbox import Toolbox
 
 
 def addition_of(target: RecoveryTarget) -> Addition:
@@ -62,30 +68,44 @@ def may_add_members(own_pods: Observation, diagnosis: EtcdDiagnosis, *, is_repla
     return not is_replacing or diagnosis.cluster_cause is ClusterCause.MEMBERS_LEFT
 
 
-async def plan_addition(tools: Toolbox, observed: Observation, request: RecoveryRequest) -> Addition | None:
-    """Return the members to add or to hand over, if the others have a quorum and the request asks for no other data."""
+@dataclass(frozen=True)
+class RemainingCluster:
+    """The cluster that the departed replicas would join."""
+
+    observed: Observation
+    """Without the answers of members that have formed another cluster."""
+    voters: list[str]
+    joined: list[str]
+
+
+def remaining_cluster(observed: Observation, request: RecoveryRequest) -> RemainingCluster | None:
+    """Return the cluster to join, if its voters have a quorum and the request asks for no other data."""
     joined = voters_to_hand_over(observed)
     observed = _without_new_clusters(observed if joined else observed.without_learner_pods(), request.source)
-    following = observed.following
-    voters = [pod for pod, status in following.items() if not status.learner and pod not in joined]
+    voters = [pod for pod, status in observed.following.items() if not status.learner and pod not in joined]
     asks_for_other_data = request.from_snapshot or request.source not in (None, *voters)
     if not voters or request.action is not Action.RESTORE or asks_for_other_data:
         return None
     if not membership.recovery_adds_members(observed.stateful_set, observed.container):
         return None
-    listed = await EtcdClient(tools).members_by(ReachedBy.of(observed), voters[0])
-    if not (departed := [*joined, *membership.pods_without_vote(observed, following, listed)]):
+    return RemainingCluster(observed, voters, joined)
+
+
+def addition_to(cluster: RemainingCluster, listed: list[Member], request: RecoveryRequest) -> Addition | None:
+    """Return the members to add or to hand over, given etcd's member list; None if no replica has departed."""
+    observed, following = cluster.observed, cluster.observed.following
+    if not (departed := [*cluster.joined, *membership.pods_without_vote(observed, following, listed)]):
         return None
     if (revision := observed.stateful_set.update_revision) is None:
         raise NotYet(f"the controller manager has not seen StatefulSet {observed.name} yet")
     return Addition(
-        cluster_id=following[voters[0]].cluster_id,
-        voters=voters,
+        cluster_id=following[cluster.voters[0]].cluster_id,
+        voters=cluster.voters,
         departed=sorted(departed, key=ordinal_of),
         update_strategy=observed.stateful_set.update_strategy.json,
         revision=revision,
         command=observed.container.command,
-        joined=joined,
+        joined=cluster.joined,
         trusts_voters=request.source is not None,
     )
 
@@ -117,8 +137,20 @@ def with_comparison(candidate: Candidate, comparison: Comparison) -> Candidate:
         verdict = f"it has writes that the voters lack ({comparison.why})"
     elif comparison.relation is Relation.UNKNOWN:
         verdict = f"it cannot be compared with the voters' data ({comparison.why})"
-    judgement = {"relation": comparison.relation.value, "difference": comparison.why}
-    return candidate.model_copy(update=judgement | {"has_other_history": has_more, "verdict": verdict})
+    return changed(
+        candidate,
+        relation=comparison.relation.value,
+        difference=comparison.why,
+        has_other_history=has_more,
+        verdict=verdict,
+    )
+
+
+def needs_restore(addition: Addition, candidates: Sequence[Candidate]) -> bool:
+    """Whether restorable data has writes that the voters lack, and the request has not chosen the voters' data."""
+    return not addition.trusts_voters and any(
+        candidate.has_other_history for candidate in filter(can_be_source, candidates)
+    )
 
 
 def check_data(target: RecoveryTarget) -> Check:
@@ -151,12 +183,23 @@ def check_data(target: RecoveryTarget) -> Check:
     return Check.ok("which data", f"{voters}, and no volume has newer data")
 
 
-async def check_learners(
-    tools: Toolbox, objects: Observation, target: RecoveryTarget, health: ClusterHealth
+def members_to_schedule(target: RecoveryTarget) -> list[RecoveryMember]:
+    """Return the departed members whose nodes have to accept a new pod.
+
+    A lost node is refused anyway, and the guard of the hand-over judges the members that have joined.
+    """
+    members = map(target.member, addition_of(target).to_add)
+    return [member for member in members if member.node and not member.lost_node]
+
+
+def check_learners(
+    observed: Observation, target: RecoveryTarget, health: ClusterHealth, nodes: Mapping[str, Node | None]
 ) -> Judged[RecoveryTarget]:
-    """Check that learners can join these voters, and return the target with what the learners need."""
+    """Check that learners can join the voters, and return the target with the peer URL of each learner.
+
+    `health` has the answers of the voters. `nodes` has, by pod, the node of each of the `members_to_schedule`.
+    """
     addition = addition_of(target)
-    observed = replace(objects.with_answers(health), etcdctl=target.etcdctl)
     checks = _check_voters(health, allows_full=target.repair is not None)
     answering = {status.member_id for status in health.statuses.values()}
     silent = [member for member in health.members or [] if member.id not in answering]
@@ -176,7 +219,7 @@ async def check_learners(
     for member in map(target.member, addition.departed):
         listed = health.members or []
         url = member.peer_url or ",".join(membership.peer_urls_of(observed, member.pod, member.name, listed))
-        target = target.with_members([member.model_copy(update={"peer_url": url})])
+        target = target.with_members([changed(member, peer_url=url)])
         if not url or any(map(is_address, url.split(","))):
             evidence = (
                 f"neither the pod template nor the voters show a peer URL with a host name for {member.pod}"
@@ -191,36 +234,29 @@ async def check_learners(
                 "if you cannot, make sure that the machine is off, and then delete the pod's claim and the pod"
             )
             checks.append(Check.refuse("nodes", evidence, remedy))
-        elif member.node and member.pod not in addition.joined:
-            # The guard of the hand-over judges the members that have joined.
-            pod = objects.pods.get(member.pod) or new_pod(objects.stateful_set, member.pod)
-            checks += await check_taints(tools, pod, member.node)
+        elif (node := nodes.get(member.pod)) is not None:
+            pod = observed.pods.get(member.pod) or new_pod(observed.stateful_set, member.pod)
+            checks += check_taints(pod, node)
     # A preStop hook does no harm here: a learner Pod has none, and the pods that stop have no member.
     joining = joining_for(joins_by_itself=False, flag=FlagPlace(pointer="", original="", existing=""))
     checks += check_etcd_start(observed, joining, allows_pre_stop=True)
-    has_scripts, script_checks = await _has_scripts(tools, observed)
-    addition = addition.model_copy(update={"skips_scripts": has_scripts})
-    return Judged(target.model_copy(update={"addition": addition, "clients": []}), [*checks, *script_checks])
+    return Judged(target, checks)
 
 
-async def check_taints(tools: Toolbox, pod: Pod, name: str) -> list[Check]:
-    """Refuse if the pod does not tolerate the taints of the node `name`. A node that cannot be read passes.
+def check_taints(pod: Pod, node: Node) -> list[Check]:
+    """Refuse if the pod does not tolerate the taints of its node.
 
     The learner Pod bypasses the scheduler, but the replica's own pod does not, so the hand-over would leave a voter
     without a pod.
     """
-    try:
-        node = await tools.cluster.get(NODE, name)
-    except Forbidden:
+    if not (taints := [taint.key for taint in untolerated_taints(pod, node)]):
         return []
-    if node is None or not (taints := [taint.key for taint in untolerated_taints(pod, node)]):
-        return []
-    evidence = f"the next pod {pod.name} does not tolerate {', '.join(taints)} on {name}"
+    evidence = f"the next pod {pod.name} does not tolerate {', '.join(taints)} on {node.name}"
     remedy = Remedy.of(
-        f"let {name} accept the pod",
-        *([kubectl("", "uncordon", name)] if CORDON in taints else []),
+        f"let {node.name} accept the pod",
+        *([kubectl("", "uncordon", node.name)] if CORDON in taints else []),
     ).then_start_again()
-    return [Check.refuse(f"scheduling on {name}", evidence, remedy)]
+    return [Check.refuse(f"scheduling on {node.name}", evidence, remedy)]
 
 
 def _check_voters(health: ClusterHealth, *, allows_full: bool) -> list[Check]:
@@ -247,22 +283,9 @@ def _check_voters(health: ClusterHealth, *, allows_full: bool) -> list[Check]:
     return checks
 
 
-async def _has_scripts(tools: Toolbox, observed: Observation) -> Judged[bool]:
-    """Return whether the image has start scripts, which a learner has to skip; refuse if that cannot be read."""
-    if not has_start_scripts(observed.container):
-        return Judged(False, [])
-    try:
-        return Judged(bool(await read_entrypoint(tools.cluster, observed, observed.statuses)), [])
-    except NotRead as error:
-        evidence = f"it is not known whether the image has start scripts: {error}"
-        remedy = "put the voters' image back into the template"
-        return Judged(False, [Check.refuse("scripts of the image", evidence, remedy)])
-
-
 def of_additions(target: RecoveryTarget) -> list[str]:
     """Return the plan of the addition of members."""
-    addition = target.addition
-    assert addition is not None  # noqa: S101 - the addition selects this procedure
+    addition = addition_of(target)
     scripts = ", without the image's start scripts" if addition.skips_scripts else ""
     writes = "lose no write of the voters" if target.sets_other_history_aside else "lose no write"
     return [

@@ -15,7 +15,7 @@ from replace_etcd.models.phase import Phase
 from replace_etcd.models.plan import Verdict
 from replace_etcd.models.recovery import Addition, RecoveryTarget
 from replace_etcd.models.result import Outcome, ReplacementResult
-from replace_etcd.recovery.members.operations import undo_edits_of_release_0_3
+from replace_etcd.recovery.members.release_0_3 import undo_edits_of_release_0_3
 from replace_etcd.settings import Settings
 from tests.support.activity_harness import activities_in_lab
 from tests.support.doubles.records import record
@@ -535,7 +535,7 @@ async def test_another_replacement_is_stopped_or_finished(tmp_path):
 
 
 @pytest.mark.tier("ci")
-@carries_out("recovery.members.operations.undo_edits_of_release_0_3")
+@carries_out("recovery.members.release_0_3.undo_edits_of_release_0_3")
 async def test_the_edits_of_an_addition_of_release_0_3_are_undone(tmp_path):
     """Somebody has changed the template meanwhile, so the update strategy is left to a person."""
     async with activities_in_lab(LabOptions(kubernetes="simulated")) as harness:

@@ -3,10 +3,9 @@
 import pytest
 
 from replace_etcd.etcd.histories import Comparison, Relation
-from replace_etcd.kubernetes.objects import Pod
+from replace_etcd.kubernetes.objects import Node, Pod
 from replace_etcd.models.recovery import Addition
 from replace_etcd.recovery.members.plan import check_data, check_taints, with_comparison
-from tests.support.etcd.scripted_etcd import ScriptedEtcd
 from tests.unit.recovery.targets import copy, target
 
 
@@ -44,10 +43,8 @@ def test_which_data_of_a_departed_member_may_be_the_right_data(comparison, trust
         ({}, []),
     ],
 )
-async def test_a_node_that_would_not_accept_the_next_pod_is_refused(node, commands):
-    etcd = ScriptedEtcd()
-    etcd.objects["nodes", "node"]["spec"] = node
+def test_a_node_that_would_not_accept_the_next_pod_is_refused(node, commands):
     tolerations = [{"key": "dedicated", "operator": "Exists"}]
     pod = Pod({"metadata": {"name": "etcd-1"}, "spec": {"tolerations": tolerations}})
-    checks = await check_taints(etcd.tools(), pod, "node")
+    checks = check_taints(pod, Node({"metadata": {"name": "node"}, "spec": node}))
     assert [check.commands for check in checks if check.verdict == "refuse"] == commands
