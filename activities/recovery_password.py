@@ -1,4 +1,13 @@
-"""The steps of a recovery that gives root the password of the Secret. They change no key, and restore nothing."""
+"""The activities that give root the password of the Secret. They change no key, and restore nothing.
+
+etcd stores root's password in its data, and a container keeps the password with which it has started, so both can
+differ from the Secret. The examination tries the logins from a *recovery Pod*, a Pod of ours that mounts a member's
+volume and reads the Secret anew. The password is then set through a pod that can still log in. If there is no such pod,
+stopped members run in *maintenance Pods*, in which root logs in with a one-time certificate.
+
+A preStop hook of an image's start scripts leaves a *marker* on the volume that says that the member was removed. The
+scripts delete the data at the next start, so the marker is deleted before a stopped member starts again.
+"""
 
 import asyncio
 import time
@@ -8,16 +17,12 @@ from dataclasses import replace
 from activities import RecoveryActivities
 from replace_etcd.cluster import POD
 from replace_etcd.diagnosis.changes.safe_start import pods_with_option
-from replace_etcd.diagnosis.changes.untried import remedy_to_undo, why_not_restarted
-from replace_etcd.diagnosis.evidence.hooks import harm_of_hook
 from replace_etcd.diagnosis.next_action import assess
-from replace_etcd.diagnosis.repair.decision import why_members_would_not_return
 from replace_etcd.diagnosis.waiting import EtcdWatch
-from replace_etcd.errors import CommandFailed, NoProgress, NotYet, PreconditionFailed, RecordGone
+from replace_etcd.errors import CommandFailed, NoProgress, PreconditionFailed, RecordGone
 from replace_etcd.etcd.client import EtcdClient, output_of
 from replace_etcd.etcd.etcdctl import MEMBER_LIST, etcdctl, parse_members
 from replace_etcd.etcd.health import read_statuses
-from replace_etcd.etcd.quorum import quorum
 from replace_etcd.kubernetes.edits.headless_service import publish_all_pods
 from replace_etcd.kubernetes.edits.scale import with_size
 from replace_etcd.kubernetes.objects import NotFound
@@ -25,11 +30,11 @@ from replace_etcd.kubernetes.pods import lifecycle
 from replace_etcd.membership.planned_stops import check_successors
 from replace_etcd.membership.refusals import Refusals
 from replace_etcd.membership.restart import stop_in_pod
+from replace_etcd.models import changed
 from replace_etcd.models.failure import Failure
-from replace_etcd.models.plan import Check, Judged, Member, any_refusal
+from replace_etcd.models.plan import Check, Judged, any_refusal
 from replace_etcd.models.recovery import RecoveryRequest, RecoveryTarget
 from replace_etcd.models.recovery_steps import ExaminationInput, RecoveryInput, TargetUpdated
-from replace_etcd.models.repair import Repair
 from replace_etcd.models.steps import LeftInPlace, StepResult
 from replace_etcd.observation.access import ReachedBy, try_other_accesses
 from replace_etcd.observation.files import with_hooks
@@ -46,14 +51,24 @@ from replace_etcd.recovery.password.maintenance import (
 )
 from replace_etcd.recovery.password.plan import (
     CHECK,
-    Logins,
     change_of,
     check_change,
     choose_change,
-    foreign_peers,
-    pods_with,
+    plan_restart,
     refuse_maintenance,
     refuse_password,
+    refuse_restart,
+)
+from replace_etcd.recovery.password.verdicts import (
+    Logins,
+    foreign_peers,
+    majority_rejects,
+    must_be_accepted,
+    must_be_own_cluster,
+    needs_copies,
+    pods_to_restart,
+    pods_with,
+    result_of_change,
 )
 from replace_etcd.recovery.planned_template import with_planned_template
 from replace_etcd.recovery.repair.plan import UNEXAMINED, only_root_can_tell, with_repair
@@ -73,21 +88,18 @@ from replace_etcd.recovery.volumes.root_password import (
     with_login,
 )
 from replace_etcd.recovery.volumes.volume import MemberVolume
-from replace_etcd.runs.situations import remedy_to_diagnose
 from replace_etcd.runtime.gather import gather
 from replace_etcd.step import FIRST, HOUR, MONTH, report_progress, step
 
 START_SECONDS = 360.0
 """Longer than the kubelet's longest back-off."""
 PAUSE_SECONDS = 1.0
-SERVING = (Login.ACCEPTED, Login.DENIED)
-"""The answers of a member that has a quorum, and whose pod has no wrong password."""
 WORKS_ALREADY = "the password works already"
 
 
 class _PasswordActivities(RecoveryActivities):
-    async def _objects(self, target: RecoveryTarget) -> Observation:
-        """Return every member, also while the StatefulSet is scaled to 0."""
+    async def _read_objects(self, target: RecoveryTarget) -> Observation:
+        """Return the objects of every member, also while the StatefulSet is scaled to 0."""
         at_full_size = with_size(await read_stateful_set(self._tools, target), target.voters)
         return replace(await read_objects(self._tools, at_full_size), etcdctl=target.etcdctl)
 
@@ -105,13 +117,14 @@ class RecoveryPasswordPlanActivities(_PasswordActivities):
         reads_data=True,
     )
     async def examine_password(self, input: ExaminationInput) -> TargetUpdated:
-        """Try the password at the members, or else on copies of their data, and choose the way to set it.
+        """Try the password at the members, or else on copies of their data, and choose how to set it.
 
         Unless a majority rejects the password, the target loses its `password_change`, or the plan is refused.
+        Nothing is changed in etcd or on a volume.
         """
         target = input.target
         async with with_few_attempts(), fenced(self._tools, input) as attempt:
-            objects = await self._objects(target)
+            objects = await self._read_objects(target)
             running = [each.name for each in objects.members if each.is_running and each.name in input.pods]
             objects = await with_hooks(self._tools.cluster, objects, running)
             volumes = await self._mount(attempt, target, (running or input.pods)[:1])
@@ -119,8 +132,7 @@ class RecoveryPasswordPlanActivities(_PasswordActivities):
             if volumes:
                 logins = await RunningMembers(self._tools, target).try_all(volumes[0], running)
             objection = await objection_to_password(volumes[0]) if volumes else None
-            can_log_in = Login.ACCEPTED in (*logins.of_secret.values(), *logins.of_pods.values())
-            if not (objection or can_log_in) and len(logins.rejecting) < quorum(target.voters):
+            if not objection and needs_copies(logins, target.voters):
                 others = [pod for pod in input.pods if pod not in logins.rejecting]
                 volumes = await self._mount(attempt, target, others) or volumes
                 report_progress("trying the password on a copy of each member's data")
@@ -133,13 +145,16 @@ class RecoveryPasswordPlanActivities(_PasswordActivities):
             if objection and (change_of(target).is_denied or logins.rejecting):
                 checks = [refuse_password(change_of(target), objection)]
             else:
-                target, checks = await self._judged(target, input.request, objects, logins, volumes)
+                target, checks = await self._choose_procedure(target, input.request, objects, logins, volumes)
         rejecting = ", ".join(logins.rejecting)
         note = f"rejected by {rejecting}" if rejecting else "no member rejects it"
         return TargetUpdated(target=target, checks=checks, note=note)
 
     async def _mount(self, attempt: Attempt, target: RecoveryTarget, pods: list[str]) -> list[MemberVolume]:
-        """A volume that cannot be mounted counts toward no majority, and the examination for a restore reports it."""
+        """Return the volumes that can be mounted.
+
+        Any other volume counts toward no majority, and the examination for a restore reports it.
+        """
 
         async def mounted(pod: str) -> MemberVolume | None:
             try:
@@ -149,7 +164,7 @@ class RecoveryPasswordPlanActivities(_PasswordActivities):
 
         return [each for each in await gather(*map(mounted, pods)) if each]
 
-    async def _judged(
+    async def _choose_procedure(
         self,
         target: RecoveryTarget,
         request: RecoveryRequest,
@@ -157,27 +172,17 @@ class RecoveryPasswordPlanActivities(_PasswordActivities):
         logins: Logins,
         volumes: list[MemberVolume],
     ) -> Judged[RecoveryTarget]:
+        """Return the target for a restart of pods, for a change of the password, or for another procedure."""
         change = change_of(target)
-        is_rejected = len(logins.rejecting) >= quorum(target.voters)
-        accepting = pods_with(logins.of_secret, Login.ACCEPTED)
-        if not is_rejected and accepting and (stale := pods_with(logins.of_pods, Login.REJECTED)):
-            sentence = (
-                f"the password of {change.source} works, but {', '.join(stale)} started with another password"
-            )
-            restart = Repair(sentence=sentence, restarted=stale, rolls_out=False, hook=harm_of_hook(objects))
-            restarting, pending = with_planned_template(with_repair(target, restart), objects)
-            running = [member for member in objects.members if member.is_running]
-            if why := why_not_restarted(objects, running):
-                return Judged(
-                    restarting, [Check.refuse(CHECK, [sentence, why], remedy_to_undo(objects, running))]
-                )
-            if why := why_members_would_not_return(objects, restart):
-                return Judged(restarting, [Check.refuse(CHECK, [sentence, why], "remove that hook first")])
-            return Judged(
-                restarting,
-                [Check.warn(CHECK, sentence), *pending, *await check_successors(self._tools, restarting)],
-            )
-        if not is_rejected:
+        if stale := pods_to_restart(logins, target.voters):
+            restart = plan_restart(change, objects, stale)
+            target, template_checks = with_planned_template(with_repair(target, restart), objects)
+            if refusal := refuse_restart(restart, objects):
+                return Judged(target, [refusal])
+            checks = [Check.warn(CHECK, restart.sentence), *template_checks]
+            return Judged(target, [*checks, *await check_successors(self._tools, target)])
+        if not majority_rejects(logins, target.voters):
+            accepting = pods_with(logins.of_secret, Login.ACCEPTED)
             works = [Check.ok(CHECK, f"the password of {change.source} works")] if accepting else []
             return await self._without_change(target, request, objects, works)
         read = await gather(*(read_databases(each) for each in volumes if each.has_data))
@@ -192,17 +197,18 @@ class RecoveryPasswordPlanActivities(_PasswordActivities):
     async def _with_change(
         self, target: RecoveryTarget, objects: Observation, logins: Logins
     ) -> Judged[RecoveryTarget]:
-        staying = target.model_copy(update={"keeps_pods": True})
-        staying, of_stop = await with_admitted_stop(self._tools, objects, staying)
-        can_stop_in_place = not (any_refusal(of_stop) or pods_with_option(objects))
+        """Choose how to set the password, after a dry run has shown whether etcd can be stopped inside its pod."""
+        stopping, stop_checks = await with_admitted_stop(
+            self._tools, objects, changed(target, keeps_pods=True)
+        )
+        can_stop_in_place = not (any_refusal(stop_checks) or pods_with_option(objects))
         change = choose_change(target, objects.container, logins, can_stop_in_place=can_stop_in_place)
         try:
             for pod in change.maintained:
                 peer_volumes(objects, target.member(pod))
         except NotFound as error:
             return Judged(target, [refuse_maintenance(target, change.rejected_by[0], str(error))])
-        update = {"password_change": change, "stop_suffix": staying.stop_suffix, "clients": []}
-        target = target.model_copy(update=update)
+        target = changed(target, password_change=change, stop_suffix=stopping.stop_suffix, clients=[])
         return Judged(target, [*check_change(target, logins), *await check_successors(self._tools, target)])
 
     async def _without_change(
@@ -231,7 +237,7 @@ class RecoveryPasswordActivities(_PasswordActivities):
         """Set the password, and log in with it. Idempotent: a password that works is not set again."""
         target = input.target
         async with with_few_attempts(), fenced(self._tools, input) as attempt:
-            objects = await self._objects(target)
+            objects = await self._read_objects(target)
             if change_of(target).through:
                 return StepResult(note=await self._set_in_own_pod(attempt, target, objects))
             return StepResult(note=await self._set_in_maintenance_pod(attempt, target, objects))
@@ -278,24 +284,20 @@ class RecoveryPasswordActivities(_PasswordActivities):
         "verify the logins of the pods", attempt=MONTH, total=3 * START_SECONDS, waits=True, reads_data=True
     )
     async def verify_password(self, input: RecoveryInput) -> LeftInPlace:
-        """Wait until the members that have rejected the password serve again, and try the password of each pod."""
+        """Wait until the members that have rejected the password serve again, and try the password of each pod.
+
+        It changes nothing.
+        """
         target = input.target
         async with fenced(self._tools, input):
             logins = await self._until_answered(target, change_of(target).rejected_by)
-        silent = pods_with(logins, Login.UNANSWERED)
-        failure = Failure(
-            cause=f"{', '.join(silent)} did not serve", remedies=[remedy_to_diagnose(target.user_cluster)]
-        )
-        if len(logins) - len(silent) < quorum(target.voters):
-            raise NoProgress(failure)
-        left = [failure] if silent else []
-        if stale := pods_with(logins, Login.REJECTED):
-            remedy = remedy_to_diagnose(target.user_cluster)
-            left.append(Failure(cause=f"the old password in {', '.join(stale)}", remedies=[remedy]))
-        return LeftInPlace.of(*left, note=", ".join(pod for pod in logins if logins[pod] in SERVING))
+        return result_of_change(logins, target.voters, target.user_cluster)
 
     async def _set_in_own_pod(self, attempt: Attempt, target: RecoveryTarget, objects: Observation) -> str:
-        """The old password stays in its pod, and the new password passes through this worker's memory."""
+        """Set the password through a pod that is still root, and return the step's note.
+
+        The old password stays in its pod, and the new password passes through this worker's memory.
+        """
         change = change_of(target)
         pod, access = change.through, change.access
         assert access is not None  # noqa: S101 - it is set together with the pod
@@ -304,7 +306,9 @@ class RecoveryPasswordActivities(_PasswordActivities):
         if await members.try_secret(recovery_pod, pod) is Login.ACCEPTED:
             return WORKS_ALREADY
         place = ReachedBy(target.user_cluster, target.container, access)
-        _must_be_own_cluster(objects, target, await EtcdClient(self._tools).members_by(place, pod))
+        must_be_own_cluster(
+            objects.stateful_set, target, await EtcdClient(self._tools).members_by(place, pod)
+        )
         line = await read_password(recovery_pod)
 
         async def password() -> AsyncIterator[bytes]:
@@ -319,13 +323,16 @@ class RecoveryPasswordActivities(_PasswordActivities):
         )
         output_of("etcdctl user passwd", answer)
         attempt.settled()
-        _must_be_accepted(await members.try_secret(recovery_pod, pod))
+        must_be_accepted(await members.try_secret(recovery_pod, pod))
         return f"through {pod}"
 
     async def _set_in_maintenance_pod(
         self, attempt: Attempt, target: RecoveryTarget, objects: Observation
     ) -> str:
-        """Only the end of its Pod stops an etcd, so each attempt has new Pods."""
+        """Set the password through the stopped members, and return the step's note.
+
+        Only the end of its Pod stops an etcd, so each attempt has new Pods.
+        """
         tools = self._tools
         await self._delete_pods(attempt, target)
         await publish_all_pods(tools, attempt, target)
@@ -336,22 +343,25 @@ class RecoveryPasswordActivities(_PasswordActivities):
             attempt.settled()
             note = WORKS_ALREADY
             if await member.try_password() is not Login.ACCEPTED:
-                _must_be_own_cluster(objects, target, parse_members(await member.etcdctl(*MEMBER_LIST)))
+                must_be_own_cluster(
+                    objects.stateful_set, target, parse_members(await member.etcdctl(*MEMBER_LIST))
+                )
                 await attempt.check_before_change()
                 await member.set_password()
                 attempt.settled()
-                _must_be_accepted(await member.try_password())
+                must_be_accepted(await member.try_password())
                 note = f"through {member.volume.name}"
         await self._delete_pods(attempt, target)
         return note
 
     async def _delete_pods(self, attempt: Attempt, target: RecoveryTarget) -> None:
-        """Wait for the kubelet, so that no etcd of ours has a volume open afterwards."""
+        """Delete our Pods, and wait for the kubelet, so that no etcd of ours has a volume open afterwards."""
         labels = f"{LABEL}={target.stateful_set}"
         pods = await self._tools.cluster.find(POD, target.user_cluster, labels=labels)
         await gather(*(lifecycle.delete(self._tools, attempt, pod) for pod in pods))
 
     async def _start_again(self, attempt: Attempt, target: RecoveryTarget, pod: str) -> Failure | None:
+        """Start a stopped member, and wait for its answer. Return why its marker may be left."""
         left = await self._delete_marker(attempt, target, pod)
         await in_place.start(self._tools, attempt, target)
         await self._until_answered(target, [pod])
@@ -379,37 +389,19 @@ class RecoveryPasswordActivities(_PasswordActivities):
         refusals, watch = Refusals(), EtcdWatch(self._tools, target)
         deadline = time.monotonic() + START_SECONDS + self._tools.seconds_to_read(target.user_cluster)
         while True:
-            objects = await self._objects(target)
+            objects = await self._read_objects(target)
             running = [pod for pod in pods if objects.member(pod).is_running]
             # No member may have run when the plan chose the options of etcdctl.
             health = await read_statuses(
                 self._survivors, ReachedBy.of(objects), running, seconds=ANSWER_SECONDS
             )
             asked = await try_other_accesses(self._tools, objects.with_answers(health), ANSWER_SECONDS)
-            target = target.model_copy(update={"etcdctl": asked.etcdctl})
-            logins = dict.fromkeys(pods, Login.UNANSWERED) | await RunningMembers(
-                self._tools, target
-            ).try_own(running)
+            target = changed(target, etcdctl=asked.etcdctl)
+            answers = await RunningMembers(self._tools, target).try_own(running)
+            logins = dict.fromkeys(pods, Login.UNANSWERED) | answers
             waiting = pods_with(logins, Login.UNANSWERED)
             await refusals.observe(self._tools, objects.stateful_set, objects.pods, waiting)
             if {*waiting} <= {*refusals.lasting} or time.monotonic() > deadline:
                 return logins
             report_progress(await watch.describe(f"waiting until etcd serves in {', '.join(waiting)}"))
             await asyncio.sleep(PAUSE_SECONDS)
-
-
-def _must_be_own_cluster(objects: Observation, target: RecoveryTarget, members: list[Member]) -> None:
-    listed = [url for member in members for url in member.peer_urls]
-    if foreign := foreign_peers(objects.stateful_set, target, listed):
-        raise PreconditionFailed(
-            f"the password was not set, because it would also change on the members at {', '.join(foreign)}"
-        )
-
-
-def _must_be_accepted(login: Login) -> None:
-    if login is Login.UNANSWERED:
-        raise NotYet("the member has not answered a login with the new password")
-    if login is not Login.ACCEPTED:
-        raise NoProgress(
-            "etcd has accepted the change, but not a login: root may have the option --no-password"
-        )

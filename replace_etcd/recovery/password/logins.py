@@ -1,8 +1,8 @@
 """Tries to log in to etcd as root, with the Secret's password and with each pod's own credentials.
 
 etcd stores root's password in its data, and a container keeps the password with which it has started, so both can
-differ from the Secret. A login is tried with `etcdctl user list`, which changes nothing. `password_change.py` decides
-from the results whether and how to set the password.
+differ from the Secret. A login is tried with `etcdctl user list`, which changes nothing. The answers decide whether
+and how the password is set. A *recovery Pod* is a Pod of ours that mounts a member's volume, and reads the Secret anew.
 """
 
 from collections.abc import Collection, Sequence
@@ -15,10 +15,11 @@ from replace_etcd.etcd.command_results import answer_of
 from replace_etcd.etcd.etcdctl import USER_LIST, etcdctl
 from replace_etcd.kubernetes.pods.utility_pod import SCRATCH, access_in_utility_pod
 from replace_etcd.kubernetes.shapes.etcdctl_access import CREDENTIALS, documented_access
+from replace_etcd.models import changed
 from replace_etcd.models.recovery import RecoveryTarget, Target
 from replace_etcd.models.target import EtcdctlAccess
 from replace_etcd.observation.access import ReachedBy
-from replace_etcd.recovery.password.plan import Logins, RootLogin, pods_with
+from replace_etcd.recovery.password.verdicts import Logins, RootLogin, pods_with
 from replace_etcd.recovery.volumes.opened_copy import delete_copies, new_directory, opened
 from replace_etcd.recovery.volumes.root_password import LOGIN_SECONDS, Login, log_in, with_login
 from replace_etcd.recovery.volumes.volume import WAL_BYTES, MemberVolume
@@ -33,7 +34,7 @@ class OwnLogins:
         self._tools = tools
         self._target = target
         self._access = target.etcdctl or documented_access(tools.settings)
-        self._with_password = self._access.model_copy(update={"logs_in_as_root": True})
+        self._with_password = changed(self._access, logs_in_as_root=True)
 
     async def try_own(self, pods: Collection[str]) -> dict[str, Login]:
         """Log in to each member from its own pod, with the password that its container has."""
@@ -90,8 +91,7 @@ class RunningMembers(OwnLogins):
 
     async def try_secret(self, recovery_pod: MemberVolume, pod: str) -> Login:
         """Log in to a member from the recovery Pod, which has read the Secret just now."""
-        access = access_in_utility_pod(self._target, self._tools.settings)
-        access = access.model_copy(update={"logs_in_as_root": False})
+        access = changed(access_in_utility_pod(self._target, self._tools.settings), logs_in_as_root=False)
         endpoint = self._target.member(pod).client_url
         return await log_in(
             recovery_pod, etcdctl(with_login(USER_LIST), access, endpoint=endpoint, seconds=LOGIN_SECONDS)
@@ -99,8 +99,7 @@ class RunningMembers(OwnLogins):
 
     async def _by_certificate(self, pod: str) -> RootLogin | None:
         """Return the pod's login if its client certificate alone makes `etcdctl` root."""
-        without_password = {"logs_in_as_root": False, "clear": [*self._access.clear, *CREDENTIALS]}
-        access = self._access.model_copy(update=without_password)
+        access = changed(self._access, logs_in_as_root=False, clear=[*self._access.clear, *CREDENTIALS])
         is_root = await self._log_in_from_pod(pod, access) is Login.ACCEPTED
         return RootLogin(pod, access, by_certificate=True) if is_root else None
 

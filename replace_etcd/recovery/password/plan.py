@@ -1,4 +1,4 @@
-"""Decides whether a recovery gives root the password of the Secret, and how. No I/O.
+"""Decides whether a recovery gives root the password of the Secret, and how, and writes the plan. No I/O.
 
 etcd stores root's password in its data, so a changed Secret locks the pods out. The preflight decides whether to try
 the Secret's password, the examination tries the logins, and `choose_change` picks a method from the results.
@@ -6,68 +6,36 @@ the Secret's password, the examination tries the logins, and `choose_change` pic
 There are three methods, and the first that is possible is chosen:
 
 1. A pod can still log in as root, with the old password or with a certificate. No member is stopped for the change.
-2. The quorum can spare a member, which runs in a maintenance Pod for the change.
+2. The quorum can spare a member, which runs in a *maintenance Pod* for the change. In that Pod of ours, root logs in
+   with a one-time certificate.
 3. Every member is stopped, and a majority runs in maintenance Pods for the change.
+
+If etcd has the Secret's password already, and only some pods have another, a repair restarts those pods instead.
 """
 
-import re
-from collections.abc import Iterable, Mapping
-from dataclasses import dataclass, field
-from urllib.parse import urlsplit
-
+from replace_etcd.diagnosis.changes.untried import remedy_to_undo, why_not_restarted
+from replace_etcd.diagnosis.evidence.hooks import harm_of_hook
+from replace_etcd.diagnosis.repair.decision import why_members_would_not_return
 from replace_etcd.etcd.command_results import denial_in
-from replace_etcd.etcd.etcdctl import is_address
 from replace_etcd.etcd.quorum import quorum
-from replace_etcd.kubernetes.objects import Container, StatefulSet
+from replace_etcd.kubernetes.objects import Container
 from replace_etcd.kubernetes.shapes.etcdctl_access import credentials_of
 from replace_etcd.kubernetes.shapes.root_password import may_have_password, password_source
+from replace_etcd.models import changed
 from replace_etcd.models.commands import ours
 from replace_etcd.models.etcd_diagnosis import Cure, EtcdDiagnosis, RootCause
 from replace_etcd.models.plan import Check, Judged
 from replace_etcd.models.recovery import Action, PasswordChange, RecoveryRequest, RecoveryTarget
 from replace_etcd.models.remedy import Remedy
-from replace_etcd.models.target import EtcdctlAccess
+from replace_etcd.models.repair import Repair
 from replace_etcd.observation.access import client_secrets
 from replace_etcd.observation.value import Observation
 from replace_etcd.recovery.actions import stop_clause
+from replace_etcd.recovery.password.verdicts import Logins, pods_with
 from replace_etcd.recovery.volumes.root_password import Login, PasswordObjection
 from replace_etcd.settings import Settings
 
 CHECK = "root's password"
-
-
-@dataclass(frozen=True)
-class RootLogin:
-    """A pod whose own `etcdctl` is root."""
-
-    pod: str
-    access: EtcdctlAccess
-    by_certificate: bool = False
-
-
-@dataclass(frozen=True)
-class Logins:
-    """The answers to each login that the examination has tried, by pod."""
-
-    of_secret: Mapping[str, Login]
-    """Of the running members, to the password that the Secret has now."""
-    of_pods: Mapping[str, Login]
-    """Of the running members, to the password with which their own containers have started."""
-    of_copies: Mapping[str, Login] = field(default_factory=dict)
-    """Of a copy of each other member's data, to the Secret's password."""
-    root: RootLogin | None = None
-
-    @property
-    def rejecting(self) -> list[str]:
-        """The members whose data has another password."""
-        return sorted(
-            {*pods_with(self.of_secret, Login.REJECTED), *pods_with(self.of_copies, Login.REJECTED)}
-        )
-
-
-def pods_with(logins: Mapping[str, Login], wanted: Login) -> list[str]:
-    """Return the pods that have given this answer."""
-    return sorted(pod for pod, login in logins.items() if login is wanted)
 
 
 def change_of(target: RecoveryTarget) -> PasswordChange:
@@ -132,11 +100,11 @@ def choose_change(
         is_restart_unsafe = target.has_pre_stop_hook and (root.by_certificate or is_exclusive)
         with_old_password = pods_with(logins.of_pods, Login.ACCEPTED) if may_have_password(container) else []
         restarted = with_old_password if can_stop_in_place and not is_restart_unsafe else []
-        return change.model_copy(update={"through": root.pod, "access": root.access, "restarted": restarted})
+        return changed(change, through=root.pod, access=root.access, restarted=restarted)
     spare = [pod for pod in serving if not target.member(pod).is_exclusive]
     others_keep_quorum = len(serving) > quorum(target.voters) and not may_be_killed(container)
     stops_one = bool(spare) and others_keep_quorum and can_stop_in_place
-    return change.model_copy(update={"stopped": spare[-1:] if stops_one else target.member_pods})
+    return changed(change, stopped=spare[-1:] if stops_one else target.member_pods)
 
 
 def may_be_killed(container: Container) -> bool:
@@ -144,22 +112,20 @@ def may_be_killed(container: Container) -> bool:
     return container.liveness_probe.runs_command or container.startup_probe.runs_command
 
 
-def foreign_peers(stateful_set: StatefulSet, target: RecoveryTarget, listed: Iterable[str]) -> list[str]:
-    """Return the peer URLs that are not of this StatefulSet, as in the copy of a volume of another etcd."""
-    service = stateful_set.service_name
-    stated = {url for member in target.members for url in member.peer_url.split(",")}
+def plan_restart(change: PasswordChange, objects: Observation, stale: list[str]) -> Repair:
+    """Return the repair that restarts the `stale` pods, so that they read the Secret again."""
+    sentence = f"the password of {change.source} works, but {', '.join(stale)} started with another password"
+    return Repair(sentence=sentence, restarted=stale, rolls_out=False, hook=harm_of_hook(objects))
 
-    def is_own(url: str) -> bool:
-        pod, *domain = (urlsplit(url).hostname or "").split(".")
-        in_service = domain[:1] == [service]
-        if (in_service or "svc" in domain[2:3]) and domain[1:2] not in ([], [target.user_cluster], ["svc"]):
-            return False
-        is_replica = re.fullmatch(rf"{re.escape(target.stateful_set)}-\d+", pod) and (
-            in_service or not domain
-        )
-        return bool(is_replica) or url in stated or is_address(url) or pod == "localhost"
 
-    return sorted({url for url in listed if not is_own(url)})
+def refuse_restart(restart: Repair, objects: Observation) -> Check | None:
+    """Return a refusal if the restarted members might not come back."""
+    running = [member for member in objects.members if member.is_running]
+    if why := why_not_restarted(objects, running):
+        return Check.refuse(CHECK, [restart.sentence, why], remedy_to_undo(objects, running))
+    if why := why_members_would_not_return(objects, restart):
+        return Check.refuse(CHECK, [restart.sentence, why], "remove that hook first")
+    return None
 
 
 def refuse_password(change: PasswordChange, objection: PasswordObjection) -> Check:
@@ -212,8 +178,7 @@ def needs_new_approval(approved: PasswordChange, now: PasswordChange) -> bool:
 
 def of_password(target: RecoveryTarget) -> list[str]:
     """Return the plan of a change of root's password."""
-    change = target.password_change
-    assert change is not None  # noqa: S101 - the change selects this procedure
+    change = change_of(target)
     clauses = [
         f"set root's password from the Secret, to that of {change.source}; authentication stays on",
         "restore nothing, and lose no write: the cluster's ID, the revisions, and the other users and roles stay",

@@ -8,19 +8,28 @@ from datetime import UTC, datetime, timedelta
 import pytest
 
 from replace_etcd.diagnosis.evidence.password import wrong_password
-from replace_etcd.errors import CommandFailed
+from replace_etcd.errors import CommandFailed, NoProgress, NotYet, PreconditionFailed
 from replace_etcd.etcd.command_results import PASSWORD_REJECTED, CommandOutcome
 from replace_etcd.kubernetes.objects import Container, PodTemplate, StatefulSet
 from replace_etcd.kubernetes.shapes.root_password import login_variables, password_source
+from replace_etcd.models.plan import Member
 from replace_etcd.models.recovery import PasswordChange
 from replace_etcd.models.target import EtcdctlAccess
 from replace_etcd.observation.value import MemberEvidence, Observation
 from replace_etcd.recovery.password.plan import (
+    choose_change,
+    needs_new_approval,
+)
+from replace_etcd.recovery.password.verdicts import (
     Logins,
     RootLogin,
-    choose_change,
     foreign_peers,
-    needs_new_approval,
+    majority_rejects,
+    must_be_accepted,
+    must_be_own_cluster,
+    needs_copies,
+    pods_to_restart,
+    result_of_change,
 )
 from replace_etcd.recovery.volumes.root_password import FIND, Login
 from tests.unit.recovery.targets import target
@@ -145,3 +154,58 @@ def test_a_rejected_login_is_evidence_and_so_is_a_recent_probe():
     assert evidence_of(events=[failed_probe(5)]) == (text, remedy)
     assert evidence_of(events=[failed_probe(50)]) is None
     assert evidence_of(answer=answer("user name is empty")) is None
+
+
+def answers(letters):
+    """The answer of each pod: accepted, rejected, denied or unanswered."""
+    by_letter = {"a": Login.ACCEPTED, "r": Login.REJECTED, "d": Login.DENIED, "u": Login.UNANSWERED}
+    return {pod: by_letter[letter] for pod, letter in zip(PODS, letters, strict=False)}
+
+
+@pytest.mark.parametrize(
+    ("of_secret", "of_pods", "of_copies", "is_set", "tries_copies", "restarted"),
+    [
+        ("rru", "rru", "", True, False, []),
+        ("rra", "rrr", "", True, False, []),
+        ("r", "r", "", False, True, []),
+        ("r", "r", "ur", True, False, []),
+        ("r", "r", "r", False, True, []),
+        ("r", "a", "", False, False, []),
+        ("aaa", "aru", "", False, False, ["etcd-1"]),
+        ("", "", "", False, True, []),
+    ],
+)
+def test_password_is_set_only_if_a_majority_rejects_it(
+    of_secret, of_pods, of_copies, is_set, tries_copies, restarted
+):
+    logins = Logins(answers(of_secret), answers(of_pods), answers(of_copies))
+    assert majority_rejects(logins, 3) is is_set
+    assert needs_copies(logins, 3) is tries_copies
+    assert pods_to_restart(logins, 3) == restarted
+
+
+def test_password_is_not_set_through_a_cluster_with_a_foreign_member():
+    own = Member(id="a", peer_urls=["http://etcd-0.peers.tenant.svc:2380"])
+    foreign = Member(id="b", peer_urls=["http://etcd-1.peers.other.svc:2380"])
+    must_be_own_cluster(STATEFUL_SET, target(), [own])
+    with pytest.raises(PreconditionFailed, match=r"peers\.other"):
+        must_be_own_cluster(STATEFUL_SET, target(), [own, foreign])
+
+
+@pytest.mark.parametrize(
+    ("login", "error"), [(Login.UNANSWERED, NotYet), (Login.REJECTED, NoProgress), (Login.DENIED, NoProgress)]
+)
+def test_only_an_unanswered_login_with_the_new_password_is_retried(login, error):
+    with pytest.raises(error):
+        must_be_accepted(login)
+
+
+def test_change_succeeds_only_if_a_quorum_answers():
+    assert result_of_change(answers("aad"), 3, "tenant").left == []
+    result = result_of_change(answers("aru"), 3, "tenant")
+    silent, stale = result.left
+    assert result.note == "etcd-0"
+    assert silent.startswith("etcd-2 did not serve")
+    assert stale.startswith("the old password in etcd-1")
+    with pytest.raises(NoProgress, match="etcd-1, etcd-2 did not serve"):
+        result_of_change(answers("auu"), 3, "tenant")
