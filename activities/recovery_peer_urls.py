@@ -1,12 +1,18 @@
-"""The steps that only a recovery after a rename has: `member update`, and a stop that no other cluster notices."""
+"""The activities for members that are listed at other peer URLs than their pods have, as after a rename.
+
+If these pods have a quorum of their own, `update_peer_urls` is the whole procedure. Otherwise a restore changes the
+URLs. The original cluster may still run at the old URLs, so that restore first *blocks* etcd, to stop the members
+without a change to that cluster. The block is a directory `proxy` in the data directory, on which etcd fails to start.
+"""
 
 import asyncio
 import time
+from functools import partial
 
 from activities import RecoveryActivities
 from replace_etcd.cluster import POD
 from replace_etcd.diagnosis.advice.outside_template import ASK_FOR_SECRET
-from replace_etcd.errors import NoProgress, NotStarted, NotYet, OutcomeUnknown, PreconditionFailed, RecordGone
+from replace_etcd.errors import NoProgress, NotStarted, OutcomeUnknown, PreconditionFailed, RecordGone
 from replace_etcd.etcd.administration import administer, as_pods
 from replace_etcd.etcd.client import output_of
 from replace_etcd.etcd.command_results import denial_in
@@ -17,6 +23,8 @@ from replace_etcd.models.remedy import Remedy
 from replace_etcd.models.steps import LeftInPlace, StepResult
 from replace_etcd.record.fence import Attempt, fenced
 from replace_etcd.recovery.answers import ask_running_members, with_quorum
+from replace_etcd.recovery.peer_urls.plan import renaming_of
+from replace_etcd.recovery.peer_urls.verdicts import is_at_old_urls, must_be_at_new_urls, own_leader
 from replace_etcd.recovery.volumes.pods import mount
 from replace_etcd.runtime.gather import gather
 from replace_etcd.step import FIRST, report_progress, step
@@ -42,17 +50,15 @@ class RecoveryPeerUrlActivities(RecoveryActivities):
     async def update_peer_urls(self, input: RecoveryInput) -> Verified:
         """Run `member update` through the leader. Idempotent: only a member at its old URL is changed."""
         target = input.target
-        changes = target.renaming.changes if target.renaming else []
+        changes = renaming_of(target).changes
+        list_members = partial(self._survivors.members_by, as_pods(target))
         async with fenced(self._tools, input) as attempt:
             for change in changes:
                 leader = await self._own_leader(target)
-                if await self._listed_at(target, leader, change) == change.old:
+                if is_at_old_urls(change, await list_members(leader)):
                     await self._update(attempt, target, leader, change)
-                if (listed := await self._listed_at(target, leader, change)) != change.new:
-                    raise PreconditionFailed(
-                        f"member {change.member_id} is listed at {listed or 'no URL'} by now"
-                    )
-            members = await self._survivors.members_by(as_pods(target), await self._own_leader(target))
+                must_be_at_new_urls(change, await list_members(leader))
+            members = await list_members(await self._own_leader(target))
         return Verified(members=members, note=", ".join(map(str, changes)))
 
     @step(
@@ -77,7 +83,10 @@ class RecoveryPeerUrlActivities(RecoveryActivities):
 
     @step("let etcd start on its volumes again", attempt=300, gives_back=True, priority=FIRST)
     async def unblock_etcd(self, input: PodsInput) -> LeftInPlace:
-        """Undo `block_etcd`. Idempotent. A volume that cannot be mounted must not keep the others blocked."""
+        """Undo `block_etcd`. Idempotent: a volume without the block is not changed.
+
+        A volume that cannot be mounted must not keep the others blocked.
+        """
         async with fenced(self._tools, input) as attempt:
 
             async def unblock(pod: str) -> Failure | None:
@@ -96,22 +105,12 @@ class RecoveryPeerUrlActivities(RecoveryActivities):
 
     async def _own_leader(self, target: RecoveryTarget) -> str:
         following = with_quorum(await ask_running_members(self._tools, as_pods(target)))
-        leader = next((pod for pod, each in following.items() if each.leader_id == each.member_id), None)
-        if leader is None:
-            raise NotYet(f"no pod of {target.stateful_set} has the leader")
-        if not target.renaming or following[leader].cluster_id != target.renaming.quorum_of:
-            raise PreconditionFailed(f"{leader} leads another cluster by now, {following[leader].cluster_id}")
-        return leader
-
-    async def _listed_at(self, target: RecoveryTarget, pod: str, change: PeerUrlChange) -> str:
-        members = await self._survivors.members_by(as_pods(target), pod)
-        urls = next((each.peer_urls for each in members if each.id == change.member_id), [])
-        return change.new if set(urls) == set(change.new.split(",")) else ",".join(urls)
+        return own_leader(renaming_of(target), following, target.stateful_set)
 
     async def _update(
         self, attempt: Attempt, target: RecoveryTarget, pod: str, change: PeerUrlChange
     ) -> None:
-        """Root's Secret is used only if etcd denies the change to the pods."""
+        """Run `member update` in a pod. Root's Secret is used only if etcd denies the change to the pods."""
         words = ["member", "update", change.member_id, f"--peer-urls={change.new}"]
         answer = await administer(self._survivors, attempt, target, pod, words)
         if denial := denial_in(answer.stderr):
@@ -121,7 +120,7 @@ class RecoveryPeerUrlActivities(RecoveryActivities):
         output_of("etcdctl member update", answer)
 
     async def _end_etcd(self, attempt: Attempt, target: RecoveryTarget, name: str) -> None:
-        """The exec ends together with the container, so only the next look shows whether etcd has ended."""
+        """Signal etcd in a pod until it has ended. The exec ends with the container, so the pod is read again."""
         cluster, namespace = self._tools.cluster, target.user_cluster
         deadline, said = time.monotonic() + END_SECONDS, ""
         while (pod := await cluster.get(POD, name, namespace)) and pod.container(target.container).is_running:

@@ -6,7 +6,7 @@ update` is used only where the listed URLs show that the quorum is that of these
 restored.
 
 A *listed* URL is in etcd's member list, an *advertised* URL is in the pod template, and a listed URL is *stale* if it
-matches no advertised URL of its pod.
+matches no advertised URL of its pod. A *renaming* lists the old and the new URLs of each member with a stale URL.
 """
 
 from collections.abc import Mapping
@@ -25,6 +25,11 @@ from replace_etcd.observation.value import Observation
 
 Listed = Mapping[str, tuple[str, str]]
 """By pod, the ID of its member, and the peer URLs at which that member is listed."""
+
+
+def renaming_of(target: RecoveryTarget) -> Renaming:
+    """Return the target's renaming; an empty one if no peer URL changes."""
+    return target.renaming or Renaming(changes=[])
 
 
 @dataclass(frozen=True)
@@ -195,5 +200,5 @@ def of_update(target: RecoveryTarget) -> list[str]:
 
 def new_peer_urls(target: RecoveryTarget) -> list[str]:
     """Return the line of a plan that names the new peer URLs; no line without a change."""
-    changes = target.renaming.changes if target.renaming else []
+    changes = renaming_of(target).changes
     return [f"give the members new peer URLs: {', '.join(map(str, changes))}"] if changes else []

@@ -4,9 +4,12 @@ from dataclasses import replace
 
 import pytest
 
+from replace_etcd.errors import NotYet, PreconditionFailed
+from replace_etcd.etcd.etcdctl import MemberStatus
 from replace_etcd.etcd.health import ClusterHealth
 from replace_etcd.kubernetes.objects import StatefulSet
 from replace_etcd.models.plan import Member
+from replace_etcd.models.recovery import PeerUrlChange, Renaming
 from replace_etcd.recovery.peer_urls.plan import (
     DnsNames,
     changes_of,
@@ -14,6 +17,7 @@ from replace_etcd.recovery.peer_urls.plan import (
     check_hooks,
     update_with_quorum,
 )
+from replace_etcd.recovery.peer_urls.verdicts import is_at_old_urls, must_be_at_new_urls, own_leader
 from tests.unit.diagnosis.observations import observation
 from tests.unit.recovery.targets import target
 
@@ -117,3 +121,39 @@ def test_a_hook_is_refused_only_if_a_running_member_cannot_be_blocked():
     planned = planned.with_members([planned.members[0].model_copy(update={"is_exclusive": True})])
     assert [each.verdict for each in check_hooks(planned, ["etcd-0"])] == ["refuse"]
     assert check_hooks(planned, ["etcd-1"]) == []
+
+
+def test_update_goes_only_to_a_leader_of_the_planned_cluster_in_these_pods():
+    follower, leader = (
+        MemberStatus(member_id=name, cluster_id="c1", version="3.6.0", leader_id="a1", raft_index=9)
+        for name in ("a0", "a1")
+    )
+    planned = Renaming(changes=[], quorum_of="c1")
+    assert own_leader(planned, {"etcd-0": follower, "etcd-1": leader}, "etcd") == "etcd-1"
+    with pytest.raises(NotYet):
+        own_leader(planned, {"etcd-0": follower}, "etcd")
+    with pytest.raises(PreconditionFailed, match="another cluster"):
+        own_leader(Renaming(changes=[], quorum_of="c2"), {"etcd-1": leader}, "etcd")
+
+
+CHANGE = PeerUrlChange(pod="etcd-0", member_id="a0", old="http://old", new="http://b,http://a")
+
+
+def test_member_at_its_new_urls_in_any_order_is_not_updated_again():
+    assert is_at_old_urls(CHANGE, [Member(id="a0", peer_urls=["http://old"])])
+    members = [Member(id="a0", peer_urls=["http://a", "http://b"])]
+    assert not is_at_old_urls(CHANGE, members)
+    must_be_at_new_urls(CHANGE, members)
+
+
+@pytest.mark.parametrize(
+    ("member", "listed"),
+    [
+        (Member(id="a0", peer_urls=["http://a"]), "http://a"),
+        (Member(id="a1", peer_urls=["http://old"]), "no URL"),
+    ],
+)
+def test_member_that_somebody_else_has_changed_is_not_updated(member, listed):
+    assert not is_at_old_urls(CHANGE, [member])
+    with pytest.raises(PreconditionFailed, match=f"listed at {listed} by now"):
+        must_be_at_new_urls(CHANGE, [member])
