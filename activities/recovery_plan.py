@@ -23,7 +23,7 @@ from replace_etcd.kubernetes.plan_maker import as_made_by
 from replace_etcd.kubernetes.pods.gated_pod import containers_with_snapshot
 from replace_etcd.kubernetes.pods.learner_pod import learner_pod_name
 from replace_etcd.kubernetes.pods.utility_pod import SCRATCH
-from replace_etcd.membership.planned_repair import with_planned_repair
+from replace_etcd.membership.planned_repair import check_repair, with_planned_repair
 from replace_etcd.membership.planned_stops import (
     check_memory,
     check_released_rollout,
@@ -79,7 +79,6 @@ from replace_etcd.recovery.planned_template import CHANGED, is_as_planned, with_
 from replace_etcd.recovery.repair.plan import (
     advised_repair,
     asks_for_the_least,
-    check_repair,
     with_login_of_root,
 )
 from replace_etcd.recovery.restore.findings import (

@@ -1,4 +1,17 @@
-"""The steps of a repair that restart members, and that verify the result."""
+"""The steps of a repair that restart members after an edit of the pod template, and that verify the result.
+
+`change_template` has set `updateStrategy: OnDelete`, so a pod gets the new template only when a step deletes it. That
+step has also listed the *stale* pods: by name, the UID of each pod that has to restart. The workflow then runs:
+
+1. `restart_stuck_members`, for the stale pods whose members do not serve. A member *serves* if it is a voter that
+   follows the leader.
+2. `restart_member`, for one serving member at a time, after a guard has checked that etcd can spare that member.
+3. `plan_return_of_members`, after each restart in which a pod's preStop hook has removed its member from the cluster.
+4. `verify_repair`, at the end of the repair.
+
+If somebody reverts the edit, or resumes a *healer* (a tool such as Argo CD, which would revert it), no further
+serving member is stopped, and the workflow holds.
+"""
 
 from collections.abc import Sequence
 from dataclasses import replace
@@ -8,12 +21,12 @@ from replace_etcd.cluster import POD
 from replace_etcd.diagnosis.causes.table import incident_of
 from replace_etcd.diagnosis.changes.owners import must_be_paused
 from replace_etcd.diagnosis.next_action import assess
-from replace_etcd.diagnosis.repair.decision import has_spare_voter
 from replace_etcd.errors import NoProgress
 from replace_etcd.etcd.client_pod import ClientPod, TrialClient
 from replace_etcd.kubernetes.edits.headless_service import publish_all_pods
-from replace_etcd.membership.restarts import Look, Restarts, look_at, must_be_as_changed
-from replace_etcd.models.etcd_diagnosis import Cure, EtcdDiagnosis
+from replace_etcd.membership.repair_rollout import Restarts, must_be_as_changed
+from replace_etcd.models import changed
+from replace_etcd.models.etcd_diagnosis import EtcdDiagnosis
 from replace_etcd.models.failure import Failure
 from replace_etcd.models.in_words import enumerated
 from replace_etcd.models.recovery import RecoveryRequest, RecoveryTarget
@@ -25,14 +38,18 @@ from replace_etcd.observation.value import Observation
 from replace_etcd.record.fence import fenced
 from replace_etcd.recovery.answers import read_stateful_set
 from replace_etcd.recovery.members.examination import plan_addition
+from replace_etcd.recovery.repair import verdicts
 from replace_etcd.recovery.repair.plan import repair_in
-from replace_etcd.recovery.repair.verdict import uncured_cause, why_writes_fail
+from replace_etcd.recovery.repair.state import EtcdState, read_state
 from replace_etcd.recovery.target import new_token
+from replace_etcd.runtime.gather import gather
 from replace_etcd.step import MONTH, step
 
 START_SECONDS = 420.0
 """Longer than the kubelet's longest back-off, and a start."""
 READY_SECONDS = 120.0
+TRIAL_WRITE = ["lease", "grant", "1"]
+"""A lease passes the same check of the quota as a write, but changes no key and no revision, and expires by itself."""
 
 
 class RepairRestartActivities(RecoveryActivities):
@@ -47,42 +64,36 @@ class RepairRestartActivities(RecoveryActivities):
         reads_data=True,
     )
     async def restart_stuck_members(self, input: RestartInput) -> Restarted:
-        """Delete the stale pods whose members are down, or all of them `together`, and wait for those members.
+        """Delete the stale pods whose members do not serve, and wait for those members.
 
-        Raises `NoProgress` if that cures none. Idempotent: only a stale pod is deleted.
+        With `together`, old and new members cannot form one cluster, so every stale pod is deleted. Raises `NoProgress`
+        if the restart has not helped. Idempotent: a pod is deleted by its UID, so its successor stays.
         """
         tools, target, repair = self._tools, input.target, repair_in(input.target)
         async with fenced(tools, input) as attempt:
-            restarts, look = Restarts(tools, attempt, target), await look_at(tools, target)
-            must_be_as_changed(look.stateful_set, input.revision)
-            due = (*input.failed, *repair.down)
-            stale = {
-                pod: uid
-                for pod, uid in input.stale.items()
-                if input.together or pod in due or not look.runs(pod)
-            }
-            awaited = [pod for pod in dict.fromkeys([*input.failed, *stale]) if pod not in repair.down]
-            if target.voters - len(repair.down) <= target.voters // 2:  # none of them can serve yet
-                awaited = []
+            restarts, state = Restarts(tools, attempt, target), await read_state(tools, target)
+            must_be_as_changed(state.stateful_set, input.revision)
+            stuck = verdicts.pods_to_restart_at_once(
+                repair, state, input.stale, input.failed, together=input.together
+            )
+            awaited = verdicts.pods_to_await(repair, target.voters, [*input.failed, *stuck])
             async with restarts.guarding(input.revision):
-                look = await restarts.restart(look, stale, awaited, START_SECONDS, together=input.together)
-            restarts.refusals.raise_if_lasting()
-            departed = [pod for pod in target.member_pods if look.has_left(pod) and pod not in repair.down]
-            uncured = [pod for pod in awaited if not (look.serves(pod) or pod in departed)]
+                state = await restarts.restart(state, stuck, awaited, START_SECONDS, together=input.together)
+            restarts.refusals.raise_if_lasting()  # Kubernetes refuses to create a new pod
+            departed = verdicts.departed_pods(repair, state, target.member_pods)
+            uncured = [pod for pod in awaited if not (state.serves(pod) or pod in departed)]
             if uncured:
-                await self._must_have_helped(target, look, uncured, input.failed)
-        may_go_on = not uncured and has_spare_voter(
-            target.voters, [pod for pod in repair.down if not look.serves(pod)]
-        )
-        serving = [pod for pod in look.still_has(input.stale) if may_go_on and pod not in repair.down]
-        pods = [pod for pod in stale if pod not in look.still_has(stale)]
+                await self._must_have_helped(target, state, uncured, input.failed)
+        deleted = [pod for pod in stuck if pod not in state.still_has(stuck)]
         return Restarted(
-            pods=pods,
-            served=[*filter(look.serves, pods)],
+            pods=deleted,
+            served=[*filter(state.serves, deleted)],
             departed=departed,
-            serving=serving,
-            note=", ".join(pods) or "there is none",
-            typed_is_idle=not pods,
+            next_to_restart=verdicts.pods_to_restart_in_turn(
+                repair, state, target.voters, input.stale, uncured
+            ),
+            note=", ".join(deleted) or "there is none",
+            typed_is_idle=not deleted,
         )
 
     @step(
@@ -94,54 +105,58 @@ class RepairRestartActivities(RecoveryActivities):
         reads_data=True,
     )
     async def restart_member(self, input: MemberRestartInput) -> Restarted:
-        """Delete one pod behind the guard, and wait until its member serves.
+        """Delete one stale pod once etcd can spare its member, and wait until that member serves or has left.
 
-        Idempotent: only a stale pod is deleted.
+        Idempotent: the pod is deleted by its UID, so its successor stays.
         """
         tools, target, pod = self._tools, input.target, input.pod
         async with fenced(tools, input) as attempt:
             restarts = Restarts(tools, attempt, target)
             await self._must_still_be_paused(target, pod, input.stale[pod])
             await publish_all_pods(tools, attempt, target)
-            look = await restarts.restart_serving(pod, input.stale[pod], input.revision, START_SECONDS)
+            state = await restarts.restart_serving(pod, input.stale[pod], input.revision, START_SECONDS)
             restarts.refusals.raise_if_lasting()
-            if not (look.serves(pod) or look.has_left(pod)):
+            if not (state.serves(pod) or state.has_left(pod)):
                 raise NoProgress(
                     _with_diagnosis(f"{pod} has not come back", assess(await self._observe(target)))
                 )
-        served, departed = ([pod], []) if look.serves(pod) else ([], [pod])
+        served, departed = ([pod], []) if state.serves(pod) else ([], [pod])
         return Restarted(pods=[pod], served=served, departed=departed, note=pod)
 
     @step("plan the addition of the members that have left", attempt=120, total=300, only_reads=True)
     async def plan_return_of_members(self, input: RecoveryInput) -> TargetUpdated:
-        """Give the target the addition for the members that their hooks have removed, with a directory of its own."""
+        """Plan to add the members again that their preStop hooks have removed. It only reads.
+
+        The new token names the directory to which this addition moves their old data.
+        """
         target = input.target
         request = RecoveryRequest(user_cluster=target.user_cluster)
         addition = await plan_addition(self._tools, await self._observe(target), request)
         token = new_token(input.fence.first_run_id)
         note = ", ".join(addition.departed) if addition else "every pod has its member"
-        return TargetUpdated(
-            target=target.model_copy(update={"addition": addition, "token": token}), note=note
-        )
+        return TargetUpdated(target=changed(target, addition=addition, token=token), note=note)
 
     @step("verify the repair", attempt=MONTH, total=3 * START_SECONDS, waits=True, reads_data=True)
     async def verify_repair(self, input: RecoveryInput) -> QuorumReached:
-        """Wait until the serving members are Ready, and diagnose etcd. No key is changed."""
+        """Wait until the serving members are Ready, diagnose etcd, and say what is not cured. It changes no key."""
         tools, target = self._tools, input.target
         async with fenced(tools, input, changes=False) as attempt:
             await Restarts(tools, attempt, target).until_ready(READY_SECONDS)
             observed = await self._observe(target)
         diagnosis, repair = assess(observed), repair_in(target)
-        write_error = await why_writes_fail(self._survivors, target, observed) if repair.space else ""
+        write_error = await self._why_writes_fail(target, observed) if repair.space else ""
         return QuorumReached(
             diagnosis=diagnosis,
-            uncured=uncured_cause(repair, diagnosis, observed.pods, write_error=write_error),
+            uncured=verdicts.uncured_cause(repair, diagnosis, observed.pods, write_error=write_error),
             members=observed.majority.members or [],
             note=diagnosis.summary,
         )
 
     async def _must_still_be_paused(self, target: RecoveryTarget, pod: str, uid: str) -> None:
-        """A resumed healer may back off for minutes. A pod that is deleted already has to come back first."""
+        """Raise `NotPaused` if a healer is active again, although it may not revert the edit for minutes.
+
+        A pod that an earlier attempt has deleted is exempt: its member has to come back before the workflow holds.
+        """
         if not target.healers:
             return
         cluster = self._tools.cluster
@@ -151,27 +166,30 @@ class RepairRestartActivities(RecoveryActivities):
             must_be_paused(healers, is_stated=True)
 
     async def _must_have_helped(
-        self, target: RecoveryTarget, look: Look, uncured: Sequence[str], failed: Sequence[str]
+        self, target: RecoveryTarget, state: EtcdState, uncured: Sequence[str], failed: Sequence[str]
     ) -> None:
-        """The change has helped if a failed member serves, or if only data is left that a restart cannot cure."""
+        """Diagnose etcd, and raise `NoProgress` unless the run may go on without the `uncured` pods."""
         observed = await self._observe(target)
-        findings = incident_of(observed).findings
-        cures = {each.cause.cure for each in findings.values() if each.is_own_cause}
-        has_broken = any(pod not in failed and Cure.REPLACE not in cures for pod in uncured)
-        if has_broken or not (any(map(look.serves, failed)) or cures == {Cure.REPLACE}):
+        findings = incident_of(observed).findings.values()
+        cures = {finding.cause.cure for finding in findings if finding.is_own_cause}
+        if not verdicts.has_restart_helped(state, failed, uncured, cures):
             cause = f"the restart has not helped {enumerated(uncured)}"
             raise NoProgress(_with_diagnosis(cause, assess(observed)))
 
+    async def _why_writes_fail(self, target: RecoveryTarget, observed: Observation) -> str:
+        """After the alarm is disarmed, only the next write shows that a member is still over its quota."""
+        trials = (self._survivors.run(target, pod, TRIAL_WRITE) for pod in observed.following)
+        return verdicts.why_writes_fail(await gather(*trials))
+
     async def _observe(self, target: RecoveryTarget) -> Observation:
+        """Read everything that a diagnosis needs; through a client Pod, if only that Pod can log in as root."""
+
         async def as_root(_: Observation) -> TrialClient:
             return await ClientPod(self._tools).started(target)
 
-        objects = await self._objects(target)
-        return await observe(self._tools, objects, as_root=as_root if target.client_secret else None)
-
-    async def _objects(self, target: RecoveryTarget) -> Observation:
         objects = await read_objects(self._tools, await read_stateful_set(self._tools, target))
-        return replace(objects, etcdctl=target.etcdctl)
+        objects = replace(objects, etcdctl=target.etcdctl)
+        return await observe(self._tools, objects, as_root=as_root if target.client_secret else None)
 
 
 def _with_diagnosis(cause: str, diagnosis: EtcdDiagnosis) -> Failure:

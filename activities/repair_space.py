@@ -1,6 +1,11 @@
-"""The steps that free the space of a full database, in etcd's own order.
+"""The steps that free the space of a full database, in etcd's own order: snapshot, compact, defragment, disarm NOSPACE.
 
 https://etcd.io/docs/v3.5/op-guide/maintenance/#space-quota
+
+The compaction discards the *history*, the earlier revisions of all keys, and cannot be undone. A defragmentation blocks
+its member, so it passes the same guard as a stop of that member. It is *dangerous* if the memory limit or the liveness
+probe could end the member meanwhile, or if a blocked leader would let leases expire. A recovery Pod beside the member
+mounts its volume, to take the snapshot and to measure the disk.
 
 A step that `reads_data` takes as long as the database's size requires: `total` ends its retries, not a running attempt.
 """
@@ -28,7 +33,7 @@ from replace_etcd.errors import NotYet, PreconditionFailed
 from replace_etcd.etcd.administration import administer
 from replace_etcd.etcd.client import output_of
 from replace_etcd.etcd.command_results import denial_in
-from replace_etcd.etcd.etcdctl import CORRUPT, MemberStatus, alarms_in, etcdctl
+from replace_etcd.etcd.etcdctl import MemberStatus, etcdctl
 from replace_etcd.etcd.progress import Progress, wait_until
 from replace_etcd.etcd.serving import read_serving
 from replace_etcd.kubernetes.edits.headless_service import publish_all_pods
@@ -41,11 +46,11 @@ from replace_etcd.models.failure import Failure
 from replace_etcd.models.recovery import RecoveryTarget
 from replace_etcd.models.recovery_steps import RecoveryInput, TargetUpdated
 from replace_etcd.models.remedy import Remedy
-from replace_etcd.models.repair import Space
 from replace_etcd.models.repair_steps import CompactionDone, Defragmented, MemberInput
 from replace_etcd.models.steps import StepResult
 from replace_etcd.record.fence import Attempt, fenced
-from replace_etcd.recovery.repair.plan import repair_in
+from replace_etcd.recovery.repair import verdicts
+from replace_etcd.recovery.repair.plan import repair_in, space_in
 from replace_etcd.recovery.volumes.fetching import fetch_snapshot
 from replace_etcd.recovery.volumes.pod import source_for_repair
 from replace_etcd.recovery.volumes.pods import mount, with_few_attempts
@@ -88,9 +93,7 @@ class RepairSpaceActivities(RecoveryActivities):
 
             async def all_serve(progress: Progress) -> bool:  # this run may just have started a member
                 serving = await read_serving(tools, target)
-                absent = [
-                    pod for pod in target.member_pods if pod not in (*serving.pods, *repair_in(target).down)
-                ]
+                absent = verdicts.absent_pods(repair_in(target), target.member_pods, serving.pods)
                 if absent:
                     progress.report(await watch.explained(f"waiting for {', '.join(absent)}"))
                 return not absent
@@ -98,7 +101,7 @@ class RepairSpaceActivities(RecoveryActivities):
             await wait_until(all_serve, "every member", tools=tools, seconds=NAME_SECONDS)
             members = await self._leader_last(target)
             for pod, status in members.items():
-                if is_only_cure(status, _space_of(target)):
+                if is_only_cure(status, space_in(target)):
                     await self._must_allow_defragmentation(attempt, target, pod, [*members.values()])
             if tools.settings.snapshot_dir is None:
                 return TargetUpdated(target=target, note="skipped: REPLACE_ETCD_SNAPSHOT_DIR is not set")
@@ -133,12 +136,12 @@ class RepairSpaceActivities(RecoveryActivities):
 
     @step("defragment {pod}", attempt=MONTH, total=2 * HOUR, undo=("delete_recovery_pods",), reads_data=True)
     async def defragment_member(self, input: MemberInput) -> Defragmented:
-        """Defragment one member behind the guard of a stop, if that is useful and safe. Idempotent: no key changes."""
+        """Defragment one member, if that is useful, has room, and is not dangerous. Idempotent: no key changes."""
         target, pod = input.target, input.pod
         async with with_few_attempts(), fenced(self._tools, input) as attempt:
             status = await self._once_compacted(target, pod)
             skipped, size = partial(Defragmented, pod=pod, size=status.db_size), bytes_to_copy(status)
-            if frees_little(status, _space_of(target).quota):
+            if frees_little(status, space_in(target).quota):
                 in_use = f"{in_mebibytes(size)} of {in_mebibytes(status.db_size)} are in use"
                 return skipped(is_needless=True, note=f"skipped: {in_use}", typed_is_idle=True)
             disk = await self._disk_of(attempt, target, pod)
@@ -146,7 +149,7 @@ class RepairSpaceActivities(RecoveryActivities):
                 return skipped(why_not=why_not, note=f"skipped: {why_not}")
             if danger := await _danger_on(disk, size) or await self._prepare_stop(attempt, target, pod, size):
                 return skipped(why_not=danger, is_dangerous=True, note=f"skipped: {danger}")
-            await self._leader_last(target)
+            await self._leader_last(target)  # an alarm or a learner may have appeared meanwhile
             output_of("etcdctl defrag", await self._send(attempt, target, pod, "defrag"))
             size = (await self._survivors.status(target, pod)).db_size
         note = f"{pod}, from {in_mebibytes(status.db_size)} to {in_mebibytes(size)}"
@@ -162,23 +165,12 @@ class RepairSpaceActivities(RecoveryActivities):
         return StepResult()
 
     async def _leader_last(self, target: RecoveryTarget) -> dict[str, MemberStatus]:
-        """Return the serving members; `NotYet` unless those are all but the members that the plan knew to be down."""
+        """Return the serving members by pod, with the leader last; raise unless they may be defragmented now."""
         serving = await read_serving(self._tools, target)
-        members = serving.statuses
-        if any(alarm.alarm == CORRUPT for each in members.values() for alarm in alarms_in(each)):
-            raise PreconditionFailed("etcd has the alarm CORRUPT, which `alarm disarm` would end, too")
-        # Before 3.5.23 and 3.6.5, a defragmentation can corrupt a member that applies a snapshot.
-        if joining := [pod for pod, each in serving.health.statuses.items() if each.learner]:
-            raise PreconditionFailed(f"{joining[0]} is a learner, so no member is defragmented")
-        absent = [pod for pod in target.member_pods if pod not in (*members, *repair_in(target).down)]
-        if absent or not members:
-            raise NotYet(
-                Failure.of(*(f"{pod} {serving.why_not(pod)}" for pod in absent or target.member_pods))
-            )
-        return dict(sorted(members.items(), key=lambda each: each[1].member_id == each[1].leader_id))
+        return verdicts.members_to_defragment(repair_in(target), serving, target.member_pods)
 
     async def _once_compacted(self, target: RecoveryTarget, pod: str) -> MemberStatus:
-        """`--physical` waits only for the member that gets the request."""
+        """Return the status once the size in use has stopped falling: `--physical` waits only for one member."""
         status = await self._survivors.status(target, pod)
         with reporting(f"waiting until {pod} has compacted its database"):
             while True:
@@ -190,19 +182,25 @@ class RepairSpaceActivities(RecoveryActivities):
     async def _must_allow_defragmentation(
         self, attempt: Attempt, target: RecoveryTarget, pod: str, members: list[MemberStatus]
     ) -> None:
-        """The plan has assumed the disk's speed, and may have seen no status at all."""
+        """Raise `PreconditionFailed` if the volume lacks room, or the defragmentation is dangerous.
+
+        The plan has only assumed the disk's speed, and may have seen no status at all.
+        """
         disk = await self._disk_of(attempt, target, pod)
         if why_not := await disk.why_no_room(0):
             remedy = Remedy.of("make room on the volume, or expand it")
         elif why_not := await _danger_on(disk, bytes_to_copy(*members)):
-            remedy = remedy_for_danger(_space_of(target), _command_in(pod, target, compaction(*members)))
+            remedy = remedy_for_danger(space_in(target), _command_in(pod, target, compaction(*members)))
         else:
             return
         cause = f"{pod} cannot be defragmented, so the history is kept"
         raise PreconditionFailed(Failure(cause=cause, findings=[why_not], remedies=[remedy]))
 
     async def _prepare_stop(self, attempt: Attempt, target: RecoveryTarget, pod: str, size: int) -> str:
-        """Return why the member still leads, if that matters: a blocked leader renews no lease of any member."""
+        """Pass the guard, which moves the leadership away. Return why the member still leads, if leases could expire.
+
+        A blocked leader renews no lease of any member.
+        """
         why_leader = await prepare_stop(
             self._tools, attempt, target, pod, Stop.DEFRAGMENTATION, seconds=OTHERS_SECONDS
         )
@@ -227,7 +225,7 @@ class RepairSpaceActivities(RecoveryActivities):
 
 
 async def _danger_on(disk: ServingDisk, size: int) -> str:
-    """The disk is measured only if its speed decides."""
+    """Return why copying `size` bytes is dangerous, or nothing. The disk is measured only if its speed decides."""
     container = disk.pod.container_spec(disk.container)
     danger = danger_to(container, size)
     if danger or math.isinf(probes.seconds_until_killed(container)):
@@ -241,9 +239,3 @@ def _command_in(pod: str, target: RecoveryTarget, words: list[str]) -> EtcdctlIn
         return None
     command = etcdctl(words, access, endpoint=access.endpoint_in(pod), seconds=COMMAND_SECONDS)
     return EtcdctlInPod(namespace=target.user_cluster, pod=pod, container=target.container, words=command)
-
-
-def _space_of(target: RecoveryTarget) -> Space:
-    if (space := repair_in(target).space) is None:
-        raise PreconditionFailed("this repair frees no space")
-    return space

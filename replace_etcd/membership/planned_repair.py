@@ -5,14 +5,14 @@ from collections.abc import Sequence
 from replace_etcd.diagnosis.repair.decision import as_changed
 from replace_etcd.membership.planned_stops import check_memory
 from replace_etcd.membership.successors import why_successors_are_refused, why_successors_cannot_start
-from replace_etcd.models.plan import Judged
+from replace_etcd.models.plan import Check, Judged
 from replace_etcd.models.recovery import RecoveryTarget
 from replace_etcd.models.repair import Edit, Repair
 from replace_etcd.observation.replica import visible_nodes
 from replace_etcd.observation.value import Observation
 from replace_etcd.recovery.planned_template import with_planned_template
 from replace_etcd.recovery.repair.memory import with_limit_that_fits
-from replace_etcd.recovery.repair.plan import with_repair
+from replace_etcd.recovery.repair.plan import checks_of, further_permissions, with_repair
 from replace_etcd.toolbox import Toolbox
 
 
@@ -40,3 +40,13 @@ async def why_not_admitted(tools: Toolbox, target: RecoveryTarget, edits: Sequen
     """Return the first reason why not every member could get a pod with these edits; empty if every member could."""
     failure = await why_successors_are_refused(tools, target, target.member_pods, edits=edits)
     return failure.statements[0] if failure else ""
+
+
+async def check_repair(tools: Toolbox, observed: Observation, repair: Repair) -> list[Check]:
+    """Ask for the repair's further permissions, and return the checks of its plan."""
+    missing = [
+        f"{verb} {resource} {name}".strip()
+        for verb, resource, name in further_permissions(observed, repair)
+        if not await tools.cluster.permitted(verb, "", resource, observed.namespace, name=name)
+    ]
+    return checks_of(observed, repair, missing, tools.settings)

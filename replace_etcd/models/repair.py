@@ -2,7 +2,7 @@
 
 from typing import Any, Self
 
-from replace_etcd.models import Message
+from replace_etcd.models import Message, changed
 from replace_etcd.models.internal import Internal
 from replace_etcd.models.remedy import Remedy
 from replace_etcd.models.target import IfSet
@@ -22,7 +22,7 @@ class Edit(Message):
     @property
     def inverse(self) -> Self:
         """The edit that takes this edit back."""
-        return self.model_copy(update={"before": self.after, "after": self.before})
+        return changed(self, before=self.after, after=self.before)
 
     @property
     def is_word(self) -> bool:
@@ -46,7 +46,7 @@ class Space(Message):
     """0 if the quota cannot be raised."""
     edits: list[Edit] = []
     suspended: list[Edit] = []
-    """What the restarts for a higher quota need besides."""
+    """The edits that the restarts for a higher quota need besides, and that are taken back afterwards."""
     together: bool = False
     why_not_raised: str = ""
     compacts_by_itself: bool = False
@@ -65,7 +65,7 @@ class Repair(Message):
     suspended: list[Edit] = []
     """The changes that are taken back once every member serves."""
     suspended_earlier: list[Edit] = []
-    """Such changes that an earlier run has left."""
+    """The suspended changes that an earlier run has left."""
     service: IfSet[dict[str, Any]] = {}
     """The fields that the headless Service needs in its spec. They last."""
     space: Space | None = None
@@ -74,7 +74,7 @@ class Repair(Message):
     down: list[str] = []
     """The pods whose members do not serve for other reasons."""
     crashing: IfSet[list[str]] = []
-    """Those of them that crash because of their data. They get each new template, so that no rollout is left."""
+    """The pods of `down` that crash because of their data. They get each new template, so that no rollout is left."""
     restarted: list[str] = []
     """The pods that restart even if they have the newest template."""
     pod_uids: dict[str, str] = {}
@@ -86,9 +86,9 @@ class Repair(Message):
     hook: str = ""
     """What the preStop hook does, if it may remove the member."""
     owner: list[str] = []
-    """What makes the change last, as clauses of the plan."""
+    """What the StatefulSet's owner has to do so that the change lasts, as clauses of the plan."""
     to_commit: IfSet[list[str]] = []
-    """The same as sentences of the result."""
+    """The clauses of `owner`, as sentences of the result."""
     needs_root: IfSet[bool] = False
     """Whether the members deny their status, so that only the examination can complete this value."""
     has_no_data: IfSet[bool] = False
@@ -108,7 +108,7 @@ class Repair(Message):
 
     def described_by(self, remedy: Remedy) -> Self:
         """Return the same repair with other words."""
-        return self.model_copy(update={"sentence": remedy.sentence, "typed_remedy": remedy})
+        return changed(self, sentence=remedy.sentence, typed_remedy=remedy)
 
     @property
     def remedy(self) -> Remedy:

@@ -1,4 +1,10 @@
-"""The inputs and results of the steps of a repair."""
+"""The inputs and results of the steps of a repair.
+
+A *stale* pod has to restart after an edit of the pod template. A *suspension* is an edit that is taken back once every
+member serves.
+"""
+
+from pydantic import Field
 
 from replace_etcd.models.recovery_steps import RecoveryInput
 from replace_etcd.models.repair import Edit
@@ -15,7 +21,9 @@ class ChangeInput(RecoveryInput):
     restarted: list[str] = []
     """The pods that have to restart even if they have the new template."""
     only_if_healthy: bool = False
+    """Whether the edits end the suspensions, and so are left out unless every member serves."""
     is_pause_stated: IfSet[bool] = False
+    """Whether a person has stated that the tools which would revert the edit are paused."""
 
 
 class TemplateChanged(StepResult):
@@ -52,7 +60,7 @@ class Restarted(StepResult):
     """Those of the pods whose members have served afterwards."""
     departed: list[str] = []
     """The pods whose preStop hooks have removed their members."""
-    serving: list[str] = []
+    next_to_restart: list[str] = Field(default=[], alias="serving")
     """The stale pods that may restart one at a time."""
 
 

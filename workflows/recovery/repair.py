@@ -159,7 +159,7 @@ async def _roll_out(
             plan = {"revision": changed.revision, "stale": changed.stale}
             first = await run.step(Members.restart_stuck_members, failed=failed, together=together, **plan)
             await _follow_up(run, first)
-            for pod in first.serving:
+            for pod in first.next_to_restart:
                 await _follow_up(run, await run.step(Members.restart_member, pod=pod, **plan))
         except StepFailed as error:
             if (

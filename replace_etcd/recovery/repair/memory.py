@@ -14,6 +14,7 @@ from replace_etcd.kubernetes.objects import Node
 from replace_etcd.kubernetes.quantity import quantity
 from replace_etcd.kubernetes.shapes.pod_template import memory_limit
 from replace_etcd.kubernetes.shapes.template_edits import differences
+from replace_etcd.models import changed
 from replace_etcd.models.plan import Check, Judged
 from replace_etcd.models.repair import Edit, Repair
 from replace_etcd.observation.value import Observation
@@ -78,4 +79,4 @@ def _with_limit(observed: Observation, repair: Repair, wanted: str, limit: str) 
     edits = differences(observed.stateful_set.template.json, edited.json)
     edits += [edit for edit in repair.edits if edit.config_map]
     lower = repair.described_by(repair.remedy.because(f"{limit} fits instead of {wanted}"))
-    return for_the_owner(observed, lower.model_copy(update={"edits": edits}))
+    return for_the_owner(observed, changed(lower, edits=edits))

@@ -1,7 +1,8 @@
-"""Decides whether a recovery is a repair, checks the repair, and writes its plan for the approval.
+"""Decides whether a recovery is a repair, checks the repair, and writes its plan for the approval. No I/O.
 
-The diagnosis has decided which fields change and which pods restart. The `of_…` functions put that into
-clauses that follow the word "will". Nothing here changes the cluster.
+The diagnosis has decided which fields change and which pods restart. The `of_…` functions put that into clauses that
+follow the word "will". A *suspension* is an edit that lasts only until every member serves, such as a removed probe.
+The *examination* is the step before the approval that may start Pods, and so can log in to etcd as root.
 """
 
 from dataclasses import replace
@@ -17,6 +18,7 @@ from replace_etcd.etcd.quorum import quorum
 from replace_etcd.kubernetes.shapes.disaster_recovery import VARIABLE
 from replace_etcd.kubernetes.shapes.edit_words import changes_in_words, field_in_words
 from replace_etcd.kubernetes.shapes.known_shapes import RECOVERY_MARKER
+from replace_etcd.models import changed
 from replace_etcd.models.etcd_diagnosis import ActionKind, Cure, EtcdDiagnosis
 from replace_etcd.models.in_words import enumerated
 from replace_etcd.models.plan import SNAPSHOT, Check
@@ -26,7 +28,6 @@ from replace_etcd.observation.access import client_secrets
 from replace_etcd.observation.value import Observation
 from replace_etcd.recovery.target import refuse_rights
 from replace_etcd.settings import Settings
-from replace_etcd.toolbox import Toolbox
 
 UNEXAMINED = Repair(sentence="", needs_root=True)
 """Stands for a repair that only the examination can derive, after it has logged in as root."""
@@ -39,17 +40,23 @@ def repair_in(target: RecoveryTarget) -> Repair:
     return target.repair
 
 
+def space_in(target: RecoveryTarget) -> Space:
+    """Return the part of the repair for a full database; `PreconditionFailed` if the repair has none."""
+    if (space := repair_in(target).space) is None:
+        raise PreconditionFailed("this repair frees no space")
+    return space
+
+
 def with_repair(target: RecoveryTarget, repair: Repair) -> RecoveryTarget:
     """Turn the target into a repair. If our Pods use an image that the repair replaces, they use its successor."""
     images = {edit.before: edit.after for edit in repair.edits if edit.path[-1] == "image"}
-    return target.model_copy(
-        update={
-            "procedure": procedure_of_repair(repair),
-            "repair": repair,
-            "password_change": None,
-            "clients": [],
-            "utility_image": images.get(target.utility_image) or target.utility_image,
-        }
+    return changed(
+        target,
+        procedure=procedure_of_repair(repair),
+        repair=repair,
+        password_change=None,
+        clients=[],
+        utility_image=images.get(target.utility_image) or target.utility_image,
     )
 
 
@@ -58,7 +65,7 @@ def with_login_of_root(target: RecoveryTarget, observed: Observation, settings: 
     if target.client_secret:
         return target
     allowed, secret = client_secrets(observed, settings)
-    return target.model_copy(update={"client_secret": secret, "client_password_key": allowed.get(secret, "")})
+    return changed(target, client_secret=secret, client_password_key=allowed.get(secret, ""))
 
 
 def asks_for_the_least(request: RecoveryRequest) -> bool:
@@ -83,11 +90,8 @@ def advised_repair(
     return None
 
 
-async def check_repair(tools: Toolbox, observed: Observation, repair: Repair) -> list[Check]:
-    """Check a repair's further permissions, `--force-new-cluster` before restarts, and the place for a snapshot.
-
-    Whether a member may be stopped is checked later, by the guard right before each restart.
-    """
+def further_permissions(observed: Observation, repair: Repair) -> list[tuple[str, str, str]]:
+    """Return what only a repair has to be permitted, each as verb, resource and name."""
     edits = [*repair.edits, *(repair.space.edits if repair.space else [])]
     needed = [("patch", "configmaps", edit.config_map) for edit in edits if edit.config_map]
     if repair.service:
@@ -95,16 +99,19 @@ async def check_repair(tools: Toolbox, observed: Observation, repair: Repair) ->
         needed.append(
             ("create", "services", "") if observed.service is None else ("patch", "services", service)
         )
-    missing = [
-        f"{verb} {resource} {name}".strip()
-        for verb, resource, name in needed
-        if not await tools.cluster.permitted(verb, "", resource, observed.namespace, name=name)
-    ]
+    return needed
+
+
+def checks_of(observed: Observation, repair: Repair, missing: list[str], settings: Settings) -> list[Check]:
+    """Check the `missing` permissions, `--force-new-cluster` before restarts, and the place for a snapshot.
+
+    Whether a member may be stopped is checked later, by the guard right before each restart.
+    """
     checks = [refuse_rights(observed.namespace, observed.name, missing)] if missing else []
     if repair.begins_with_restarts or repair.rolls_out:
-        changed = replace(as_changed(observed, repair), container=observed.container)
-        checks.append(check_force_new_cluster(changed))
-    if repair.space and tools.settings.snapshot_dir is None:
+        edited = replace(as_changed(observed, repair), container=observed.container)
+        checks.append(check_force_new_cluster(edited))
+    if repair.space and settings.snapshot_dir is None:
         evidence = "REPLACE_ETCD_SNAPSHOT_DIR is not set, so the history is discarded without a snapshot"
         checks.append(Check.warn(SNAPSHOT, evidence, "set that variable to a directory with free space"))
     return checks

@@ -7,20 +7,20 @@ from unittest.mock import AsyncMock, Mock
 import pytest
 
 from activities import repair_template
-from activities.repair_template import _due, _has_helped
 from replace_etcd.errors import PreconditionFailed
 from replace_etcd.kubernetes.objects import Pod, StatefulSet
 from replace_etcd.kubernetes.shapes.template_edits import applied, differences, setting
 from replace_etcd.models.recovery import RecoveryTarget
 from replace_etcd.models.repair import Repair, Space
 from replace_etcd.recovery import planned_template
+from replace_etcd.recovery.repair.verdicts import edits_to_make, has_change_helped, why_suspensions_stay
 from tests.support.doubles.three_pods import FakeAdminCluster
 from tests.unit.diagnosis.installed import Installed, serves
 
 STATEFUL_SET = StatefulSet({"spec": {"replicas": 3, "template": {}}, "status": {"updateRevision": "new"}})
 
 
-def look(**states):
+def state_with(**states):
     """The named pods have the change, and each `serves`, only `runs`, or `crashes`."""
     pod = Pod({"metadata": {"labels": {"controller-revision-hash": "new"}}})
     return SimpleNamespace(
@@ -49,7 +49,7 @@ def look(**states):
 )
 def test_a_change_stays_while_the_members_that_have_served_with_it_run(states, served, stays):
     repair = Repair(sentence="use another image", failed=["failed"], served=served)
-    assert _has_helped(look(**states), repair) is stays
+    assert has_change_helped(repair, state_with(**states)) is stays
 
 
 ETCD = ["spec", "containers", "etcd"]
@@ -97,7 +97,9 @@ async def test_template_that_somebody_has_changed_is_not_edited(monkeypatch, cha
 @pytest.mark.parametrize(("found", "left"), [([HIGH], [LOW]), ([LOW], [LOW]), ([BY_HAND], [BY_HAND])])
 def test_rollback_adds_no_second_flag(found, left):
     undoing = [edit.inverse for edit in reversed(differences({"args": [LOW]}, {"args": [HIGH]}))]
-    assert applied({"args": found}, _due({"args": found}, undoing, is_strict=False)) == {"args": left}
+    assert applied({"args": found}, edits_to_make({"args": found}, undoing, is_strict=False)) == {
+        "args": left
+    }
 
 
 @pytest.mark.parametrize(
@@ -143,6 +145,6 @@ async def test_stopped_members_start_from_the_planned_revision(
 )
 def test_suspensions_stay_while_a_member_that_has_returned_is_full(fields, size, state, why):
     repair = Repair(**{"sentence": "", "space": Space(quota=100)} | fields)
-    seen = look(last=state)
+    seen = state_with(last=state)
     seen.serving, seen.has_alarm = Mock(statuses={"last": Mock(db_size=size)} if size else {}), False
-    assert repair_template._why_suspensions_stay(seen, Mock(repair=repair, member_pods=["last"])) == why
+    assert why_suspensions_stay(repair, seen, ["last"]) == why

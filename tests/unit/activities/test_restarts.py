@@ -7,8 +7,9 @@ import pytest
 from replace_etcd.etcd.health import ClusterHealth
 from replace_etcd.etcd.serving import Serving
 from replace_etcd.kubernetes.objects import StatefulSet
-from replace_etcd.membership.restarts import Look, Restarts
+from replace_etcd.membership.repair_rollout import Restarts
 from replace_etcd.models.repair import Repair
+from replace_etcd.recovery.repair.state import EtcdState
 from tests.unit.diagnosis.examples import BACK_OFF, NAMES, pod, running
 
 WITH_DATA = "a2 [logterm: 2, index: 49] sent MsgPreVote request to a0 at term 2"
@@ -27,7 +28,9 @@ async def due(restarts, *members):
         name: pod(running() if log else BACK_OFF, metadata={"name": name, "uid": uid})
         for name, (uid, log) in zip(NAMES, members, strict=True)
     }
-    return await restarts._due(Look(StatefulSet(), pods, Serving(ClusterHealth({}), {}, []), "etcd"), STALE)
+    return await restarts._due(
+        EtcdState(StatefulSet(), pods, Serving(ClusterHealth({}), {}, []), "etcd"), STALE
+    )
 
 
 def restarts_of_three():
@@ -60,10 +63,10 @@ async def test_hook_that_removes_its_member_runs_only_in_the_last_voter(voters, 
     hooked["spec"]["containers"] = [
         {"name": "etcd", "lifecycle": {"preStop": {"exec": {"command": ["leave"]}}}}
     ]
-    look = Look(
+    state = EtcdState(
         StatefulSet(), {"etcd-0": hooked}, Serving(ClusterHealth({}), {}, [object()] * voters), "etcd"
     )
-    staying = await restarts._delete_stuck(look, ["etcd-0"], together=together)
+    staying = await restarts._delete_stuck(state, ["etcd-0"], together=together)
     assert (bool(staying), bool(deleted)) == (stays, not stays)
 
 
@@ -72,7 +75,7 @@ async def test_hook_that_removes_its_member_runs_only_in_the_last_voter(voters, 
 )
 def test_start_script_may_fail_more_often_before_its_pod_counts_as_stuck(has_scripts, count, is_stuck):
     restarts = Restarts(None, None, SimpleNamespace(has_start_scripts=has_scripts))
-    look = Look(
+    state = EtcdState(
         StatefulSet(), {"etcd-0": pod(BACK_OFF, restarts=count)}, Serving(ClusterHealth({}), {}, []), "etcd"
     )
-    assert restarts._is_stuck(look, "etcd-0") is is_stuck
+    assert restarts._is_stuck(state, "etcd-0") is is_stuck

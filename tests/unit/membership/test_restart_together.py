@@ -5,9 +5,11 @@ import pytest
 from replace_etcd.cluster import NODE, POD, SECRET
 from replace_etcd.errors import CannotStart
 from replace_etcd.kubernetes.shapes.disaster_recovery import VARIABLE
-from replace_etcd.membership import refusals, restarts, stop_guard
-from replace_etcd.membership.restarts import Restarts, first_to_restart, look_at
+from replace_etcd.membership import refusals, repair_rollout, stop_guard
+from replace_etcd.membership.repair_rollout import Restarts
 from replace_etcd.models.repair import Edit, Repair, Space
+from replace_etcd.recovery.repair.state import read_state
+from replace_etcd.recovery.repair.verdicts import first_to_restart
 from tests.support.doubles.three_pods import FakeAttempt
 from tests.unit.membership.cluster import PODS, Cluster, target_with
 from tests.unit.membership.serving import serving_of
@@ -35,7 +37,7 @@ class WithController(Cluster):
 
     async def restart(self, repair=FULL, seconds=600):
         run = Restarts(self.tools(), FakeAttempt(), target_with(repair=repair))
-        await run.restart(await look_at(run.tools, run.target), STALE, PODS, seconds, together=True)
+        await run.restart(await read_state(run.tools, run.target), STALE, PODS, seconds, together=True)
         run.refusals.raise_if_lasting()
 
 
@@ -49,10 +51,10 @@ def cluster(monkeypatch):
     async def no_diagnosis(*_, **__):
         return None
 
-    monkeypatch.setattr(restarts, "read_serving", read_serving)
-    monkeypatch.setattr(restarts.PodWatch, "failure", no_diagnosis)
-    monkeypatch.setattr(restarts, "report_progress", str)
-    monkeypatch.setattr(restarts, "PAUSE_SECONDS", 0)
+    monkeypatch.setattr("replace_etcd.recovery.repair.state.read_serving", read_serving)
+    monkeypatch.setattr(repair_rollout.PodWatch, "failure", no_diagnosis)
+    monkeypatch.setattr(repair_rollout, "report_progress", str)
+    monkeypatch.setattr(repair_rollout, "PAUSE_SECONDS", 0)
     monkeypatch.setattr(stop_guard, "OBSTACLE_SECONDS", 0)
     monkeypatch.setattr(refusals, "LASTING_SECONDS", 0)
     return cluster
@@ -69,7 +71,7 @@ def waits(cluster, pod, reason, restart_count=0):
 
 
 def crashes(cluster, pod):
-    waits(cluster, pod, "CrashLoopBackOff", restarts.RESTARTS)
+    waits(cluster, pod, "CrashLoopBackOff", repair_rollout.RESTARTS)
 
 
 def lacks_a_key(cluster, pod):
@@ -160,13 +162,13 @@ async def test_lasting_refusal_ends_the_wait(cluster, fate, words):
 async def test_first_member_is_the_one_whose_absence_costs_least(cluster, crashed, fields, first):
     for pod in crashed:
         crashes(cluster, pod)
-    look = await look_at(cluster.tools(), target_with())
-    assert first_to_restart(look, STALE, Repair(sentence="", **fields)) == first
+    state = await read_state(cluster.tools(), target_with())
+    assert first_to_restart(Repair(sentence="", **fields), state, STALE) == first
 
 
 async def test_old_pods_do_not_prove_an_edited_config_map(cluster):
     cluster.stateful_set["status"]["updateRevision"] = "1"
-    look = await look_at(cluster.tools(), target_with())
+    state = await read_state(cluster.tools(), target_with())
     edits = [Edit(path=["data", "level"], after="debug", config_map="options")]
-    assert first_to_restart(look, STALE, Repair(sentence="", pod_uids=STALE)) == ""
-    assert first_to_restart(look, STALE, Repair(sentence="", pod_uids=STALE, edits=edits)) == "etcd-1"
+    assert first_to_restart(Repair(sentence="", pod_uids=STALE), state, STALE) == ""
+    assert first_to_restart(Repair(sentence="", pod_uids=STALE, edits=edits), state, STALE) == "etcd-1"

@@ -189,7 +189,7 @@ async def test_rollback_edits_no_template_beside_a_healer(monkeypatch, applicati
     healers = await healers_among(*applications)
     steps = steps_of(repair_template, repair_template.RepairTemplateActivities, monkeypatch, healers)
     found = StatefulSet(ETCD | {"spec": {"template": {"added": 1}, "updateStrategy": {"type": strategy}}})
-    monkeypatch.setattr(repair_template, "look_at", AsyncMock(return_value=Mock(stateful_set=found)))
+    monkeypatch.setattr(repair_template, "read_state", AsyncMock(return_value=Mock(stateful_set=found)))
     monkeypatch.setattr(repair_template, "guarded_patch", AsyncMock())
     results = {"_edits_that_stay": ([], []), "_edit": found, "_renew_stuck_pods": None, "_resume": Resumed()}
     for name, result in results.items():

@@ -7,13 +7,14 @@ import pytest
 from replace_etcd.etcd.etcdctl import NOBODY
 from replace_etcd.etcd.outcome import missing_after_recovery, missing_after_rollback
 from replace_etcd.kubernetes.objects import Pod, StatefulSet
-from replace_etcd.membership import restarts
+from replace_etcd.membership import repair_rollout
 from replace_etcd.models.etcd_diagnosis import Cause, ClusterCause, Cure, EtcdDiagnosis, MemberDiagnosis
 from replace_etcd.models.phase import Phase
 from replace_etcd.models.recovery import Action
 from replace_etcd.models.repair import Repair, Space
 from replace_etcd.models.result import EtcdNow
-from replace_etcd.recovery.repair.verdict import NO_SPACE, uncured_cause, why_writes_fail
+from replace_etcd.recovery.repair.state import EtcdState
+from replace_etcd.recovery.repair.verdicts import NO_SPACE, uncured_cause, why_writes_fail
 from tests.support.scripted.scripted_recovery import PODS, recovery_record
 
 FIRST, SECOND, THIRD = PODS
@@ -57,19 +58,23 @@ def test_a_recovery_owes_the_promised_quorum_and_the_restarted_members(fields, e
     assert missing_after_recovery(target, etcd) == missing
 
 
-@pytest.mark.parametrize(("served", "looks"), [([FIRST], 2), ([], 1)])
-async def test_verification_waits_for_a_restarted_member_without_a_leader(monkeypatch, served, looks):
-    def look(leader):
+@pytest.mark.parametrize(("served", "reads"), [([FIRST], 2), ([], 1)])
+async def test_verification_waits_for_a_restarted_member_without_a_leader(monkeypatch, served, reads):
+    def state(leader):
         health = Mock(statuses={FIRST: Mock(leader_id=leader)}, silent={}, denied={})
         serving = Mock(health=health, statuses={}, pods=[] if leader == NOBODY else [FIRST])
         ready = {"metadata": {}, "status": {"conditions": [{"type": "Ready", "status": "True"}]}}
-        return restarts.Look(StatefulSet(), {FIRST: Pod(ready)}, serving, "etcd")
+        return EtcdState(StatefulSet(), {FIRST: Pod(ready)}, serving, "etcd")
 
-    monkeypatch.setattr(restarts, "look_at", look_at := AsyncMock(side_effect=[look(NOBODY), look("a")]))
-    monkeypatch.setattr(restarts, "report_progress", Mock())
-    monkeypatch.setattr(restarts, "PAUSE_SECONDS", 0)
-    await restarts.Restarts(Mock(), Mock(), Mock(repair=Repair(sentence="", served=served))).until_ready(60)
-    assert look_at.await_count == looks
+    monkeypatch.setattr(
+        repair_rollout, "read_state", read_state := AsyncMock(side_effect=[state(NOBODY), state("a")])
+    )
+    monkeypatch.setattr(repair_rollout, "report_progress", Mock())
+    monkeypatch.setattr(repair_rollout, "PAUSE_SECONDS", 0)
+    await repair_rollout.Restarts(
+        Mock(), Mock(), Mock(repair=Repair(sentence="", served=served))
+    ).until_ready(60)
+    assert read_state.await_count == reads
 
 
 @pytest.mark.parametrize(
@@ -116,8 +121,6 @@ def test_a_pod_that_is_newer_than_the_plan_must_not_need_a_repair(uid, cause, is
         (["etcdserver: permission denied"] * 2, ""),
     ],
 )
-async def test_a_lease_that_no_member_grants_is_no_cure(errors, said):
+def test_a_lease_that_no_member_grants_is_no_cure(errors, said):
     answers = [Mock(exit_code=bool(error), stderr=error and f"Error: {error}") for error in errors]
-    etcd = Mock(run=AsyncMock(side_effect=answers))
-    found = await why_writes_fail(etcd, None, Mock(following=[FIRST, SECOND]))
-    assert found.removeprefix("Error: ") == said
+    assert why_writes_fail(answers).removeprefix("Error: ") == said

@@ -7,10 +7,11 @@ import pytest
 from replace_etcd.etcd.health import ClusterHealth
 from replace_etcd.etcd.serving import Serving
 from replace_etcd.kubernetes.objects import StatefulSet
-from replace_etcd.membership import restarts
-from replace_etcd.membership.restarts import Look, Restarts
+from replace_etcd.membership import repair_rollout
+from replace_etcd.membership.repair_rollout import Restarts
 from replace_etcd.models.plan import Member
 from replace_etcd.models.repair import Repair
+from replace_etcd.recovery.repair.state import EtcdState
 from tests.unit.diagnosis import examples as ex
 
 PODS = ["etcd-0", "etcd-1", "etcd-2"]
@@ -21,7 +22,7 @@ OLD = {
 }
 
 
-def look_with(voters, renewed=()):
+def state_with(voters, renewed=()):
     """The voters serve with the alarm NOSPACE. The other members have left, and crash."""
     statuses = {
         pod: ex.answering(0, member_id=pod, leader_id=voters[0], errors=["memberID:1 alarm:NOSPACE"]).status
@@ -35,7 +36,7 @@ def look_with(voters, renewed=()):
     listed = [
         Member(id=pod, name=pod, peer_urls=[], client_urls=["http://a"], learner=False) for pod in voters
     ]
-    return Look(
+    return EtcdState(
         StatefulSet({"spec": {"updateStrategy": {}}}),
         pods,
         Serving(ClusterHealth(statuses), statuses, listed),
@@ -49,21 +50,21 @@ class Recorded(Restarts):
     async def _delete_pod(self, pod):
         self.deleted += (pod["metadata"]["name"],)
 
-    async def _create_held_back(self, look, deleted):
+    async def _create_held_back(self, state, deleted):
         pass
 
 
 @pytest.mark.parametrize("voters", [1, 2])
 async def test_only_the_last_voter_is_restarted_and_the_run_waits_for_that(voters, monkeypatch):
-    shrinking = [look_with(PODS[-count:]) for count in range(voters, 0, -1)]
-    looks = [*shrinking, look_with(PODS[-1:], renewed=PODS[-1:])]
+    shrinking = [state_with(PODS[-count:]) for count in range(voters, 0, -1)]
+    states = [*shrinking, state_with(PODS[-1:], renewed=PODS[-1:])]
 
-    async def look_at(*_):
-        return looks.pop(0)
+    async def read_state(*_):
+        return states.pop(0)
 
-    monkeypatch.setattr(restarts, "look_at", look_at)
-    monkeypatch.setattr(restarts, "PAUSE_SECONDS", 0)
-    monkeypatch.setattr(restarts, "report_progress", str)
+    monkeypatch.setattr(repair_rollout, "read_state", read_state)
+    monkeypatch.setattr(repair_rollout, "PAUSE_SECONDS", 0)
+    monkeypatch.setattr(repair_rollout, "report_progress", str)
     target = SimpleNamespace(
         user_cluster="tenant",
         voters=3,
@@ -72,4 +73,4 @@ async def test_only_the_last_voter_is_restarted_and_the_run_waits_for_that(voter
     )
     run = Recorded(SimpleNamespace(seconds_to_read=lambda _: 0), None, target)
     await run._until_back(dict.fromkeys(PODS, "old"), PODS, 60, together=True)
-    assert (run.deleted, looks) == (("etcd-2",), [])
+    assert (run.deleted, states) == (("etcd-2",), [])

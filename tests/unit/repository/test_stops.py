@@ -17,10 +17,10 @@ EXEMPT = {
         "kubernetes/edits/held_pod:hold",
         "kubernetes/edits/node_pin:recreate_on_node",
         "kubernetes/pods/lifecycle:delete",
-        "membership/restarts:_delete_pod",
-        "membership/restarts:_delete_stuck",
-        "membership/restarts:_try_template",
-        "membership/restarts:_until_back",
+        "membership/repair_rollout:_delete_pod",
+        "membership/repair_rollout:_delete_stuck",
+        "membership/repair_rollout:_try_template",
+        "membership/repair_rollout:_until_back",
         "recovery/volumes/in_place:stop",
     ],
     "an earlier step of the same stop has passed the guard": [
@@ -41,7 +41,7 @@ EXEMPT = {
     "the member is down, or has left": [
         "activities/restart:_replace",
         "kubernetes/held_back_pods:_create",
-        "membership/restarts:until_back",
+        "membership/repair_rollout:until_back",
         "recovery/members/operations:keep_stopped",
     ],
     "the Pod is ours, and a voter leaves a learner Pod by a hand-over": [

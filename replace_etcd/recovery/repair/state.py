@@ -1,0 +1,77 @@
+"""Reads the StatefulSet, its pods and the members' statuses: the value over which a repair decides between its steps.
+
+Unlike an `Observation`, the state has no logs and no events, so a step can read it every second.
+"""
+
+from collections.abc import Mapping
+from dataclasses import dataclass
+
+from replace_etcd.etcd.command_results import OutcomeKind
+from replace_etcd.etcd.etcdctl import NOBODY, alarms_in, belongs_to
+from replace_etcd.etcd.serving import Serving, read_serving
+from replace_etcd.kubernetes.edits.stateful_set import pods_of
+from replace_etcd.kubernetes.objects import Pod, StatefulSet
+from replace_etcd.kubernetes.shapes import probes
+from replace_etcd.models.recovery import RecoveryTarget
+from replace_etcd.recovery.answers import ANSWER_SECONDS, read_stateful_set
+from replace_etcd.toolbox import Toolbox
+
+
+@dataclass(frozen=True)
+class EtcdState:
+    """The StatefulSet, its pods and its members at one moment."""
+
+    stateful_set: StatefulSet
+    pods: dict[str, Pod]
+    serving: Serving
+    container: str
+
+    @property
+    def has_alarm(self) -> bool:
+        """Whether a member that serves reports an alarm."""
+        return any(map(alarms_in, self.serving.statuses.values()))
+
+    def serves(self, pod: str) -> bool:
+        """Whether the pod's voter follows the leader. A Ready member that denies its status counts."""
+        if pod not in self.pods or self.pods[pod].is_terminating:
+            return False
+        is_denying = pod in self.serving.health.denied and self.pods[pod].is_ready
+        return pod in self.serving.pods or is_denying
+
+    def answers(self, pod: str) -> bool:
+        """Whether the member answers clients, with or without a leader."""
+        return pod in self.serving.health.statuses or pod in self.serving.health.denied
+
+    def runs(self, pod: str) -> bool:
+        """Whether etcd's container runs."""
+        return pod in self.pods and self.pods[pod].container(self.container).is_running
+
+    def is_down(self, pod: str) -> bool:
+        """Whether it is proved that the member does not serve. An exec that has failed proves nothing."""
+        status, silence = self.serving.health.statuses.get(pod), self.serving.health.silent.get(pod)
+        has_no_leader = status is not None and status.leader_id == NOBODY
+        is_silent = silence is not None and silence.kind is OutcomeKind.NOT_REACHABLE
+        return not self.serves(pod) and (not self.runs(pod) or has_no_leader or is_silent)
+
+    def is_doomed(self, pod: str) -> bool:
+        """Whether an alarm makes the pod's liveness probe fail, so that the kubelet is about to stop the member."""
+        container = self.pods[pod].container_spec(self.container)
+        return self.has_alarm and probes.fails_during_alarm(container, probes.LIVENESS)
+
+    def has_left(self, pod: str) -> bool:
+        """Whether the quorum lists no voter for the pod."""
+        listed = self.serving.listed
+        return bool(listed) and not self.serves(pod) and not any(belongs_to(each, pod) for each in listed)
+
+    def still_has(self, stale: Mapping[str, str]) -> list[str]:
+        """Return those of these pods (by name, the UID) that have not been deleted."""
+        staying = {name: pod.uid for name, pod in self.pods.items() if not pod.is_terminating}
+        return [name for name, uid in stale.items() if staying.get(name) == uid]
+
+
+async def read_state(tools: Toolbox, target: RecoveryTarget) -> EtcdState:
+    """Read the objects, and ask each member once."""
+    serving = await read_serving(tools, target, seconds=ANSWER_SECONDS)
+    found = await read_stateful_set(tools, target)
+    pods = {pod.name: pod for pod in await pods_of(tools, found)}
+    return EtcdState(found, pods, serving, target.container)
