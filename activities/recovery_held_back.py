@@ -1,4 +1,12 @@
-"""The steps of a recovery that starts the pods that `OrderedReady` holds back. They touch no data, and stop no pod."""
+"""The steps of a recovery that starts the pods that `OrderedReady` holds back. They touch no data, and stop no pod.
+
+With that policy, the StatefulSet controller creates a pod only when the pods before it are Ready, and those are Ready
+only with a quorum. So the step creates the missing pods itself. Until the members are Ready, the headless Service
+publishes every pod, so that the members find each other.
+
+A *doubtful voter* runs without sound data, and so votes for anybody. While one exists, no member with an older log
+starts before the members with the newest log have had their chance to elect a leader.
+"""
 
 import asyncio
 import time
@@ -10,7 +18,6 @@ from replace_etcd.cluster import POD, STATEFUL_SET
 from replace_etcd.diagnosis.next_action import assess
 from replace_etcd.diagnosis.waiting import EtcdWatch
 from replace_etcd.errors import NoProgress, PreconditionFailed
-from replace_etcd.etcd.etcdctl import alarms_in
 from replace_etcd.kubernetes.edits.halted_rollout import disowning
 from replace_etcd.kubernetes.edits.headless_service import publish_all_pods, restore_headless_service
 from replace_etcd.kubernetes.edits.patches import guarded_patch
@@ -22,15 +29,17 @@ from replace_etcd.models.recovery import RecoveryTarget
 from replace_etcd.models.recovery_steps import QuorumReached, RecoveryInput
 from replace_etcd.models.steps import StepResult
 from replace_etcd.observation.observe import BRIEFLY, observe, read_objects
-from replace_etcd.observation.value import MemberEvidence, Observation
+from replace_etcd.observation.value import Observation
 from replace_etcd.record.fence import Attempt, fenced
 from replace_etcd.recovery.answers import read_stateful_set
+from replace_etcd.recovery.held_back import verdicts
 from replace_etcd.recovery.held_back.plan import held_back_in
 from replace_etcd.recovery.planned_template import must_be_as_planned
 from replace_etcd.recovery.restore.findings import action_instead
 from replace_etcd.step import FIRST, MONTH, report_progress, step
 
-AT_ONCE = replace(BRIEFLY, slow_answer=0.0, election=0.0)
+WITHOUT_WAITING = replace(BRIEFLY, slow_answer=0.0, election=0.0)
+"""An observation waits neither for a slow member nor for an election, because the steps observe repeatedly."""
 QUORUM_SECONDS = 300.0
 TURN_SECONDS = 90.0
 """How long the newest members get to elect a leader, before a member with an older log joins them."""
@@ -51,17 +60,13 @@ class RecoveryHeldBackActivities(RecoveryActivities):
         reads_data=True,
     )
     async def start_held_back_pods(self, input: RecoveryInput) -> QuorumReached:
-        """Create the pods, the newest log first, and wait for the quorum. Idempotent: a name exists only once.
-
-        A running voter that has lost its log votes for anybody. So while such a voter may exist, no member with an
-        older log starts before the newest members have had their chance to elect a leader.
-        """
+        """Create the pods, the newest log first, and wait for the quorum. Idempotent: a name exists only once."""
         target = input.target
         async with fenced(self._tools, input) as attempt:
             planned = held_back_in(target)
             must_be_as_planned(await read_stateful_set(self._tools, target), target)
             await publish_all_pods(self._tools, attempt, target)
-            if planned.replicas:
+            if planned.replicas:  # a scale-down has removed the pods
                 place = (STATEFUL_SET, target.stateful_set, target.user_cluster)
                 for change in (partial(scaled_up, planned.replicas), disowning):
                     await guarded_patch(self._tools, attempt, *place, change=change)
@@ -71,7 +76,7 @@ class RecoveryHeldBackActivities(RecoveryActivities):
                     await self._until_newest_have_voted(target)
             observed = await self._until_settled(attempt, target)
         diagnosis = assess(observed)
-        if not _has_quorum(observed):
+        if not verdicts.has_quorum(observed):
             remedies = [action.remedy] if (action := action_instead(diagnosis)) else []
             cause = f"{', '.join(planned.pods)} were created, but etcd has no quorum"
             raise NoProgress(Failure(cause=cause, findings=[diagnosis.summary], remedies=remedies))
@@ -90,6 +95,7 @@ class RecoveryHeldBackActivities(RecoveryActivities):
         )
 
     async def _create(self, attempt: Attempt, target: RecoveryTarget, *pods: str) -> None:
+        """Create those of the pods that are missing, and only from the template that the plan has seen."""
         if not all([await self._tools.cluster.get(POD, pod, target.user_cluster) for pod in pods]):
             must_be_as_planned(await read_stateful_set(self._tools, target), target)
         creation = await create_held_back_pods(
@@ -100,20 +106,15 @@ class RecoveryHeldBackActivities(RecoveryActivities):
 
     async def _until_newest_have_voted(self, target: RecoveryTarget) -> None:
         """Return once there is a leader, or too few pods exist for one, or the doubtful voters give no vote in time."""
-        to_start = self._tools.seconds_to_read(target.user_cluster)
-        deadline = time.monotonic() + QUORUM_SECONDS + to_start
+        start_seconds = self._tools.seconds_to_read(target.user_cluster)
+        deadline = time.monotonic() + QUORUM_SECONDS + start_seconds
         watch = EtcdWatch(self._tools, target)
-        while (
-            not _has_quorum(observed := await self._observe(target)) and len(observed.pods) >= observed.quorum
-        ):
-            started = [
-                each for each in observed.members if each.pod and each.name in held_back_in(target).pods
-            ]
-            if waiting := [each.name for each in started if not each.is_running]:
+        while verdicts.is_election_open(observed := await self._observe(target)):
+            if starting := verdicts.starting_pods(held_back_in(target), observed):
                 if time.monotonic() > deadline:
-                    raise NoProgress(f"{waiting[0]} has the newest data, and does not start")
+                    raise NoProgress(f"{starting[0]} has the newest data, and does not start")
             else:
-                deadline = min(deadline, time.monotonic() + TURN_SECONDS + to_start)
+                deadline = min(deadline, time.monotonic() + TURN_SECONDS + start_seconds)
                 if time.monotonic() > deadline:
                     return
             report_progress(
@@ -124,16 +125,14 @@ class RecoveryHeldBackActivities(RecoveryActivities):
     async def _until_settled(self, attempt: Attempt, target: RecoveryTarget) -> Observation:
         """Wait for the quorum, and then until every sound member is Ready, and so keeps its name in the Service."""
         planned = held_back_in(target)
-        to_start = self._tools.seconds_to_read(target.user_cluster)
-        deadline = time.monotonic() + QUORUM_SECONDS + to_start
+        start_seconds = self._tools.seconds_to_read(target.user_cluster)
+        deadline = time.monotonic() + QUORUM_SECONDS + start_seconds
         refusals, watch = Refusals(), EtcdWatch(self._tools, target)
         while True:
             observed = await self._observe(target)
-            if _has_quorum(observed):
-                deadline = min(deadline, time.monotonic() + SETTLE_SECONDS + to_start)
-                running = [each for each in map(observed.member, planned.sound) if each.is_running]
-                sound = [*running, *map(observed.member, planned.pods)]
-                if all(map(_is_settled, sound)):
+            if verdicts.has_quorum(observed):
+                deadline = min(deadline, time.monotonic() + SETTLE_SECONDS + start_seconds)
+                if verdicts.is_settled(planned, observed):
                     return observed
             else:
                 await refusals.observe(self._tools, observed.stateful_set, observed.pods, planned.pods)
@@ -151,17 +150,4 @@ class RecoveryHeldBackActivities(RecoveryActivities):
 
     async def _observe(self, target: RecoveryTarget) -> Observation:
         objects = await read_objects(self._tools, await read_stateful_set(self._tools, target))
-        return await observe(self._tools, objects, AT_ONCE)
-
-
-def _is_settled(member: MemberEvidence) -> bool:
-    """Whether the member serves, and its pod is Ready, or cannot become Ready because of an alarm."""
-    if member.status and alarms_in(member.status):
-        return True
-    return member.is_ready and bool(member.status or member.denies_status)
-
-
-def _has_quorum(observed: Observation) -> bool:
-    """etcd checks a password only with a quorum, so a Ready member that rejects the password counts, too."""
-    denying = sum(member.denies_status and member.is_ready for member in observed.members)
-    return observed.has_majority or denying >= observed.quorum
+        return await observe(self._tools, objects, WITHOUT_WAITING)

@@ -1,7 +1,8 @@
-"""Decides whether starting the pods that `OrderedReady` holds back helps, so that nothing is restored. No I/O.
+"""Decides whether starting the pods that `OrderedReady` holds back helps, and writes that plan. No I/O.
 
 The StatefulSet waits for a pod that is not Ready, while the pods that it has not created may have the data for a
-quorum. The examination asks this module once it has read the volumes.
+quorum. The examination of a restore asks this module once it has read the volumes; a *candidate* is what it has found
+on one volume. If the pods help, nothing is restored.
 """
 
 from collections.abc import Collection, Mapping, Sequence
