@@ -5,6 +5,7 @@ If the database is unavailable, the step is retried, and the workflow keeps the 
 
 from activities import Activities
 from replace_etcd.audit.receipts import ONLY_OF_THE_API, with_provenance
+from replace_etcd.models import changed
 from replace_etcd.models.audit import VERIFIED, AuditEvent, EventKind
 from replace_etcd.models.steps import ApprovalChecked, AuditInput, StepResult
 from replace_etcd.step import step
@@ -39,4 +40,4 @@ class AuditActivities(Activities):
         if event.kind is not EventKind.STARTED or event.data.get("request", {}).get("requested_by"):
             return event
         by = await self._tools.runs.requested_by(event.workflow_id, event.run_id)
-        return event.model_copy(update={"data": event.data | {"started_by": by}}) if by else event
+        return changed(event, data=event.data | {"started_by": by}) if by else event

@@ -1,7 +1,9 @@
-"""Step 7 of the runbook: empty the data directory of the removed member, and never another directory.
+"""The *wipe* (step 7 of the runbook): empty the data directory of the removed member, and never another directory.
 
-This step checks the preconditions that only the API server and the survivors know. The wipe command checks the
-remaining preconditions inside the utility Pod (`replace_etcd/kubernetes/pods/wipe.py`).
+The step checks the preconditions that only the API server and the *survivors* (the members that stay) know. The wipe
+command checks the others inside the *utility Pod*, our Pod that mounts the volume
+(`replace_etcd/kubernetes/pods/wipe.py`). If the cause of the failure is unknown, the wipe moves the old data aside, and
+`delete_old_data` deletes that data once the replacement is verified.
 """
 
 from temporalio import activity
@@ -43,6 +45,7 @@ from replace_etcd.kubernetes.pods.wipe import (
     wipe_command,
 )
 from replace_etcd.kubernetes.shapes.data_directory import data_directory_in_container
+from replace_etcd.models import changed
 from replace_etcd.models.data_volume import HostPath
 from replace_etcd.models.failure import Failure
 from replace_etcd.models.kept_data import KeptDirectory
@@ -228,7 +231,7 @@ class OldDataActivities(Activities):
             raise NotStarted(
                 "the claim is ReadWriteOncePod, so no second Pod can mount it, and the etcd container cannot delete it"
             )
-        beside = target.model_copy(update={"utility_node": pod.node_name})
+        beside = changed(target, utility_node=pod.node_name)
         await trial_pod.delete_left_over(self._tools, trial_pod.trial_pod_name(settings), target.user_cluster)
         async with trial_pod.started(self._tools, trial_pod.trial_pod(beside, settings)) as second:
             trial_pod.must_run(second)

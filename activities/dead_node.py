@@ -3,6 +3,9 @@
 Force-deletion removes the Pod object at once, and the out-of-service taint detaches its volume at once, even if the old
 process still writes to the volume. That is why the confirmation is required (docs/contract.md, One node, many etcd
 clusters).
+
+A *holder* of the taint is an etcd cluster whose replacement needs it; the last holder removes the taint. If the volume
+cannot follow the pod, `release_volume_claim` gives the replica a new volume after its member is removed.
 """
 
 import time

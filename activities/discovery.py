@@ -2,6 +2,7 @@
 
 from activities import Activities
 from replace_etcd.kubernetes.cluster_identity import identify
+from replace_etcd.models import changed
 from replace_etcd.models.discovery import DiscoveryRequest, DiscoveryResult
 from replace_etcd.observation.reading import if_permitted
 from replace_etcd.preflight.template import describe
@@ -25,7 +26,7 @@ class DiscoveryActivities(Activities):
         cluster = await identify(self._tools.cluster, self._tools.settings.admin_cluster)
         compared = found[:MOST_TO_COMPARE]
         uids = {f"{etcd.namespace}/{etcd.name}": stateful_set.uid for etcd, stateful_set in compared}
-        cluster = cluster.model_copy(update={"stateful_sets": uids})
+        cluster = changed(cluster, stateful_sets=uids)
         unfinished = None
         if request.with_unfinished and request.user_cluster:
             unfinished = await if_permitted(find_unfinished(self._tools, request.user_cluster))

@@ -14,6 +14,7 @@ from replace_etcd.kubernetes.fleet_stop import stop_reason
 from replace_etcd.kubernetes.objects import StatefulSet
 from replace_etcd.kubernetes.shapes.flag_in_config_map import is_in_config_map
 from replace_etcd.kubernetes.shapes.hosted_etcd import is_of_runbook
+from replace_etcd.models import changed
 from replace_etcd.models.commands import ours
 from replace_etcd.models.discovery import HostedEtcd
 from replace_etcd.models.doctor import DoctorRequest, DoctorResult
@@ -200,7 +201,7 @@ class DoctorActivities(Activities):
         ):
             of = f", {stateful_set.name}" if found.several else ""
             for check in checks:
-                yield check.model_copy(update={"name": check.name + of})
+                yield changed(check, name=check.name + of)
 
     async def _etcd(self, stateful_set: StatefulSet) -> list[Check]:
         """Return the judgement that `discover` and `plan` have of the StatefulSet, its members' health, and its PDB."""

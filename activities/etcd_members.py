@@ -2,6 +2,10 @@
 
 Every decision rests on a member list that all survivors confirm, read before and after the change; never on an exit
 code or the text of an error. `remove_member` is the point of no return.
+
+The *survivors* are the members that stay. The *record* is the ConfigMap that locks the etcd for this run. Its phase
+becomes `removing` before the command is sent, so that a retry, a rollback or another run knows that the member may be
+removed. Some images' start scripts add their own member; the steps then only wait for that member.
 """
 
 from functools import partial

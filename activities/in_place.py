@@ -1,4 +1,12 @@
-"""The steps of the procedure in place, which change only the failed member's pod and Pods of our own."""
+"""The steps of a replacement in place, which change no node, no StatefulSet and no PodDisruptionBudget.
+
+1. `hold_failed_pod` deletes the failed pod, and *holds* it with a finalizer: its containers stop, but the StatefulSet
+   cannot create the pod again while the name is taken. Other files' steps then remove the member and wipe its volume.
+2. `run_learner` starts the new member on that volume in the *learner Pod*, a Pod of ours, and promotes the member.
+3. `hand_over_member` deletes the learner Pod and the finalizer, so that the member continues in the StatefulSet's pod.
+
+The *survivors* are the members that stay. Until the end, the headless Service also publishes pods that are not Ready.
+"""
 
 import time
 

@@ -1,4 +1,4 @@
-"""The janitor's steps: find the records of interrupted replacements and recoveries, and take them over.
+"""The steps of the janitor, the workflow that cleans up after interrupted runs: find their records, and take them over.
 
 A terminated workflow runs no compensation, and a Temporal server that lost its database does not know the workflow at
 all. In both cases the record (a ConfigMap) remains, and names its Temporal cluster and its run. A record is taken over
@@ -17,6 +17,7 @@ from replace_etcd.cluster import CONFIG_MAP, NODE, PDB
 from replace_etcd.errors import ClusterError, Conflict, Forbidden, LockLost, UnknownRecord, Unreachable
 from replace_etcd.kubernetes.edits.disruption_budget import backup_of, with_existing_owners
 from replace_etcd.kubernetes.objects import ConfigMap, DisruptionBudget
+from replace_etcd.models import changed
 from replace_etcd.models.ending import Quotation, excerpt_of, reason_fields
 from replace_etcd.models.failure import Failure, as_line
 from replace_etcd.models.in_words import counted
@@ -121,7 +122,7 @@ class JanitorActivities(Activities):
         if is_unchanged or await self._tools.cluster.permitted("get", "", NODE.plural, None):
             return target, ""
         note = f"nodes may not be read, so if the run has tainted {target.node} as out of service, that taint stays"
-        return target.model_copy(update={"node_uid": UNSEEN}), note
+        return changed(target, node_uid=UNSEEN), note
 
     @step(attempt=150, total=900, priority=FIRST)
     async def take_over_recovery(self, input: TakeOverInput) -> RecoveryTakenOver:
@@ -131,7 +132,7 @@ class JanitorActivities(Activities):
         state = None
         assert target is not None  # noqa: S101 - the search has returned only such records
         if record.furthest in IRREVERSIBLE:
-            closed = record.model_copy(update={"outcome": Outcome.INTERRUPTED})
+            closed = changed(record, outcome=Outcome.INTERRUPTED)
             remedy = how_to_continue(target.user_cluster, target.stateful_set, closed)
             state = Failure(cause=STATES[record.furthest], remedies=[remedy])
         return RecoveryTakenOver(
@@ -297,24 +298,23 @@ class JanitorActivities(Activities):
         reason = record.quoted_reason
         if taken:
             reason = reason.after(f"{taken}; before that: ") if record.reason else Quotation.of(taken)
-        return record.model_copy(
-            update={
-                "temporal_cluster_id": identity.cluster_id,
-                "temporal_namespace": identity.namespace,
-                "workflow_id": fence.workflow_id,
-                "first_run_id": fence.first_run_id,
-                "run_id": fence.run_id,
-                "generation": fence.generation,
-                "attempt": "",
-                "attempt_number": 1,
-                "until": now,
-                "updated_at": now,
-                "outcome": None,  # the replacement is under way again
-                "previous_run_ids": [*record.previous_run_ids, record.first_run_id],
-                "interrupted_workflow_id": record.interrupted_workflow_id or record.workflow_id,
-                "interrupted_run_id": record.interrupted_run_id or record.run_id,
-                **reason_fields(reason),
-            }
+        return changed(
+            record,
+            temporal_cluster_id=identity.cluster_id,
+            temporal_namespace=identity.namespace,
+            workflow_id=fence.workflow_id,
+            first_run_id=fence.first_run_id,
+            run_id=fence.run_id,
+            generation=fence.generation,
+            attempt="",
+            attempt_number=1,
+            until=now,
+            updated_at=now,
+            outcome=None,  # the replacement is under way again
+            previous_run_ids=[*record.previous_run_ids, record.first_run_id],
+            interrupted_workflow_id=record.interrupted_workflow_id or record.workflow_id,
+            interrupted_run_id=record.interrupted_run_id or record.run_id,
+            **reason_fields(reason),
         )
 
 

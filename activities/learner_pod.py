@@ -1,7 +1,9 @@
-"""Creates the learner Pod before the member is removed, so that nothing is tried for the first time after the removal.
+"""Creates and deletes the learner Pod, in which a replacement in place runs the new member until it is a voter.
 
-Admission, scheduling, the volume, the image and the way to the survivors are then facts. The Pod takes the snapshot and
-wipes the volume, and keeps the member's room on its node until the hand-over.
+The Pod is created before the old member is removed, so that nothing is tried for the first time after the removal:
+admission, scheduling, the volume, the image and the connection to the *survivors* (the members that stay) are then
+proved. A *gate* keeps etcd in the Pod from starting until the new member is added. Meanwhile the Pod takes the snapshot
+and wipes the volume. It keeps the member's room on the node until the StatefulSet's own pod takes the member over.
 """
 
 from activities import Activities

@@ -1,6 +1,7 @@
 """The steps of `--new-volume` before the removal: try the member's next volume, and move the leadership away.
 
-The member's own pod and its volume are not touched, so a rollback has only the trial to delete.
+The *trial* is a claim and a Pod of ours, which show that the next volume can be bound, mounted and written to. The
+member's own pod and its volume are not touched, so a rollback has only the trial to delete.
 """
 
 from activities import Activities

@@ -3,6 +3,9 @@
 Each replacement that holds a cordon has its own annotation on the node, so that two replacements do not undo each
 other's cordon. A node that somebody else cordoned is refused, because the new member could not start on it
 (docs/contract.md, Fencing, 5).
+
+A *user cluster* is the namespace of one etcd, and stands for its replacement in those annotations. Before the cordon, a
+replacement *reserves* the node, so that replacements on one node take turns. A *survivor* is a member that stays.
 """
 
 import asyncio
@@ -47,6 +50,7 @@ from replace_etcd.kubernetes.edits.patches import added, guarded_patch
 from replace_etcd.kubernetes.objects import Node, Pod
 from replace_etcd.kubernetes.placement.nodes import is_planned_node
 from replace_etcd.kubernetes.waits import until_gone
+from replace_etcd.models import changed
 from replace_etcd.models.failure import as_line
 from replace_etcd.models.steps import (
     DrainInput,
@@ -351,7 +355,7 @@ class NodeActivities(Activities):
             name = node.name
             if name == target.node or target.user_cluster not in holder_names(node):
                 continue
-            there = target.model_copy(update={"node": name, "node_uid": node.uid})
+            there = changed(target, node=name, node_uid=node.uid)
             try:
                 await release_node(self._tools, attempt, there)
             except (Forbidden, Invalid) as error:  # the remaining compensations still have to run

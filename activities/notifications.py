@@ -11,7 +11,7 @@ from temporalio.exceptions import ApplicationError
 
 from activities import Activities
 from replace_etcd.audit.views import NOT_RECORDED
-from replace_etcd.models import kinds
+from replace_etcd.models import changed, kinds
 from replace_etcd.models.commands import ours
 from replace_etcd.models.failure import as_line
 from replace_etcd.models.notice import Notice
@@ -68,14 +68,14 @@ class NotificationActivities(Activities):
         option = f" --admin-cluster {admin_cluster}" if admin_cluster else ""
         starts = [each + option for each in notice.commands]
         commands = answers or starts or [show]
-        return notice.model_copy(update={"link": link, "commands": commands, "needs_token": needs_token})
+        return changed(notice, link=link, commands=commands, needs_token=needs_token)
 
     async def _with_requester(self, notice: Notice) -> Notice:
         """Fill in the requester from Temporal. It is missing if the request names nobody, and in a janitor's notice."""
         if notice.requested_by:
             return notice
         by = await self._tools.runs.requested_by(notice.workflow_id, notice.run_id)
-        return notice.model_copy(update={"requested_by": by or NOT_RECORDED})
+        return changed(notice, requested_by=by or NOT_RECORDED)
 
 
 def _checkpoint(done: Done) -> Checkpoint:

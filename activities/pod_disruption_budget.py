@@ -3,6 +3,8 @@
 The runbook leaves the survivors without a PDB from step 2 to the end. Here a strict PDB (`maxUnavailable: 0`) exists
 from the eviction until everything is verified. The original PDB is not enough: it counts a Ready learner as healthy,
 and so would allow the eviction of a survivor. Only runs of release 0.3.0 or older delete the PDB.
+
+A *survivor* is a member that stays. The backup is stored in the *record*, the ConfigMap that locks the etcd for a run.
 """
 
 from collections.abc import Callable
@@ -32,6 +34,7 @@ from replace_etcd.kubernetes.edits.disruption_budget import (
 from replace_etcd.kubernetes.edits.patches import guarded_patch
 from replace_etcd.kubernetes.edits.stateful_set import read_stateful_set, stateful_set_name
 from replace_etcd.kubernetes.objects import DisruptionBudget, Object
+from replace_etcd.models import changed
 from replace_etcd.models.plan import Backup
 from replace_etcd.models.steps import (
     BackedUp,
@@ -132,7 +135,7 @@ class PodDisruptionBudgetActivities(Activities):
             manifest = input.backup.manifest or await self._recorded(input, attempt)
             if await self._may_lack_a_voter(input.target, attempt):
                 backup = Backup(manifest=manifest)
-                strict = await self._make_strict(attempt, input.model_copy(update={"backup": backup}))
+                strict = await self._make_strict(attempt, changed(input, backup=backup))
                 return result_of_staying_strict(input.target, strict)
             if manifest is None:
                 deleted = await self._delete(attempt, input, is_temporary)

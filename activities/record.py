@@ -1,6 +1,7 @@
 """Creates, closes and deletes the record: the ConfigMap that locks an etcd cluster for one replacement or recovery.
 
-The record is claimed before the first change. It is deleted at the end, or closed if the run is incomplete.
+The record is *claimed* before the first change, and from then on has the run's progress. A finished run deletes the
+record. An incomplete run *closes* it: the record stays, with the outcome and its reason, for the run that resumes.
 """
 
 from datetime import UTC, datetime
@@ -19,6 +20,7 @@ from replace_etcd.etcd.outcome import (
 from replace_etcd.etcd.survivors import pods_of_survivors
 from replace_etcd.kubernetes.edits.flag_copy import release_flag_copy
 from replace_etcd.kubernetes.objects import ConfigMap
+from replace_etcd.models import changed
 from replace_etcd.models.phase import Phase
 from replace_etcd.models.record import Record
 from replace_etcd.models.recovery import Action
@@ -146,8 +148,13 @@ async def _close(tools: Toolbox, input: ClosingInput | ReasonInput, outcome: Out
     async with fenced(tools, input) as attempt:
         await attempt.check_before_change()
         config_map, record = await _read(tools, input)
-        reason = {"reason": input.reason, "typed_excerpt": input.typed_excerpt}
-        closed = record.model_copy(update={"outcome": outcome, **reason, "until": datetime.now(UTC)})
+        closed = changed(
+            record,
+            outcome=outcome,
+            reason=input.reason,
+            typed_excerpt=input.typed_excerpt,
+            until=datetime.now(UTC),
+        )
         await tools.cluster.replace(CONFIG_MAP, config_map.with_fields({"data": record_data(tools, closed)}))
         send_event(tools, closed, outcome)
 

@@ -1,7 +1,8 @@
 """The steps for a replica whose data is on a hostPath or in an emptyDir, and so does not follow its pod.
 
-The failed pod stays until its member is removed, and the template gets `existing` only then: an earlier pod could start
-without the data, and its member would rejoin without its votes. For the same reason no rollout may restart the new pod.
+They belong to the runbook's procedure. The failed pod stays until its member is removed, and the template gets
+`--initial-cluster-state=existing` only then: an earlier pod could start without the data, and its member would rejoin
+without its votes. For the same reason no rollout may restart the new pod, which is therefore labelled as up to date.
 """
 
 from activities import Activities

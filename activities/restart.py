@@ -6,6 +6,9 @@ In a rollback, the pod to restart is the one that was re-created after the evict
 
 Without a claim a restart may cost a pod its data. So only the replaced pod on a hostPath is restarted, on its own node.
 While a survivor is down, a restart would cost the quorum. The pods then keep `existing`, which does no harm.
+
+A *survivor* is a member that is not replaced. The *guard* allows a restart only while the other members keep the
+quorum, and a new pod could start.
 """
 
 import asyncio

@@ -1,4 +1,9 @@
-"""The steps that act on Temporal's runs, and not on a cluster."""
+"""The activities that ask Temporal about workflow runs, or cancel one. None changes a Kubernetes cluster or etcd.
+
+A run uses them to end as cancelled, and to learn after a workflow reset how far it had come. That progress is in the
+*record*, the ConfigMap that locks the etcd for one run. The workflow that replaces the members of many clusters uses
+them to find and await replacements that are not its children.
+"""
 
 import asyncio
 from datetime import UTC, datetime
@@ -9,7 +14,7 @@ from temporalio.exceptions import ApplicationError, ApplicationErrorCategory
 
 from activities import Activities
 from replace_etcd.errors import NotYet
-from replace_etcd.models import kinds
+from replace_etcd.models import changed, kinds
 from replace_etcd.models.ending import reason_fields
 from replace_etcd.models.failed_replicas import ReplacementEnded, RunningQuery, RunningReplacements
 from replace_etcd.models.record import Record
@@ -48,13 +53,13 @@ class RunActivities(Activities):
         record = await self._own_record(question) if question.user_cluster else None
         if record is None:
             return found
-        recorded = {
-            "furthest": record.furthest,
-            "replacement": record.target,
-            "recovery": record.recovery,
-            "previous_run_ids": record.previous_run_ids,
-        }
-        return found.model_copy(update=recorded)
+        return changed(
+            found,
+            furthest=record.furthest,
+            replacement=record.target,
+            recovery=record.recovery,
+            previous_run_ids=record.previous_run_ids,
+        )
 
     async def _own_record(self, question: ResetQuestion) -> Record | None:
         """An attempt of the earlier run continues until its next heartbeat, so wait for the end of its lease."""

@@ -3,6 +3,9 @@
 After the removal the cluster tolerates no further failure until the new member is a voter. If both survivors lose their
 data in that time, the user cluster is restored from this file. So a member is removed only after a snapshot with a
 valid checksum is on another machine than theirs (docs/contract.md, The snapshot).
+
+A *survivor* is a member that stays. The snapshot is first saved in the *utility Pod*, our Pod on the failed member's
+volume, and then copied to the worker's disk.
 """
 
 import asyncio
@@ -33,6 +36,7 @@ from replace_etcd.etcd.key_counts import COUNT_KEYS, parse_count
 from replace_etcd.kubernetes.objects import Pod
 from replace_etcd.kubernetes.pods.gated_pod import containers_with_snapshot, pod_with_utility_container
 from replace_etcd.kubernetes.pods.utility_pod import SCRATCH
+from replace_etcd.models import changed
 from replace_etcd.models.failure import Failure
 from replace_etcd.models.in_words import counted
 from replace_etcd.models.remedy import Remedy
@@ -279,9 +283,7 @@ def _description(input: SnapshotInput, survivor: Survivor) -> dict[str, str]:
 async def _keep(file: SnapshotOnWorker, expected: Snapshot, description: dict[str, str]) -> Snapshot:
     """Keep a file that has arrived whole, with its description beside it."""
     _must_be_complete(file.checksum, expected.size)
-    snapshot = expected.model_copy(
-        update={"host": host(), "path": str(file.path), "sha256": file.checksum.sha256}
-    )
+    snapshot = changed(expected, host=host(), path=str(file.path), sha256=file.checksum.sha256)
     facts = snapshot.model_dump() | {"sha256_appended_by_etcd": file.checksum.appended} | description
     await asyncio.to_thread(file.keep, json.dumps(facts, indent=1) + "\n")
     return snapshot

@@ -4,6 +4,9 @@ Any edit of the pod template starts a rollout, which respects neither PodDisrupt
 flag and `updateStrategy: OnDelete` are set in one patch. The strategy is restored only when no pod differs from the
 template, so the StatefulSet controller never restarts a pod (docs/contract.md, Order, 3 and 8;
 https://kubernetes.io/docs/concepts/workloads/controllers/statefulset/#update-strategies).
+
+A run that fails after the member's removal *holds*: it waits for a person. Meanwhile `stand_guard` makes the edit again
+whenever somebody reverts it.
 """
 
 from functools import partial

@@ -1,4 +1,8 @@
-"""The final verification of a replacement, against both the admin cluster and etcd."""
+"""The last check of a replacement: etcd has its voters, all have the same data, and the run has left nothing behind.
+
+The step asks the new member and the *survivors* (the members that stayed) for their status, the member list and a hash
+or a sample of their keys. It asks Kubernetes whether every temporary edit and Pod of the run is gone.
+"""
 
 from collections.abc import Collection, Sequence
 
@@ -11,7 +15,7 @@ from replace_etcd.etcd.etcdctl import belongs_to, known_to_corrupt
 from replace_etcd.etcd.health import ClusterHealth, read_health
 from replace_etcd.etcd.joining import find_member
 from replace_etcd.etcd.survivors import Survivors, pods_of_survivors
-from replace_etcd.models import writes
+from replace_etcd.models import changed, writes
 from replace_etcd.models.failure import Failure
 from replace_etcd.models.plan import Member
 from replace_etcd.models.remedy import Remedy
@@ -71,7 +75,7 @@ class VerificationActivities(Activities):
             else f"{target.voters} started voters"
         )
         note = f"{voters}, {health.comparison}, nothing left behind"
-        etcd = etcd.model_copy(update={"typed_writes": writes.POSSIBLE})
+        etcd = changed(etcd, typed_writes=writes.POSSIBLE)
         loss, doubt = await absence_on_worker(input.snapshot)
         return MembersSeen(
             members=health.members or [], note=note, etcd=etcd, snapshot_loss=loss, snapshot_doubt=doubt

@@ -1,4 +1,10 @@
-"""Looks after the etcd around a replacement in place: the survivors' pods, and the deletion of the whole etcd."""
+"""Watches the whole etcd during a replacement in place, for two harms that the stopped pod of the failed member can do.
+
+A finalizer *holds* that pod, so it is never Ready. With `OrderedReady`, the StatefulSet then re-creates no later pod,
+and a lost pod of a *survivor* (a member that stays) would cost the quorum. So `look_after_etcd`, the *guard*, runs
+beside the steps and creates such a pod. The finalizer would also block the deletion of the StatefulSet or its
+namespace. So the guard returns if it sees such a deletion, and `let_go_of_deleted_etcd` removes the finalizer.
+"""
 
 import asyncio
 from datetime import timedelta
