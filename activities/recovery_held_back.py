@@ -34,8 +34,8 @@ from replace_etcd.record.fence import Attempt, fenced
 from replace_etcd.recovery.answers import read_stateful_set
 from replace_etcd.recovery.held_back import verdicts
 from replace_etcd.recovery.held_back.plan import held_back_in
+from replace_etcd.recovery.need import action_instead
 from replace_etcd.recovery.planned_template import must_be_as_planned
-from replace_etcd.recovery.restore.findings import action_instead
 from replace_etcd.step import FIRST, MONTH, report_progress, step
 
 WITHOUT_WAITING = replace(BRIEFLY, slow_answer=0.0, election=0.0)

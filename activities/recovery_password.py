@@ -43,6 +43,7 @@ from replace_etcd.observation.value import Observation
 from replace_etcd.record.fence import Attempt, fenced
 from replace_etcd.record.unfinished_replacement import with_unfinished_replacement
 from replace_etcd.recovery.answers import ANSWER_SECONDS, read_stateful_set
+from replace_etcd.recovery.need import check_next_action
 from replace_etcd.recovery.password.logins import RunningMembers, try_on_copy
 from replace_etcd.recovery.password.maintenance import (
     first_with_quorum,
@@ -72,7 +73,6 @@ from replace_etcd.recovery.password.verdicts import (
 )
 from replace_etcd.recovery.planned_template import with_planned_template
 from replace_etcd.recovery.repair.plan import UNEXAMINED, only_root_can_tell, with_repair
-from replace_etcd.recovery.restore.findings import check_next_action
 from replace_etcd.recovery.selection import without_password_change
 from replace_etcd.recovery.target import with_admitted_stop
 from replace_etcd.recovery.volumes import in_place

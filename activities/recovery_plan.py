@@ -30,15 +30,14 @@ from replace_etcd.membership.planned_stops import (
     check_successors,
     check_untried_changes,
 )
-from replace_etcd.models.commands import OtherProgram, ours
+from replace_etcd.models import changed
 from replace_etcd.models.etcd_diagnosis import Cure, EtcdDiagnosis
-from replace_etcd.models.phase import IRREVERSIBLE, Phase
+from replace_etcd.models.phase import Phase
 from replace_etcd.models.plan import (
     Check,
     Impact,
     Judged,
     Plan,
-    Resume,
     Verdict,
     any_refusal,
     of_every_procedure,
@@ -57,7 +56,6 @@ from replace_etcd.models.recovery_steps import (
     PlanConfirmed,
     TargetUpdated,
 )
-from replace_etcd.models.remedy import Remedy
 from replace_etcd.models.repair import Repair
 from replace_etcd.models.steps import PreflightResult
 from replace_etcd.observation.lookup import find_stateful_set
@@ -70,29 +68,24 @@ from replace_etcd.preflight.trials.client_pod import start_client_pod
 from replace_etcd.record.fence import fenced
 from replace_etcd.record.node_holders import read_record
 from replace_etcd.record.unfinished_replacement import with_unfinished_replacement
-from replace_etcd.recovery import for_recovery
+from replace_etcd.recovery import for_recovery, other_runs
 from replace_etcd.recovery.answers import read_stateful_set
 from replace_etcd.recovery.approval import differences
+from replace_etcd.recovery.kept_data.plan import check_mountable
 from replace_etcd.recovery.members.examination import plan_addition
 from replace_etcd.recovery.members.plan import may_add_members
+from replace_etcd.recovery.need import NEEDED, check_next_action
 from replace_etcd.recovery.planned_template import CHANGED, is_as_planned, with_planned_template
 from replace_etcd.recovery.repair.plan import (
     advised_repair,
     asks_for_the_least,
     with_login_of_root,
 )
-from replace_etcd.recovery.restore.findings import (
-    NEEDED,
-    UNDO_LOSES,
-    check_next_action,
-    check_snapshot_directory,
-    differs_from,
-)
+from replace_etcd.recovery.restore.plan import check_snapshot_directory
 from replace_etcd.recovery.selection import (
     Selection,
     choose,
     options_of,
-    undo_of_unfinished,
     with_choice,
 )
 from replace_etcd.recovery.target import plan_target
@@ -124,7 +117,7 @@ class RecoveryPlanActivities:
         if plan is None and not any_refusal(checks):
             plan, of_plan = await self.plan_from_objects(request)
             checks = [*checks, *of_plan]
-        plan = (plan or _plan()).model_copy(update={"checks": checks})
+        plan = changed(plan or _plan(), checks=checks)
         return PreflightResult(
             plan=await as_made_by(self._tools, plan),
             run_id=activity.info().workflow_run_id or "",
@@ -185,7 +178,7 @@ class RecoveryPlanActivities:
             if not any_refusal(of_memory):
                 checks += check_untried_changes(observed, target)
         if target and request.action is not Action.RESTORE:
-            checks += _check_mountable(target)
+            checks += check_mountable(target)
         if target and request.source and request.source_pod not in [member.pod for member in target.members]:
             evidence = f"{target.stateful_set} has no pod {request.source_pod}"
             checks.append(Check.refuse("source", evidence, "name one of its pods"))
@@ -202,7 +195,7 @@ class RecoveryPlanActivities:
         checks: list[Check],
     ) -> Judged[Plan | None]:
         run_id = activity.info().workflow_run_id or ""
-        repair = repair.model_copy(update={"needs_search": may_be_empty(observed)})
+        repair = changed(repair, needs_search=may_be_empty(observed))
         target, of_target = await plan_target(self._tools, observed, request, run_id, is_repair=True)
         checks = [*checks, *of_target, *await check_repair(self._tools, observed, repair)]
         if target:
@@ -212,7 +205,7 @@ class RecoveryPlanActivities:
         if target and repair.space and not (observed.etcdctl and observed.etcdctl.logs_in_as_root):
             target = with_login_of_root(target, observed, self._tools.settings)
         if target and repair.service:
-            target = target.model_copy(update={"service_to_widen": ""})
+            target = changed(target, service_to_widen="")
         if target and not _is_refused(checks):
             checks += await check_successors(self._tools, target)
         return Judged(_plan(diagnosis=diagnosis, recovery=None if _is_refused(checks) else target), checks)
@@ -234,50 +227,24 @@ class RecoveryPlanActivities:
 
     async def check_unfinished(self, request: RecoveryRequest) -> Judged[Plan | None]:
         """Check the record of another recovery; return its plan if this run continues that recovery."""
-        name = "no other recovery"
         record = await read_record(self._tools, request.user_cluster)
         if record is None or record.recovery is None:
-            return Judged(None, [Check.ok(name, "no recovery has a record in this namespace")])
-        chain, holder = await self._state_of(record), f" of {record.held_by}" if record.held_by else ""
-        evidence = f"{record.workflow_id}{holder} is in phase {record.phase.value}"
-        runs = [*record.previous_run_ids, record.first_run_id]
-        if chain is Chain.UNKNOWN and not request.take_over:
-            remedy = "add --take-over WHY, but only if that run is gone"
-            return Judged(None, [Check.refuse(name, f"{evidence}; its Temporal cannot be asked", remedy)])
-        if chain not in (Chain.CLOSED, Chain.UNKNOWN):
-            follow = Remedy.of("follow that run", ours("watch", record.workflow_id))
-            return Judged(None, [Check.refuse(name, evidence, follow)])
-        if undo := undo_of_unfinished(record.recovery, record.furthest, request):
-            ended = f"{evidence}, and has ended after its switch; this run returns to the old data"
-            warnings = [Check.warn(name, ended), Check.warn("lost writes", UNDO_LOSES)]
-            resume = Resume(step=Phase.SWITCHING, why=record.reason, previous_run_ids=runs)
-            return Judged(_plan(recovery=undo, resume=resume), warnings)
-        if record.furthest in IRREVERSIBLE and differs_from(record.recovery, request):
-            is_undo = record.recovery.action is Action.UNDO
-            option = "--undo" if is_undo else "no option for the action or the source"
-            evidence += ", and has begun to switch the volumes to other data than this request asks for"
-            finish = f"start again with {option}, to finish that switch first"
-            return Judged(None, [Check.refuse(name, evidence, finish)])
-        warning = Check.warn(name, f"{evidence}, and has ended unfinished; this run continues it")
-        resume = Resume(step=record.furthest, why=record.reason, previous_run_ids=runs)
-        return Judged(_plan(recovery=record.recovery, resume=resume), [warning])
+            return Judged(None, [other_runs.NO_RECOVERY])
+        chain = await self._state_of(record)
+        continued, checks = other_runs.check_unfinished(record, record.recovery, chain, request)
+        return Judged(
+            _plan(recovery=continued.target, resume=continued.resume) if continued else None, checks
+        )
 
     async def check_replacement(self, namespace: str) -> Judged[bool]:
         """Return whether a replacement is unfinished. Unless it holds, it could wipe a volume, or change members."""
-        name = "no running replacement"
         record = await read_record(self._tools, namespace, self._replacement_record)
         if record is None:
-            return Judged(False, [Check.ok(name, "no replacement has a record in this namespace")])
-        evidence = (
-            f"the replacement of {record.replica} ({record.workflow_id}) is in phase {record.phase.value}"
-        )
+            return Judged(False, [other_runs.NO_REPLACEMENT])
         if record.phase is Phase.HELD or await self._state_of(record) is not Chain.RUNNING:
-            advice = "do not continue that replacement before the recovery has ended"
             of_snapshot = await self._warn_of_snapshot(namespace, record.replica)
-            return Judged(True, [Check.warn(name, evidence, advice), *of_snapshot])
-        stop = OtherProgram(words=["temporal", "workflow", "terminate", "--workflow-id", record.workflow_id])
-        remedy = Remedy.of("wait until that replacement holds, or end it", stop)
-        return Judged(True, [Check.refuse(name, evidence, remedy)])
+            return Judged(True, [other_runs.warn_of_replacement(record), *of_snapshot])
+        return Judged(True, [other_runs.refuse_running_replacement(record)])
 
     async def _warn_of_snapshot(self, namespace: str, replica: str) -> list[Check]:
         """A restore deletes the learner Pod, whose snapshot may be all that is left of the survivors' data."""
@@ -303,15 +270,6 @@ def _is_refused(checks: list[Check]) -> bool:
 
 def _plan(**fields: object) -> Plan:
     return Plan.model_validate({"checks": [], "actions": [], "made_at": datetime.now(UTC), **fields})
-
-
-def _check_mountable(target: RecoveryTarget) -> list[Check]:
-    if pods := [each.pod for each in target.members if each.needs_volume or each.is_exclusive]:
-        remedy = Remedy.of("bring each lost node back").otherwise(
-            "if a claim is ReadWriteOncePod, it can be mounted once its pod is gone"
-        )
-        return [Check.refuse("volumes", f"the volume of {', '.join(pods)} cannot be mounted", remedy)]
-    return []
 
 
 class RepairPlanActivities(RecoveryActivities):

@@ -1,6 +1,8 @@
 """The steps of a recovery on Kubernetes' objects: etcd's clients, the members' pods and claims, and the recovery Pods.
 
-The size of a stopped workload is kept in an annotation on that workload.
+A recovery stops the clients and the members by scaling them to 0, and keeps each former size in an annotation on the
+workload. If the target `keeps_pods`, etcd is stopped inside its pods instead. A *recovery Pod* mounts one member's
+volume for the run. A *lost* node is not Ready or was deleted, and a person has confirmed that its machine is off.
 """
 
 from contextlib import suppress
@@ -65,9 +67,8 @@ class RecoveryWorkloadActivities(RecoveryActivities):
         """
         off = {node.name for node in input.target.lost_nodes}
         async with fenced(self._tools, input) as attempt:
-            await until_safe_to_stop_all(
-                self._tools, input.target
-            )  # no client stops for members that have to stay
+            # No client stops for members that have to stay.
+            await until_safe_to_stop_all(self._tools, input.target)
             staying = await gather(*(self._stop_client(attempt, each, off) for each in input.target.clients))
         still = ", ".join(pod for pods in staying for pod in pods)
         stopped = ", ".join(map(str, input.target.clients)) or "none was found"
@@ -167,7 +168,7 @@ class RecoveryWorkloadActivities(RecoveryActivities):
             if found is None:
                 return LeftInPlace.of(f"somebody has deleted StatefulSet {target.stateful_set}")
             stopped = [] if is_rollback and not is_stopped_by_recovery(found) else members
-            planned, changed = await for_stopped_members(tools, found, target) if stopped else (found, "")
+            planned, of_template = await for_stopped_members(tools, found, target) if stopped else (found, "")
             problems = await gather(*(self._create_pod(attempt, planned, member) for member in stopped))
             resize = partial(scaled_back, at_least=0 if is_rollback else len(target.members))
             scaled = await guarded_patch(tools, attempt, STATEFUL_SET, *_name(target), change=resize) or found
@@ -178,7 +179,7 @@ class RecoveryWorkloadActivities(RecoveryActivities):
             for member in members:
                 await guarded_patch(tools, attempt, POD, member.pod, target.user_cluster, change=change)
         note = ", ".join(each.pod for each in stopped) or "none was stopped"
-        return LeftInPlace.of(*filter(None, problems), *filter(None, [changed]), note=note)
+        return LeftInPlace.of(*filter(None, problems), *filter(None, [of_template]), note=note)
 
     @step("create new claims, and keep the lost volumes", attempt=240, total=600)
     async def renew_lost_volumes(self, input: RecoveryInput) -> LeftInPlace:

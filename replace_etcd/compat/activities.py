@@ -96,11 +96,12 @@ NAMES = OldNames(
         **refiled(
             "replace_etcd.recovery",
             {
-                "recovery.restore": "examination findings only_copy source source_snapshot witness",
+                "recovery.restore": "examination only_copy source source_snapshot witness",
                 "recovery.volumes": "files opened_copy volume",
             },
         ),
         "replace_etcd.recovery.departed": "replace_etcd.recovery.members.operations",
+        "replace_etcd.recovery.findings": "replace_etcd.recovery.restore.plan replace_etcd.recovery.need",
         "replace_etcd.recovery.choice": "replace_etcd.recovery.restore.ranking",
         "activities.announcing": "replace_etcd.record.events",
         "activities.asking_again": "replace_etcd.runtime.backoff",

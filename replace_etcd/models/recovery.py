@@ -6,6 +6,7 @@ from typing import Annotated, Any, Self
 from pydantic import Field, StringConstraints, model_validator
 from pydantic.json_schema import SkipJsonSchema, WithJsonSchema
 
+from replace_etcd import models
 from replace_etcd.models import Input, Message
 from replace_etcd.models.data_volume import ClaimedVolume, EmptyDir, HostPath, UnknownVolume
 from replace_etcd.models.healer import Healer
@@ -47,6 +48,11 @@ SourceName = Annotated[
     ),
 ]
 """A pod; or `POD/DIRECTORY`, the data that a run has kept on that pod's volume."""
+
+
+def is_kept(name: str) -> bool:
+    """Whether a source is data that a run has kept."""
+    return name.partition("/")[2] not in ("", SOUND)
 
 
 class Addition(Message):
@@ -236,6 +242,11 @@ class RecoveryRequest(Input):
     def source_pod(self) -> str | None:
         """The pod on whose volume the named source lies."""
         return self.source and self.source.partition("/")[0]
+
+    @property
+    def named_source(self) -> str | None:
+        """The name of the candidate that the request asks for; None if the newest data is to be restored."""
+        return THE_FILE if self.from_snapshot else self.source
 
     @model_validator(mode="after")
     def _has_one_source(self) -> Self:
@@ -612,11 +623,11 @@ class RecoveryTarget(UtilityPodPart, CredentialsPart):
     def with_members(self, changed: list[RecoveryMember]) -> Self:
         """Return the target with these members in place of the members of the same pods."""
         by_pod = {member.pod: member for member in (*self.members, *changed)}
-        return self.model_copy(update={"members": list(by_pod.values())})
+        return models.changed(self, members=list(by_pod.values()))
 
     def without_lost_nodes(self) -> Self:
         """Return the target for the time after every member has left its lost node."""
-        return self.with_members([each.model_copy(update={"lost_node": None}) for each in self.members])
+        return self.with_members([models.changed(member, lost_node=None) for member in self.members])
 
     @property
     def lost_nodes(self) -> list[LostNode]:

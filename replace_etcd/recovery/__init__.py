@@ -1,17 +1,28 @@
 """The logic behind the steps of `RecoverEtcd`, the workflow that restores or repairs an etcd (docs/restore.md).
 
-`procedures` has the kinds of recovery, `target` plans from the Kubernetes objects, and `clients` finds the workloads
-that use etcd. `volumes` gives access to the members' volumes, `etcd_files` parses the databases and logs on them, and
-`choice` decides which data is restored.
+Each procedure has a folder: `restore`, `kept_data` (undo and deletion), `repair`, `members`, `password`, `peer_urls`
+and `held_back`. In each, `__init__` names the files, the activities and the workflow's file, `plan` makes the checks
+and the lines of the plan, and `verdicts` has the decisions that the activities make between their reads.
+
+Two modules stand above the procedures: `selection` chooses the least invasive one, and `other_runs` judges the records
+of other runs. All other modules are shared by the procedures:
+
+- `target` builds the target from the observation, with `replicas` (the members and their volumes) and `clients` (the
+  workloads that use etcd).
+- `need` judges the request against the diagnosis, and `actions` has the lines that several plans share.
+- `approval` and `planned_template` find what has changed since a person approved the plan.
+- `answers` asks the members for their status.
+- `volumes` gives access to the members' volumes, and `etcd_files` parses the databases and logs on them.
 """
 
 from dataclasses import replace
 
+from replace_etcd.models import changed
 from replace_etcd.models.recovery import RECORD_SUFFIX
 from replace_etcd.toolbox import Toolbox
 
 
 def for_recovery(tools: Toolbox) -> Toolbox:
     """Return the tools with the record of a recovery in place of that of a replacement."""
-    settings = tools.settings.model_copy(update={"record": tools.settings.record + RECORD_SUFFIX})
+    settings = changed(tools.settings, record=tools.settings.record + RECORD_SUFFIX)
     return replace(tools, settings=settings, records=tools.recovery_records)

@@ -12,6 +12,7 @@ from replace_etcd.etcd.health import largest_group_with_leader, read_statuses
 from replace_etcd.etcd.survivors import Survivors
 from replace_etcd.kubernetes.edits.stateful_set import pods_of
 from replace_etcd.kubernetes.objects import StatefulSet
+from replace_etcd.models import changed
 from replace_etcd.models.recovery import RecoveryTarget
 from replace_etcd.recovery.etcd_files import identity
 from replace_etcd.toolbox import Toolbox
@@ -50,7 +51,7 @@ def without_outside_leader(
         return statuses
     restored = identity.cluster_id(target)
     return {
-        pod: status if status.cluster_id == restored else status.model_copy(update={"leader_id": NOBODY})
+        pod: status if status.cluster_id == restored else changed(status, leader_id=NOBODY)
         for pod, status in statuses.items()
     }
 

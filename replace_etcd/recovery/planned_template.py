@@ -19,6 +19,7 @@ from replace_etcd.kubernetes.objects import ConfigMap, PodTemplate, StatefulSet
 from replace_etcd.kubernetes.ordinals import is_below_partition
 from replace_etcd.kubernetes.shapes.disaster_recovery import VARIABLE
 from replace_etcd.kubernetes.shapes.template_edits import edited_template, value_at
+from replace_etcd.models import changed
 from replace_etcd.models.failure import Failure
 from replace_etcd.models.in_words import enumerated
 from replace_etcd.models.plan import Check, Impact, Judged, introduced
@@ -52,7 +53,7 @@ def with_planned_template(target: RecoveryTarget, observed: Observation) -> Judg
     checks = [_warn_of_pending(observed.stateful_set, pending)] if pending and is_complete else []
     if not target.repair or target.repair.is_part_of_restore:
         checks = Impact.STARTS_PODS.concerns(*checks)
-    return Judged(target.model_copy(update={"template": planned}), checks)
+    return Judged(changed(target, template=planned), checks)
 
 
 def is_as_planned(stateful_set: StatefulSet, target: Target) -> bool:

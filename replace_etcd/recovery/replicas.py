@@ -7,7 +7,7 @@ has stopped. A member whose volume is missing, or tied to a lost node, needs a n
 
 from replace_etcd.cluster import CLAIM, LEASE, STORAGE_CLASS, VOLUME, AdminCluster
 from replace_etcd.etcd.etcdctl import belongs_to, reachable_urls
-from replace_etcd.kubernetes.objects import Claim, Node, NotFound, Object, PersistentVolume, StatefulSet
+from replace_etcd.kubernetes.objects import Claim, Node, NotFound, PersistentVolume, StatefulSet
 from replace_etcd.kubernetes.placement.binding import predict_binding
 from replace_etcd.kubernetes.placement.nodes import NODE_LEASES, node_of_volume
 from replace_etcd.kubernetes.placement.resources import demands
@@ -18,6 +18,7 @@ from replace_etcd.kubernetes.quantity import quantity
 from replace_etcd.kubernetes.shapes.config_maps import spec_as_started
 from replace_etcd.kubernetes.shapes.data_directory import locate_data, must_be_of_one_replica
 from replace_etcd.kubernetes.shapes.pod_template import expand, option
+from replace_etcd.models import changed
 from replace_etcd.models.data_volume import ClaimedVolume, EmptyDir
 from replace_etcd.models.plan import Member
 from replace_etcd.models.recovery import LostNode, RecoveryMember
@@ -26,7 +27,6 @@ from replace_etcd.observation.value import MemberEvidence, Observation
 from replace_etcd.recovery.volumes.pod import is_over
 
 WITH_SELINUX = ("Bottlerocket", "Red Hat Enterprise Linux CoreOS", "Fedora CoreOS")
-WITHOUT_VOLUME: Object = {"needs_volume": True, "node": "", "pod_ip": "", "is_exclusive": False}
 
 
 async def describe_members(cluster: AdminCluster, observed: Observation) -> list[RecoveryMember]:
@@ -123,7 +123,7 @@ async def _with_volume_access(
         raise NotFound(f"the claim of {member.pod} or its volume cannot be read: {unread[0]}")
     claim = next((claim for claim in replica.claims if claim.name == member.volume.name), None)
     if claim is None:
-        return member.model_copy(update={"needs_volume": True, "node": ""})
+        return changed(member, needs_volume=True, node="")
     if claim.is_terminating:
         raise NotFound(f"{claim_problem(claim)}, and stopping {member.pod} would delete its data")
     volume_name = claim.volume_name
@@ -137,18 +137,16 @@ async def _with_volume_access(
         lost_node = lost_node_of(volume, claim)
     if lost_node and fitting_nodes and volume and can_move(volume):
         moving = await on_lost_node(cluster, member, lost_node)
-        return moving.model_copy(update={"needs_volume": False, "is_exclusive": True})
+        return changed(moving, needs_volume=False, is_exclusive=True)
     if lost_node:
-        kept = member.model_copy(update={"claim_uid": claim.uid, "volume_to_keep": volume_name})
+        kept = changed(member, claim_uid=claim.uid, volume_to_keep=volume_name)
         return await on_lost_node(cluster, kept, lost_node)
     admits_one_pod = "ReadWriteOncePod" in claim.access_modes
     is_exclusive = bool(member.node) and admits_one_pod
     is_exclusive |= any(_relabels(node, replica) for node in ready_nodes if node.name == member.node)
     # A pod may be Pending because the only node of its volume is cordoned. The data is there all the same.
     node = member.node or (fitting_nodes[0] if len(fitting_nodes) == 1 else "")
-    return member.model_copy(
-        update={"is_exclusive": is_exclusive, "admits_one_pod": admits_one_pod, "node": node}
-    )
+    return changed(member, is_exclusive=is_exclusive, admits_one_pod=admits_one_pod, node=node)
 
 
 def can_move(volume: PersistentVolume) -> bool:
@@ -174,10 +172,15 @@ def _with_empty_dir(observed: Observation, member: RecoveryMember, volume: Empty
     """
     pod = observed.pods.get(member.pod) or new_pod(observed.stateful_set, member.pod)
     if is_over(pod):
-        return member.model_copy(update=WITHOUT_VOLUME)
+        return without_volume(member)
     pod_limit = 0 if volume.in_memory else demands(pod, "limits").get("ephemeral-storage", 0)
     size_limit = min(filter(None, [int(quantity(volume.size_limit or 0)), int(pod_limit)]), default=0)
-    return member.model_copy(update={"needs_volume": not member.node, "size_limit": size_limit})
+    return changed(member, needs_volume=not member.node, size_limit=size_limit)
+
+
+def without_volume(member: RecoveryMember) -> RecoveryMember:
+    """Return the member that starts on a new volume, and so is on no node yet."""
+    return changed(member, needs_volume=True, node="", pod_ip="", is_exclusive=False)
 
 
 def lost_node_of(volume: PersistentVolume, claim: Claim) -> LostNode:
@@ -191,7 +194,7 @@ async def on_lost_node(cluster: AdminCluster, member: RecoveryMember, lost: Lost
     if not lost.typed_volume:
         lease = await cluster.get(LEASE, lost.name, NODE_LEASES)
         lost = LostNode(name=lost.name, lease=lease.renew_time if lease else "")
-    return member.model_copy(update=WITHOUT_VOLUME | {"lost_node": lost})
+    return changed(without_volume(member), lost_node=lost)
 
 
 async def must_have_new_volumes(
@@ -199,12 +202,12 @@ async def must_have_new_volumes(
 ) -> None:
     """Raise `NotFound` with the reason unless each member that needs a new volume would get one."""
     taken_volumes = set[str]()
-    without_volume = [member for member in members if member.needs_volume]
-    nodes = await visible_nodes(cluster) if without_volume else None
+    in_need = [member for member in members if member.needs_volume]
+    nodes = await visible_nodes(cluster) if in_need else None
     if nodes is None:  # no volume is needed, or only the scheduler can tell
         return
     ready = [node for node in nodes if node.is_ready]
-    for member in without_volume:
+    for member in in_need:
         pod = new_pod(stateful_set, member.pod)
         fitting_nodes = [node for node in ready if not obstacles(pod, node, None, set())]
         if not fitting_nodes:

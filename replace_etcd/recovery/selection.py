@@ -10,6 +10,7 @@ from dataclasses import dataclass, replace
 from replace_etcd.diagnosis.causes.table import incident_of
 from replace_etcd.diagnosis.changes.safe_start import before_a_start
 from replace_etcd.diagnosis.repair.decision import suspension_of_option
+from replace_etcd.models import changed
 from replace_etcd.models.data_volume import ClaimedVolume
 from replace_etcd.models.etcd_diagnosis import EtcdDiagnosis
 from replace_etcd.models.phase import IRREVERSIBLE, Phase
@@ -26,6 +27,7 @@ from replace_etcd.models.recovery import (
 )
 from replace_etcd.models.repair import Repair
 from replace_etcd.observation.value import Observation
+from replace_etcd.recovery.need import check_next_action
 from replace_etcd.recovery.password.plan import plan_password_change
 from replace_etcd.recovery.peer_urls.plan import update_with_quorum
 from replace_etcd.recovery.repair.plan import (
@@ -35,7 +37,6 @@ from replace_etcd.recovery.repair.plan import (
     only_root_can_tell,
 )
 from replace_etcd.recovery.replicas import advertised_peer_urls
-from replace_etcd.recovery.restore.findings import check_next_action
 from replace_etcd.settings import Settings
 
 
@@ -129,14 +130,13 @@ def _choose_without_repair(options: Options) -> Selection:
 
 def with_choice(target: RecoveryTarget, choice: Selection) -> RecoveryTarget:
     """Return the target with a choice that is no repair. If a volume is no claim, an addition becomes a restore."""
-    chosen = target.model_copy(
-        update={
-            "procedure": choice.procedure,
-            "repair": choice.suspension,
-            "renaming": choice.renaming,
-            "addition": choice.addition,
-            "password_change": choice.password_change,
-        }
+    chosen = changed(
+        target,
+        procedure=choice.procedure,
+        repair=choice.suspension,
+        renaming=choice.renaming,
+        addition=choice.addition,
+        password_change=choice.password_change,
     )
     has_claims = all(isinstance(member.volume, ClaimedVolume) for member in target.members)
     return chosen if has_claims else without_addition(chosen)
@@ -149,16 +149,15 @@ def undo_of_unfinished(
     is_switched = furthest in IRREVERSIBLE and furthest is not Phase.SWITCHING
     if not (request.action is Action.UNDO and unfinished.procedure is Procedure.RESTORE and is_switched):
         return None
-    undo = {"action": Action.UNDO, "procedure": Procedure.UNDO}
-    return unfinished.without_lost_nodes().model_copy(update=undo)
+    return changed(unfinished.without_lost_nodes(), action=Action.UNDO, procedure=Procedure.UNDO)
 
 
 def without_addition(target: RecoveryTarget) -> RecoveryTarget:
     """Turn an addition into a restore. A repair that was about to add members stays a repair."""
     procedure = Procedure.RESTORE if target.procedure is Procedure.ADD_MEMBERS else target.procedure
-    return target.model_copy(update={"procedure": procedure, "addition": None})
+    return changed(target, procedure=procedure, addition=None)
 
 
 def without_password_change(target: RecoveryTarget) -> RecoveryTarget:
     """Turn a change of root's password into a restore."""
-    return target.model_copy(update={"procedure": Procedure.RESTORE, "password_change": None})
+    return changed(target, procedure=Procedure.RESTORE, password_change=None)

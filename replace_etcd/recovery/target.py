@@ -34,6 +34,7 @@ from replace_etcd.kubernetes.shapes.disaster_recovery import DELETES
 from replace_etcd.kubernetes.shapes.etcdctl_access import credentials_of, password_file
 from replace_etcd.kubernetes.shapes.known_shapes import has_start_scripts, is_on, recognise
 from replace_etcd.kubernetes.shapes.pod_template import option
+from replace_etcd.models import changed
 from replace_etcd.models.commands import ours
 from replace_etcd.models.plan import Check, Impact, Judged, any_refusal
 from replace_etcd.models.recovery import Action, Procedure, RecoveryMember, RecoveryRequest, RecoveryTarget
@@ -46,7 +47,6 @@ from replace_etcd.observation.value import Observation
 from replace_etcd.recovery.clients import find_clients
 from replace_etcd.recovery.peer_urls.plan import check_advertised
 from replace_etcd.recovery.replicas import describe_members
-from replace_etcd.recovery.restore.findings import check_v2_keys
 from replace_etcd.recovery.volumes.in_place import UNKNOWN_DIGEST, stopped_pod
 from replace_etcd.recovery.volumes.pod import LABEL, recovery_pod, source_for_repair
 from replace_etcd.settings import PUBLIC_UTILITY_IMAGE, Settings
@@ -260,6 +260,17 @@ def _check_start(observed: Observation, target: RecoveryTarget) -> list[Check]:
     return checks
 
 
+def check_v2_keys(places: list[str]) -> list[Check]:
+    """Warn if these places show keys of the v2 API, which live outside the database."""
+    if places:
+        evidence = (
+            f"{', '.join(places)} may have keys of the v2 API; no snapshot carries them, so they are lost"
+        )
+        remedy = Remedy.of("write those keys again after the recovery", why="the keys stay in the old data")
+        return [Check.warn("v2 keys", evidence, remedy)]
+    return []
+
+
 async def with_admitted_stop(
     tools: Toolbox, observed: Observation, target: RecoveryTarget
 ) -> Judged[RecoveryTarget]:
@@ -274,7 +285,7 @@ async def with_admitted_stop(
     has_digest = "@" in observed.container.image
     suffixes = ("", UNKNOWN_DIGEST) if target.keeps_pods and not has_digest else ("",)
     for suffix in suffixes:
-        tried = target.model_copy(update={"stop_suffix": suffix})
+        tried = changed(target, stop_suffix=suffix)
         pod = (
             stopped_pod(stateful_set, tried, first) if target.keeps_pods else new_pod(stateful_set, first.pod)
         )
@@ -315,7 +326,7 @@ async def _with_clients(
     unlisted = [f"any among the {workloads}, which may not be listed" for workloads in clients.not_searched]
     not_stopped = [*clients.others, *unlisted]
     warning = Check.warn("clients that are not stopped", not_stopped, "stop those clients yourself")
-    return Judged(target.model_copy(update={"clients": clients.to_stop}), [warning] if not_stopped else [])
+    return Judged(changed(target, clients=clients.to_stop), [warning] if not_stopped else [])
 
 
 async def _with_service(
@@ -339,7 +350,7 @@ async def _with_service(
     if needs_no_patch or len(target.members) == 1:
         return Judged(target, [])
     if await cluster.permitted("patch", "", "services", observed.namespace, name=name):
-        return Judged(target.model_copy(update={"service_to_widen": name}), [])
+        return Judged(changed(target, service_to_widen=name), [])
     evidence = f"Service {name} publishes only Ready pods, so the members may wait for each other"
     return Judged(
         target, [Check.warn("headless Service", evidence, "set publishNotReadyAddresses on that Service")]
@@ -361,7 +372,7 @@ async def _with_admitted_recovery_pod(
 
     def with_resources(resources: Object) -> RecoveryTarget:
         etcd_resources = resources | {"limits": resources.get("limits", {}) | etcd_limits}
-        return target.model_copy(update={"resources": resources, "etcd_resources": etcd_resources})
+        return changed(target, resources=resources, etcd_resources=etcd_resources)
 
     async def refusal_of(resources: Object) -> str:
         manifest = recovery_pod(
@@ -381,7 +392,7 @@ async def _with_admitted_recovery_pod(
     resources, refusal = await smallest_admitted(template, observed.container, refusal_of)
     if "runAsUser" in refusal:  # OpenShift assigns the user, and refuses root
         contexts = security_contexts(template.security_context, observed.container, as_root=False)
-        target = target.model_copy(update={"security_contexts": contexts, "image_user": 0})
+        target = changed(target, security_contexts=contexts, image_user=0)
         resources, refusal = await smallest_admitted(template, observed.container, refusal_of)
     if (
         refusal
@@ -389,7 +400,7 @@ async def _with_admitted_recovery_pod(
         and not any(member.is_running for member in observed.members)
     ):
         # No member could show whether etcd's image has the tools, and a policy may admit no other.
-        target = target.model_copy(update={"utility_image": observed.container.image})
+        target = changed(target, utility_image=observed.container.image)
         resources, refusal = await smallest_admitted(template, observed.container, refusal_of)
     refused = Check.refuse("admission of the recovery Pods", f"refused in a dry run: {refusal}", NOT_ADMITTED)
     return Judged(with_resources(resources), [refused] if refusal else [])

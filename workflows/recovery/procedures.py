@@ -33,12 +33,13 @@ with workflow.unsafe.imports_passed_through():
     from replace_etcd.models.phase import Phase
     from replace_etcd.models.plan import Impact
     from replace_etcd.models.recovery import Procedure, RecoveryTarget
-    from replace_etcd.recovery import actions
     from replace_etcd.recovery.held_back.plan import of_start
+    from replace_etcd.recovery.kept_data.plan import of_deletion, of_undo
     from replace_etcd.recovery.members.plan import of_additions
     from replace_etcd.recovery.password.plan import of_password
     from replace_etcd.recovery.peer_urls.plan import of_update
     from replace_etcd.recovery.repair.plan import of_repair
+    from replace_etcd.recovery.restore.plan import of_restore
 
 Step = Activity[Any, Any]
 
@@ -109,7 +110,7 @@ PROCEDURES = {
     ),
     Procedure.RESTORE: Definition(
         impacts=lambda _: {*Impact} - {Impact.KEEPS_TEMPLATE},
-        plan=actions.of_restore,
+        plan=of_restore,
         examine=restore.examine,
         carry_out=restore.carry_out,
         compensations=_OF_A_SWITCH,
@@ -117,14 +118,14 @@ PROCEDURES = {
     ),
     Procedure.UNDO: Definition(
         impacts=lambda _: {*Impact} - {Impact.RESTORES},
-        plan=actions.of_undo,
+        plan=of_undo,
         examine=undo.examine,
         carry_out=undo.carry_out,
         compensations=_OF_A_SWITCH,
     ),
     Procedure.DELETE_OLD_DATA: Definition(
         impacts=lambda _: [],
-        plan=actions.of_deletion,
+        plan=of_deletion,
         examine=undo.examine,
         carry_out=delete.carry_out,
         compensations=_OF_A_SWITCH,

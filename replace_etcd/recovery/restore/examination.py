@@ -19,8 +19,9 @@ from itertools import product
 from replace_etcd.etcd.etcdctl import MemberStatus
 from replace_etcd.etcd.histories import EMPTY_REVISION, Comparison, Relation, compare
 from replace_etcd.etcd.quorum import quorum
+from replace_etcd.models import changed
 from replace_etcd.models.failure import as_line
-from replace_etcd.models.recovery import SOUND, THE_FILE, Candidate, Loss, Reading
+from replace_etcd.models.recovery import SOUND, THE_FILE, Candidate, Loss, Reading, is_kept
 from replace_etcd.recovery.answers import with_quorum
 from replace_etcd.recovery.etcd_files.replays import DataFiles, writes_beyond
 from replace_etcd.recovery.restore import ranking
@@ -91,7 +92,7 @@ class Examination:
                 name=pod, revision=status.revision, cluster_id=status.cluster_id, history=history
             )
             self.candidates.setdefault(pod, unread)
-            self._change(pod, reading=Reading.SERVING)
+            self.candidates[pod] = changed(self.candidates[pod], reading=Reading.SERVING)
         question = ranking.question_of([*self.candidates.values()], with_one=self.wanted == THE_FILE)
         names_read = self.reader.files.keys() | self.reader.used.keys()
         shown = question.shown if question else []
@@ -179,7 +180,9 @@ class Examination:
             if files.has_data and name != best.pod and not is_opened:
                 has_later_revision = any(database.revision > best.revision for database in files.databases)
                 has_later_entries = writes_beyond(self.reader.used[best.name].replay, files) > 0
-                self._change(name, has_unopened_writes=has_later_revision or has_later_entries)
+                self.candidates[name] = changed(
+                    self.candidates[name], has_unopened_writes=has_later_revision or has_later_entries
+                )
 
     async def _withdraw_unrestorable(self, names: Collection[str]) -> None:
         """Withdraw the damaged candidates among `names` whose trial restore fails."""
@@ -190,11 +193,15 @@ class Examination:
                 and candidate.name in self.reader.copies
             )
             if is_offered and (why := await self.reader.why_not_restorable(candidate.name)):
-                self._change(candidate.name, reading=Reading.NONE, problem=as_line(candidate.problem, why))
+                self.candidates[candidate.name] = changed(
+                    self.candidates[candidate.name],
+                    reading=Reading.NONE,
+                    problem=as_line(candidate.problem, why),
+                )
 
     async def _kept_with_wanted(self, volumes: Sequence[MemberVolume]) -> list[MemberVolume]:
         """Return the wanted data that a run has kept, and what the same run has kept on the other volumes."""
-        if not ranking.is_kept(self.wanted or ""):
+        if not is_kept(self.wanted or ""):
             return []
         kept_by_volume = await gather(*(volume.kept_directories() for volume in volumes if volume.has_data))
         return [
@@ -409,8 +416,8 @@ class Examination:
         question = ranking.question_of([*self.candidates.values()])
         if question and self.wanted in [choice.name for choice in question.choices] and not self.has_served:
             return
-        if ranking.is_kept(named[0].name):
-            logs = [files for files in group if ranking.is_kept(files.name)]
+        if is_kept(named[0].name):
+            logs = [files for files in group if is_kept(files.name)]
         elif self.has_served or len(ranking.histories([*self.candidates.values()])) > 1:
             logs = group
         else:
@@ -423,18 +430,25 @@ class Examination:
     def _use(self, soundness: Soundness, opened: OpenedReplay, name: str = "") -> None:
         """Make an opened replay a candidate, in the history of its host."""
         candidate = self.reader.use(opened, name)
-        known = self.candidates[opened.replay.host].model_dump(include={"history", "relation", "difference"})
-        confirmed_by = soundness.confirmation_of(opened)
-        self.candidates[candidate.name] = candidate.model_copy(update=known | {"confirmed_by": confirmed_by})
+        host = self.candidates[opened.replay.host]
+        self.candidates[candidate.name] = changed(
+            candidate,
+            history=host.history,
+            relation=host.relation,
+            difference=host.difference,
+            confirmed_by=soundness.confirmation_of(opened),
+        )
 
     def _number_history(self, hosts: Sequence[DataFiles], comparison: Comparison | None) -> None:
         """Give the hosts' candidates the next history number, and the evidence that sets this history apart."""
         number = 1 + max(candidate.history for candidate in self.candidates.values())
         names = {name for files in hosts for name in (files.name, f"{files.name}/{SOUND}")}
         for name in names & self.candidates.keys():
-            self._change(name, history=number)
+            self.candidates[name] = changed(self.candidates[name], history=number)
             if comparison:
-                self._change(name, relation=comparison.relation.value, difference=comparison.why)
+                self.candidates[name] = changed(
+                    self.candidates[name], relation=comparison.relation.value, difference=comparison.why
+                )
 
     async def _describe(self, candidate: Candidate) -> None:
         """Add to a candidate what a person needs for the choice: its contents, and what its restore would lose."""
@@ -446,7 +460,9 @@ class Examination:
             await used.copy.describe_keys() if used else "its keys cannot be read",
             last_written(files),
         ]
-        self._change(name, contents=as_line(*facts), loss=self.loss(candidate) if used else None)
+        self.candidates[name] = changed(
+            self.candidates[name], contents=as_line(*facts), loss=self.loss(candidate) if used else None
+        )
 
     async def confirm_soundness(self, unsound: Sequence[str]) -> None:
         """If a majority seems sound, so that nothing would be restored, ask etcd whether it starts on each volume."""
@@ -456,12 +472,15 @@ class Examination:
             stopped, await gather(*map(self.reader.starts_as_it_is, stopped)), strict=True
         ):
             if not starts:
-                self._change(pod, problem="etcd does not start on its files as they are")
+                self.candidates[pod] = changed(
+                    self.candidates[pod], problem="etcd does not start on its files as they are"
+                )
         as_restored = [*filter(self._is_as_restored, stopped)]
         if len(as_restored) < len(sound):
             for pod in as_restored:
-                self._change(
-                    pod, problem="it has no write since its restore, and may continue with other data"
+                self.candidates[pod] = changed(
+                    self.candidates[pod],
+                    problem="it has no write since its restore, and may continue with other data",
                 )
 
     def _is_as_restored(self, pod: str) -> bool:
@@ -470,9 +489,6 @@ class Examination:
         Every restored log begins alike. Only a write shows at which revision a member continues that log.
         """
         return self.reader.files[pod].has_no_write_until(self.candidates[pod].raft_index)
-
-    def _change(self, name: str, **fields: object) -> None:
-        self.candidates[name] = self.candidates[name].model_copy(update=fields)
 
 
 def _strongest_difference(comparisons: Sequence[Comparison]) -> Comparison:

@@ -12,8 +12,9 @@ from enum import StrEnum
 from replace_etcd.etcd.histories import EMPTY_REVISION, Relation
 from replace_etcd.etcd.key_counts import describe_data
 from replace_etcd.etcd.quorum import quorum
+from replace_etcd.models import changed
 from replace_etcd.models.in_words import counted
-from replace_etcd.models.recovery import SOUND, Candidate, Reading, VolumeFacts
+from replace_etcd.models.recovery import Candidate, Reading, VolumeFacts, is_kept
 
 BUMP = 1_000_000_000
 """etcd's suggestion: more than any client can have seen beyond the newest data that is left."""
@@ -46,11 +47,6 @@ class SourceChoice:
     def choices(self) -> list[Candidate]:
         """The data that can be restored."""
         return [*filter(can_be_source, self.shown)]
-
-
-def is_kept(name: str) -> bool:
-    """Whether a source is data that a run has kept."""
-    return name.partition("/")[2] not in ("", SOUND)
 
 
 def run_of(kept: str | None) -> str:
@@ -232,7 +228,7 @@ def with_verdict(candidate: Candidate, source: Candidate | None, *, is_wanted: b
         verdict = "it is an empty cluster's"
     else:
         verdict = _difference_from_source(candidate, source) if source else "it was not requested"
-    return candidate.model_copy(update={"verdict": verdict})
+    return changed(candidate, verdict=verdict)
 
 
 def _difference_from_source(candidate: Candidate, source: Candidate) -> str:

@@ -1,28 +1,76 @@
-"""Saves the chosen copy as the snapshot that every member is restored from, and checks that it has room there.
+"""Saves the snapshot that every member is restored from in a recovery Pod, and checks that it has room.
 
-This follows the choice of the source, and precedes the switch. Only the opened copy is changed, never a member's
-data.
+The examination has started etcd on a scratch copy of the *source*, the chosen data. Only that *opened copy* is
+changed here, never a member's data. If members serve, a snapshot of their data is kept, too.
 """
 
+import asyncio
 from collections.abc import Collection, Sequence
 from contextlib import suppress
+from dataclasses import replace
 
 from replace_etcd.errors import CommandFailed, PreconditionFailed
 from replace_etcd.kubernetes.pods.utility_pod import CLIENT_DIRECTORY, DATA, SCRATCH
+from replace_etcd.models import changed
 from replace_etcd.models.failure import Failure
+from replace_etcd.models.large_database import check_size
 from replace_etcd.models.plan import Check, Judged
-from replace_etcd.models.recovery import Reading, RecoveryTarget
+from replace_etcd.models.recovery import Reading, RecoveryRequest, RecoveryTarget
 from replace_etcd.models.remedy import Remedy
 from replace_etcd.recovery.etcd_files.database import states_of
 from replace_etcd.recovery.restore import ranking
-from replace_etcd.recovery.volumes.opened_copy import OpenedCopy
+from replace_etcd.recovery.restore.examination import Examination
+from replace_etcd.recovery.restore.part import restore_in, with_restore
+from replace_etcd.recovery.volumes.opened_copy import OpenedCopy, delete_copies
 from replace_etcd.recovery.volumes.root_password import objection_to_password
-from replace_etcd.recovery.volumes.volume import SOURCE, WAL_BYTES, MemberVolume
+from replace_etcd.recovery.volumes.volume import RUNNING, SOURCE, WAL_BYTES, MemberVolume
 from replace_etcd.runtime.gather import gather
 from replace_etcd.snapshot.file import mebibytes
+from replace_etcd.snapshot.on_worker import directory_problem
 from replace_etcd.step import reporting
 
 WORTH_DEFRAGMENTING = 2**24
+
+
+async def save_snapshots(
+    target: RecoveryTarget,
+    request: RecoveryRequest,
+    examination: Examination,
+    volumes: Sequence[MemberVolume],
+) -> Judged[RecoveryTarget]:
+    """Leave the snapshots of the source and of a running cluster in the Pods, and check that they have room."""
+    restore, reader = restore_in(target), examination.reader
+    source = restore.source.name if restore.source else ""
+    copy = reader.copies[source]
+    checks = []
+    staying = [volume for volume in volumes if not target.member(volume.member.pod).needs_volume]
+    running = next((pod for pod in reader.snapshots if pod in reader.serving and pod != source), "")
+    if running:
+        holder = next(volume for volume in volumes if volume.member.pod == running)
+        await holder.shell("keeping the snapshot", 'mv "$1" "$2"', reader.snapshots[running], RUNNING)
+    elif reader.serving and source not in reader.serving:
+        evidence = "the members that serve have sent no snapshot, so their data is kept only on their volumes"
+        checks.append(Check.warn("running data", evidence, "give --client-secret if etcd needs a login"))
+    # Under a NetworkPolicy, `distribute` sends the snapshot later, on the peer port.
+    shares_now = not (request.dry_run or restore.is_provisional or target.has_network_policy)
+    others = [
+        volume
+        for volume in staying
+        if shares_now and volume.has_data and volume.name != copy.volume.member.pod
+    ]
+    target, of_source = await save_source(target, copy, others)
+    checks += of_source
+    new_urls = [change.new for change in target.renaming.changes] if target.renaming else []
+    target = await with_peer_urls(target, copy, [*new_urls, *examination.peer_urls])
+    await gather(*map(delete_copies, volumes))
+    size = await copy.volume.size_of(SOURCE)
+    checks += await check_room(target, [volume for volume in staying if volume.has_data], size)
+    checks += check_size(size)
+    needed = size * (1 + bool(running))
+    if problem := await asyncio.to_thread(directory_problem, reader.settings, needed):
+        checks.append(refuse_snapshot_directory(problem))
+    saved = replace(restore_in(target), running_pod=running, database_bytes=size)
+    return Judged(with_restore(target, saved), checks)
 
 
 async def save_source(
@@ -38,8 +86,7 @@ async def save_source(
         with suppress(CommandFailed):
             await copy.save_in(other, SOURCE)
 
-    volume = copy.volume
-    update = dict[str, object]()
+    volume, restore = copy.volume, restore_in(target)
     checks = []
     if alarms := await copy.disarm_alarms():
         shrunk = "; the database is compacted and defragmented" if "NOSPACE" in alarms else ""
@@ -63,8 +110,8 @@ async def save_source(
         checks.append(Check.warn("logins", evidence, "restart the clients that the recovery does not stop"))
     has_secret = await volume.shell("test", 'ls "$1" 2>/dev/null || true', CLIENT_DIRECTORY)
     if not (has_authentication and has_secret):
-        update |= {"client_secret": "", "client_password_key": ""}
-    if others and target.source and target.source.reading is Reading.FILE:
+        target = changed(target, client_secret="", client_password_key="")
+    if others and restore.source and restore.source.reading is Reading.FILE:
         copy.unchanged_snapshot = ""  # the file may be of an older release, which the copy has upgraded
     with reporting("saving a snapshot of the source"):
         await gather(copy.save(SOURCE), *map(share, others))
@@ -73,13 +120,12 @@ async def save_source(
         file = volume.database_file(SOURCE, await volume.size_of(SOURCE))
         states, _ = await states_of(volume.member.pod, file)
         last = states[0].last_change if states else 0
-        update["revision_bump"] = ranking.revision_bump(target.candidates, last)
+        restore = replace(restore, revision_bump=ranking.revision_bump(restore.candidates, last))
     else:
         evidence = "this release of etcd cannot raise the revision, so watchers may miss changes"
         remedy = "restart every client that caches data after the recovery, also outside this cluster"
         checks.append(Check.warn("revision", evidence, remedy))
-    update["source_pod"] = volume.member.pod
-    return Judged(target.model_copy(update=update), checks)
+    return Judged(with_restore(target, replace(restore, source_pod=volume.member.pod)), checks)
 
 
 async def _set_password(copy: OpenedCopy) -> Check:
@@ -107,9 +153,7 @@ async def with_peer_urls(target: RecoveryTarget, copy: OpenedCopy, listed: Colle
         raise PreconditionFailed("neither the pod template nor the data shows the members' peer URLs")
     pod, url = pattern or ("", next(iter(listed), "") or await copy.peer_url())
     urls = {member.pod: url.replace(f"//{pod}.", f"//{member.pod}.") for member in target.members}
-    return target.with_members(
-        [member.model_copy(update={"peer_url": urls[member.pod]}) for member in target.members]
-    )
+    return target.with_members([changed(member, peer_url=urls[member.pod]) for member in target.members])
 
 
 def refuse_snapshot_directory(problem: Failure) -> Check:

@@ -16,6 +16,7 @@ from replace_etcd.kubernetes.objects import Object, Pod
 from replace_etcd.kubernetes.pods import lifecycle
 from replace_etcd.kubernetes.pods.utility_pod import has_started
 from replace_etcd.kubernetes.shapes.charts import MOVED, successor_of
+from replace_etcd.models import changed
 from replace_etcd.models.data_volume import ClaimedVolume
 from replace_etcd.models.failure import Failure
 from replace_etcd.models.recovery import RecoveryMember, RecoveryTarget
@@ -93,7 +94,7 @@ async def mount(
     async def create(image: str = target.utility_image) -> Pod:
         template = (await read_stateful_set(tools, target)).template
         record, _ = await attempt.read()
-        wanted = target.model_copy(update={"utility_image": image})
+        wanted = changed(target, utility_image=image)
         if before_stop:
             wanted = await _with_present_addresses(cluster, wanted)
         manifest = recovery_pod(wanted, member, template, tools.settings, record, source=source)
@@ -107,7 +108,7 @@ async def mount(
             our_pod = await _with_image_of_etcd(tools, attempt, member, error.pod, create)
             if our_pod is None:
                 raise NoProgress(_with_successor(error)) from error
-    member = member.model_copy(update={"node": our_pod.node_name})
+    member = changed(member, node=our_pod.node_name)
     return MemberVolume(tools, target, member, our_pod, has_data="emptyDir" not in source)
 
 
@@ -131,7 +132,7 @@ async def _with_present_addresses(cluster: AdminCluster, target: RecoveryTarget)
     pods = await gather(*(cluster.get(POD, member.pod, target.user_cluster) for member in target.members))
     addresses = [pod.ip if pod else "" for pod in pods]
     members = zip(target.members, addresses, strict=True)
-    return target.with_members([member.model_copy(update={"pod_ip": address}) for member, address in members])
+    return target.with_members([changed(member, pod_ip=address) for member, address in members])
 
 
 async def _with_image_of_etcd(
@@ -163,7 +164,7 @@ async def with_its_pod(cluster: AdminCluster, member: RecoveryMember, namespace:
     pod = await cluster.get(POD, member.pod, namespace)
     if pod is None or not pod.node_name:
         raise NoProgress(f"pod {member.pod} is on no node, so there is no {member.volume}")
-    return member.model_copy(update={"pod_uid": pod.uid, "node": pod.node_name})
+    return changed(member, pod_uid=pod.uid, node=pod.node_name)
 
 
 def _can_be_used(pod: Pod, volume: Object) -> bool:

@@ -17,7 +17,7 @@ FIRST, SECOND, THIRD = REPLICAS
 HEARTBEATS = {f"heartbeat-{number}" for number in range(10)}
 
 
-@carries_out("recovery.restore.findings.remedy_to_choose", "recovery.restore.findings.remedy_for_kept_data")
+@carries_out("recovery.restore.plan.remedy_to_choose", "recovery.restore.plan.remedy_for_kept_data")
 async def test_each_of_two_histories_is_restored_by_a_printed_command(tmp_path):
     options = LabOptions(kubernetes="simulated", pod_management="Parallel", shapes=("on-delete",))
     async with product_in_lab(options, tmp_path, REPLACE_ETCD_SNAPSHOT_DIR=str(tmp_path)) as product:

@@ -47,7 +47,7 @@ async def typed(product, command, *more):
     assert code == 0, said
 
 
-@carries_out("diagnosis.advice.combined.recover_instead", "activities.recovery_plan.check_unfinished")
+@carries_out("diagnosis.advice.combined.recover_instead", "recovery.other_runs.check_unfinished")
 async def test_the_command_of_a_refused_plan_recovers_and_a_second_run_names_the_first(tmp_path):
     async with lab(tmp_path) as product:
         assert (await product.etcdctl("kube-etcd-2", "put", "before", "yes")).exit_code == 0
@@ -65,7 +65,7 @@ async def test_the_command_of_a_refused_plan_recovers_and_a_second_run_names_the
         assert "yes" in (await product.etcdctl("kube-etcd-0", "get", "before")).stdout
 
 
-@carries_out("activities.recovery_plan.check_replacement", "diagnosis.next_action.advise")
+@carries_out("recovery.other_runs.refuse_running_replacement", "diagnosis.next_action.advise")
 async def test_with_a_quorum_the_printed_commands_finish_the_replacement(tmp_path):
     """The advice changes when the janitor has recorded that the run is interrupted."""
     async with lab(tmp_path, REPLACE_ETCD_JANITOR_INTERVAL_SECONDS="0") as product:

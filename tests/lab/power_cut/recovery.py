@@ -11,7 +11,7 @@ from replace_etcd.models.plan import Verdict
 from replace_etcd.models.recovery import RecoveryRequest
 from replace_etcd.recovery.restore import ranking
 from replace_etcd.recovery.restore.examination import Examination
-from replace_etcd.recovery.restore.findings import check_need
+from replace_etcd.recovery.restore.plan import check_need
 from replace_etcd.recovery.restore.source import Reader
 from replace_etcd.recovery.restore.source_snapshot import save_source
 from replace_etcd.recovery.volumes.opened_copy import delete_copies, opened

@@ -3,7 +3,6 @@
 import pytest
 from temporalio.testing import ActivityEnvironment
 
-from activities.recovery_cluster import why_no_leader
 from replace_etcd.diagnosis import waiting
 from replace_etcd.errors import NoProgress, NotYet
 from replace_etcd.etcd.progress import wait_until
@@ -12,6 +11,7 @@ from replace_etcd.models.failure import Failure
 from replace_etcd.models.plan import Check
 from replace_etcd.models.remedy import Remedy
 from replace_etcd.models.steps import LeftInPlace, PreflightResult, StepResult
+from replace_etcd.recovery.restore.verdicts import why_no_leader
 from replace_etcd.runs.situations import RETRY, remedy_to_diagnose
 from replace_etcd.step import step
 from tests.support.doubles.stateful_sets import stateful_set

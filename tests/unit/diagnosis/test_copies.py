@@ -16,7 +16,7 @@ from replace_etcd.models.recovery import RecoveryRequest
 from replace_etcd.observation.originals import with_originals
 from replace_etcd.observation.value import MajorityView
 from replace_etcd.recovery.members.plan import may_add_members
-from replace_etcd.recovery.restore.findings import check_next_action
+from replace_etcd.recovery.need import check_next_action
 from tests.support.remedies.form import faults_of
 from tests.unit.diagnosis.installed import RECOVER, Installed, serves
 from tests.unit.diagnosis.refusals import refusals_of_start

@@ -13,8 +13,8 @@ from replace_etcd.models.recovery import RecoveryRequest
 from replace_etcd.models.repair import Repair, Space
 from replace_etcd.models.transfer import MEBIBYTE
 from replace_etcd.observation.value import MajorityView
+from replace_etcd.recovery.need import check_next_action
 from replace_etcd.recovery.repair.plan import of_repair
-from replace_etcd.recovery.restore.findings import check_next_action
 from tests.unit.diagnosis import examples as ex
 from tests.unit.diagnosis.installed import NEEDS_QUORUM, RECOVER, Installed, repair_for, serves
 

@@ -12,12 +12,9 @@ from replace_etcd.models.etcd_diagnosis import ActionKind, Cure
 from replace_etcd.models.plan import Verdict, any_refusal
 from replace_etcd.models.procedures import procedure_for
 from replace_etcd.models.recovery import Candidate, Reading, RecoveryMember, RecoveryRequest, RecoveryTarget
-from replace_etcd.recovery.restore.findings import (
-    action_instead,
-    check_need,
-    check_next_action,
-    with_learners,
-)
+from replace_etcd.recovery.need import action_instead, check_next_action
+from replace_etcd.recovery.restore.plan import check_need
+from replace_etcd.recovery.restore.verdicts import pods_without_vote
 from tests.unit.diagnosis.observations import DOWN, OUTSIDE, SERVING, observation
 from tests.unit.diagnosis.refusals import refusals_of_start
 
@@ -53,7 +50,7 @@ def refusals_of_recover(observed, fates, in_place):
             serving_revision=max((each.revision for each in observed.following.values()), default=0),
         )
         checks += check_need(
-            target, request, with_learners(unsound, observed.statuses), action_instead(diagnosis)
+            target, request, pods_without_vote(target, unsound, observed.statuses), action_instead(diagnosis)
         )
     return [each for each in checks if each.verdict is Verdict.REFUSE]
 

@@ -8,7 +8,7 @@ from replace_etcd.models.large_database import check_size
 from replace_etcd.models.overview import changes_of
 from replace_etcd.models.phase import Phase
 from replace_etcd.models.plan import Plan, Verdict
-from replace_etcd.recovery.actions import of_restore
+from replace_etcd.recovery.restore.plan import of_restore
 from tests.support.scripted.script import TARGET
 from tests.support.scripted.scripted_recovery import recovery_record
 

@@ -8,11 +8,11 @@ from replace_etcd.etcd.histories import Relation
 from replace_etcd.models.etcd_diagnosis import ActionKind, NextAction
 from replace_etcd.models.recovery import THE_FILE, Candidate, Loss, Reading, RecoveryRequest, VolumeFacts
 from replace_etcd.models.remedy import Remedy
-from replace_etcd.recovery.actions import of_restore
 from replace_etcd.recovery.etcd_files import identity
+from replace_etcd.recovery.other_runs import differs_from
 from replace_etcd.recovery.restore import ranking
 from replace_etcd.recovery.restore.examination import Examination
-from replace_etcd.recovery.restore.findings import check_need, differs_from
+from replace_etcd.recovery.restore.plan import check_need, of_restore
 from tests.unit.recovery.targets import copy, damaged, target
 
 DATABASE = {"reading": Reading.DATABASE, "problem": "it has no log"}

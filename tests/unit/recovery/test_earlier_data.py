@@ -12,9 +12,9 @@ from replace_etcd.models.recovery import RecoveryRequest
 from replace_etcd.models.repair import Repair
 from replace_etcd.observation.replica import RELEASED_VOLUMES
 from replace_etcd.observation.value import Logs, Unread
+from replace_etcd.recovery.need import check_next_action
+from replace_etcd.recovery.repair.earlier_data import check_earlier_data, directories_in_use
 from replace_etcd.recovery.repair.plan import of_repair, with_repair
-from replace_etcd.recovery.restore.earlier_data import check_earlier_data, directories_in_use
-from replace_etcd.recovery.restore.findings import check_next_action
 from replace_etcd.recovery.volumes.search import Searched, search
 from tests.support.etcd.volume_directories import member_volumes
 from tests.unit.diagnosis import examples as ex

@@ -13,8 +13,8 @@ HARMLESS = {
 }
 """These read, cordon or edit an object without a rollout."""
 OWN_COMMANDS = {
-    "activities.recovery_plan.check_replacement",
-    "activities.recovery_plan.check_unfinished",
+    "recovery.other_runs.refuse_running_replacement",
+    "recovery.other_runs.check_unfinished",
     "diagnosis.advice.combined.recover_instead",
     "diagnosis.repair.membership.add_by_recovery",
     "diagnosis.evidence.password.remedy_to_try_password",
@@ -23,8 +23,8 @@ OWN_COMMANDS = {
     "preflight.members.failed_member.remedy_without_failed_member",
     "preflight.objects.refuse_stateful_set",
     "record.unfinished_recovery.how_to_continue",
-    "recovery.restore.findings.remedy_to_choose",
-    "recovery.restore.findings.remedy_for_kept_data",
+    "recovery.restore.plan.remedy_to_choose",
+    "recovery.restore.plan.remedy_for_kept_data",
     "recovery.password.plan.remedy_to_restore_with_password",
     "recovery.target.refuse_rights",
 }

@@ -1,134 +1,40 @@
-"""The checks of a recovery's plan: whether a restore is needed, and what it may lose. No I/O.
+"""The plan of a restore: whether the examined data needs a restore, what may be lost, and the plan's lines. No I/O.
 
-A restore stops etcd and replaces every member's data, so it is refused whenever a milder action helps.
-`check_next_action` judges the diagnosis, before any volume is read. `check_need` judges the candidates that the
-examination has found. If a person has to choose the source, the refusal gives one command for each choice.
+A restore stops etcd and replaces every member's data, so `check_need` refuses it whenever a milder action helps. A
+*candidate* is data that the examination has found, and the *source* is the chosen candidate. A member *serves* if it
+is part of a quorum. Candidates have different *histories* if neither continues the other's writes. If a person has to
+choose the source, the refusal gives one command for each choice.
 """
 
-from collections.abc import Collection, Mapping
+from collections.abc import Collection
 
-from replace_etcd.diagnosis.causes.table import incident_of
-from replace_etcd.diagnosis.repair.decision import why_not_repaired
-from replace_etcd.diagnosis.repair.membership import remedy_to_scale_back
-from replace_etcd.etcd.etcdctl import MemberStatus
 from replace_etcd.etcd.histories import EMPTY_REVISION, Relation
 from replace_etcd.kubernetes import kubectl_commands
-from replace_etcd.models.commands import Command, OurCommand, ours
+from replace_etcd.models.commands import OurCommand, ours
 from replace_etcd.models.etcd_diagnosis import (
     ActionKind,
-    ClusterCause,
-    Cure,
-    EtcdDiagnosis,
     NextAction,
-    RootCause,
-    Trait,
 )
-from replace_etcd.models.kinds import RECOVERY
+from replace_etcd.models.large_database import estimates
 from replace_etcd.models.plan import Check, Impact, introduced
 from replace_etcd.models.recovery import (
-    THE_FILE,
-    Action,
     Candidate,
     Loss,
     Reading,
     RecoveryRequest,
     RecoveryTarget,
+    is_kept,
 )
-from replace_etcd.models.remedy import Remedy, joined
-from replace_etcd.observation.value import Observation
-from replace_etcd.recovery.peer_urls.plan import has_stale_followers
-from replace_etcd.recovery.replicas import advertised_peer_urls
+from replace_etcd.models.remedy import Remedy
+from replace_etcd.models.repair import Repair
+from replace_etcd.recovery.actions import start_clause, stop_clause
+from replace_etcd.recovery.need import NEEDED
+from replace_etcd.recovery.peer_urls.plan import new_peer_urls
+from replace_etcd.recovery.repair.plan import of_changes, of_return
 from replace_etcd.recovery.restore import ranking
+from replace_etcd.recovery.restore.part import Restore, restore_in
 from replace_etcd.recovery.restore.ranking import ReasonToAsk
 from replace_etcd.settings import Settings
-
-NEEDED = "need for a restore"
-UNDO_LOSES = "everything written since the recovery is set aside, and the quorum is lost again"
-NOTHING_TO_RECOVER = Remedy.of("do nothing", why="there is nothing to recover")
-
-
-def check_next_action(
-    request: RecoveryRequest, observed: Observation, diagnosis: EtcdDiagnosis
-) -> list[Check]:
-    """Check the request against the diagnosis, before any volume is read.
-
-    A serving quorum is not always a reason to refuse here: only the volumes show whether its members were wiped.
-    """
-    if observed.claims_without_replica and not observed.has_majority:
-        return [Check.refuse(NEEDED, *remedy_to_scale_back(observed))]
-    if request.action is Action.DELETE_OLD_DATA:
-        remedy = "keep the old data until every member is healthy"
-        return [Check.require("health", diagnosis.cure is Cure.NONE_NEEDED, diagnosis.summary, remedy)]
-    if request.action is Action.UNDO:
-        return [Check.warn("lost writes", UNDO_LOSES)]
-    return _check_before_restore(request, observed, diagnosis)
-
-
-def _check_before_restore(
-    request: RecoveryRequest, observed: Observation, diagnosis: EtcdDiagnosis
-) -> list[Check]:
-    """Refuse a restore that is not known to be needed, or after which too few members could start."""
-    advice = action.remedy if (action := action_instead(diagnosis)) else ""
-    still_failing = [member for member in diagnosis.failed if member.cause.has(Trait.OUTLASTS_RESTORE)]
-    names_other_data = bool(request.from_snapshot) or ranking.is_kept(request.source or "")
-    is_decision = diagnosis.next is not None and diagnosis.next.kind is ActionKind.DECIDE
-    is_part_of_other_cluster = (
-        is_decision
-        and diagnosis.root_cause is RootCause.OTHER_LEADER
-        and not has_stale_followers(observed, advertised_peer_urls(observed))
-    )
-    # The member list shows whether that leader is another cluster's. If it is not, the examination refuses.
-    if diagnosis.cure is Cure.UNKNOWN and (observed.originals or not observed.is_led_from_outside):
-        doubt = diagnosis.summary if observed.originals else "it is not certain that the quorum is lost"
-        return [Check.refuse(NEEDED, doubt, advice)]
-    if diagnosis.cure is Cure.NONE_NEEDED and not names_other_data:
-        evidence = f"etcd still has a quorum. {diagnosis.summary}"
-        obstacle = why_not_repaired(incident_of(observed))
-        return [Check.refuse("repair" if obstacle else NEEDED, evidence, obstacle or NOTHING_TO_RECOVER)]
-    is_only_full = (
-        diagnosis.cluster_cause is ClusterCause.DATABASE_FULL
-        and observed.has_majority
-        and not diagnosis.failed
-    )
-    needs_space = is_only_full and not (names_other_data or request.source)
-    if (
-        needs_space
-        or is_part_of_other_cluster
-        or diagnosis.cluster_cause is ClusterCause.EXPIRED_CERTIFICATE
-        or (diagnosis.cluster_cause is ClusterCause.NEVER_FORMED and not names_other_data)
-    ):
-        return [Check.refuse("full database" if needs_space else NEEDED, diagnosis.summary, advice)]
-    if not still_failing:
-        return []
-    if len(observed.members) - len(still_failing) < observed.quorum:
-        return [Check.refuse("start of the members", [*map(str, still_failing)], advice)]
-    warning = Check.warn("start of the members", [*map(str, still_failing)], still_failing[0].remedy or "")
-    return Impact.STARTS_PODS.concerns(warning)
-
-
-def action_instead(diagnosis: EtcdDiagnosis) -> NextAction | None:
-    """Return the advice for a refusal: the diagnosis's next action, without the command that was just refused."""
-    if (action := diagnosis.postponed or diagnosis.next) is None:
-        return None
-    advised = action.remedy
-    if any(map(_runs_recover, advised.typed_commands)):
-        remedies = [member.remedy for member in diagnosis.failed if member.remedy]
-        repairs = [remedy for remedy in remedies if not any(map(_runs_recover, remedy.typed_commands))]
-        return NextAction(kind=action.kind, remedy=joined(repairs)) if repairs else None
-    advice = advised.advice
-    alternatives = [entry for entry in advice.otherwise if not any(map(_runs_recover, entry.words))]
-    if alternatives != advice.otherwise:
-        advised = Remedy.from_advice(advice.model_copy(update={"otherwise": alternatives}))
-    return NextAction(kind=action.kind, remedy=advised)
-
-
-def _runs_recover(command: Command | str) -> bool:
-    """Whether the command is `recover` without `--source`. With a source, the command is another request."""
-    return (
-        isinstance(command, OurCommand)
-        and command.name == RECOVERY.command
-        and "--source" not in command.options
-    )
 
 
 def check_snapshot_directory(settings: Settings) -> list[Check]:
@@ -141,18 +47,6 @@ def check_snapshot_directory(settings: Settings) -> list[Check]:
     )
 
 
-def differs_from(target: RecoveryTarget, request: RecoveryRequest) -> bool:
-    """Whether the request asks for something other than the continuation of this unfinished recovery."""
-    source = target.source.name if target.source else None
-    asked = THE_FILE if request.from_snapshot else request.source
-    return request.action is not target.action or asked not in (None, source)
-
-
-def with_learners(unsound: Collection[str], statuses: Mapping[str, MemberStatus]) -> list[str]:
-    """Return the pods that do not count toward a sound majority: a learner's data may be sound, but it has no vote."""
-    return [*unsound, *(pod for pod, status in statuses.items() if status.learner)]
-
-
 def check_need(
     target: RecoveryTarget,
     request: RecoveryRequest,
@@ -162,18 +56,21 @@ def check_need(
     """Decide whether the restore may proceed, and if so, warn of its losses.
 
     Refuse if a person has to choose the source, if a quorum serves and keeps its data, if a majority has sound data,
-    or if no data can be restored. The `unsound` pods do not count toward that majority. `action` is from
-    `action_instead`.
+    or if no data can be restored. The `unsound` pods do not count toward that majority. `action` is what the
+    diagnosis advises instead of a restore.
     """
-    source = target.source
-    histories = ranking.histories(target.candidates)
-    serving = [candidate.name for candidate in target.candidates if candidate.reading is Reading.SERVING]
+    restore = restore_in(target)
+    source = restore.source
+    histories = ranking.histories(restore.candidates)
+    serving = [candidate.name for candidate in restore.candidates if candidate.reading is Reading.SERVING]
     is_named = bool(request.source or request.from_snapshot)
     sound = (
-        [] if serving or is_named else ranking.sound_majority(target.candidates, unsound, len(target.members))
+        []
+        if serving or is_named
+        else ranking.sound_majority(restore.candidates, unsound, len(target.members))
     )
-    question = None if is_named else ranking.question_of(target.candidates)
-    descriptions = [*map(ranking.describe, target.candidates)]
+    question = None if is_named else ranking.question_of(restore.candidates)
+    descriptions = [*map(ranking.describe, restore.candidates)]
     differ = len(histories) > 1 or (action is not None and action.kind is ActionKind.DECIDE)
     # A majority that can run needs no answer about data that is only old or damaged, and which stays as it is.
     if question and (
@@ -181,21 +78,21 @@ def check_need(
     ):
         return [_refuse_with_choices(target, question, action)]
     if serving and not _replaces_serving(
-        target, is_named=is_named and not request.unless_quorum, differ=differ
+        restore, is_named=is_named and not request.unless_quorum, differ=differ
     ):
         evidence = f"{target.stateful_set} still has a quorum, in {', '.join(serving)}"
         return [
             Check.refuse(
-                NEEDED, _with_differences(evidence, target), action.remedy if action else "restore nothing"
+                NEEDED, _with_differences(evidence, restore), action.remedy if action else "restore nothing"
             )
         ]
     if sound:
-        newest = ranking.newest_of([candidate for candidate in target.candidates if candidate.name in sound])
+        newest = ranking.newest_of([candidate for candidate in restore.candidates if candidate.name in sound])
         evidence = (
             f"the data of {', '.join(sound)} is sound, and these members are a majority: restore nothing"
         )
         cure = _cure_of_sound_members(action, newest.name if newest else sound[0])
-        return [Check.refuse(NEEDED, _with_differences(evidence, target), cure)]
+        return [Check.refuse(NEEDED, _with_differences(evidence, restore), cure)]
     if source is None:
         advice = Remedy.of("bring a lost node or volume back").otherwise(
             "if you cannot, name a snapshot with --from-snapshot FILE"
@@ -224,33 +121,36 @@ def _all_serve(question: ranking.SourceChoice) -> bool:
     )
 
 
-def _with_differences(evidence: str, target: RecoveryTarget) -> list[str]:
+def _with_differences(evidence: str, restore: Restore) -> list[str]:
     doubts = {
-        f"{candidate.name}: {candidate.difference}" for candidate in target.candidates if candidate.difference
+        f"{candidate.name}: {candidate.difference}"
+        for candidate in restore.candidates
+        if candidate.difference
     }
     return [evidence, *sorted(doubts)]
 
 
-def _replaces_serving(target: RecoveryTarget, *, is_named: bool, differ: bool) -> bool:
+def _replaces_serving(restore: Restore, *, is_named: bool, differ: bool) -> bool:
     """Whether the restore may replace the data of a serving quorum.
 
     It may if the request names other data, or if the quorum has no keys. The quorum's own data is restored only if
     the request names it, and the members' data `differ`.
     """
-    if (source := target.source) is None:
+    if (source := restore.source) is None:
         return is_named
     if source.reading is Reading.SERVING:
         return is_named and differ
-    return is_named or target.serving_revision <= EMPTY_REVISION
+    return is_named or restore.serving_revision <= EMPTY_REVISION
 
 
 def _refuse_with_choices(
     target: RecoveryTarget, question: ranking.SourceChoice, action: NextAction | None
 ) -> Check:
     """Return the refusal that asks a person to choose: it describes each choice, and gives its command."""
-    histories = ranking.histories(target.candidates)
+    restore = restore_in(target)
+    histories = ranking.histories(restore.candidates)
     reasons = "; ".join(
-        dict.fromkeys(candidate.difference for candidate in target.candidates if candidate.difference)
+        dict.fromkeys(candidate.difference for candidate in restore.candidates if candidate.difference)
     )
     evidence = {
         ReasonToAsk.HISTORIES: f"the volumes have {len(histories)} histories, and nothing orders them",
@@ -261,11 +161,13 @@ def _refuse_with_choices(
     if question.kind is ReasonToAsk.DAMAGE and len(histories) > 1:
         evidence = "a database is damaged, and nothing shows which"
     sentences = [f"{evidence} ({reasons})" if reasons else evidence]
-    if serving := [candidate.name for candidate in target.candidates if candidate.reading is Reading.SERVING]:
+    if serving := [
+        candidate.name for candidate in restore.candidates if candidate.reading is Reading.SERVING
+    ]:
         sentences[0] += f"; {', '.join(serving)} serve clients now"
     sentences += [
         f"{candidate.name} is newer, but {candidate.problem}"
-        for candidate in target.candidates
+        for candidate in restore.candidates
         if candidate.has_unopened_writes
     ]
     is_one_history = question.kind in (ReasonToAsk.DAMAGE, ReasonToAsk.UNOPENED)
@@ -311,12 +213,13 @@ def _command(verb: str, target: RecoveryTarget, source: str) -> OurCommand:
 
 def check_kept_source(target: RecoveryTarget, wanted: str | None, kept: list[str]) -> list[Check]:
     """For a plan without a source, name the data that runs have kept, which is read only on request."""
+    restore = restore_in(target)
     evidence = f"runs have kept the data in {', '.join(kept)}" if kept else "no run has kept any data"
-    if ranking.is_kept(wanted or "") and wanted not in kept:
+    if is_kept(wanted or "") and wanted not in kept:
         return [
             Check.refuse("source", f"no volume has {wanted}; {evidence}", remedy_for_kept_data(target, kept))
         ]
-    if kept and not ranking.question_of(target.candidates):
+    if kept and not ranking.question_of(restore.candidates):
         return [Check.warn("kept data", evidence, remedy_for_kept_data(target, kept))]
     return []
 
@@ -329,17 +232,6 @@ def remedy_for_kept_data(target: RecoveryTarget, kept: list[str]) -> Remedy:
         "run the command that names the kept data, if you want to restore that data",
         *[_command("recover", target, name) for name in kept],
     ).then("read the plan before you approve")
-
-
-def check_v2_keys(places: list[str]) -> list[Check]:
-    """Warn if these places show keys of the v2 API, which live outside the database."""
-    if places:
-        evidence = (
-            f"{', '.join(places)} may have keys of the v2 API; no snapshot carries them, so they are lost"
-        )
-        remedy = Remedy.of("write those keys again after the recovery", why="the keys stay in the old data")
-        return [Check.warn("v2 keys", evidence, remedy)]
-    return []
 
 
 def remedy_to_stop_members(target: RecoveryTarget, pods: list[str]) -> Remedy | None:
@@ -359,12 +251,13 @@ def remedy_to_stop_members(target: RecoveryTarget, pods: list[str]) -> Remedy | 
 
 
 def _warn_of_losses(target: RecoveryTarget, source: Candidate, serving: list[str]) -> list[Check]:
+    restore = restore_in(target)
     checks = []
-    if loss := target.loss:
+    if loss := restore.loss:
         verdict = Check.ok if loss == Loss() else Check.warn
         checks.append(verdict("lost writes", loss.statements))
-    checks += _check_values(target, source)
-    for history in ranking.histories(target.candidates):
+    checks += _check_values(restore, source)
+    for history in ranking.histories(restore.candidates):
         if loss and history[0].name in loss.set_aside:
             remedy = "use --undo after the recovery if you need to return to that data"
             checks.append(Check.warn("data that is given up", ranking.describe_history(history), remedy))
@@ -377,10 +270,10 @@ def _warn_of_losses(target: RecoveryTarget, source: Candidate, serving: list[str
     return checks
 
 
-def _check_values(target: RecoveryTarget, source: Candidate) -> list[Check]:
+def _check_values(restore: Restore, source: Candidate) -> list[Check]:
     """Report whether independent data confirms the source's values. Known damage is reported with the loss."""
     disputes = [
-        candidate.difference for candidate in target.candidates if candidate.relation == Relation.SAME
+        candidate.difference for candidate in restore.candidates if candidate.relation == Relation.SAME
     ]
     if source.reading is Reading.FILE or source.is_damaged:
         return []
@@ -389,7 +282,7 @@ def _check_values(target: RecoveryTarget, source: Candidate) -> list[Check]:
     if disputes:
         return [Check.warn("values", f"{source.name} or another database has a wrong value: {disputes[0]}")]
     if doubts := [
-        candidate.difference for candidate in target.candidates if candidate.relation == Relation.UNKNOWN
+        candidate.difference for candidate in restore.candidates if candidate.relation == Relation.UNKNOWN
     ]:
         evidence = (
             f"no second copy confirms the values of {source.name}, because the volumes cannot be compared"
@@ -400,3 +293,58 @@ def _check_values(target: RecoveryTarget, source: Candidate) -> list[Check]:
         " either, and no log can be replayed from the first write"
     )
     return [Check.warn("values", evidence)]
+
+
+def of_restore(target: RecoveryTarget) -> list[str]:
+    """Return the plan of a restore."""
+    restore = restore_in(target)
+    source = restore.source.name if restore.source else None
+    source_first = sorted(restore.candidates, key=lambda candidate: candidate.name != source)
+    repair = target.repair or Repair(sentence="")
+    return [
+        *repair.owner,
+        *new_peer_urls(target),
+        *(_separation(target) if target.renaming else []),
+        *(
+            f"{'restore' if candidate.name == source else 'not use'} {ranking.describe(candidate)}"
+            for candidate in source_first
+        ),
+        *(["lose no write that any volume has"] if restore.loss == Loss() else []),  # else a warning
+        *of_changes(repair),
+        stop_clause(target),
+        *(["read the volumes again, and restore what they have by then"] if restore.is_provisional else []),
+        *_new_volumes(target),
+        _switch_clause(target),
+        f"{start_clause(target)}, and verify the cluster",
+        *of_return(repair),
+        *estimates(restore.database_bytes, "etcd serves again"),
+    ]
+
+
+def _separation(target: RecoveryTarget) -> list[str]:
+    """Return the clauses that say why new peer URLs need a restore, and that the original cluster is left alone."""
+    hooks = ", and end etcd before the preStop hooks run" if target.pods_to_block else ""
+    return [
+        "do that with a restore, because etcd changes a peer URL only with a quorum of these pods",
+        f"change no cluster that still runs at the old peer URLs{hooks}; afterwards the two are separate",
+    ]
+
+
+def _new_volumes(target: RecoveryTarget) -> list[str]:
+    clauses = []
+    for member in target.members:
+        if not member.needs_volume:
+            continue
+        clause = f"give {member.pod} a new volume"
+        if member.lost_node:
+            clause += f" once {member.lost_node.name} is confirmed to be off"
+        if member.volume_to_keep:
+            clause += f": delete claim {member.volume}, and keep PersistentVolume {member.volume_to_keep}"
+        clauses.append(clause)
+    return clauses
+
+
+def _switch_clause(target: RecoveryTarget) -> str:
+    restore = restore_in(target)
+    bump = f", with the revision raised by {restore.revision_bump:,}" if restore.revision_bump else ""
+    return f"switch to a new cluster{bump}; the old data stays on each volume"

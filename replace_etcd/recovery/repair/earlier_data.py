@@ -27,6 +27,7 @@ from replace_etcd.etcd.quorum import quorum
 from replace_etcd.kubernetes.objects import Claim, PodTemplate
 from replace_etcd.kubernetes.pods.kept_data import ANY_KEPT
 from replace_etcd.kubernetes.shapes.pod_template import is_outside
+from replace_etcd.models import changed
 from replace_etcd.models.in_words import enumerated
 from replace_etcd.models.plan import Check, Judged
 from replace_etcd.models.recovery import RecoveryMember
@@ -75,7 +76,7 @@ def check_earlier_data(
             doubt = "if the members find no data, they form an empty cluster"
             return Judged(repair, [Check.warn(NAME, [doubt, *unsearched])])
     checks = _check_empty_cluster(observed, repair, volumes, claims)
-    return Judged(repair.model_copy(update={"has_no_data": True}), checks)
+    return Judged(changed(repair, has_no_data=True), checks)
 
 
 def _check_empty_cluster(

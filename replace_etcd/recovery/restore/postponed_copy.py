@@ -12,6 +12,7 @@ from pathlib import Path
 from replace_etcd.models.recovery import RecoveryRequest, RecoveryTarget
 from replace_etcd.models.result import Snapshot
 from replace_etcd.models.steps import SnapshotToCopy
+from replace_etcd.recovery.restore.part import restore_in
 from replace_etcd.recovery.restore.source import file_of
 from replace_etcd.recovery.volumes.fetching import name_of_copy
 from replace_etcd.recovery.volumes.pod import SHELL
@@ -20,31 +21,31 @@ from replace_etcd.settings import Settings
 from replace_etcd.snapshot.on_worker import host
 
 
-async def plan_copy(
+async def postponed_copy(
     settings: Settings, target: RecoveryTarget, request: RecoveryRequest, holder: MemberVolume
-) -> dict[str, Snapshot | SnapshotToCopy]:
-    """Return fields for the examination's result; no field if no copy is postponed.
+) -> SnapshotToCopy | Snapshot | None:
+    """Return the copy to make once etcd serves; None if the restore has to wait for the copy.
 
-    `to_copy` describes the postponed copy. `given` describes the file of `--from-snapshot`, which needs no copy. The
-    Pod of `holder` has the snapshot. If that Pod lacks its volume so far, it is replaced after the members stop.
+    The file of `--from-snapshot` needs no copy, and is returned as a `Snapshot`. The Pod of `holder` has the source's
+    snapshot. If that Pod lacks its volume so far, it is replaced after the members stop.
     """
-    loses_snapshot = not (holder.has_data or target.is_provisional)
-    if request.dry_run or target.source is None or target.gives_data_up or loses_snapshot:
-        return {}
+    restore = restore_in(target)
+    loses_snapshot = not (holder.has_data or restore.is_provisional)
+    if request.dry_run or restore.source is None or target.gives_data_up or loses_snapshot:
+        return None
     if request.from_snapshot:
         path, _ = await asyncio.to_thread(file_of, settings, request.from_snapshot)
-        return {"given": await asyncio.to_thread(_describe_file, path, target.source.revision)}
+        return await asyncio.to_thread(_describe_file, path, restore.source.revision)
     size = await holder.size_of(SOURCE)
     name = name_of_copy(target, "recovery")
-    to_copy = SnapshotToCopy(
+    return SnapshotToCopy(
         user_cluster=target.user_cluster,
         pod=holder.pod_name,
         pod_uid=holder.pod_uid,
         containers=[SHELL],
         path_in_pod=SOURCE,
-        snapshot=Snapshot(host=host(), path=name, size=size, sha256="", revision=target.source.revision),
+        snapshot=Snapshot(host=host(), path=name, size=size, sha256="", revision=restore.source.revision),
     )
-    return {"to_copy": to_copy}
 
 
 def _describe_file(path: Path, revision: int) -> Snapshot:

@@ -8,13 +8,14 @@ from collections.abc import Mapping, Sequence
 
 from replace_etcd.cluster import CLAIM
 from replace_etcd.kubernetes.objects import NotFound
+from replace_etcd.models import changed
 from replace_etcd.models.data_volume import ClaimedVolume
 from replace_etcd.models.plan import Check, Judged, any_refusal
 from replace_etcd.models.recovery import RecoveryTarget
 from replace_etcd.models.remedy import Remedy
 from replace_etcd.record.fence import Attempt
 from replace_etcd.recovery.answers import read_stateful_set
-from replace_etcd.recovery.replicas import WITHOUT_VOLUME, must_have_new_volumes
+from replace_etcd.recovery.replicas import must_have_new_volumes, without_volume
 from replace_etcd.recovery.target import check_rights
 from replace_etcd.recovery.volumes.pods import CannotMount, mount
 from replace_etcd.recovery.volumes.volume import MemberVolume
@@ -38,7 +39,7 @@ async def mount_usable(
     # The volume of a lost node can be attached elsewhere only once its pod is deleted.
     pods = [pod for pod in pods if not (before_stop and target.member(pod).lost_node)]
     volumes = [*filter(None, await gather(*map(try_mount, pods)))]
-    failed = [target.member(pod).model_copy(update={"volume_problem": why}) for pod, why in problems.items()]
+    failed = [changed(target.member(pod), volume_problem=why) for pod, why in problems.items()]
     return target.with_members([*(volume.member for volume in volumes), *failed]), volumes
 
 
@@ -77,9 +78,10 @@ async def with_usable_volumes(
             checks.append(Check.refuse("volumes", evidence, repair))
             continue
         checks.append(Check.warn("volumes", evidence, "repair that volume first if you can"))
-        kept = {"claim_uid": claim.uid, "volume_to_keep": claim.volume_name}
-        renewed = member.model_copy(update=WITHOUT_VOLUME | kept | {"volume_problem": why})
-        target = target.with_members([renewed]).model_copy(update={"keeps_pods": False})
+        renewed = changed(
+            without_volume(member), claim_uid=claim.uid, volume_to_keep=claim.volume_name, volume_problem=why
+        )
+        target = changed(target.with_members([renewed]), keeps_pods=False)
     if any(problems.values()) and not any_refusal(checks):
         checks += await _check_new_volumes(tools, target)
     return Judged(target, checks)

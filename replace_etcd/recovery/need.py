@@ -1,0 +1,120 @@
+"""Judges the request for a recovery against the diagnosis, before any volume is read. No I/O.
+
+A request that names no other action asks for a restore, which stops etcd and replaces every member's data. So every
+procedure that could turn into a restore makes these checks, and refuses with the milder action that the diagnosis
+advises.
+"""
+
+from replace_etcd.diagnosis.causes.table import incident_of
+from replace_etcd.diagnosis.repair.decision import why_not_repaired
+from replace_etcd.diagnosis.repair.membership import remedy_to_scale_back
+from replace_etcd.models import changed
+from replace_etcd.models.commands import Command, OurCommand
+from replace_etcd.models.etcd_diagnosis import (
+    ActionKind,
+    ClusterCause,
+    Cure,
+    EtcdDiagnosis,
+    NextAction,
+    RootCause,
+    Trait,
+)
+from replace_etcd.models.kinds import RECOVERY
+from replace_etcd.models.plan import Check, Impact
+from replace_etcd.models.recovery import (
+    Action,
+    RecoveryRequest,
+    is_kept,
+)
+from replace_etcd.models.remedy import Remedy, joined
+from replace_etcd.observation.value import Observation
+from replace_etcd.recovery.peer_urls.plan import has_stale_followers
+from replace_etcd.recovery.replicas import advertised_peer_urls
+
+NEEDED = "need for a restore"
+UNDO_LOSES = "everything written since the recovery is set aside, and the quorum is lost again"
+NOTHING_TO_RECOVER = Remedy.of("do nothing", why="there is nothing to recover")
+
+
+def check_next_action(
+    request: RecoveryRequest, observed: Observation, diagnosis: EtcdDiagnosis
+) -> list[Check]:
+    """Check the request against the diagnosis, before any volume is read.
+
+    A serving quorum is not always a reason to refuse here: only the volumes show whether its members were wiped.
+    """
+    if observed.claims_without_replica and not observed.has_majority:
+        return [Check.refuse(NEEDED, *remedy_to_scale_back(observed))]
+    if request.action is Action.DELETE_OLD_DATA:
+        remedy = "keep the old data until every member is healthy"
+        return [Check.require("health", diagnosis.cure is Cure.NONE_NEEDED, diagnosis.summary, remedy)]
+    if request.action is Action.UNDO:
+        return [Check.warn("lost writes", UNDO_LOSES)]
+    return _check_before_restore(request, observed, diagnosis)
+
+
+def _check_before_restore(
+    request: RecoveryRequest, observed: Observation, diagnosis: EtcdDiagnosis
+) -> list[Check]:
+    """Refuse a restore that is not known to be needed, or after which too few members could start."""
+    advice = action.remedy if (action := action_instead(diagnosis)) else ""
+    still_failing = [member for member in diagnosis.failed if member.cause.has(Trait.OUTLASTS_RESTORE)]
+    names_other_data = bool(request.from_snapshot) or is_kept(request.source or "")
+    is_decision = diagnosis.next is not None and diagnosis.next.kind is ActionKind.DECIDE
+    is_part_of_other_cluster = (
+        is_decision
+        and diagnosis.root_cause is RootCause.OTHER_LEADER
+        and not has_stale_followers(observed, advertised_peer_urls(observed))
+    )
+    # The member list shows whether that leader is another cluster's. If it is not, the examination refuses.
+    if diagnosis.cure is Cure.UNKNOWN and (observed.originals or not observed.is_led_from_outside):
+        doubt = diagnosis.summary if observed.originals else "it is not certain that the quorum is lost"
+        return [Check.refuse(NEEDED, doubt, advice)]
+    if diagnosis.cure is Cure.NONE_NEEDED and not names_other_data:
+        evidence = f"etcd still has a quorum. {diagnosis.summary}"
+        obstacle = why_not_repaired(incident_of(observed))
+        return [Check.refuse("repair" if obstacle else NEEDED, evidence, obstacle or NOTHING_TO_RECOVER)]
+    is_only_full = (
+        diagnosis.cluster_cause is ClusterCause.DATABASE_FULL
+        and observed.has_majority
+        and not diagnosis.failed
+    )
+    needs_space = is_only_full and not (names_other_data or request.source)
+    if (
+        needs_space
+        or is_part_of_other_cluster
+        or diagnosis.cluster_cause is ClusterCause.EXPIRED_CERTIFICATE
+        or (diagnosis.cluster_cause is ClusterCause.NEVER_FORMED and not names_other_data)
+    ):
+        return [Check.refuse("full database" if needs_space else NEEDED, diagnosis.summary, advice)]
+    if not still_failing:
+        return []
+    if len(observed.members) - len(still_failing) < observed.quorum:
+        return [Check.refuse("start of the members", [*map(str, still_failing)], advice)]
+    warning = Check.warn("start of the members", [*map(str, still_failing)], still_failing[0].remedy or "")
+    return Impact.STARTS_PODS.concerns(warning)
+
+
+def action_instead(diagnosis: EtcdDiagnosis) -> NextAction | None:
+    """Return the advice for a refusal: the diagnosis's next action, without the command that was just refused."""
+    if (action := diagnosis.postponed or diagnosis.next) is None:
+        return None
+    advised = action.remedy
+    if any(map(_runs_recover, advised.typed_commands)):
+        remedies = [member.remedy for member in diagnosis.failed if member.remedy]
+        repairs = [remedy for remedy in remedies if not any(map(_runs_recover, remedy.typed_commands))]
+        return NextAction(kind=action.kind, remedy=joined(repairs)) if repairs else None
+    advice = advised.advice
+    alternatives = [entry for entry in advice.otherwise if not any(map(_runs_recover, entry.words))]
+    if alternatives != advice.otherwise:
+        advised = Remedy.from_advice(changed(advice, otherwise=alternatives))
+    return NextAction(kind=action.kind, remedy=advised)
+
+
+def _runs_recover(command: Command | str) -> bool:
+    """Whether the command is `recover` without `--source`. With a source, the command is another request."""
+    return (
+        isinstance(command, OurCommand)
+        and command.name == RECOVERY.command
+        and "--source" not in command.options
+    )

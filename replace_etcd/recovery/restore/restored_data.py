@@ -1,0 +1,79 @@
+"""Brings the source's snapshot to each volume, and restores it there beside the member's data.
+
+The *source* is the data from which all members are restored. Its snapshot is in the recovery Pod of one member, and
+may have a copy on the worker. A volume is *prepared* once it has the complete restored directory. No member uses that
+directory before the switch.
+"""
+
+import asyncio
+from collections.abc import Sequence
+from pathlib import Path
+
+from replace_etcd.errors import SnapshotDamaged
+from replace_etcd.models.recovery import RecoveryTarget
+from replace_etcd.models.result import Snapshot
+from replace_etcd.record.fence import Attempt
+from replace_etcd.recovery.restore.part import restore_in
+from replace_etcd.recovery.volumes.distribution import distribute, state_in, state_on_worker
+from replace_etcd.recovery.volumes.fetching import fetch_snapshot
+from replace_etcd.recovery.volumes.pods import mount
+from replace_etcd.recovery.volumes.volume import SOURCE, MemberVolume
+from replace_etcd.runtime.gather import gather
+from replace_etcd.toolbox import Toolbox
+
+
+async def copy_to_worker(
+    tools: Toolbox, target: RecoveryTarget, volume: MemberVolume, path: str = SOURCE
+) -> Snapshot:
+    """Copy a snapshot out of a recovery Pod: that of the source, or at another `path`, that of the serving members."""
+    restore = restore_in(target)
+    revision = restore.source.revision if restore.source and path == SOURCE else restore.serving_revision
+    return await fetch_snapshot(tools, target, volume, path, revision)
+
+
+async def prepare_volumes(
+    tools: Toolbox,
+    attempt: Attempt,
+    target: RecoveryTarget,
+    volumes: Sequence[MemberVolume],
+    unprepared: list[MemberVolume],
+) -> None:
+    """Restore the source's snapshot, from its Pod or from the worker; else the restored data of another volume."""
+    restore = restore_in(target)
+    path = Path(restore.snapshot_path)
+    source = next((volume for volume in volumes if volume.is_source), None)
+    wanted = await state_on_worker(path) or (await state_in(source) if source else None)
+    if wanted is None and (prepared := [volume for volume in volumes if volume not in unprepared]):
+        # etcd may have run on a volume that is switched.
+        unused = [volume for volume in prepared if not await volume.has_begun_to_switch()]
+        await gather(*(_copy_restored(attempt, volume, (unused or prepared)[0]) for volume in unprepared))
+        return
+
+    async def on_worker() -> Path:
+        nonlocal path
+        if not await asyncio.to_thread(path.is_file):  # no copy was made, or another worker has that file
+            holder = source or await mount(tools, attempt, target, restore.source_pod, before_stop=True)
+            path = Path((await copy_to_worker(tools, target, holder)).path)
+        return path
+
+    if (wanted := wanted or await state_on_worker(await on_worker())) is None:
+        raise SnapshotDamaged(f"{path} cannot be read")
+    await attempt.check_before_change()
+    attempt.settled()  # a snapshot in a Pod changes no volume
+    await distribute(wanted, volumes, unprepared, on_worker)
+    await gather(*(_restore(attempt, volume) for volume in unprepared))
+
+
+async def _restore(attempt: Attempt, volume: MemberVolume) -> None:
+    size = await volume.size_of(SOURCE)
+    await attempt.check_before_change()
+    await volume.prepare(attempt.token, size)
+    attempt.settled()
+
+
+async def _copy_restored(attempt: Attempt, volume: MemberVolume, other: MemberVolume) -> None:
+    await attempt.check_before_change()
+    size = await volume.receive_restored(other)
+    await attempt.check_before_change()
+    await volume.prepare(attempt.token, size, is_received=True)
+    attempt.settled()
