@@ -30,6 +30,7 @@ ELSEWHERE = {
     "examine_repair": "only reads, and only as root; tests/lab/e2e/test_root_password.py runs it",
     "search_for_earlier_data": "only reads, and only if no member has data; tests/nodes/test_unseen.py runs it",
     "examine_reset": "only reads; every cell with a reset runs it",
+    "recall_what_was_begun": "only reads, after a reset in a release up to 0.7.0; tests/lab/activities runs it",
     "request_cancellation": "asks Temporal, and nothing on the wire",
     "protect_stuck_replacement": "needs a stuck run; tests/lab/e2e/test_janitor.py gives it faults",
     "let_go_of_deleted_etcd": "leaves no etcd to judge; tests/lab/e2e/test_whole_etcd.py gives it faults",
