@@ -226,7 +226,7 @@ def test_an_unknown_error_comes_with_the_last_lines_and_without_passwords():
     assert diagnosis.failed[0].log[-1] == "fatal: oops"
     assert len(diagnosis.failed[0].log) == 3
     assert "hunter" not in diagnosis.model_dump_json()
-    assert "the old data is kept" in diagnosis.summary
+    assert "The old data is kept" in diagnosis.summary
 
 
 def test_the_member_list_decides_whether_a_member_was_removed():

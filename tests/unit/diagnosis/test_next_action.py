@@ -159,7 +159,7 @@ def test_a_slow_survivor_is_named_beside_the_failed_member():
     diagnosis = assess(observation(["healthy", "damaged", "lags"]))
     assert (
         diagnosis.cure,
-        "etcd-2 is 8991 Raft entries behind. The other two answer." in diagnosis.summary,
+        "etcd-2 is 8991 Raft entries behind. Two of the members still answer." in diagnosis.summary,
     ) == (
         Cure.REPLACE,
         True,
