@@ -134,7 +134,8 @@ def recover_instead(stateful_set: StatefulSet) -> Remedy:
     """Return the remedy for a lost quorum. The recovery itself refuses if something less than a restore helps."""
     namespace, name = stateful_set.namespace, stateful_set.name
     command = ours("recover", user_cluster=namespace, stateful_set=name)
-    return Remedy.of(f"recover the cluster, {IF_NONE_RETURNS}", command, why=NO_QUORUM)
+    remedy = Remedy.of(f"recover the cluster, {IF_NONE_RETURNS}", command)
+    return remedy.because(NO_QUORUM, "a recovery examines every volume, and shows its plan before any change")
 
 
 def remedy_for_finding(finding: Finding, member: MemberEvidence, stateful_set: StatefulSet) -> Remedy | None:
@@ -170,7 +171,7 @@ def remedy_to_change_by_hand(stateful_set: StatefulSet, change: Change) -> Remed
     if helm_release_of(stateful_set):
         reasons.append("an upgrade with Helm has to set updateStrategy.type=OnDelete, too")
     stop = kubectl.patch(namespace, "statefulset", name, halt)
-    remedy = Remedy.of("stop rollouts before you edit the pod template, which restarts no pod", stop)
+    remedy = Remedy.of("stop rollouts, so that your edit of the pod template restarts no pod", stop)
     return remedy.because(*reasons).then([change.action, ", with ", editor]).then(DIAGNOSE_AGAIN)
 
 

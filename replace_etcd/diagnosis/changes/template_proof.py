@@ -77,7 +77,7 @@ def repair_of_unproved_template(observed: Observation, findings: Mapping[str, Fi
         and findings[name].cause is not Cause.NODE_DOWN
         and not why_not_deleted(observed.member(name))
     ]
-    why = "no member has run with the pod template, which a new member would need"
+    why = "a replacement has to wait, because no member has run with the pod template"
     return Repair.of(
         Remedy.of(f"roll back to revision {earlier.number} of the pod template", why=why),
         edits=differences(found.template.json, earlier.template.json),

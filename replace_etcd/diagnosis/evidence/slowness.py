@@ -69,7 +69,9 @@ def slowness_of(member: MemberEvidence, now: datetime) -> Slowness | None:
             f"its CPU limit of {member.cpu_limit} has throttled it in {member.throttled:.0%} of the periods"
         )
         action = f"raise resources.limits.cpu of container {member.container}"
-        remedies.append(Remedy.of(action, why="start no rollout while a member is down"))
+        remedies.append(
+            Remedy.of(action, why="the change starts a rollout, so make it only while no member is down")
+        )
     if (size := int(median(request.response_bytes for request in requests))) >= LARGE_RESPONSE:
         facts.append(f"their median response has {size_in_words(size)}")
         remedies.append(Remedy.of("let the clients read fewer keys in one request"))

@@ -88,7 +88,8 @@ def repair_of_space(observed: Observation) -> Repair | None:
     full = f"the database is full ({_share(size, quota)})" if size else "the database is full"
     raising = f", and raise the quota to {in_mebibytes(space.higher_quota)} if live data fills it"
     remedy = Remedy.of(f"discard the history{raising if space.higher_quota else ''}")
-    return Repair.of(remedy.because(full, "the repair takes a snapshot first"), space=space, failed=killed)
+    is_safe = "the repair takes a snapshot first, and keeps the present value of every key"
+    return Repair.of(remedy.because(full, is_safe), space=space, failed=killed)
 
 
 def _space(observed: Observation, quota: int | None) -> Space:
