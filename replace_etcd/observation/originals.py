@@ -41,14 +41,13 @@ async def with_originals(etcd: EtcdClient, observed: Observation, seconds: float
         etcd.tools.cluster,
         [url for member in members if member.id in ids for url in member.peer_urls],
         namespace=observed.namespace,
-        service=observed.stateful_set.service_name,
         own_pods=[*(member.name for member in observed.members), *observed.pods],
     )
     return replace(observed, originals=originals)
 
 
 async def originals_at(
-    cluster: AdminCluster, urls: Iterable[str], *, namespace: str, service: str, own_pods: Collection[str]
+    cluster: AdminCluster, urls: Iterable[str], *, namespace: str, own_pods: Collection[str]
 ) -> list[Original]:
     """Return the pods that have, or may have, the names in these peer URLs; none if a URL names an own pod.
 
@@ -63,8 +62,7 @@ async def originals_at(
         try:
             pod = await cluster.get(POD, name.pod, name.namespace)
         except Forbidden as error:
-            is_name_of_pod = name.is_full or name.service == service
-            return replace(original, why_unread=str(error)) if is_name_of_pod else None
+            return replace(original, why_unread=str(error)) if name.is_full else None
         return original if pod and _answers_to(pod, name) else None
 
     return [*filter(None, await gather(*(original_at(*each) for each in names.items())))]

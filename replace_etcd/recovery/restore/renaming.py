@@ -52,7 +52,6 @@ async def renaming_of_followers(
         etcd.tools.cluster,
         [url for pod, (_, urls) in listed.items() if pod in following for url in urls.split(",")],
         namespace=names.namespace,
-        service=names.service,
         own_pods=target.member_pods,
     )
     has_own_leader = not originals and any(

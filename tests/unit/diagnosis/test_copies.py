@@ -95,6 +95,7 @@ async def test_original_that_may_not_be_read_is_said_and_nothing_is_restored():
     [
         pytest.param(three_at("etcd-{}.etcd"), forbidden(), id="own names"),
         pytest.param(three_at("etcd-{}.example.com"), forbidden(), id="names outside the cluster"),
+        pytest.param(three_at("etcd-{}.etcd.internal"), forbidden(), id="a zone of the DNS"),
         pytest.param(three_at("10.0.0.{}"), forbidden(), id="addresses"),
         pytest.param(
             three_at("member-{}.other.svc.cluster.local"), forbidden(), id="a Service for each member"
