@@ -35,7 +35,7 @@ class Cautions(NamedTuple):
 
     in_detail: Sequence[str] = ()
     in_brief: Sequence[str] = ()
-    """The same with one line for all the risks of a restart, which are not today's problem."""
+    """The same with one line for each way in which a restart destroys something, or else for all its risks."""
 
 
 def cautions_about(observed: Observation) -> Cautions:
@@ -44,8 +44,28 @@ def cautions_about(observed: Observation) -> Cautions:
     unreadable = [UNREADABLE] if has_unreadable_note(observed.stateful_set) else []
     emptied = [MAY_BE_EMPTY] if _may_have_been_emptied(observed) else []
     of_restart = [f"{WOULD_NOT}. {as_sentence(why)}" for why in reasons]
-    in_brief = [IN_BRIEF] if of_restart else []
+    in_brief = ([*_losses_by_restart(observed)] or [IN_BRIEF]) if of_restart else []
     return Cautions([*emptied, *of_restart, *unreadable], [*emptied, *in_brief, *unreadable])
+
+
+def _losses_by_restart(observed: Observation) -> Iterator[str]:
+    """These matter today, because people restart pods while they look for a cure."""
+    if has_option(observed):
+        yield f"With {VARIABLE} on, a pod that starts without a quorum deletes its data."
+    if _has_data_in_pods(observed):
+        yield "The data is in an emptyDir, and is deleted with each pod."
+    elif _harm_of_scripts(observed):
+        yield "If a pod is deleted, its preStop hook may remove its member from the cluster."
+
+
+def _has_data_in_pods(observed: Observation) -> bool:
+    pod = new_pod(observed.stateful_set, observed.members[0].name)
+    return data_ends_with_pod(pod, observed.container.name)
+
+
+def _harm_of_scripts(observed: Observation) -> str:
+    has_scripts = len(observed.members) > 1 and has_start_scripts(observed.container)
+    return harm_of_hook(observed) if has_scripts else ""
 
 
 def _may_have_been_emptied(observed: Observation) -> bool:
@@ -79,10 +99,9 @@ def reasons_against_restart(observed: Observation) -> Iterator[str]:
             f"the headless Service publishes only pods that are Ready, and the {waiting[0]} needs a quorum. Set"
             " publishNotReadyAddresses on the Service"
         )
-    pod = new_pod(observed.stateful_set, observed.members[0].name)
-    if data_ends_with_pod(pod, container.name):
+    if _has_data_in_pods(observed):
         yield "the data is in an emptyDir, and is deleted with each pod"
-    elif len(observed.members) > 1 and has_start_scripts(container) and (harm := harm_of_hook(observed)):
+    elif harm := _harm_of_scripts(observed):
         yield (
             f"the preStop hook {'removes each member from the cluster' if harm == REMOVES else harm}. In the chart, set"
             " removeMemberOnContainerTermination=false"

@@ -94,6 +94,18 @@ def test_advice_has_its_form(name):
         assert all(len(line) <= WIDEST for line in lines if line.startswith("Caution: "))
 
 
+@pytest.mark.parametrize(
+    ("name", "loss"),
+    [
+        ("empty-dir-is-deleted", "is deleted with each pod"),
+        ("full-with-snapshots", "deletes its data"),
+        ("hook-removes-a-member", "may remove its member"),
+    ],
+)
+def test_caution_about_a_loss_does_not_wait_until_etcd_is_healthy(name, loss):
+    assert loss in output_of(recording.load(name)[0])[-1]
+
+
 @each_incident
 def test_cause_is_printed_once(name):
     for observed in recording.load(name):
