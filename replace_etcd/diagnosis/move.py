@@ -40,7 +40,7 @@ def with_offer(
     if failed and failed.cause.has(Trait.OF_PLACE) and _fails_on_any_volume(observed, member):
         return remedy
     if is_cured_by_move(member, failed.cause) if failed else has_slow_disk(member):
-        why, condition = "", "alternatively"
+        why, condition = "", "alternatively, if another volume is available"
     elif failed and failed.cause is Cause.NODE_DOWN and member.is_volume_lost:
         why = f"the volume of {member.name} needs that node, so the run waits for the node"
         condition = "if the node is gone for good"

@@ -5,7 +5,7 @@ from datetime import datetime, timedelta
 
 from replace_etcd.diagnosis.evidence.quoting import quoted
 from replace_etcd.etcd.command_results import PASSWORD_REJECTED, denial_in
-from replace_etcd.kubernetes.objects import Event
+from replace_etcd.kubernetes.objects import Event, Probe
 from replace_etcd.kubernetes.shapes import probes
 from replace_etcd.kubernetes.shapes.etcdctl_access import ROOT_PASSWORD, credentials_of
 from replace_etcd.kubernetes.shapes.root_password import may_have_password, password_source
@@ -48,9 +48,8 @@ def remedy_to_set_password(observed: Observation) -> Remedy:
 
 def untried_password(observed: Observation, said: Sequence[str]) -> Remedy | None:
     """Return how to try a password that the pods have, if the members want a login that needs a missing shell."""
-    has_password = any(variable.name in ROOT_PASSWORD for variable in credentials_of(observed.container))
     if (
-        not (has_password and any(map(denial_in, said)) and observed.etcdctl)
+        not (_has_password(observed) and any(map(denial_in, said)) and observed.etcdctl)
         or observed.etcdctl.logs_in_as_root
     ):
         return None
@@ -62,11 +61,24 @@ def may_reject_its_clients(observed: Observation) -> bool:
 
     Up to release 3.5, members give their status without a login, so they look healthy with a wrong password, too.
     """
-    container = observed.container
     has_login = observed.etcdctl and observed.etcdctl.logs_in_as_root
-    may_log_in = any(container.probe(name).runs_command for name in (probes.READINESS, probes.LIVENESS))
-    wants_login = denial_in(observed.majority.why_no_hashes) and may_have_password(container)
-    return bool(wants_login) and not (has_login or may_log_in)
+    is_probed = any(
+        _may_log_in(observed.container.probe(name)) for name in (probes.READINESS, probes.LIVENESS)
+    )
+    wants_login = denial_in(observed.majority.why_no_hashes) and _has_password(observed)
+    return bool(wants_login) and not (has_login or is_probed)
+
+
+def _has_password(observed: Observation) -> bool:
+    return any(variable.name in ROOT_PASSWORD for variable in credentials_of(observed.container))
+
+
+def _may_log_in(probe: Probe) -> bool:
+    """A script may log in. etcdctl itself needs the flag, because it does not read the variable of root's password."""
+    program, *arguments = probe.command or [""]
+    return (
+        any(word.startswith("--user") for word in arguments) if program.endswith("etcdctl") else bool(program)
+    )
 
 
 def remedy_to_try_password(observed: Observation) -> Remedy:

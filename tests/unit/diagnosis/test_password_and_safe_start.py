@@ -19,7 +19,8 @@ REJECTS = {"state": ex.running(), "answer": REJECTED}
     ("container", "said", "is_doubted"),
     [
         ({"env": [PASSWORD]}, DENIED, True),
-        ({"envFrom": [{"secretRef": {"name": "auth"}}]}, DENIED, True),
+        ({"envFrom": [{"secretRef": {"name": "auth"}}]}, DENIED, False),
+        ({"env": [PASSWORD], "readinessProbe": {"exec": {"command": ["etcdctl", "version"]}}}, DENIED, True),
         ({"env": [PASSWORD], "readinessProbe": {"exec": {"command": ["healthcheck.sh"]}}}, DENIED, False),
         ({"env": [PASSWORD]}, "", False),
         ({}, DENIED, False),
