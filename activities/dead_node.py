@@ -51,7 +51,7 @@ TERMINATED_SECONDS = 30.0
 class DeadNodeActivities(Activities):
     """The steps that act on a dead node and its pod."""
 
-    @step("taint {target.node} as out of service", attempt=60, total=400, undo=("uncordon_node",))
+    @step("taint {target.node} as out of service", attempt=60, total=400)
     async def taint_dead_node(self, input: NodeDownInput) -> StepResult:
         """Set the out-of-service taint, with an annotation that says who needs it and why. Done if the node has it.
 

@@ -52,7 +52,6 @@ class InPlaceActivities(Activities):
         attempt=MONTH,
         total=400,
         interruptible=True,
-        undo=("release_failed_pod",),
         reads_data=True,
     )
     async def hold_failed_pod(self, input: WatchInput) -> StepResult:

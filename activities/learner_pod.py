@@ -51,7 +51,6 @@ class LearnerPodActivities(Activities):
         total=400,
         waits=True,
         interruptible=True,
-        undo=("delete_learner_pod",),
         reads_data=True,
     )
     async def create_learner_pod(self, input: StepInput) -> UtilityPodReady:

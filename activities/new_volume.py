@@ -50,7 +50,6 @@ class NewVolumeActivities(Activities):
         total=400,
         waits=True,
         interruptible=True,
-        undo=("discard_new_volume",),
     )
     async def try_new_volume(self, input: StepInput) -> StepResult:
         """Bind or provision the member's next volume, mount it where the member may run, and write to it.

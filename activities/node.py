@@ -92,7 +92,6 @@ class NodeActivities(Activities):
         limit="hold",
         waits=True,
         interruptible=True,
-        undo=("uncordon_node",),
     )
     async def take_node(self, input: StepInput) -> NodeTaken:
         """Reserve the node for this replacement by compare-and-swap, waiting while another replacement holds it.
@@ -135,7 +134,7 @@ class NodeActivities(Activities):
                     )
         return NodeTaken(waited=waited, note="waited for another replacement" if waited else "")
 
-    @step("cordon {target.node}", attempt=60, total=400, undo=("uncordon_node",))
+    @step("cordon {target.node}", attempt=60, total=400)
     async def cordon_node(self, input: StepInput) -> StepResult:
         """Cordon the node, and annotate this user cluster as a holder of the cordon. Done if it is a holder.
 

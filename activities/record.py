@@ -42,7 +42,6 @@ class RecordActivities(Activities):
         "claim the record of {target.user_cluster}",
         attempt=60,
         total=400,
-        undo=("delete_replacement_record",),
     )
     async def claim_replacement_record(self, input: StepInput) -> StepResult:
         """Create the record, or take it over from an earlier run that this run resumes.
@@ -90,7 +89,7 @@ class RecordActivities(Activities):
 class RecoveryRecordActivities(RecoveryActivities):
     """Steps that act on the record of a recovery."""
 
-    @step("claim the record of the recovery", attempt=60, total=400, undo=("delete_recovery_record",))
+    @step("claim the record of the recovery", attempt=60, total=400)
     async def claim_recovery_record(self, input: RecoveryInput) -> StepResult:
         """Create the record, or take it over from an unfinished run. Idempotent: the record names its run."""
         return StepResult(note=await _claim(self._tools, input))

@@ -100,7 +100,6 @@ class RecoverySourceActivities(RecoveryActivities):
         attempt=MONTH,
         total=2 * HOUR,
         interruptible=True,
-        undo=("delete_recovery_pods",),
         only_reads=True,
         reads_data=True,
     )
@@ -233,7 +232,6 @@ class RecoverySourceActivities(RecoveryActivities):
         attempt=300,
         total=600,
         interruptible=True,
-        undo=("delete_recovery_pods",),
         only_reads=True,
     )
     async def find_kept_data(self, input: PodsInput) -> TargetUpdated:
@@ -259,7 +257,6 @@ class RecoverySourceActivities(RecoveryActivities):
         attempt=600,
         total=1200,
         interruptible=True,
-        undo=("delete_recovery_pods",),
         only_reads=True,
     )
     async def search_for_earlier_data(self, input: RecoveryInput) -> TargetUpdated:
@@ -394,7 +391,6 @@ class RecoveryDataActivities(RecoveryActivities):
         attempt=MONTH,
         total=2 * HOUR,
         interruptible=True,
-        undo=("discard_restored_data",),
         reads_data=True,
     )
     async def restore_beside_old_data(self, input: PodsInput) -> TargetUpdated:

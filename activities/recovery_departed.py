@@ -108,7 +108,6 @@ class RecoveryDepartedActivities(RecoveryActivities):
         attempt=MONTH,
         total=2 * HOUR,
         interruptible=True,
-        undo=("delete_recovery_pods",),
         only_reads=True,
         reads_data=True,
     )
@@ -148,7 +147,6 @@ class RecoveryDepartedActivities(RecoveryActivities):
         attempt=400,
         total=600,
         interruptible=True,
-        undo=("release_departed_pods",),
     )
     async def stop_departed_pods(self, input: PodsInput) -> StepResult:
         """Hold the pods, so that no start script adds a voter or forms a cluster.
@@ -253,7 +251,7 @@ class RecoveryDepartedActivities(RecoveryActivities):
 class RecoveryLearnerActivities(RecoveryActivities):
     """Steps that change the members of the running cluster."""
 
-    @step("add {pod} as a learner", attempt=600, total=900, interruptible=True, undo=("remove_learner",))
+    @step("add {pod} as a learner", attempt=600, total=900, interruptible=True)
     async def add_learner(self, input: LearnerInput) -> LeftInPlace:
         """Move the old data aside while the pod is held, and add the learner.
 

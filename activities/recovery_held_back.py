@@ -56,7 +56,6 @@ class RecoveryHeldBackActivities(RecoveryActivities):
         attempt=MONTH,
         total=1800,
         interruptible=True,
-        undo=("restore_service_of_members",),
         reads_data=True,
     )
     async def start_held_back_pods(self, input: RecoveryInput) -> QuorumReached:

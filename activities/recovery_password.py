@@ -112,7 +112,6 @@ class RecoveryPasswordPlanActivities(_PasswordActivities):
         attempt=MONTH,
         total=2 * HOUR,
         interruptible=True,
-        undo=("delete_recovery_pods",),
         only_reads=True,
         reads_data=True,
     )
@@ -230,7 +229,6 @@ class RecoveryPasswordActivities(_PasswordActivities):
         "set root's password",
         attempt=MONTH,
         total=1200,
-        undo=("delete_removal_markers", "delete_recovery_pods", "start_clients"),
         reads_data=True,
     )
     async def set_root_password(self, input: RecoveryInput) -> StepResult:

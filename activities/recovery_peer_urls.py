@@ -65,7 +65,6 @@ class RecoveryPeerUrlActivities(RecoveryActivities):
         "end etcd in its pods, before their preStop hooks run",
         attempt=300,
         total=600,
-        undo=("unblock_etcd",),
     )
     async def block_etcd(self, input: PodsInput) -> StepResult:
         """Keep etcd from starting on each volume, and end its process. Idempotent: the block is a directory.

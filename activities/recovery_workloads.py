@@ -59,7 +59,7 @@ def _summary_of_stop(input: RecoveryInput) -> str:
 class RecoveryWorkloadActivities(RecoveryActivities):
     """Steps that stop and start pods."""
 
-    @step("stop etcd's clients", attempt=300, total=600, interruptible=True, undo=("start_clients",))
+    @step("stop etcd's clients", attempt=300, total=600, interruptible=True)
     async def stop_clients(self, input: RecoveryInput) -> StepResult:
         """Scale each client to 0, and wait for its pods. Idempotent: a stopped client keeps its noted size.
 
@@ -91,7 +91,7 @@ class RecoveryWorkloadActivities(RecoveryActivities):
             typed_is_idle=not (input.target.clients or input.target.service_to_widen),
         )
 
-    @step(_summary_of_stop, attempt=240, total=600, undo=("start_members",))
+    @step(_summary_of_stop, attempt=240, total=600)
     async def stop_members(self, input: RecoveryInput) -> StepResult:
         """Scale etcd to 0, and wait until its pods are gone. Idempotent: the noted size stays.
 

@@ -77,7 +77,6 @@ class RepairSpaceActivities(RecoveryActivities):
         attempt=MONTH,
         total=2 * HOUR,
         interruptible=True,
-        undo=("delete_recovery_pods", "restore_service_of_members"),
         reads_data=True,
     )
     async def keep_history(self, input: RecoveryInput) -> TargetUpdated:
@@ -134,7 +133,7 @@ class RepairSpaceActivities(RecoveryActivities):
                     output_of("etcdctl compact", answer)
         return CompactionDone(pods=[*members], note=f"before revision {revision}")
 
-    @step("defragment {pod}", attempt=MONTH, total=2 * HOUR, undo=("delete_recovery_pods",), reads_data=True)
+    @step("defragment {pod}", attempt=MONTH, total=2 * HOUR, reads_data=True)
     async def defragment_member(self, input: MemberInput) -> Defragmented:
         """Defragment one member, if that is useful, has room, and is not dangerous. Idempotent: no key changes."""
         target, pod = input.target, input.pod

@@ -68,9 +68,7 @@ RETURN_SECONDS = 120.0
 class RepairTemplateActivities(RecoveryActivities):
     """Steps that edit the StatefulSet."""
 
-    @step(
-        "change the pod template of {target.stateful_set}", attempt=120, total=400, undo=("take_change_back",)
-    )
+    @step("change the pod template of {target.stateful_set}", attempt=120, total=400)
     async def change_template(self, input: ChangeInput) -> TemplateChanged:
         """Stop rollouts, make the edits, and list the pods that have to restart. Idempotent: a made edit is skipped."""
         tools, target = self._tools, input.target

@@ -31,7 +31,7 @@ from replace_etcd.step import step
 class ReplicaPodActivities(Activities):
     """Steps that act on the pod of a replica without a claim."""
 
-    @step("set updateStrategy to OnDelete", attempt=90, total=400, undo=("restore_flag_and_strategy",))
+    @step("set updateStrategy to OnDelete", attempt=90, total=400)
     async def stop_rollouts(self, input: StepInput) -> StepResult:
         """Set the update strategy to `OnDelete`, and leave the flag as it is. Done if the strategy is set.
 

@@ -50,7 +50,6 @@ class StatefulSetActivities(Activities):
         "set the flag to existing and the strategy to OnDelete",
         attempt=90,
         total=400,
-        undo=("restore_flag_and_strategy", "replace_pod_with_wrong_flag"),
     )
     async def join_existing_on_delete(self, input: StepInput) -> StepResult:
         """Set the flag to `existing` and the update strategy to `OnDelete` in one patch. Done if both are set.

@@ -38,7 +38,6 @@ class UtilityPodActivities(Activities):
         total=400,
         waits=True,
         interruptible=True,
-        undo=("delete_utility_pod",),
         reads_data=True,
     )
     async def create_utility_pod(self, input: StepInput) -> UtilityPodReady:

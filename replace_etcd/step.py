@@ -1,4 +1,4 @@
-"""`@step` declares an activity together with its timeouts, its summary and its compensations.
+"""`@step` declares an activity together with its timeouts and its summary.
 
 Every step sends heartbeats, and reports its errors under the type names that the retry policies use. The details of
 such an error have its `Failure`. No step acts on an input from before a reset of the workflow.
@@ -81,8 +81,6 @@ class StepOptions:
     gives_back: bool = False
     """Whether the step restores something that the replacement had removed or changed."""
     priority: int = IN_TURN
-    undo: tuple[str, ...] = ()
-    """The compensations that are due from the moment that the step is scheduled."""
     summary: Summary = ""
     """The step's line in the history and in `watch`: a format string for the fields of its input, or a function."""
     reads_data: bool = False
@@ -105,7 +103,6 @@ def step(
     interruptible: bool = False,
     gives_back: bool = False,
     priority: int = IN_TURN,
-    undo: tuple[str, ...] = (),
     only_reads: bool = False,
     reads_data: bool = False,
 ) -> Callable[[Callable[P, Awaitable[R]]], Callable[P, Awaitable[R]]]:
@@ -139,17 +136,16 @@ def step(
         takes = [kind for name, kind in typing.get_type_hints(function).items() if name != "return"]
         input = takes[0] if takes else BaseModel
         options = StepOptions(
-            input,
-            attempt,
-            total,
-            limit,
-            waits,
-            interruptible,
-            gives_back,
-            priority,
-            undo,
-            summary,
-            reads_data,
+            input=input,
+            attempt=attempt,
+            total=total,
+            limit=limit,
+            waits=waits,
+            interruptible=interruptible,
+            gives_back=gives_back,
+            priority=priority,
+            summary=summary,
+            reads_data=reads_data,
         )
         setattr(run, "step_options", options)  # noqa: B010 - mypy knows no such attribute of a function
         return activity.defn(name=function.__name__)(run)

@@ -80,7 +80,7 @@ class RecoverEtcd(RunWorkflow):
             )
         if resume and resume.step not in IRREVERSIBLE and not run.request.dry_run:
             await self._take_over()
-            await roll_back(run, after=resume.step)
+            await roll_back(run.steps, after=resume.step)
             run.steps.enter(Phase.PREFLIGHT)
             await self._plan_from_objects()
         examined = None
@@ -129,7 +129,7 @@ class RecoverEtcd(RunWorkflow):
         if is_switched:
             run.pass_point_of_no_return()
         run.steps.enter(resume.step if is_switched else Phase.EXAMINING)
-        await run.compensate(Record.claim_recovery_record)
+        await run.steps.run_compensation(Record.claim_recovery_record)
 
     def _is_still_approved(self) -> bool:
         """Whether an approval from before a reset covers the new plan. A new examination may find another loss."""

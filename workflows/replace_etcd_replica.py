@@ -19,7 +19,7 @@ from workflows.replacement import planning
 from workflows.replacement.parent import Parent
 from workflows.replacement.procedures import PROCEDURES
 from workflows.replacement.run import Run
-from workflows.replacement.whole_etcd import let_go, looking_after_etcd
+from workflows.replacement.whole_etcd import guarding_etcd, release_deleted_etcd
 
 with workflow.unsafe.imports_passed_through():
     from activities.node import NodeActivities as Node
@@ -76,10 +76,10 @@ class ReplaceEtcdReplica(RunWorkflow):
             return planned
         run.has_begun = True
         try:
-            with _letting_survivors_start(run), looking_after_etcd(run):
+            with _letting_survivors_start(run), guarding_etcd(run):
                 return await self._replace_members(is_planned=not may_take_up)
         except Halted as deletion:
-            await let_go(run, str(deletion))
+            await release_deleted_etcd(run, str(deletion))
 
     async def _plan_and_approve(self, parent: Parent | None) -> ReplacementResult | None:
         """Returns only if the replacement may begin, or with the result of a dry run."""

@@ -78,7 +78,7 @@ class ReplaceFailedReplicas(TakesAnswers):
         """Run the workflow; `submitted` is the JSON of a `FailedReplicasRequest`, or nothing."""
         self._replicas.request = request = accept(FailedReplicasRequest, submitted or {})
         where = request.node or "the cluster"
-        self._audit.begin_about(request, where, None, told=state.told if state else 0)
+        self._audit.begin_about(request, where, None, earlier_events=state.told if state else 0)
         self._audit_replica_count()
         self._resets.begin()
         self.listen()
@@ -210,10 +210,10 @@ class ReplaceFailedReplicas(TakesAnswers):
         """While a question is open, only the end of a replacement brings news of an etcd."""
         question = self._approval.open
         state = self._replicas.state
-        told = (question and question.situation) or self._ending
+        situation = (question and question.situation) or self._ending
         ends = (each.ended_at for each in state.replicas if each.ended_at)
         seen_at = max([question.since, *ends]) if question else None
-        return told.model_copy(update={"state": health_in_words(state), "seen_at": seen_at})
+        return situation.model_copy(update={"state": health_in_words(state), "seen_at": seen_at})
 
     def _publish(self) -> None:
         rows, choices = self._replicas.state.replicas, self._approval.choices
@@ -267,9 +267,9 @@ class ReplaceFailedReplicas(TakesAnswers):
         return fitted(self._replicas.state.replicas, list)
 
     @workflow.signal(name="replica_told")
-    def replica_told(self, told: ReplicaEvent) -> None:
+    def replica_told(self, report: ReplicaEvent) -> None:
         """Receive the report that a child is on hold, or has ended."""
-        self._replicas.note_event(told)
+        self._replicas.note_event(report)
         self._publish()
 
 

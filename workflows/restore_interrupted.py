@@ -87,11 +87,11 @@ class RestoreInterruptedReplacement:
         search = Search(user_cluster=name, with_recoveries=True)
         found = await start(Janitor.find_interrupted_replacements, search, name or "every record")
         self._records = found.records
-        let_go = ""
+        released = ""
         if name is None:
             self._records = [await self._dispatch(record, found.admin_cluster) for record in found.records]
         elif found.is_deleted:
-            let_go = await self._let_go(name)
+            released = await self._release_deleted_etcd(name)
         elif found.records:
             self._set_search_attributes(found.records[0], request)
             self._records = [await self._restore(record, request) for record in found.records]
@@ -103,9 +103,9 @@ class RestoreInterruptedReplacement:
                 # The steps know etcd only as the last record has left it.
                 is_last = record is self._records[-1]
                 await hand_over(*of_interrupted(record, self._steps.etcd if is_last else None))
-        return RestoreResult(records=self._records, let_go=let_go)
+        return RestoreResult(records=self._records, let_go=released)
 
-    async def _let_go(self, namespace: str) -> str:
+    async def _release_deleted_etcd(self, namespace: str) -> str:
         """Release the held pods of an etcd that is being deleted. A run that is still open then ends by itself."""
         search = Search(user_cluster=namespace)
         done = await start(WholeEtcd.let_go_of_deleted_etcd, search, f"let go of the etcd in {namespace}")

@@ -4,7 +4,7 @@ import re
 from importlib import import_module
 from typing import Any
 
-from replace_etcd.runtime.aliases import OldNames, refiled, renaming
+from replace_etcd.runtime.aliases import Function, OldNames, refiled, renaming
 
 
 async def _with_living_owners(self: Any, manifest: Any) -> Any:
@@ -62,6 +62,41 @@ def _is_needless(plan: Any) -> bool:
     """Whether the only reason to refuse is that no member has failed."""
     remedies = [check.remedy for check in plan.refusals]
     return remedies == ["nothing is to be replaced: every member answers"]
+
+
+def _options_with_undo(init: Function) -> Function:
+    """Up to 0.3.0 the options of a step named its compensations. Now a workflow declares them."""
+
+    def adapted(  # noqa: PLR0917 - the released order
+        self: Any,
+        input: Any,
+        attempt: float,
+        total: float | None = None,
+        limit: str = "",
+        waits: bool = False,
+        interruptible: bool = False,
+        gives_back: bool = False,
+        priority: int = 3,
+        undo: tuple[str, ...] = (),
+        summary: Any = "",
+        reads_data: bool = False,
+    ) -> None:
+        init(
+            self,
+            input,
+            attempt,
+            total,
+            limit,
+            waits,
+            interruptible,
+            gives_back,
+            priority,
+            summary,
+            reads_data,
+        )
+        vars(self)["undo"] = undo
+
+    return adapted
 
 
 NAMES = OldNames(
@@ -320,7 +355,10 @@ NAMES = OldNames(
         },
         "replace_etcd.snapshot.on_worker.Transfer": {"to_come": "missing"},
         "replace_etcd.snapshot.on_worker.Transfers": {"refusal": renaming(arrival="transfer")(_refusal)},
-        "replace_etcd.step.StepOptions": {"order": "input"},
+        "replace_etcd.step.StepOptions": {
+            "order": "input",
+            "undo": property(lambda self: vars(self)["undo"]),
+        },
     },
     classes_with_keywords=(
         "activities.audit_log.AuditActivities",
@@ -355,5 +393,6 @@ NAMES = OldNames(
             "KubernetesCluster.__init__": renaming(configuration="target")
         },
         "replace_etcd.models.failed_replicas": {"digest": renaming(pins="target")},
+        "replace_etcd.step": {"StepOptions.__init__": _options_with_undo},
     },
 )

@@ -6,7 +6,7 @@ from datetime import datetime
 from importlib import import_module
 from typing import Any
 
-from replace_etcd.runtime.aliases import Function, OldNames, renaming
+from replace_etcd.runtime.aliases import Adapter, Function, OldNames, renaming
 
 
 @dataclass(frozen=True)
@@ -48,7 +48,7 @@ class _Saga:
     def undo_with(self: Any, activity: Any, _input_type: Any, _summary: str, /, **fields: Any) -> None:
         self.to_undo.add(activity.__name__)
         if "backup" in fields:
-            _Saga.compensations(self).backup = fields["backup"]
+            self.backup = fields["backup"]
 
     async def roll_back(self: Any) -> None:
         await _Saga.compensations(self).roll_back()
@@ -134,6 +134,59 @@ def _run_of_both_procedures(init: Function) -> Function:
     return adapted
 
 
+def _backup(self: Any) -> Any:
+    return self._steps.backup or import_module("replace_etcd.models.plan").Backup()
+
+
+def _set_backup(self: Any, backup: Any) -> None:
+    self._steps.backup = backup
+
+
+def _keep_backup(self: Any, backup: Any) -> None:
+    self._steps.backup = backup
+    self._steps.to_undo.add("restore_pod_disruption_budget")
+
+
+def _known_to_a_replacement(run: Any) -> dict[str, Any]:
+    return {
+        **run.mounted_volume,
+        "backup": run.backup,
+        "delete_emptydir_data": run.request.delete_emptydir_data,
+        "force": run.request.force_drain,
+        "approved": run.approved_evictions,
+        "skip_uids": [run.utility_pod.uid],
+        "required": run.request.require_snapshot,
+        "new_member_id": run.report.new_member_id,
+        "patience_seconds": run.request.limits.rejoin.total_seconds(),
+    }
+
+
+def _known_to_a_recovery(run: Any) -> dict[str, Any]:
+    return {"pods": run.target.member_pods, "request": run.request, "fingerprints": run.fingerprints}
+
+
+def _filled(known: Function, run: Any, activity: Any, fields: dict[str, Any]) -> dict[str, Any]:
+    """In 0.3.0 a run filled a step's input by the names of its fields. Only such a caller omits a required field."""
+    wanted = activity.step_options.input.model_fields
+    if all(name in (*fields, "target", "fence") or not field.is_required() for name, field in wanted.items()):
+        return fields
+    return {name: value for name, value in known(run).items() if name in wanted} | fields
+
+
+def _step_filled_from(known: Function) -> Adapter:
+    def adapt(step: Function) -> Function:
+        async def adapted(self: Any, activity: Any, summary: str = "", /, **fields: Any) -> Any:
+            return await step(self, activity, summary, **_filled(known, self, activity, fields))
+
+        return adapted
+
+    return adapt
+
+
+async def _compensate(self: Any, activity: Any, /, **fields: Any) -> None:
+    await self.steps.run_compensation(activity, **_filled(_known_to_a_recovery, self, activity, fields))
+
+
 _UPDATE = renaming(approval="data", reason="data", resolution="data", word="data")
 
 
@@ -208,7 +261,12 @@ NAMES = OldNames(
             "hold_for_node": _hold_for_node,
             "wait_for_node_down": _wait_for_node_down,
         },
-        "workflows.replacement.compensations.Compensations": {"rest_safely": _rest_safely},
+        "workflows.replacement.compensations.Compensations": {
+            "backup": property(_backup, _set_backup),
+            "keep": _keep_backup,
+            "rest_safely": _rest_safely,
+        },
+        "workflows.recovery.run.Run": {"compensate": _compensate},
         "workflows.replacement.parent.Parent": {"tell": "notify"},
         "workflows.replacement.removal_state.Removal": {"has_way_back": "can_roll_back"},
         "workflows.replacement.steps.Steps": {
@@ -245,15 +303,25 @@ NAMES = OldNames(
     ),
     adapters={
         "workflows.replacement.compensations": {"Compensations.__init__": _compensations_of_both_procedures},
-        "workflows.replacement.run": {"Run.__init__": _run_of_both_procedures},
+        "workflows.replacement.run": {
+            "Run.__init__": _run_of_both_procedures,
+            "Run.step": _step_filled_from(_known_to_a_replacement),
+        },
+        "workflows.recovery.run": {"Run.step": _step_filled_from(_known_to_a_recovery)},
         "workflows.engine.audit": {
+            "AuditTrail.begin_about": renaming(told="earlier_events"),
             "AuditTrail.bind": _bind_with_target,
             "AuditTrail.note_answer": renaming(word="answer"),
         },
+        "workflows.engine.report": {"RunReport.show": renaming(tells_phase="upserts_phase")},
+        "workflows.fleet.replicas": {"FailedReplicas.note_event": renaming(told="report")},
         "workflows.engine.questions": {"Asker.__init__": _asker_as_protocol},
         "workflows.replace_etcd_replica": {
             f"ReplaceEtcdReplica.{name}": _UPDATE for name in (*_ANSWERS, "abort")
         },
-        "workflows.replace_failed_replicas": {f"ReplaceFailedReplicas.{name}": _UPDATE for name in _ANSWERS},
+        "workflows.replace_failed_replicas": {
+            **{f"ReplaceFailedReplicas.{name}": _UPDATE for name in _ANSWERS},
+            "ReplaceFailedReplicas.replica_told": renaming(told="report"),
+        },
     },
 )

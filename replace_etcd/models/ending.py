@@ -2,7 +2,7 @@
 
 from collections.abc import Sequence
 from dataclasses import dataclass
-from typing import Any, Self
+from typing import Self, TypedDict
 
 from replace_etcd.models.failure import Failure, as_line
 from replace_etcd.models.internal import Excerpt
@@ -101,7 +101,14 @@ def reason_from(*statements: Statement | Quotation) -> str:
     return as_line(*(f"{_step_of(each)}{each}" for each in statements))
 
 
-def reason_fields(*statements: Statement | Quotation) -> dict[str, Any]:
+class ReasonFields(TypedDict):
+    """The two fields in which a model stores a reason."""
+
+    reason: str
+    typed_excerpt: Excerpt | None
+
+
+def reason_fields(*statements: Statement | Quotation) -> ReasonFields:
     """Return the fields `reason` and `typed_excerpt` of a model."""
     return {"reason": reason_from(*statements), "typed_excerpt": excerpt_of(*statements)}
 

@@ -92,14 +92,14 @@ class AuditTrail:
         """Note the start of a run for one etcd. The events of a dry run are delivered only at its end."""
         self.begin_about(request, request.user_cluster, request.failed_replica)
 
-    def begin_about(self, request: Request, where: str, what: str | None, told: int = 0) -> None:
-        """Note the start of a run for one replica or many. `told` counts the events from before a continue-as-new."""
+    def begin_about(self, request: Request, where: str, what: str | None, earlier_events: int = 0) -> None:
+        """Note the start of a run for one replica or many. `earlier_events` precede a continue-as-new."""
         self._subject = {"user_cluster": where, "replica": what, "incident": request.incident}
         self._requested_by = request.requested_by
         self._requested_because = request.reason or ""
         self._dry_run = request.dry_run
-        self._earlier_events = told
-        if not told:
+        self._earlier_events = earlier_events
+        if not earlier_events:
             self._note_start(request)
         for kind, data in self._answered_before_start:
             self.note(kind, **data)
@@ -110,9 +110,8 @@ class AuditTrail:
         info = workflow.info()
         versions = {"replace-etcd": __version__, "namespace": info.namespace, "task_queue": info.task_queue}
         self._action = kinds.of_request(request).action_of(request)
-        if (
-            self._action
-        ):  # the audit and the notices know the kind of a run by its action, also by the default one
+        # The audit and the notices know the kind of a run by its action, also by the default action.
+        if self._action:
             submitted["action"] = self._action
         self.note(
             EventKind.STARTED, request=submitted, versions=versions, first_run_id=info.first_execution_run_id
@@ -157,9 +156,13 @@ class AuditTrail:
 
     def note_question(self, asks: WaitReason, reason: str, choices: list[str], deadline: datetime) -> None:
         """Note that the run waits for an answer, and send a notification."""
-        told: dict[str, Any] = {"reason": reason, "situation": self.situation().model_dump(mode="json")}
         self.note(
-            EventKind.ASKED, waiting_for=asks.value, choices=choices, deadline=deadline.isoformat(), **told
+            EventKind.ASKED,
+            waiting_for=asks.value,
+            choices=choices,
+            deadline=deadline.isoformat(),
+            reason=reason,
+            situation=self.situation().model_dump(mode="json"),
         )
         self.deliver()
         notice = self._notice(asks, reason, choices=choices, deadline=deadline)
@@ -293,8 +296,8 @@ def of_interrupted(restored: Restored, etcd: EtcdNow | None = None) -> tuple[lis
         for number, step in enumerate(restored.steps, start=1)
     ]
     found = restored.model_dump(mode="json", exclude={"steps"})
-    told = situations.with_diagnose(Situation.of(restored.typed_failure or ""), restored.user_cluster)
-    told = situations.with_health(told, etcd, now) if etcd else told
+    situation = situations.with_diagnose(Situation.of(restored.typed_failure or ""), restored.user_cluster)
+    situation = situations.with_health(situation, etcd, now) if etcd else situation
     end = event(0, EventKind.INTERRUPTED, restored.outcome, reason=restored.reason, found=found)
     notice = Notice(
         key=end.key,
@@ -305,7 +308,7 @@ def of_interrupted(restored: Restored, etcd: EtcdNow | None = None) -> tuple[lis
         user_cluster=restored.user_cluster,
         replica=replica,
         reason=restored.reason,
-        situation=told,
+        situation=situation,
         action=restored.action or "",
     )
     return [*events, end], [notice]

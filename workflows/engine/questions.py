@@ -85,8 +85,8 @@ class Asker:
         """Keep the question open until the condition holds; False if it did not hold in time."""
         now = workflow.now()
         reason = as_reason(why) if isinstance(why, Situation) else str(why)
-        told = why if isinstance(why, Situation) else Situation.of(why)
-        self.open = Question(waiting_for, choices, now, now + limit, reason, told)
+        situation = why if isinstance(why, Situation) else Situation.of(why)
+        self.open = Question(waiting_for, choices, now, now + limit, reason, situation)
         self._changed()
         wait_reason = WaitReason.WAITING_FOR_APPROVAL if waiting_for == APPROVAL else WaitReason.HELD
         self._audit.note_question(wait_reason, reason, self.choices, self.open.deadline)

@@ -98,11 +98,11 @@ class RunReport(Generic[RequestT]):
         )
         self._audit.begin(request)
 
-    def show(self, tells_phase: bool = True) -> None:
-        """Update the page in the Web UI, and with `tells_phase` the search attribute of the phase."""
+    def show(self, upserts_phase: bool = True) -> None:
+        """Update the page in the Web UI, and with `upserts_phase` the search attribute of the phase."""
         if self._steps.etcd and self._steps.etcd.typed_failure:
             self._why_down = self._steps.etcd.typed_failure
-        if tells_phase:
+        if upserts_phase:
             workflow.upsert_search_attributes([PHASE.value_set(self._steps.phase.value)])
         show_page(details(workflow.info().workflow_id, self.request, self.plan, self.progress()))
 
@@ -139,21 +139,21 @@ class RunReport(Generic[RequestT]):
         steps = self._steps
         question = self._questions.open
         plan = self.plan
-        told = (question and question.situation) or self._ending
+        situation = (question and question.situation) or self._ending
         if steps.etcd:
             return situations.with_health(
-                told, steps.etcd, steps.done[-1].finished_at, situations.pods_of(plan)
+                situation, steps.etcd, steps.done[-1].finished_at, situations.pods_of(plan)
             )
         if plan is None:
-            return told
+            return situation
         has_just_planned = steps.done[-1].name == "preflight" and not steps.done[-1].error
         is_current = has_just_planned or steps.furthest in BEFORE_ANY_CHANGE
-        told = situations.with_plan(told, plan, is_current=is_current)
+        situation = situations.with_plan(situation, plan, is_current=is_current)
         is_proposal = self.outcome is Outcome.PLANNED or (question and question.waiting_for == APPROVAL)
-        if is_proposal and plan.diagnosis and told.state != plan.diagnosis.summary:
+        if is_proposal and plan.diagnosis and situation.state != plan.diagnosis.summary:
             lines = Failure.of(*plan.diagnosis.lines)
-            return told.model_copy(update={"cause": plan.diagnosis.summary, "typed_failure": lines})
-        return told
+            return situation.model_copy(update={"cause": plan.diagnosis.summary, "typed_failure": lines})
+        return situation
 
     async def end_as_cancelled(self, what: Statement) -> NoReturn:
         """End the workflow as cancelled. Temporal requires a cancellation for that, so `abort` requests one here."""
@@ -223,18 +223,18 @@ class RunReport(Generic[RequestT]):
         """The fields of the result that name what the run has acted on."""
         return {"replica": self.request.failed_replica}
 
-    def _after_success(self, told: Situation) -> Situation:
+    def _after_success(self, situation: Situation) -> Situation:
         """Add what people have to know or do when the run has succeeded."""
-        return told
+        return situation
 
     def _explain(self, outcome: Outcome, reason: Failure | str, stays: Sequence[Statement]) -> Situation:
         etcd = self._steps.etcd
-        told = situations.with_left(situations.after(reason, *stays), self._steps.leftovers)
-        told = situations.with_kept(told, self._steps.kept)
+        situation = situations.with_left(situations.after(reason, *stays), self._steps.leftovers)
+        situation = situations.with_kept(situation, self._steps.kept)
         if isinstance(reason, Refusal):
-            return told
+            return situation
         if outcome is self.kind.success:
-            told = self._after_success(told)
+            situation = self._after_success(situation)
         is_whole = etcd is not None and not etcd.failed and etcd.healthy == etcd.voters
         has_next_step = outcome is self.kind.success and self._why_down is not None
         if (
@@ -242,8 +242,8 @@ class RunReport(Generic[RequestT]):
             or has_next_step
             or (is_whole and outcome is not Outcome.LEFT_INCOMPLETE)
         ):
-            return told
-        return situations.with_diagnose(told, self.request.user_cluster)
+            return situation
+        return situations.with_diagnose(situation, self.request.user_cluster)
 
 
 async def _wait_for_own_cancellation() -> None:

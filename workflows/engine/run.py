@@ -29,7 +29,6 @@ with workflow.unsafe.imports_passed_through():
     from replace_etcd.models.reset import ResetExamined
     from replace_etcd.models.result import Outcome, Progress, ReplacementResult
     from replace_etcd.models.steps import PreflightResult, StepResult
-    from replace_etcd.step import options_of
 
 T = TypeVar("T")
 StepsT = TypeVar("StepsT", bound=StepRunner)
@@ -67,8 +66,8 @@ class BaseRun(Generic[RequestT, StepsT, ReportT_co]):
         return self.report.plan
 
     async def step(self, activity: Activity[InputT, ResultT], summary: str = "", /, **fields: Any) -> ResultT:
-        """Run a step. Fields of its input that are not given are filled from the request and from earlier results."""
-        result = await self.steps.run(activity, summary, **self.fields_of(activity) | fields)
+        """Run a step with these fields in its input, beside the target and the fence; keep what later steps need."""
+        result = await self.steps.run(activity, summary, **fields)
         self._remember(result)
         return result
 
@@ -121,16 +120,8 @@ class BaseRun(Generic[RequestT, StepsT, ReportT_co]):
         """Update the run's page in the Web UI, and the search attribute of its phase."""
         self.report.show(upserts_phase)
 
-    def fields_of(self, activity: Activity[InputT, ResultT]) -> dict[str, Any]:
-        """Return the fields of a step's input that the request and earlier results have."""
-        wanted = options_of(activity).input.model_fields
-        return {name: value for name, value in self._known_fields().items() if name in wanted}
-
-    def _known_fields(self) -> dict[str, Any]:
-        """The values for the inputs of steps, by the names of their fields."""
-        raise NotImplementedError
-
     def _remember(self, result: StepResult) -> None:
+        """Take from the result of a step what later steps and the report need."""
         raise NotImplementedError
 
 

@@ -1,4 +1,9 @@
-"""Runs the steps of a run as activities, one at a time, and remembers the result of each."""
+"""Runs the steps of a run as activities, one at a time, and remembers the result of each.
+
+A caller passes the fields of a step's input as keywords, which mypy checks against the activity's input model
+(scripts/mypy_steps.py). The runner adds the two fields that every step has: the target, and the fence by which the
+run's record rejects a stale attempt.
+"""
 
 import asyncio
 from collections.abc import Awaitable, Callable, Iterator, Sequence
@@ -7,6 +12,7 @@ from datetime import datetime, timedelta
 from itertools import chain
 from typing import Any, Protocol
 
+from pydantic import BaseModel
 from temporalio import workflow
 from temporalio.exceptions import ActivityError, ApplicationError, CancelledError
 from temporalio.workflow import ActivityCancellationType
@@ -34,6 +40,8 @@ Changed = Callable[[bool], None]
 """Publishes the progress; the argument says whether to upsert the phase."""
 Noted = Callable[[Step, Phase, StepResult | None], None]
 """Receives each step that has ended."""
+AnyCompensation = Callable[[Any], Awaitable[None]]
+"""A function that undoes steps (`saga.py`)."""
 
 
 class PointOfNoReturn(Protocol):
@@ -55,7 +63,16 @@ async def _without_a_plan() -> None:
 class StepRunner:
     """The steps of one run: the current phase, the running step, and the steps that have ended."""
 
-    def __init__(self, point_of_no_return: PointOfNoReturn, changed: Changed, noted: Noted | None) -> None:
+    target: BaseModel
+    """What the steps act on. It is set before the first step that changes anything."""
+
+    def __init__(
+        self,
+        point_of_no_return: PointOfNoReturn,
+        compensations_of: Callable[[Activity[Any, Any]], Sequence[AnyCompensation]],
+        changed: Changed,
+        noted: Noted | None,
+    ) -> None:
         self.done: list[Step] = []
         self.restored: list[str] = []
         self.phase = Phase.PREFLIGHT
@@ -69,6 +86,8 @@ class StepRunner:
         """The names of the compensations that a rollback has to run."""
         self.covers_earlier_runs = False
         """Whether `to_undo` also covers the changes of earlier runs."""
+        self.is_rollback_incomplete = False
+        """Whether a compensation of the last rollback has left something for another run."""
         self.final_errors = FINAL
         """The errors that are not retried before the point of no return."""
         self.final_errors_afterwards = ALWAYS_FINAL
@@ -81,6 +100,7 @@ class StepRunner:
         self.is_reset: Callable[[], bool] = lambda: False
         """Whether the workflow was reset since the run has last started."""
         self._point_of_no_return = point_of_no_return
+        self._compensations_of = compensations_of
         self._changed = changed
         self._noted = noted
         self._published_phase: Phase | None = None
@@ -133,6 +153,7 @@ class StepRunner:
         self.etcd = None
         self.halted = None
         self.is_plan_outdated = False
+        self.is_rollback_incomplete = False
         self.to_undo.clear()
         self.restored.clear()
 
@@ -141,6 +162,14 @@ class StepRunner:
         self.phase = phase
         self.furthest = further(self.furthest, self.phase)
         self._publish(step_ended=False)
+
+    def make_due(self, *compensations: AnyCompensation) -> None:
+        """Let a rollback run these compensations. A step does that by itself for the compensations that undo it."""
+        self.to_undo.update(compensation.__name__ for compensation in compensations)
+
+    def is_due(self, compensation: AnyCompensation) -> bool:
+        """Whether a rollback has to run this compensation."""
+        return compensation.__name__ in self.to_undo
 
     def request_stop(self) -> None:
         """Stop after the running step, or interrupt that step if it waits; only while a rollback is possible."""
@@ -184,10 +213,12 @@ class StepRunner:
     async def run(self, activity: Activity[InputT, ResultT], summary: str = "", /, **fields: Any) -> ResultT:
         """Run a step, with `fields` in its input; `summary` replaces the summary that the step declares.
 
-        Raises `Stopped` if a stop was requested, and `StepFailed` if no retry can help.
+        The step's compensations are due before it is scheduled, because a step that fails may have acted. Raises
+        `Stopped` if a stop was requested, and `StepFailed` if no retry can help.
         """
+        fields["target"] = self.target  # the target from which the caller has derived the other fields
         await self.confirm_plan()
-        self.to_undo.update(options_of(activity).undo)
+        self.make_due(*self._compensations_of(activity))
         result = await self._run_forward(activity, self._input(activity, fields), summary)
         await self.confirm_plan()  # the point of no return may come next
         return result
@@ -218,13 +249,16 @@ class StepRunner:
         within: timedelta | None = None,
         **fields: Any,
     ) -> ResultT:
-        """Run a compensation, which is retried without limit unless `within` sets one.
+        """Run the activity of a compensation, or another step that has to succeed although the run has failed.
 
-        A `summary` names a special case, and also replaces the step's usual words for people.
+        No stop interrupts the step, and it is retried without limit unless `within` sets one. `phase` replaces the
+        run's phase in the fence. A `summary` names a special case, and also replaces the step's words for people.
         """
         input = self._input(activity, fields, phase)
         timeouts = Timeouts(timeouts_of(activity).attempt, total=within)
-        return await self._run(activity, input, summary, timeouts, ALWAYS_FINAL, words=summary)
+        result = await self._run(activity, input, summary, timeouts, ALWAYS_FINAL, words=summary)
+        self.is_rollback_incomplete |= isinstance(result, LeftInPlace) and result.is_incomplete
+        return result
 
     def raise_if_stopped(self) -> None:
         """Raise `Stopped` if a stop was requested, and a rollback is still possible."""
@@ -247,7 +281,7 @@ class StepRunner:
     def _input(
         self, activity: Activity[InputT, ResultT], fields: dict[str, Any], phase: Phase | None = None
     ) -> InputT:
-        """Build the input of a step, with the next generation of this run's fence."""
+        """Build the input of a step, with the target and the next generation of this run's fence."""
         self._generation += 1
         info = workflow.info()
         fence = Fence(
@@ -262,7 +296,7 @@ class StepRunner:
             unsettled=[*self._unsettled],
         )
         self._unsettled.append(self._generation)
-        input: Any = options_of(activity).input(fence=fence, **fields)
+        input: Any = options_of(activity).input(fence=fence, **{"target": self.target, **fields})
         return input  # type: ignore[no-any-return]
 
     async def _run(

@@ -1,8 +1,9 @@
-"""Every patch id of the workflows (https://docs.temporal.io/develop/python/versioning).
+"""The patch ids that keep an earlier behaviour of the workflows (https://docs.temporal.io/develop/python/versioning).
 
 A running workflow replays its history, so a change to the commands of a workflow needs a patch id. Each predicate is
 true for a new run, and false while a history from before the change is replayed. A `mark_` function writes a marker
-that all released histories contain: the old branch is gone, but the marker has to stay in its place.
+that all released histories contain: the old branch is gone, but the marker has to stay in its place. A new
+step replaces no behaviour, so its procedure asks `workflow.patched` itself (docs/architecture.md, Add a step).
 
 Where a predicate is asked is part of the history, too. Do not move a call, or reorder the operands around one.
 """
@@ -70,7 +71,7 @@ def state_fits_a_payload() -> bool:
     return workflow.patched("the-state-fits-a-payload")
 
 
-def recovery_looks_again() -> bool:
+def recovery_repeats_its_checks() -> bool:
     """Whether a recovery repeats its checks before it continues a switch after a hold or an interruption."""
     return workflow.patched("a-recovery-looks-again")
 
@@ -80,7 +81,7 @@ def recovery_observes_members() -> bool:
     return workflow.patched("a-recovery-observes-its-members")
 
 
-def undo_looks_again() -> bool:
+def undo_confirms_old_data() -> bool:
     """Whether an undo checks after its approval that every volume still has the old data."""
     return workflow.patched("an-undo-looks-again")
 
@@ -100,7 +101,7 @@ def members_are_handed_over() -> bool:
     return workflow.patched("members-are-handed-over")
 
 
-def etcd_is_looked_after() -> bool:
+def etcd_is_guarded() -> bool:
     """Whether a run in place creates the survivors' pods that are held back, and notices a deletion of the etcd."""
     return workflow.patched("the-etcd-is-looked-after")
 
@@ -186,7 +187,7 @@ def mark_early_answer_deferred() -> None:
 
 
 def mark_command_after_background_task() -> None:
-    """Mark that the end of a background task, or a cancellation, is followed by a command (see `Steps._publish`)."""
+    """Mark that the end of a background task, or a cancellation, is followed by a command (`StepRunner._publish`)."""
     workflow.deprecate_patch("every-end-leaves-a-command")
 
 

@@ -257,11 +257,11 @@ class FailedReplicas:
     def first_failure(self, outcome: Outcome) -> Failure | str:
         """Return why the first replica with this outcome has ended, with the remedies if this run knows them."""
         row = next((each for each in self.state.replicas if each.outcome is outcome and each.reason), None)
-        told = self._explained.get((row.user_cluster, row.stateful_set)) if row else None
-        if row is None or told is None or told.typed_failure is None:
+        situation = self._explained.get((row.user_cluster, row.stateful_set)) if row else None
+        if row is None or situation is None or situation.typed_failure is None:
             return first_reason(self.state.replicas, outcome)
-        failure = Failure.of(told.typed_failure, *told.stays).with_remedies(*told.remedy)
-        where = f"{row.user_cluster}: {doing(told.step)} failed" if told.step else row.user_cluster
+        failure = Failure.of(situation.typed_failure, *situation.stays).with_remedies(*situation.remedy)
+        where = f"{row.user_cluster}: {doing(situation.step)} failed" if situation.step else row.user_cluster
         return failure.prefixed(where).model_copy(update={"step": ""})
 
     async def replace(self, row: FailedReplica) -> None:
@@ -286,12 +286,12 @@ class FailedReplicas:
         await self._end(row, ended.outcome, Quotation(ended.reason, ended.typed_excerpt), ended.typed_left)
         self._count(row)
 
-    def note_event(self, told: ReplicaEvent) -> None:
+    def note_event(self, report: ReplicaEvent) -> None:
         """Note that a child is on hold after the removal."""
         for row in self.at(Stage.RUNNING):
-            if row.run_id == told.run_id and told.event is WaitReason.HELD:
+            if row.run_id == report.run_id and report.event is WaitReason.HELD:
                 row.is_held = True
-                row.explain(Quotation(f"held: {told.reason}", None))
+                row.explain(Quotation(f"held: {report.reason}", None))
 
     async def _end(
         self,

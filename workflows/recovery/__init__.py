@@ -1,5 +1,6 @@
 """The procedures of `RecoverEtcd`: `procedures.py` has their table, and each has a module with its steps.
 
-A step that fails raises. `run.py` has what the procedures share, `rollback.py` what follows a failure before the point
-of no return, and `holds.py` what follows a failure afterwards.
+A step that fails raises. Before the point of no return, `rollback.py` then runs the procedure's `COMPENSATIONS`;
+afterwards, `holds.py` asks people. `run.py` has the state that the procedures share, and `compensations.py` the
+compensations that several procedures have.
 """

@@ -7,6 +7,12 @@ guard does not let stop stays in its learner Pod, and the next recovery hands it
 from temporalio import workflow
 
 from workflows.engine import versions
+from workflows.recovery.compensations import (
+    delete_recovery_pods,
+    delete_recovery_record,
+    release_departed_pods,
+    remove_learner,
+)
 from workflows.recovery.run import Run, Success
 
 with workflow.unsafe.imports_passed_through():
@@ -53,3 +59,7 @@ async def add(run: Run) -> None:
     for pod in addition.departed if versions.members_are_handed_over() else ():
         await run.step(Learners.hand_over_added_member, pod=pod)  # only now: two voters cannot spare one
 # fmt: on
+
+
+COMPENSATIONS = (remove_learner, delete_recovery_pods, release_departed_pods, delete_recovery_record)
+"""The rollback."""

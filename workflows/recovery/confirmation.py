@@ -34,6 +34,8 @@ async def confirm_plan(run: Run, reset: ResetExamined | None) -> None:
     has_begun = has_made_changes(run)
     confirmed = await run.step(
         Confirmation.confirm_recovery_plan,
+        pods=run.target.member_pods,
+        request=run.request,
         unexamined=run.unexamined,
         cure=run.plan.diagnosis.cure if run.plan.diagnosis else None,
         impacts=sorted(procedure_of(run.target).impacts(run.target)),

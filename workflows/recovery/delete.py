@@ -14,7 +14,7 @@ with workflow.unsafe.imports_passed_through():
 async def carry_out(run: Run) -> Success:
     """Delete the old data, if every member is still healthy."""
     run.steps.enter(Phase.PREPARING)
-    await run.step(Data.delete_kept_data)
+    await run.step(Data.delete_kept_data, pods=run.target.member_pods)
     await run.step(Workloads.delete_recovery_pods)
     await run.step(Record.delete_recovery_record)
     return Success("the present data was not changed")

@@ -75,7 +75,9 @@ async def hold_until_paused(run: Run, error: StepFailed) -> None:
     if target.repair and target.repair.space and not target.repair.is_final:
         stays.append("etcd still refuses writes")
     question = held(failure, stays, [RETRY_STATES_PAUSE])
-    await run.compensate(Record.note_recovery_reason, outcome=None, **reason_fields(quoted_reason(question)))
+    await run.steps.run_compensation(
+        Record.note_recovery_reason, outcome=None, **reason_fields(quoted_reason(question))
+    )
     resolution, _ = await run.questions.hold(run.request.limits.hold, question)
     if run.steps.stop_requested:
         raise Stopped
@@ -169,6 +171,8 @@ class _Holds(Holds):
     ) -> None:
         """Write the reason. If the record is lost, end the run with the cause and with what stays."""
         try:
-            await self._run.compensate(Record.note_recovery_reason, outcome=outcome, **reason_fields(reason))
+            await self._steps.run_compensation(
+                Record.note_recovery_reason, outcome=outcome, **reason_fields(reason)
+            )
         except StepFailed as lost:
             self._report.fail(Outcome.LEFT_INCOMPLETE, cause, *stays, lost.failure)

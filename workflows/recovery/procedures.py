@@ -7,6 +7,7 @@ from typing import Any
 from temporalio import workflow
 
 from workflows.engine.activities import Activity
+from workflows.engine.saga import Compensation
 from workflows.recovery import (
     add_members,
     delete,
@@ -18,18 +19,13 @@ from workflows.recovery import (
     update_peer_urls,
 )
 from workflows.recovery.run import Run, Success
+from workflows.recovery.steps import Steps, saga
 
 with workflow.unsafe.imports_passed_through():
-    from activities.record import RecoveryRecordActivities as Record
     from activities.recovery_data import RecoveryDataActivities as Data
-    from activities.recovery_departed import RecoveryDepartedActivities as Departed
-    from activities.recovery_departed import RecoveryLearnerActivities as Learners
-    from activities.recovery_held_back import RecoveryHeldBackActivities as Pods
     from activities.recovery_password import RecoveryPasswordActivities as Password
     from activities.recovery_peer_urls import RecoveryPeerUrlActivities as PeerUrls
-    from activities.recovery_workloads import RecoveryWorkloadActivities as Workloads
     from activities.repair_space import RepairSpaceActivities as Database
-    from activities.repair_template import RepairTemplateActivities as Template
     from replace_etcd.models.phase import Phase
     from replace_etcd.models.plan import Impact
     from replace_etcd.models.recovery import Procedure, RecoveryTarget
@@ -41,14 +37,12 @@ with workflow.unsafe.imports_passed_through():
     from replace_etcd.recovery.repair.plan import of_repair
     from replace_etcd.recovery.restore.plan import of_restore
 
-Step = Activity[Any, Any]
-
 
 @dataclass(frozen=True)
 class Lasting:
     """A step that no compensation takes back, the phase in which it runs, and what a rollback says about it."""
 
-    step: Step
+    step: Activity[Any, Any]
     phase: Phase
     words: str
     once_done: str = ""
@@ -65,7 +59,8 @@ class Definition:
     examine: Callable[[Run], Awaitable[None]] | None
     """The steps that complete the plan. They may select another procedure."""
     carry_out: Callable[[Run], Awaitable[Success]]
-    compensations: Sequence[Step]
+    compensations: Sequence[Compensation[Steps]]
+    """The rollback, in its order."""
     changes_in: Phase | None = None
     """If set, an earlier run that has ended in another phase has made only its record and its recovery Pods."""
     lasting: Lasting | None = None
@@ -73,28 +68,12 @@ class Definition:
     """What the janitor adds after a rollback."""
 
 
-_OF_A_SWITCH = (
-    PeerUrls.unblock_etcd,
-    Data.discard_restored_data,
-    Workloads.delete_recovery_pods,
-    Workloads.start_members,
-    Template.take_change_back,
-    Workloads.start_clients,
-    Record.delete_recovery_record,
-)
 _REPAIR = Definition(
     impacts=lambda _: [],
     plan=of_repair,
     examine=repair.examine,
     carry_out=repair.carry_out,
-    compensations=(
-        Learners.remove_learner,
-        Workloads.delete_recovery_pods,
-        Departed.release_departed_pods,
-        Template.take_change_back,
-        Pods.restore_service_of_members,
-        Record.delete_recovery_record,
-    ),
+    compensations=repair.COMPENSATIONS,
     changes_in=Phase.STOPPING,
 )
 PROCEDURES = {
@@ -113,7 +92,7 @@ PROCEDURES = {
         plan=of_restore,
         examine=restore.examine,
         carry_out=restore.carry_out,
-        compensations=_OF_A_SWITCH,
+        compensations=restore.COMPENSATIONS,
         not_achieved="the quorum is not recovered",
     ),
     Procedure.UNDO: Definition(
@@ -121,14 +100,14 @@ PROCEDURES = {
         plan=of_undo,
         examine=undo.examine,
         carry_out=undo.carry_out,
-        compensations=_OF_A_SWITCH,
+        compensations=restore.COMPENSATIONS,
     ),
     Procedure.DELETE_OLD_DATA: Definition(
         impacts=lambda _: [],
         plan=of_deletion,
         examine=undo.examine,
         carry_out=delete.carry_out,
-        compensations=_OF_A_SWITCH,
+        compensations=restore.COMPENSATIONS,
         lasting=Lasting(
             Data.delete_kept_data,
             Phase.PREPARING,
@@ -140,12 +119,7 @@ PROCEDURES = {
         plan=of_additions,
         examine=add_members.examine,
         carry_out=add_members.carry_out,
-        compensations=(
-            Learners.remove_learner,
-            Workloads.delete_recovery_pods,
-            Departed.release_departed_pods,
-            Record.delete_recovery_record,
-        ),
+        compensations=add_members.COMPENSATIONS,
         changes_in=Phase.ADDING_MEMBERS,
     ),
     Procedure.START_PODS: Definition(
@@ -153,18 +127,14 @@ PROCEDURES = {
         plan=of_start,
         examine=None,  # the examination for a restore has selected this procedure
         carry_out=start_pods.carry_out,
-        compensations=(
-            Workloads.delete_recovery_pods,
-            Pods.restore_service_of_members,
-            Record.delete_recovery_record,
-        ),
+        compensations=start_pods.COMPENSATIONS,
     ),
     Procedure.UPDATE_PEER_URLS: Definition(
         impacts=lambda _: [Impact.CHANGES_ETCD],
         plan=of_update,
         examine=None,  # the member list of the quorum shows all that is needed
         carry_out=update_peer_urls.carry_out,
-        compensations=(Record.delete_recovery_record,),
+        compensations=update_peer_urls.COMPENSATIONS,
         lasting=Lasting(
             PeerUrls.update_peer_urls,
             Phase.PREPARING,
@@ -176,14 +146,7 @@ PROCEDURES = {
         plan=of_password,
         examine=set_password.examine,
         carry_out=set_password.carry_out,
-        compensations=(
-            Password.delete_removal_markers,
-            Password.restart_with_password,
-            Workloads.delete_recovery_pods,
-            Workloads.start_members,
-            Workloads.start_clients,
-            Record.delete_recovery_record,
-        ),
+        compensations=set_password.COMPENSATIONS,
         changes_in=Phase.STOPPING,
         lasting=Lasting(
             Password.set_root_password,
@@ -193,6 +156,7 @@ PROCEDURES = {
         ),
     ),
 }
+saga.close(procedure.compensations for procedure in PROCEDURES.values())
 
 
 def procedure_of(target: RecoveryTarget) -> Definition:

@@ -11,6 +11,14 @@ from temporalio import workflow
 from workflows.engine import versions
 from workflows.engine.errors import StepFailed
 from workflows.recovery import add_members
+from workflows.recovery.compensations import (
+    delete_recovery_pods,
+    delete_recovery_record,
+    release_departed_pods,
+    remove_learner,
+    restore_service_of_members,
+    take_change_back,
+)
 from workflows.recovery.holds import hold_until_paused
 from workflows.recovery.run import Run, Success
 
@@ -39,7 +47,7 @@ with workflow.unsafe.imports_passed_through():
 async def examine(run: Run) -> None:
     """Complete the repair if only root may ask the members. Search the volumes if no member has found data."""
     if repair_in(run.target).needs_root:
-        await run.step(Planning.examine_repair)
+        await run.step(Planning.examine_repair, pods=run.target.member_pods, request=run.request)
     if repair_in(run.target).needs_search and versions.volumes_are_searched():
         await run.step(Source.search_for_earlier_data)
         await run.step(Workloads.delete_recovery_pods)
@@ -50,7 +58,7 @@ async def carry_out(run: Run) -> Success:
     """Repair, and return what was done and what is left to do."""
     repair = repair_in(run.target)
     run.steps.enter(Phase.STOPPING)
-    run.steps.to_undo.add("restore_service_of_members")
+    run.steps.make_due(restore_service_of_members)
     done = []
     if repair.begins_with_restarts or not (repair.space or repair.suspended_earlier):
         await _roll_out(run, [*repair.edits, *repair.suspended], repair.restarted, repair.failed, repair.together)
@@ -93,6 +101,17 @@ async def _free_space(run: Run, space: Space) -> list[str]:
 # fmt: on
 
 
+COMPENSATIONS = (
+    remove_learner,
+    delete_recovery_pods,
+    release_departed_pods,
+    take_change_back,
+    restore_service_of_members,
+    delete_recovery_record,
+)
+"""The rollback. It also undoes the addition of members that a preStop hook has removed during a restart."""
+
+
 async def _raise_quota(run: Run, space: Space) -> None:
     repair = repair_in(run.target)
     _update(
@@ -121,7 +140,12 @@ async def suspend(run: Run) -> None:
     """For a restore: change the template, so that each pod can start, and none deletes the restored data."""
     repair = repair_in(run.target)
     suspended = [*repair.suspended_earlier, *repair.suspended]
-    await run.step(Template.change_template, edits=[*repair.edits, *repair.suspended], suspended=suspended)
+    await run.step(
+        Template.change_template,
+        edits=[*repair.edits, *repair.suspended],
+        suspended=suspended,
+        is_pause_stated=run.is_pause_stated,
+    )
 
 
 async def put_back(run: Run) -> None:
@@ -151,16 +175,24 @@ async def _roll_out(
                 Template.change_template,
                 edits=edits,
                 suspended=suspended,
-                restarted=restarted,
+                restarted=[*restarted],
                 only_if_healthy=ends_suspension,
+                is_pause_stated=run.is_pause_stated,
             )
             if not changed.revision:
                 return
-            plan = {"revision": changed.revision, "stale": changed.stale}
-            first = await run.step(Members.restart_stuck_members, failed=failed, together=together, **plan)
+            revision, stale = changed.revision, changed.stale
+            first = await run.step(
+                Members.restart_stuck_members,
+                revision=revision,
+                stale=stale,
+                failed=[*failed],
+                together=together,
+            )
             await _follow_up(run, first)
             for pod in first.next_to_restart:
-                await _follow_up(run, await run.step(Members.restart_member, pod=pod, **plan))
+                restart = await run.step(Members.restart_member, revision=revision, stale=stale, pod=pod)
+                await _follow_up(run, restart)
         except StepFailed as error:
             if (
                 error.kind not in (ChangeReverted.type_name, NotPaused.type_name)

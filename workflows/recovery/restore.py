@@ -9,8 +9,16 @@ from temporalio import workflow
 from workflows.engine import versions
 from workflows.engine.errors import StepFailed
 from workflows.recovery import repair
+from workflows.recovery.compensations import (
+    delete_recovery_pods,
+    delete_recovery_record,
+    start_clients,
+    start_members,
+    take_change_back,
+)
 from workflows.recovery.holds import hold_until_paused, wait_until_nodes_are_off, with_holds
 from workflows.recovery.run import Run, Success
+from workflows.recovery.steps import Steps, saga
 
 with workflow.unsafe.imports_passed_through():
     from activities.record import RecoveryRecordActivities as Record
@@ -27,7 +35,6 @@ with workflow.unsafe.imports_passed_through():
     from replace_etcd.models.remedy import Remedy
     from replace_etcd.runs.situations import remedy_to_diagnose
 
-COMPENSATIONS = ("discard_restored_data", "delete_recovery_pods", "start_members", "start_clients")
 SET_ASIDE = (
     "writes that etcd has acknowledged since the plan are only in the old data, to which --undo returns"
 )
@@ -38,7 +45,9 @@ async def examine(run: Run) -> None:
     """Open the data on each volume, and choose the source."""
     failed = run.plan.diagnosis.failed if run.plan.diagnosis else []
     unsound = [member.pod for member in failed if member.cause.has(Trait.UNSOUND_DATA)]
-    run.examined = await run.step(Source.examine_data, pods=run.with_volume, unsound=unsound)
+    run.examined = await run.step(
+        Source.examine_data, pods=run.with_volume, request=run.request, unsound=unsound
+    )
 
 
 # fmt: off
@@ -74,16 +83,16 @@ async def _switch_and_start(run: Run) -> Success:
     is_first_start = not run.is_switched
     if is_first_start:
         is_prepared = not (run.lacks_a_volume or run.target.keeps_pods)       # a deleted pod has a new emptyDir
-        if run.steps.furthest is Phase.SWITCHING and versions.recovery_looks_again():
-            is_prepared &= await _look_again(run)                             # after a hold or an interruption
+        if run.steps.furthest is Phase.SWITCHING and versions.recovery_repeats_its_checks():
+            is_prepared &= await _repeat_checks(run)                          # after a hold or an interruption
         run.pass_point_of_no_return()
         run.steps.enter(Phase.SWITCHING)
         await run.step(Workloads.stop_members)
         if run.lacks_a_volume:                                                # a lost node, or a missing claim
             await run.step(Workloads.renew_lost_volumes)
         if not is_prepared:
-            await run.step(Data.restore_beside_old_data)
-        await run.step(Data.switch_data)
+            await run.step(Data.restore_beside_old_data, pods=run.target.member_pods)
+        await run.step(Data.switch_data, pods=run.target.member_pods, fingerprints=run.fingerprints)
     run.steps.enter(Phase.STARTING)
     spared = _pod_with_snapshot(run) if is_first_start else ""
     await run.step(Workloads.delete_recovery_pods, spared=spared)
@@ -100,6 +109,32 @@ async def _switch_and_start(run: Run) -> Success:
     remedies = run.target.repair.remedies_to_commit if run.target.repair else []
     return Success(str(run.target.loss or ""), aside, *warnings, remedies=remedies)
 # fmt: on
+
+
+@saga.compensation(undoes=[PeerUrls.block_etcd])
+async def unblock_etcd(steps: Steps) -> None:
+    """Let etcd start again on the volumes that were blocked after a rename."""
+    if pods := steps.target.pods_to_block:
+        await steps.run_compensation(PeerUrls.unblock_etcd, pods=pods)
+
+
+@saga.compensation(undoes=[Data.restore_beside_old_data])
+async def discard_restored_data(steps: Steps) -> None:
+    """Delete the data that was restored beside the old data. Without a source's snapshot, nothing was restored."""
+    if steps.target.snapshot_path or steps.target.copies_later:
+        await steps.run_compensation(Data.discard_restored_data, pods=steps.mounted_pods)
+
+
+COMPENSATIONS = (
+    unblock_etcd,
+    discard_restored_data,
+    delete_recovery_pods,
+    start_members,
+    take_change_back,
+    start_clients,
+    delete_recovery_record,
+)
+"""The rollback, also of an undo and of a deletion. The volumes are as before when the members start."""
 
 
 async def _prepare_stop(run: Run) -> None:
@@ -182,20 +217,23 @@ async def _verify(run: Run) -> Failure | str:
     )
 
 
-async def _look_again(run: Run) -> bool:
+async def _repeat_checks(run: Run) -> bool:
     """Repeat the checks that have justified the switch, and return whether every mounted volume has the restored data.
 
     While no volume is switched, a refusal rolls back.
     """
     run.steps.enter(Phase.SWITCHING)
-    found = await run.step(Data.find_switched_volumes, pods=run.mounted)
+    found = await run.step(Data.find_switched_volumes, pods=run.steps.mounted_pods)
     run.fingerprints = {}
     if switched := found.pods or _source_on_new_volume(run):
         run.forget_lost_nodes()
         if not run.sets_writes_aside:
             await _ask_about_new_writes(run, switched)
     else:
-        run.return_before_the_switch(COMPENSATIONS)
+        run.steps.make_due(
+            discard_restored_data, delete_recovery_pods, start_members, start_clients, delete_recovery_record
+        )
+        run.return_before_the_switch()
         await _stop(run)
     return not found.unprepared
 

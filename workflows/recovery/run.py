@@ -1,11 +1,9 @@
 """One run of `RecoverEtcd`: its plan, its target so far, and the engine that runs the steps."""
 
-from collections.abc import Collection, Iterable, Sequence
-from typing import Any
+from collections.abc import Collection, Sequence
 
 from temporalio import workflow
 
-from workflows.engine.activities import Activity, InputT, ResultT
 from workflows.engine.report import RunReport
 from workflows.engine.run import BaseRun
 from workflows.engine.snapshot_copy import SnapshotCopy
@@ -23,7 +21,7 @@ with workflow.unsafe.imports_passed_through():
     from replace_etcd.models.remedy import Remedy
     from replace_etcd.models.result import EtcdNow, Outcome, ReplacementResult
     from replace_etcd.models.situation import Situation
-    from replace_etcd.models.steps import LeftInPlace, StepResult
+    from replace_etcd.models.steps import StepResult
     from replace_etcd.runs.situations import after_recovery
 
 UNCHANGED = "etcd and its data were not changed"
@@ -61,20 +59,22 @@ class Report(RunReport[RecoveryRequest]):
             self.fail(Outcome.LEFT_INCOMPLETE, uncured, reason)
         return self.finish(Outcome.RECOVERED, reason)
 
-    def _after_success(self, told: Situation) -> Situation:
-        return after_recovery(told, self.plan.recovery) if self.plan and self.plan.recovery else told
+    def _after_success(self, situation: Situation) -> Situation:
+        return (
+            after_recovery(situation, self.plan.recovery) if self.plan and self.plan.recovery else situation
+        )
 
     def _explain(self, outcome: Outcome, reason: Failure | str, stays: Sequence[Statement]) -> Situation:
         """Whoever has read the plan may have paused the healers, however the run has ended."""
-        told, plan = super()._explain(outcome, reason, stays), self.plan
+        situation, plan = super()._explain(outcome, reason, stays), self.plan
         if outcome is Outcome.PLANNED or not (plan and plan.actions and (target := plan.recovery)):
-            return told
+            return situation
         has_warned = any(check.name == PAUSE for check in plan.checks)
         needs_pause = (
             has_warned or target.repair or (target.procedure.switches_data and not target.keeps_pods)
         )
         last = remedies_to_resume(target.healers) if needs_pause else []
-        return told.model_copy(update={"remedy": [*told.remedy, *last]})
+        return situation.model_copy(update={"remedy": [*situation.remedy, *last]})
 
 
 class Run(BaseRun[RecoveryRequest, Steps, Report]):
@@ -82,7 +82,6 @@ class Run(BaseRun[RecoveryRequest, Steps, Report]):
 
     def __init__(self) -> None:
         super().__init__(Steps, Report)
-        self.target: RecoveryTarget
         self.unexamined: RecoveryTarget
         """The target before its examination, with which a later plan is compared."""
         self.shown: RecoveryTarget | None = None
@@ -110,20 +109,22 @@ class Run(BaseRun[RecoveryRequest, Steps, Report]):
         """The last examination of this run, which says where the source's snapshot is."""
         self.withheld_checks: list[Check] = []
         """The checks that apply only if an examination selects another procedure."""
-        self.is_incomplete = False
-        """Whether a compensation has left something for another run."""
         self.is_pause_stated = False
         """Whether a person has answered the hold for the healers with `retry`."""
+
+    @property
+    def target(self) -> RecoveryTarget:
+        """What every step acts on: the plan's target, with all that the steps have found since."""
+        return self.steps.target
+
+    @target.setter
+    def target(self, target: RecoveryTarget) -> None:
+        self.steps.target = target
 
     @property
     def with_volume(self) -> list[str]:
         """The pods that keep their volumes."""
         return [member.pod for member in self.target.members if not member.needs_volume]
-
-    @property
-    def mounted(self) -> list[str]:
-        """The pods that keep their volumes, and those whose new volume a step has mounted."""
-        return [member.pod for member in self.target.members if member.node or not member.needs_volume]
 
     @property
     def lacks_a_volume(self) -> bool:
@@ -135,19 +136,13 @@ class Run(BaseRun[RecoveryRequest, Steps, Report]):
         """Whether every volume is switched."""
         return self.steps.furthest in (Phase.STARTING, Phase.VERIFYING, Phase.RESTORING)
 
-    async def compensate(self, activity: Activity[InputT, ResultT], /, **fields: Any) -> None:
-        """Run a step that is retried until it succeeds."""
-        result = await self.steps.run_compensation(activity, **self.fields_of(activity) | fields)
-        self.is_incomplete |= isinstance(result, LeftInPlace) and result.is_incomplete
-
     def pass_point_of_no_return(self) -> None:
         """From here on no stop interrupts the run, and a failed step leads to a hold."""
         self.steps.switch.may_be_applied = True
 
-    def return_before_the_switch(self, compensations: Iterable[str]) -> None:
-        """No volume is switched after all, so a stop or a failed step rolls back again, with these compensations."""
+    def return_before_the_switch(self) -> None:
+        """No volume is switched after all, so a stop or a failed step rolls back again."""
         self.steps.switch.may_be_applied = False
-        self.steps.to_undo.update(compensations, ["delete_recovery_record"])
         self.steps.enter(Phase.STOPPING)
 
     def note_verified(self, failed: Sequence[str] = (), *, has_written: bool = False) -> None:
@@ -173,15 +168,6 @@ class Run(BaseRun[RecoveryRequest, Steps, Report]):
         """Once a volume is switched, a lost node may return, so only the nodes that still have a member count."""
         members = self.observed.members if self.observed else []
         self.target = self.target.without_lost_nodes().with_members(members)
-
-    def _known_fields(self) -> dict[str, Any]:
-        return {
-            "target": self.target,
-            "pods": [each.pod for each in self.target.members],
-            "request": self.request,
-            "fingerprints": self.fingerprints,
-            "is_pause_stated": self.is_pause_stated,
-        }
 
     def _remember(self, result: StepResult) -> None:
         if isinstance(result, QuorumReached):

@@ -5,8 +5,15 @@ There is no point of no return. A rollback starts the members again, but cannot 
 
 from temporalio import workflow
 
+from workflows.recovery.compensations import (
+    delete_recovery_pods,
+    delete_recovery_record,
+    start_clients,
+    start_members,
+)
 from workflows.recovery.holds import wait_until_nodes_are_off
 from workflows.recovery.run import Ended, Run, Success
+from workflows.recovery.steps import Steps, saga
 
 with workflow.unsafe.imports_passed_through():
     from activities.record import RecoveryRecordActivities as Record
@@ -34,7 +41,7 @@ def impacts(target: RecoveryTarget) -> list[Impact]:
 
 async def examine(run: Run) -> None:
     """Try the password. If it is not what is wrong, the target loses its `password_change`."""
-    await run.step(Planning.examine_password, pods=run.with_volume)
+    await run.step(Planning.examine_password, pods=run.with_volume, request=run.request)
 
 
 # fmt: off
@@ -47,10 +54,12 @@ async def carry_out(run: Run) -> Success:
     else:
         run.target = run.target.model_copy(update={"keeps_pods": True})
     run.steps.enter(Phase.STOPPING)
-    run.steps.to_undo.update(["start_members", "start_clients"])
-    run.steps.to_undo.update(["restart_with_password"] if change.restarted else [])
+    run.steps.make_due(start_members, start_clients)
+    if change.restarted:
+        run.steps.make_due(restart_with_password)
     if change.stopped:
-        run.steps.to_undo.update(["delete_removal_markers"] if change.leaves_marker else [])
+        if change.leaves_marker:                                  # a preStop hook writes it during the stop
+            run.steps.make_due(delete_removal_markers)
         await run.step(Workloads.stop_members)
     await run.step(Password.set_root_password)
     if change.stopped and change.leaves_marker:
@@ -66,6 +75,29 @@ async def carry_out(run: Run) -> Success:
     await run.step(Record.delete_recovery_record)
     return Success(f"root has the password of {change.source}; nothing was restored, and no write was lost")
 # fmt: on
+
+
+@saga.compensation(undoes=[Password.set_root_password])
+async def delete_removal_markers(steps: Steps) -> None:
+    """Delete the markers that the preStop hooks of the stopped members have left."""
+    await steps.run_compensation(Password.delete_removal_markers)
+
+
+@saga.compensation(undoes=[])
+async def restart_with_password(steps: Steps) -> None:
+    """Restart the pods that have the old password, if root has the new one. `carry_out` makes this due."""
+    await steps.run_compensation(Password.restart_with_password)
+
+
+COMPENSATIONS = (
+    delete_removal_markers,
+    restart_with_password,
+    delete_recovery_pods,
+    start_members,
+    start_clients,
+    delete_recovery_record,
+)
+"""The rollback."""
 
 
 async def _confirm_plan(run: Run) -> None:

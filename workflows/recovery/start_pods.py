@@ -5,6 +5,11 @@ There is no point of no return. A rollback leaves the created pods, because the 
 
 from temporalio import workflow
 
+from workflows.recovery.compensations import (
+    delete_recovery_pods,
+    delete_recovery_record,
+    restore_service_of_members,
+)
 from workflows.recovery.run import Ended, Run, Success
 
 with workflow.unsafe.imports_passed_through():
@@ -32,6 +37,10 @@ async def carry_out(run: Run) -> Success:
     left = [] if diagnosis.is_healthy or not diagnosis.next else [diagnosis.next.remedy]
     return Success(done, diagnosis.summary if left else "", remedies=left)
 # fmt: on
+
+
+COMPENSATIONS = (delete_recovery_pods, restore_service_of_members, delete_recovery_record)
+"""The rollback."""
 
 
 async def _confirm_data(run: Run, pods: list[str]) -> None:

@@ -4,10 +4,15 @@ from dataclasses import dataclass
 
 from temporalio import workflow
 
+from workflows.engine.saga import Saga
 from workflows.engine.steps import Changed, Noted, StepRunner
 
 with workflow.unsafe.imports_passed_through():
     from replace_etcd.errors import ALWAYS_FINAL, FINAL, NoProgress, PreconditionFailed
+    from replace_etcd.models.recovery import RecoveryTarget
+
+saga = Saga["Steps"]()
+"""The compensations of a recovery."""
 
 
 @dataclass
@@ -23,16 +28,23 @@ class Switch:
 
 
 class Steps(StepRunner):
-    """The steps of one recovery, with the state of its switch."""
+    """The steps of one recovery, with its target and the state of its switch."""
+
+    target: RecoveryTarget
 
     def __init__(self, changed: Changed, noted: Noted | None = None) -> None:
         self.switch = Switch()
-        super().__init__(self.switch, changed, noted)
+        super().__init__(self.switch, saga.compensations_of, changed, noted)
         self.covers_earlier_runs = True  # every compensation finds what to undo in the cluster
         # Unlike a replacement, a recovery waits for Pods and learners while it can still roll back.
         self.final_errors = [*FINAL, NoProgress.type_name]
         # Nobody has service meanwhile, so a precondition that fails past the point of no return holds at once.
         self.final_errors_afterwards = [*ALWAYS_FINAL, PreconditionFailed.type_name]
+
+    @property
+    def mounted_pods(self) -> list[str]:
+        """The pods that keep their volumes, and those whose new volume a step has mounted."""
+        return [member.pod for member in self.target.members if member.node or not member.needs_volume]
 
     def forget_progress(self) -> None:
         """Also forget the switch, which the record shows."""

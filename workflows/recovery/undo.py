@@ -18,13 +18,13 @@ with workflow.unsafe.imports_passed_through():
 
 async def examine(run: Run) -> None:
     """Find the old data on each volume."""
-    await run.step(Source.find_kept_data)
+    await run.step(Source.find_kept_data, pods=run.target.member_pods)
 
 
 async def carry_out(run: Run) -> Success:
     """Undo the last restore, also one that has failed its verification; or finish the undo of an earlier run."""
     if not run.plan.resume:
-        if versions.undo_looks_again():
+        if versions.undo_confirms_old_data():
             await _confirm_old_data(run)
         run.steps.enter(Phase.STOPPING)
         await run.step(Workloads.stop_clients)
@@ -48,17 +48,17 @@ async def _switch_and_start(run: Run) -> Success:
         is_repeated = run.steps.furthest is Phase.SWITCHING
         run.pass_point_of_no_return()
         run.steps.enter(Phase.SWITCHING)
-        if is_repeated and versions.recovery_looks_again():
+        if is_repeated and versions.recovery_repeats_its_checks():
             await run.step(Workloads.stop_clients)
         await run.step(Workloads.stop_members)
-        await run.step(Data.switch_data, pods=run.mounted)
+        await run.step(Data.switch_data, pods=run.steps.mounted_pods, fingerprints=run.fingerprints)
     run.steps.enter(Phase.STARTING)
     await run.step(Workloads.delete_recovery_pods)
     await run.step(Workloads.start_members)
     run.steps.enter(Phase.RESTORING)
     await run.step(Workloads.start_clients)
     await run.step(Record.delete_recovery_record)
-    lost = ", ".join(each.pod for each in run.target.members if each.pod not in run.mounted)
+    lost = ", ".join(each.pod for each in run.target.members if each.pod not in run.steps.mounted_pods)
     return Success(
         f"the members have their old data again{lost and f', except {lost}, whose volume is lost'}"
     )

@@ -5,6 +5,7 @@ There is no point of no return. A rollback leaves the new URLs, because the memb
 
 from temporalio import workflow
 
+from workflows.recovery.compensations import delete_recovery_record
 from workflows.recovery.run import Run, Success
 
 with workflow.unsafe.imports_passed_through():
@@ -22,3 +23,7 @@ async def carry_out(run: Run) -> Success:
     return Success(
         f"the members have new peer URLs ({updated.note}); nothing was restored, and no write was lost"
     )
+
+
+COMPENSATIONS = (delete_recovery_record,)
+"""The rollback."""

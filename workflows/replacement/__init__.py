@@ -1,1 +1,5 @@
-"""The procedures of `ReplaceEtcdReplica`. `runbook.py` is the main procedure, and calls the others."""
+"""The two procedures of `ReplaceEtcdReplica`, each with its steps and its rollback: `in_place.py` and `runbook.py`.
+
+Both begin with `reservation.py`, remove the member by `removal.py`, and share `compensations.py`. `planning.py` runs
+the preflight, and `rollback.py` decides between a rollback and a hold when a step fails.
+"""

@@ -3,18 +3,21 @@
 A step that fails raises, and `ReplaceEtcdReplica` then rolls back or holds.
 """
 
-from collections.abc import Sequence
-from typing import Any
-
 from temporalio import workflow
 
-from workflows.engine.activities import Activity
 from workflows.engine.errors import StepFailed
-from workflows.replacement.compensations import UTILITY_POD_DELETION_TIMEOUT
+from workflows.replacement.compensations import (
+    LIMIT_BEFORE_A_HOLD,
+    delete_replacement_record,
+    delete_utility_pod,
+    discard_new_volume,
+    try_to_delete_utility_pod,
+    uncordon_node,
+)
 from workflows.replacement.removal import move_to_new_volume, remove_member, try_new_volume
 from workflows.replacement.reservation import reserve
 from workflows.replacement.run import Run
-from workflows.replacement.steps import Steps
+from workflows.replacement.steps import Steps, saga
 
 with workflow.unsafe.imports_passed_through():
     from activities.data_directory import DataDirectoryActivities as Data
@@ -22,14 +25,11 @@ with workflow.unsafe.imports_passed_through():
     from activities.etcd_members import EtcdMemberActivities as Members
     from activities.in_place import InPlaceActivities as InPlace
     from activities.learner_pod import LearnerPodActivities as LearnerPod
-    from activities.new_volume import NewVolumeActivities as NewVolume
-    from activities.node import NodeActivities as Node
     from activities.record import RecordActivities as Record
     from activities.utility_pod import UtilityPodActivities as Utility
     from activities.verification import VerificationActivities as Verification
     from replace_etcd.models.failure import Failure
     from replace_etcd.models.phase import Phase
-    from replace_etcd.models.target import UNSEEN, ReplacementTarget
 
 
 # fmt: off
@@ -44,14 +44,15 @@ async def replace_member(run: Run) -> None:
 
     if run.todo.wipe:
         run.enter(Phase.DRAINING)
-        await run.step(InPlace.hold_failed_pod)                   # a finalizer keeps the pod's name
+        # A finalizer keeps the pod's name, so that the StatefulSet creates no successor.
+        await run.step(InPlace.hold_failed_pod, silent_since=run.silent_since)
         await _start_pod(run)                                     # the new member's Pod; its etcd waits
         if run.todo.remove:
             await remove_member(run)                              # snapshot; the point of no return
         run.enter(Phase.CLEANING)
         if run.target.other_members:
             await run.step(InPlace.remove_other_members)
-        await run.step(Data.clean_data_directory)
+        await run.step(Data.clean_data_directory, **run.mounted_volume)
 
     if run.todo.add:
         await _delete_separate_utility_pod(run)
@@ -61,15 +62,15 @@ async def replace_member(run: Run) -> None:
         await run.step(Members.add_member)
     run.enter(Phase.REJOINING)
     if run.target.joining.workflow_adds_member:
-        await run.step(InPlace.run_learner)                       # never Ready, so no budget counts a learner
+        await run.step(InPlace.run_learner, **run.new_member)     # never Ready, so no budget counts a learner
         await run.snapshot_copy.finish()                          # etcd has its spare member again
         await run.step(InPlace.hand_over_member)
-    await run.step(Members.wait_for_voter)
+    await run.step(Members.wait_for_voter, **run.new_member)
 
     if run.target.service_to_widen:
         await run.step(InPlace.restore_service)
     run.enter(Phase.VERIFYING)
-    run.report.members = (await run.step(Verification.verify_replacement)).members
+    run.report.members = (await run.step(Verification.verify_replacement, **run.new_member)).members
     if run.target.keeps_old_data:
         await run.step(OldData.delete_old_data)
     if not run.target.other_members:                              # otherwise the next member follows
@@ -79,9 +80,10 @@ async def replace_member(run: Run) -> None:
 
 async def _start_pod(run: Run) -> None:
     """A run that release 0.4.0 began starts a separate utility Pod, and the learner Pod only after the removal."""
-    await run.step(
-        LearnerPod.create_learner_pod if run.steps.target.has_one_pod else Utility.create_utility_pod
-    )
+    if run.steps.target.has_one_pod:
+        await run.step(LearnerPod.create_learner_pod)
+    else:
+        await run.step(Utility.create_utility_pod)
 
 
 async def _delete_separate_utility_pod(run: Run) -> None:
@@ -90,38 +92,45 @@ async def _delete_separate_utility_pod(run: Run) -> None:
         await run.step(Utility.delete_utility_pod)
 
 
-COMPENSATIONS: Sequence[Activity[Any, Any]] = (
-    Utility.delete_utility_pod,
-    LearnerPod.delete_learner_pod,
-    InPlace.release_failed_pod,
-    Node.uncordon_node,  # removes the out-of-service taint, if somebody has asked for one
-    NewVolume.discard_new_volume,
-    Record.delete_replacement_record,
+@saga.compensation(undoes=[LearnerPod.create_learner_pod])
+async def delete_learner_pod(steps: Steps) -> None:
+    """Delete the new member's Pod. A run that release 0.4.0 began has no such Pod before the removal."""
+    if steps.target.has_one_pod:
+        await steps.run_compensation(LearnerPod.delete_learner_pod)
+
+
+@saga.compensation(undoes=[InPlace.hold_failed_pod])
+async def release_failed_pod(steps: Steps) -> None:
+    """Remove the finalizer, so that the StatefulSet creates the failed pod again."""
+    await steps.run_compensation(InPlace.release_failed_pod)
+
+
+COMPENSATIONS = (
+    delete_utility_pod,
+    delete_learner_pod,
+    release_failed_pod,
+    uncordon_node,  # removes the out-of-service taint, if somebody has asked for one
+    discard_new_volume,
+    delete_replacement_record,
 )
-"""The rollback."""
+"""The rollback. Our Pods leave the volume before the failed pod may start again."""
 
 
-def compensations_of(target: ReplacementTarget) -> Sequence[Activity[Any, Any]]:
-    """Return the compensations that can have something to undo. No taint was set if nodes may not be read."""
-    needless: list[Activity[Any, Any]] = []
-    if target.node_uid == UNSEEN:
-        needless.append(Node.uncordon_node)
-    if not target.has_one_pod:
-        needless.append(LearnerPod.delete_learner_pod)
-    return [activity for activity in COMPENSATIONS if activity not in needless]
+async def leave_safe_state(steps: Steps, *, removed: bool) -> Failure | str:
+    """Undo what is safe to undo once the removal is sent. Return what has failed, if anything.
 
-
-def describe_stuck_utility_pod() -> str:
-    """Say what stays if the utility Pod does not terminate."""
-    return "the utility Pod is not gone"
-
-
-async def rest_after_removal(steps: Steps) -> Failure | str:
-    """Finish an interrupted hand-over, which would leave a voter without a pod. Otherwise the pod stays held."""
+    The failed pod stays held. But an interrupted hand-over is finished, because it would leave a voter without a pod.
+    """
+    if stuck := await try_to_delete_utility_pod(steps):
+        return stuck.explaining("the utility Pod is not gone")
+    if not removed:
+        return ""
+    if steps.is_due(uncordon_node):
+        await uncordon_node(steps)
     summary = "checking that no voter is without its pod"
     try:
         await steps.run_compensation(
-            InPlace.hand_over_member, summary, within=UTILITY_POD_DELETION_TIMEOUT, only_if_begun=True
+            InPlace.hand_over_member, summary, within=LIMIT_BEFORE_A_HOLD, only_if_begun=True
         )
     except StepFailed as error:
         if error.lost_lock:

@@ -7,6 +7,7 @@ from temporalio import workflow
 from workflows.replacement import in_place, runbook
 from workflows.replacement.compensations import ProcedureRollback
 from workflows.replacement.run import Run
+from workflows.replacement.steps import saga
 
 with workflow.unsafe.imports_passed_through():
     from replace_etcd.models.request import Procedure
@@ -20,3 +21,4 @@ class ProcedureSteps(ProcedureRollback, Protocol):
 
 
 PROCEDURES: dict[Procedure, ProcedureSteps] = {Procedure.RUNBOOK: runbook, Procedure.IN_PLACE: in_place}
+saga.close(procedure.COMPENSATIONS for procedure in PROCEDURES.values())

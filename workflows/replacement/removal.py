@@ -1,4 +1,7 @@
-"""Steps 2, 4, 5 and 6 of the runbook: free the data and remove the failed member, for each kind of volume."""
+"""Steps 2, 4, 5 and 6 of the runbook: free the data and remove the failed member, for each kind of volume.
+
+The procedure in place uses only `remove_member` and the two functions for `--new-volume`.
+"""
 
 from temporalio import workflow
 
@@ -24,7 +27,7 @@ with workflow.unsafe.imports_passed_through():
     from replace_etcd.models.request import PdbMode
     from replace_etcd.models.steps import MemberRemoved
 
-SNAPSHOTS = 3
+MAX_LOST_SNAPSHOTS = 3
 """If this many snapshots are gone right before the removal, the run fails without it."""
 
 
@@ -41,7 +44,14 @@ async def evict_and_mount_volume(run: Run) -> None:
     if run.drains_node and not run.steps.member_removal.is_removed:
         count = sum(pod.evict for pod in run.plan.drained)
         summary = f"drain {run.target.node}: {counted(count, 'pod')} to evict"
-        await run.step(Node.drain_node, summary)
+        await run.step(
+            Node.drain_node,
+            summary,
+            delete_emptydir_data=run.request.delete_emptydir_data,
+            force=run.request.force_drain,
+            skip_uids=[run.utility_pod.uid],
+            approved=run.approved_evictions,
+        )
     await run.step(Node.wait_until_failed_pod_is_gone)
 
 
@@ -51,27 +61,29 @@ async def _evict_failed_pod(run: Run) -> None:
     deletes = PdbMode.DELETE == run.request.pod_disruption_budget == run.target.pdb_mode
     if deletes and not run.follows_a_removal:
         if versions.budget_is_never_deleted():
-            await run.step(Budget.protect_survivors)
-            await run.step(Node.evict_failed_pod, is_budget_strict=True)
+            await run.step(Budget.protect_survivors, backup=run.backup)
+            await run.step(Node.evict_failed_pod, silent_since=run.silent_since, is_budget_strict=True)
             return
-        watched = await run.step(Node.watch_failed_member)
-        deleted = await run.step(Budget.delete_pod_disruption_budget, seen_to_fail_at=watched.finished_at)
+        watched = await run.step(Node.watch_failed_member, silent_since=run.silent_since)
+        deleted = await run.step(
+            Budget.delete_pod_disruption_budget, backup=run.backup, seen_to_fail_at=watched.finished_at
+        )
         seen_to_fail_at = deleted.seen_to_fail_at or watched.finished_at
-    await run.step(Node.evict_failed_pod, seen_to_fail_at=seen_to_fail_at)
-    await run.step(Budget.protect_survivors)
+    await run.step(Node.evict_failed_pod, silent_since=run.silent_since, seen_to_fail_at=seen_to_fail_at)
+    await run.step(Budget.protect_survivors, backup=run.backup)
 
 
 async def remove_member(run: Run) -> None:
     """Take a snapshot of a survivor, and remove the failed member: the point of no return."""
-    lost = 0
+    lost_snapshots = 0
     while True:
         try:
-            removed = await _remove_after_snapshot(run, is_retaken=lost > 0)
+            removed = await _remove_after_snapshot(run, is_retaken=lost_snapshots > 0)
             break
         except StepFailed as error:
-            lost += 1
+            lost_snapshots += 1
             may_be_removed = run.steps.member_removal.may_be_applied
-            if error.kind != SnapshotGone.type_name or may_be_removed or lost == SNAPSHOTS:
+            if error.kind != SnapshotGone.type_name or may_be_removed or lost_snapshots == MAX_LOST_SNAPSHOTS:
                 raise
     run.snapshot_copy.note_absence(removed)
     if removed.alarm_stands:  # etcd keeps the alarm of a removed member, and refuses every write
@@ -80,16 +92,26 @@ async def remove_member(run: Run) -> None:
 
 async def _remove_after_snapshot(run: Run, *, is_retaken: bool) -> MemberRemoved:
     run.enter(Phase.SNAPSHOTTING)
-    taken = await run.step(Snapshots.take_snapshot)
+    taken = await run.step(
+        Snapshots.take_snapshot,
+        utility_uid=run.utility_pod.uid,
+        required=run.request.require_snapshot,
+        may_copy_later=True,
+    )
     if run.target.moves_on_request:
         await run.step(NewVolume.move_leadership)
     run.audit.deliver()
     summary = "removing the member that moves" if run.target.moves_on_request else ""
     to_copy = taken.to_copy
-    snapshot = {"snapshot": taken.snapshot, "snapshot_in_pod": to_copy, "is_snapshot_retaken": is_retaken}
     try:
         return await run.steps.run_point_of_no_return(
-            Members.remove_member, summary, **run.fields_of(Members.remove_member) | snapshot
+            Members.remove_member,
+            summary,
+            utility_uid=run.utility_pod.uid,
+            member_inode=run.utility_pod.member_inode,
+            snapshot=taken.snapshot,
+            snapshot_in_pod=to_copy,
+            is_snapshot_retaken=is_retaken,
         )
     except StepFailed as error:
         if error.kind == SnapshotGone.type_name:
@@ -107,7 +129,7 @@ async def remove_member_then_pod(run: Run) -> None:
     without its votes, and no rollback could bring an emptyDir back. So nothing touches the failed pod, or the
     template's flag, while a rollback is possible.
     """
-    await run.step(Budget.protect_survivors)
+    await run.step(Budget.protect_survivors, backup=run.backup)
     if run.todo.remove:
         await run.step(ReplicaPod.stop_rollouts)
     else:
@@ -116,14 +138,14 @@ async def remove_member_then_pod(run: Run) -> None:
     await run.step(Node.cordon_node)
     await run.step(Utility.create_utility_pod)
     if run.todo.remove:
-        await run.step(Node.watch_failed_member)
+        await run.step(Node.watch_failed_member, silent_since=run.silent_since)
         await remove_member(run)
         run.enter(Phase.CLEANING)
         await run.step(Template.join_existing_on_delete)
     run.enter(Phase.CLEANING)
     await run.step(ReplicaPod.recreate_failed_pod)
     if run.target.data_volume.outlives_pod:
-        await run.step(Data.clean_data_directory)
+        await run.step(Data.clean_data_directory, **run.mounted_volume)
 
 
 async def try_new_volume(run: Run) -> None:
@@ -157,7 +179,7 @@ async def _leave_ready_node(run: Run) -> None:
     """
     if run.todo.remove:
         if not run.target.moves_on_request:
-            await run.step(Node.watch_failed_member)
+            await run.step(Node.watch_failed_member, silent_since=run.silent_since)
         await remove_member(run)
     run.enter(Phase.CLEANING)
     await run.step(Volume.release_volume_claim)

@@ -33,10 +33,12 @@ class Report(RunReport[ReplacementRequest]):
 
     def _explain(self, outcome: Outcome, reason: Failure | str, stays: Sequence[Statement]) -> Situation:
         """After a plan or a refusal, the pause is still needed for the run that follows."""
-        told = super()._explain(outcome, reason, stays)
+        situation = super()._explain(outcome, reason, stays)
         if self.plan is None or outcome in (Outcome.PLANNED, Outcome.REFUSED):
-            return told
-        return told.model_copy(update={"remedy": [*told.remedy, *remedies_to_resume(self.plan.healers)]})
+            return situation
+        return situation.model_copy(
+            update={"remedy": [*situation.remedy, *remedies_to_resume(self.plan.healers)]}
+        )
 
     def _subject_of_result(self) -> dict[str, Any]:
         target = self.plan.target if self.plan else None

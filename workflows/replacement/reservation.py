@@ -42,7 +42,7 @@ async def reserve_node(run: Run) -> None:
             break
         await _wait_for_usable_node(run)
     run.enter(Phase.PROTECTING)
-    await run.step(Budget.back_up_pod_disruption_budget)
+    run.steps.backup = (await run.step(Budget.back_up_pod_disruption_budget)).backup
 
 
 async def _inherit_earlier_changes(run: Run, resume: Resume | None) -> None:
@@ -62,7 +62,7 @@ async def _inherit_earlier_changes(run: Run, resume: Resume | None) -> None:
         run.report.new_member_id = resume.new_member_id
     if resume.previous_run_ids or not removal.can_roll_back:
         versions.mark_earlier_changes_inherited()
-        run.compensations.expect_everything(resume.backup or run.compensations.backup)
+        run.compensations.expect_everything(resume.backup)
 
 
 async def _wait_for_usable_node(run: Run) -> None:

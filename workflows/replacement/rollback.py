@@ -113,7 +113,7 @@ class Rollback(Holds):
             return await super()._ask(limits, question)
 
     async def leave_dead_node(self, target: ReplacementTarget, limits: Limits) -> bool:
-        """Ask people about a node that is not Ready, unless they have told the parent workflow that the node is off.
+        """Ask people about a node that is not Ready, unless the parent workflow has their confirmation that it is off.
 
         Returns whether the pod was deleted, so that it can start on another node; the caller then plans again. With
         `--new-volume` the pod is deleted later.
@@ -183,7 +183,7 @@ class Rollback(Holds):
                 raise
             earlier = await steps.run_compensation(Members.recall_what_was_begun)
             steps.target = earlier.target
-            compensations.expect_everything(compensations.backup)
+            compensations.expect_everything()
             if not earlier.can_roll_back:
                 await self._leave_safe_after_reset(earlier, why)
             await compensations.roll_back()

@@ -3,7 +3,7 @@
 from collections.abc import Mapping
 from dataclasses import dataclass
 from datetime import datetime
-from typing import Any
+from typing import TypedDict
 
 from temporalio import workflow
 
@@ -20,8 +20,8 @@ with workflow.unsafe.imports_passed_through():
     from replace_etcd.models.plan import Backup, DrainedPod, Plan, Resume
     from replace_etcd.models.request import DrainMode, Procedure, ReplacementRequest
     from replace_etcd.models.reset import ResetExamined
+    from replace_etcd.models.result import Snapshot
     from replace_etcd.models.steps import (
-        BackedUp,
         MemberAdded,
         MembersSeen,
         SnapshotTaken,
@@ -56,6 +56,22 @@ def todo_after(resume: Resume | None) -> Todo:
     return Todo(add=not resume.new_member_id)
 
 
+class WipeFields(TypedDict):
+    """The input of the wipe: the Pod that has mounted the volume, and what that Pod has found there."""
+
+    utility_uid: str
+    member_inode: str
+    keeps_history: bool
+
+
+class NewMemberFields(TypedDict):
+    """The input of the steps that wait for the new member, or verify it."""
+
+    new_member_id: str
+    patience_seconds: float
+    snapshot: Snapshot | None
+
+
 class Run(BaseRun[ReplacementRequest, Steps, Report]):
     """What the procedures of one replacement share."""
 
@@ -78,7 +94,8 @@ class Run(BaseRun[ReplacementRequest, Steps, Report]):
         self.has_left_a_volume = False
         self.may_choose = True
         """Whether the preflight may choose the procedure."""
-        self._utility_pod = UtilityPodReady(uid="")
+        self.utility_pod = UtilityPodReady(uid="")
+        """The Pod that takes the snapshot and wipes the volume. In place, that is the new member's Pod."""
 
     @property
     def follows_a_removal(self) -> bool:
@@ -98,11 +115,32 @@ class Run(BaseRun[ReplacementRequest, Steps, Report]):
         """The pods that the approved plan evicts; None if the run needs no approval."""
         return [pod for pod in self.shown_plan.drained if pod.evict] if self.shown_plan else None
 
+    @property
+    def backup(self) -> Backup:
+        """The original PodDisruptionBudget. If this backup is empty, a step uses the backup in the record."""
+        return self.steps.backup or Backup()
+
+    @property
+    def mounted_volume(self) -> WipeFields:
+        """The failed member's volume, as the utility Pod has found it."""
+        pod = self.utility_pod
+        return WipeFields(utility_uid=pod.uid, member_inode=pod.member_inode, keeps_history=pod.keeps_history)
+
+    @property
+    def new_member(self) -> NewMemberFields:
+        """The member that this run or an earlier run has added."""
+        assert self.report.new_member_id is not None  # noqa: S101 - from `add_member`, or from the preflight
+        return NewMemberFields(
+            new_member_id=self.report.new_member_id,
+            patience_seconds=self.request.limits.rejoin.total_seconds(),
+            snapshot=self.report.snapshot,
+        )
+
     def forget_progress(self) -> None:
         """Also forget the new member and the utility Pod, which the next plan finds if they exist."""
         super().forget_progress()
         self.report.new_member_id = None
-        self._utility_pod = UtilityPodReady(uid="")
+        self.utility_pod = UtilityPodReady(uid="")
 
     def take_up(self, unfinished: ResetExamined) -> None:
         """After a reset, take responsibility for everything that the record's replacement may have changed."""
@@ -121,30 +159,10 @@ class Run(BaseRun[ReplacementRequest, Steps, Report]):
         """Begin a phase."""
         self.steps.enter(phase)
 
-    def _known_fields(self) -> dict[str, Any]:
-        return {
-            "backup": self.compensations.backup,
-            "silent_since": self.silent_since,
-            "delete_emptydir_data": self.request.delete_emptydir_data,
-            "force": self.request.force_drain,
-            "approved": self.approved_evictions,
-            "skip_uids": [self._utility_pod.uid],
-            "required": self.request.require_snapshot,
-            "may_copy_later": True,
-            "snapshot": self.report.snapshot,
-            "utility_uid": self._utility_pod.uid,
-            "member_inode": self._utility_pod.member_inode,
-            "keeps_history": self._utility_pod.keeps_history,
-            "new_member_id": self.report.new_member_id,
-            "patience_seconds": self.request.limits.rejoin.total_seconds(),
-        }
-
     def _remember(self, result: StepResult) -> None:
         match result:
-            case BackedUp():
-                self.compensations.keep(result.backup)
             case UtilityPodReady():
-                self._utility_pod = result
+                self.utility_pod = result
                 self.report.plan = self.plan.with_checks(result.checks)
             case SnapshotTaken():
                 self.report.snapshot = result.snapshot

@@ -1,15 +1,20 @@
-"""The main procedure: the steps of the vendor's runbook, in an order that keeps the quorum.
+"""The procedure of the vendor's runbook: its steps, in an order that keeps the quorum.
+
+This procedure is the default only for GKE on-prem. Elsewhere, the default is `in_place.py`.
 
 The numbers are the runbook's. Steps without a number are missing there (docs/runbook.md has the reason for each). A
 step that fails raises, and `ReplaceEtcdReplica` then rolls back or holds.
 """
 
-from collections.abc import Sequence
-from typing import Any
-
 from temporalio import workflow
 
-from workflows.engine.activities import Activity
+from workflows.replacement.compensations import (
+    delete_replacement_record,
+    delete_utility_pod,
+    discard_new_volume,
+    try_to_delete_utility_pod,
+    uncordon_node,
+)
 from workflows.replacement.removal import (
     evict_and_mount_volume,
     move_to_new_volume,
@@ -19,13 +24,12 @@ from workflows.replacement.removal import (
 )
 from workflows.replacement.reservation import reserve, reserve_node
 from workflows.replacement.run import Run
-from workflows.replacement.steps import Steps
+from workflows.replacement.steps import Steps, saga
 
 with workflow.unsafe.imports_passed_through():
     from activities.data_directory import DataDirectoryActivities as Data
     from activities.data_directory import OldDataActivities as OldData
     from activities.etcd_members import EtcdMemberActivities as Members
-    from activities.new_volume import NewVolumeActivities as NewVolume
     from activities.node import NodeActivities as Node
     from activities.pod_disruption_budget import PodDisruptionBudgetActivities as Budget
     from activities.record import RecordActivities as Record
@@ -34,54 +38,54 @@ with workflow.unsafe.imports_passed_through():
     from activities.stateful_set import StatefulSetActivities as Template
     from activities.utility_pod import UtilityPodActivities as Utility
     from activities.verification import VerificationActivities as Verification
+    from replace_etcd.models.failure import Failure
     from replace_etcd.models.phase import Phase
-    from replace_etcd.models.target import ReplacementTarget
 
 
 # fmt: off
 async def replace_member(run: Run) -> None:
     """Replace the failed member. A resumed run skips the parts that the preflight found done."""
-    await reserve(run)                                            # lock the record
-    await reserve_node(run)                                       # lock the node; 1: back up the PDB
-    while run.target.volume_to_leave:                             # --new-volume
+    await reserve(run)                                                    # lock the record
+    await reserve_node(run)                                               # lock the node; 1: back up the PDB
+    while run.target.volume_to_leave:                                     # --new-volume
         await _leave_volume(run)
 
-    if run.todo.wipe and run.target.pod_volume:                   # a hostPath or an emptyDir
+    if run.todo.wipe and run.target.pod_volume:                           # a hostPath or an emptyDir
         await remove_member_then_pod(run)
     elif run.todo.wipe:
-        if run.follows_a_removal:                                 # resumed: the strict PDB comes first
-            await run.step(Budget.protect_survivors)
-        await run.step(Template.join_existing_on_delete)          # 3: --initial-cluster-state=existing
+        if run.follows_a_removal:                                         # resumed: the strict PDB comes first
+            await run.step(Budget.protect_survivors, backup=run.backup)
+        await run.step(Template.join_existing_on_delete)                  # 3: --initial-cluster-state=existing
         run.enter(Phase.DRAINING)
-        await run.step(Node.cordon_node)                          # 4
-        await evict_and_mount_volume(run)                         # 2, 4, 6
+        await run.step(Node.cordon_node)                                  # 4
+        await evict_and_mount_volume(run)                                 # 2, 4, 6
         if run.todo.remove:
-            await remove_member(run)                              # snapshot; 5: the point of no return
+            await remove_member(run)                                      # snapshot; 5: the point of no return
         run.enter(Phase.CLEANING)
-        await run.step(Data.clean_data_directory)                 # 7
-    elif run.todo.protect_again:                                  # resumed after the wipe
+        await run.step(Data.clean_data_directory, **run.mounted_volume)   # 7
+    elif run.todo.protect_again:                                          # resumed after the wipe
         run.enter(Phase.ADDING)
-        await run.step(Budget.protect_survivors)
+        await run.step(Budget.protect_survivors, backup=run.backup)
         await run.step(Template.join_existing_on_delete)
 
     if run.todo.add:
-        await run.step(Utility.delete_utility_pod)                # 8
+        await run.step(Utility.delete_utility_pod)                        # 8
         run.enter(Phase.ADDING)
         await run.step(Members.add_member)
-        await run.step(Node.uncordon_node, keeps_it=True)         # 9; the node stays locked until the end
+        await run.step(Node.uncordon_node, keeps_it=True)                 # 9; the node stays locked until the end
         run.enter(Phase.REJOINING)
-        await run.step(Members.promote_member)
-        await run.step(Members.wait_for_voter)
+        await run.step(Members.promote_member, **run.new_member)
+        await run.step(Members.wait_for_voter, **run.new_member)
 
     run.enter(Phase.RESTORING)
-    await run.step(Template.restore_initial_cluster_state)        # 10
-    await run.step(Restart.restart_replaced_pod)
+    await run.step(Template.restore_initial_cluster_state)                # 10
+    await run.step(Restart.restart_replaced_pod, **run.new_member)
     if run.target.pod_volume:
-        await run.step(ReplicaPod.adopt_replaced_pod)             # a rollout would cost the pod its data
-    await run.step(Template.restore_update_strategy)              # only now, when no pod is left to restart
-    await run.step(Budget.restore_pod_disruption_budget)          # 11
+        await run.step(ReplicaPod.adopt_replaced_pod)                     # a rollout would cost the pod its data
+    await run.step(Template.restore_update_strategy)                      # only now, when no pod is left to restart
+    await run.step(Budget.restore_pod_disruption_budget, backup=run.backup)  # 11
     run.enter(Phase.VERIFYING)
-    run.report.members = (await run.step(Verification.verify_replacement)).members
+    run.report.members = (await run.step(Verification.verify_replacement, **run.new_member)).members
     if run.target.keeps_old_data:
         await run.step(OldData.delete_old_data)
     await run.step(Record.delete_replacement_record)
@@ -90,40 +94,59 @@ async def replace_member(run: Run) -> None:
 async def _leave_volume(run: Run) -> None:
     """Remove the member, and give its claim a new volume. The runbook then continues on that volume's node."""
     await try_new_volume(run)
-    await run.step(Budget.protect_survivors)
-    await run.step(Template.join_existing_on_delete)              # 3
+    await run.step(Budget.protect_survivors, backup=run.backup)
+    await run.step(Template.join_existing_on_delete)                      # 3
     run.enter(Phase.DRAINING)
     if not run.target.leaves_ready_node:
-        await run.step(Node.cordon_node)                          # 4
-    await move_to_new_volume(run)                                 # removes the member, then plans again
+        await run.step(Node.cordon_node)                                  # 4
+    await move_to_new_volume(run)                                         # removes the member, then plans again
     await reserve(run)
     await reserve_node(run)
 # fmt: on
 
 
-COMPENSATIONS: Sequence[Activity[Any, Any]] = (
-    Budget.restore_pod_disruption_budget,
-    Template.restore_flag_and_strategy,
-    Restart.replace_pod_with_wrong_flag,
-    Utility.delete_utility_pod,
-    Node.uncordon_node,
-    NewVolume.discard_new_volume,
-    Record.delete_replacement_record,
+@saga.compensation(undoes=[Budget.back_up_pod_disruption_budget])
+async def restore_pod_disruption_budget(steps: Steps) -> None:
+    """Restore the budget from its backup. No step changes the budget before the backup has succeeded."""
+    if steps.backup is not None:
+        await steps.run_compensation(Budget.restore_pod_disruption_budget, backup=steps.backup)
+
+
+@saga.compensation(undoes=[Template.join_existing_on_delete, ReplicaPod.stop_rollouts])
+async def restore_flag_and_strategy(steps: Steps) -> None:
+    """Restore `--initial-cluster-state` and the update strategy of the StatefulSet."""
+    await steps.run_compensation(Template.restore_flag_and_strategy)
+
+
+@saga.compensation(undoes=[Template.join_existing_on_delete])
+async def replace_pod_with_wrong_flag(steps: Steps) -> None:
+    """Replace the failed pod if it was created while the template had `existing`."""
+    await steps.run_compensation(Restart.replace_pod_with_wrong_flag)
+
+
+COMPENSATIONS = (
+    restore_pod_disruption_budget,
+    restore_flag_and_strategy,
+    replace_pod_with_wrong_flag,
+    delete_utility_pod,
+    uncordon_node,
+    discard_new_volume,
+    delete_replacement_record,
 )
 """The rollback, which is not the steps in reverse. Restoring the PodDisruptionBudget is always safe, so it comes first,
 and the node is uncordoned last (docs/contract.md, Stop and resume, 2)."""
 
 
-def compensations_of(_target: ReplacementTarget) -> Sequence[Activity[Any, Any]]:
-    """Return all compensations: each may have something to undo."""
-    return COMPENSATIONS
+async def leave_safe_state(steps: Steps, *, removed: bool) -> Failure | str:
+    """Undo what is safe to undo once the removal is sent. Return what has failed, if anything.
 
-
-def describe_stuck_utility_pod() -> str:
-    """Say what stays if the utility Pod does not terminate."""
-    return "the utility Pod is not gone, and the node stays cordoned"
-
-
-async def rest_after_removal(_steps: Steps) -> str:
-    """Do nothing more: `existing` and `OnDelete` stay, which is safe for members with data."""
+    `existing` and `OnDelete` stay, which is safe for members with data. The node stays cordoned if the member may still
+    be listed: with an empty directory and `existing`, the member could rejoin under its old ID and forget its votes.
+    """
+    if steps.is_due(restore_pod_disruption_budget):
+        await restore_pod_disruption_budget(steps)
+    if error := await try_to_delete_utility_pod(steps):
+        return error.explaining("the utility Pod is not gone, and the node stays cordoned")
+    if removed and steps.is_due(uncordon_node):
+        await uncordon_node(steps)
     return ""

@@ -11,6 +11,7 @@ from temporalio.exceptions import ActivityError
 from workflows.engine import versions
 from workflows.engine.activities import Activity, InputT, ResultT, timeouts_of
 from workflows.engine.errors import StepFailed, Stopped
+from workflows.engine.saga import Saga
 from workflows.engine.steps import Changed, Noted, StepRunner
 from workflows.replacement.removal_state import MemberRemoval, Removal
 
@@ -19,18 +20,25 @@ with workflow.unsafe.imports_passed_through():
     from activities.stateful_set import GuardActivities as Guard
     from replace_etcd.errors import ALWAYS_FINAL, FINAL
     from replace_etcd.models.phase import BEFORE_THE_REMOVAL, Phase
+    from replace_etcd.models.plan import Backup
     from replace_etcd.models.request import Limits
     from replace_etcd.models.target import ReplacementTarget
     from replace_etcd.step import options_of
+
+saga = Saga["Steps"]()
+"""The compensations of a replacement."""
 
 
 class Steps(StepRunner):
     """The steps of one replacement, with its target and the state of its removal."""
 
+    target: ReplacementTarget
+
     def __init__(self, changed: Changed, noted: Noted | None = None) -> None:
         self.member_removal = MemberRemoval()
-        super().__init__(self.member_removal, changed, noted)
-        self.target: ReplacementTarget  # bound before the first step that changes anything
+        super().__init__(self.member_removal, saga.compensations_of, changed, noted)
+        self.backup: Backup | None = None
+        """The original PodDisruptionBudget, once it is backed up. An empty backup stands for that in the record."""
 
     def bind(
         self,
@@ -48,8 +56,9 @@ class Steps(StepRunner):
         self.inherit(limits, previous_run_ids, furthest)
 
     def forget_progress(self) -> None:
-        """Also forget the removal, which the record shows."""
+        """Also forget the removal and the backup, which the record shows."""
         super().forget_progress()
+        self.backup = None
         self.member_removal.note_not_sent(follows_earlier_removal=False)
 
     def enter(self, phase: Phase) -> None:
@@ -122,8 +131,3 @@ class Steps(StepRunner):
         await workflow.wait([guard])
         versions.mark_command_after_background_task()
         self._publish(step_ended=True)
-
-    def _input(
-        self, activity: Activity[InputT, ResultT], fields: dict[str, Any], phase: Phase | None = None
-    ) -> InputT:
-        return super()._input(activity, {"target": self.target, **fields}, phase)

@@ -1,4 +1,4 @@
-"""What a replacement in place does beside its steps: it looks after the survivors, and lets go of a deleted etcd."""
+"""What a replacement in place does beside its steps: it guards the survivors, and releases a deleted etcd."""
 
 from collections.abc import Iterator
 from contextlib import contextmanager
@@ -22,10 +22,10 @@ with workflow.unsafe.imports_passed_through():
 
 
 @contextmanager
-def looking_after_etcd(run: Run) -> Iterator[None]:
+def guarding_etcd(run: Run) -> Iterator[None]:
     """Guard the survivors' pods during the block. If the etcd is deleted, the block's step or hold raises `Halted`."""
     target = run.steps.target
-    if not (target.procedure.holds_pod and versions.etcd_is_looked_after()):
+    if not (target.procedure.holds_pod and versions.etcd_is_guarded()):
         yield
         return
     summary = f"look after the survivors of {target.stateful_set}"
@@ -37,7 +37,7 @@ def looking_after_etcd(run: Run) -> Iterator[None]:
         if not is_needed:
             return
         if has_failed:
-            workflow.logger.error("the survivors' pods are no longer looked after")
+            workflow.logger.error("the survivors' pods are no longer guarded")
         elif why := guard.result().why:
             run.steps.halt(why)
         run.publish()
@@ -50,7 +50,7 @@ def looking_after_etcd(run: Run) -> Iterator[None]:
         guard.cancel()
 
 
-async def let_go(run: Run, why: str) -> NoReturn:
+async def release_deleted_etcd(run: Run, why: str) -> NoReturn:
     """Release the held pods of an etcd that is being deleted, and end the run."""
     namespace = run.target.user_cluster
     search = Search(user_cluster=namespace)

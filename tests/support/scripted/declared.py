@@ -2,13 +2,25 @@
 
 import worker
 from replace_etcd.step import StepOptions, options_of
+from workflows.recovery.steps import saga as saga_of_recovery
+from workflows.replacement.steps import saga as saga_of_replacement
 
-DECLARED: dict[str, StepOptions] = {
-    name: options_of(getattr(kind, name))
+ACTIVITIES = {
+    name: getattr(kind, name)
     for kind in worker.STEPS
     for name in dir(kind)
     if hasattr(getattr(kind, name), "step_options")
 }
+DECLARED: dict[str, StepOptions] = {name: options_of(activity) for name, activity in ACTIVITIES.items()}
+UNDONE_BY = {
+    name: {
+        each.__name__
+        for saga in (saga_of_replacement, saga_of_recovery)
+        for each in saga.compensations_of(activity)
+    }
+    for name, activity in ACTIVITIES.items()
+}
+"""The compensations of each step. A compensation has the name of its activity."""
 OF_RECOVERY = {"take_over_recovery"} | {
     name
     for kind in worker.STEPS

@@ -150,7 +150,9 @@ def test_every_step_that_changes_an_object_of_the_user_has_an_effect():
     missing = {
         name for name in STEP_WORDS if f'"{name}"' not in source and not re.search(without_effect, name)
     }
-    assert missing == parts_of_another_step
+    assert missing == parts_of_another_step, (
+        "add a `case` with the step's effect to replacement.py, recovery.py or repair.py in replace_etcd/audit/effects"
+    )
 
 
 def test_summary_names_rejected_answers_who_declined_and_an_unanswered_hold():

@@ -18,7 +18,9 @@ def test_every_step_of_a_replacement_or_a_recovery_has_words():
     steps = {
         name for each in classes for name, step in [*vars(each).items()] if hasattr(step, "step_options")
     }
-    assert steps - IN_THE_BACKGROUND == set(STEP_WORDS)
+    table = "STEP_WORDS in replace_etcd/models/step_words.py"
+    assert steps - IN_THE_BACKGROUND - set(STEP_WORDS) == set(), f"add the words of these steps to {table}"
+    assert set(STEP_WORDS) - (steps - IN_THE_BACKGROUND) == set(), f"delete these steps from {table}"
 
 
 def test_words_say_what_is_happening_and_have_no_name_of_a_step():

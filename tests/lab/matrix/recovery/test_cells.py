@@ -15,7 +15,7 @@ from tests.lab.matrix.recovery.cells import (
     WANTED,
 )
 from tests.lab.matrix.recovery.matrix import PARTS, scenarios_for
-from tests.support.scripted.declared import DECLARED, OF_RECOVERY
+from tests.support.scripted.declared import OF_RECOVERY, UNDONE_BY
 
 
 def test_every_step_of_a_recovery_has_a_row():
@@ -30,7 +30,7 @@ def test_every_step_of_a_recovery_has_a_row():
 
 
 def test_every_compensation_has_a_row_in_a_rollback():
-    compensations = {name for step in OF_RECOVERY for name in DECLARED[step].undo}
+    compensations = {name for step in OF_RECOVERY for name in UNDONE_BY[step]}
     assert {step for path in FORBIDDEN for step in STEPS[path]} == compensations
 
 

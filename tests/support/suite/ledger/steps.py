@@ -5,9 +5,8 @@ from contextlib import suppress
 
 from temporalio.service import RPCError
 
-from tests.support.scripted.declared import DECLARED, REPORTING
+from tests.support.scripted.declared import DECLARED, REPORTING, UNDONE_BY
 from tests.support.suite import durations, ledger
-from workflows.replacement.procedures import PROCEDURES
 
 CHANGE_NOTHING = REPORTING | {
     *("diagnose", "discover_etcd", "survey_etcd", "find_interrupted_replacements", "request_cancellation"),
@@ -24,8 +23,7 @@ WITHIN = 30.0
 
 def required():
     """Return every step that changes something, and every compensation once more as part of a rollback."""
-    compensations = {name for options in DECLARED.values() for name in options.undo}
-    compensations |= {each.__name__ for procedure in PROCEDURES.values() for each in procedure.COMPENSATIONS}
+    compensations = set().union(*UNDONE_BY.values())
     return (set(DECLARED) - CHANGE_NOTHING - OF_RELEASE_0_3) | {
         name + IN_A_ROLLBACK for name in compensations
     }

@@ -1,0 +1,83 @@
+"""The saga pattern: a step makes its compensations due when it is scheduled, and a rollback runs those that are due.
+
+A compensation is a function with its own condition and input. Its declaration names the steps that it undoes:
+
+    @saga.compensation(undoes=[Node.cordon_node])
+    async def uncordon_node(steps: Steps) -> None:
+        await steps.run_compensation(Node.uncordon_node)
+
+A step that has failed may have acted all the same, and another run may have made the change. So the activity of a
+compensation reads the current state first, and reverts only a change that it finds.
+
+Each procedure lists its compensations in the order that is safe, which is not the order of the steps in reverse.
+Replacements, recoveries and the janitor all roll back through `roll_back`.
+"""
+
+from collections.abc import Awaitable, Callable, Collection, Iterable, Sequence
+from typing import Any, Generic, TypeVar
+
+from temporalio import workflow
+
+from workflows.engine.activities import Activity
+from workflows.engine.steps import StepRunner
+
+with workflow.unsafe.imports_passed_through():
+    from replace_etcd.models.phase import Phase
+
+StepsT = TypeVar("StepsT", bound=StepRunner)
+Compensation = Callable[[StepsT], Awaitable[None]]
+
+
+class Saga(Generic[StepsT]):
+    """The compensations of one kind of run, each with the steps that it undoes. Filled while the modules load."""
+
+    def __init__(self) -> None:
+        self._undoes: dict[Compensation[StepsT], set[str]] = {}
+        self._is_closed = False
+
+    @property
+    def compensations(self) -> list[Compensation[StepsT]]:
+        """Every declared compensation."""
+        return [*self._undoes]
+
+    def compensation(
+        self, *, undoes: Sequence[Activity[Any, Any]]
+    ) -> Callable[[Compensation[StepsT]], Compensation[StepsT]]:
+        """Declare a function as the compensation of these steps."""
+
+        def declare(function: Compensation[StepsT]) -> Compensation[StepsT]:
+            if self._is_closed:
+                raise TypeError(f"the compensation {function.__name__} is declared after the rollbacks")
+            self._undoes[function] = {step.__name__ for step in undoes}
+            return function
+
+        return declare
+
+    def compensations_of(self, step: Activity[Any, Any]) -> list[Compensation[StepsT]]:
+        """Return the compensations that undo a step."""
+        return [compensation for compensation, steps in self._undoes.items() if step.__name__ in steps]
+
+    def close(self, rollbacks: Iterable[Sequence[Compensation[StepsT]]]) -> None:
+        """Fail the import if no rollback would run a compensation, or if a rollback lists an undeclared function."""
+        listed = {compensation for rollback in rollbacks for compensation in rollback}
+        if forgotten := _names(self._undoes.keys() - listed):
+            raise TypeError(f"no rollback runs {forgotten}: add it to the COMPENSATIONS of its procedure")
+        if undeclared := _names(listed - self._undoes.keys()):
+            raise TypeError(f"no step makes {undeclared} due: declare it with @saga.compensation")
+        self._is_closed = True
+
+
+async def roll_back(
+    steps: StepsT, order: Sequence[Compensation[StepsT]], *, also_due: Collection[Compensation[StepsT]] = ()
+) -> None:
+    """Run the compensations that are due, in a procedure's order. `also_due` is for the changes of an earlier run."""
+    steps.enter(Phase.ROLLING_BACK)
+    steps.is_rollback_incomplete = False
+    for compensation in order:
+        if steps.is_due(compensation) or compensation in also_due:
+            await compensation(steps)
+    steps.to_undo.clear()
+
+
+def _names(compensations: Iterable[Compensation[Any]]) -> str:
+    return ", ".join(sorted(compensation.__name__ for compensation in compensations))
