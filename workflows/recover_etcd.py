@@ -20,7 +20,7 @@ from workflows.recovery.run import Ended, Run
 with workflow.unsafe.imports_passed_through():
     from activities.record import RecoveryRecordActivities as Record
     from activities.recovery_plan import RecoveryPlanActivities as Planning
-    from replace_etcd.models import Input, kinds
+    from replace_etcd.models import Input, changed, kinds
     from replace_etcd.models.audit import EventKind
     from replace_etcd.models.ending import Refusal
     from replace_etcd.models.phase import IRREVERSIBLE, Phase
@@ -95,7 +95,7 @@ class RecoverEtcd(RunWorkflow):
             if any(check.typed_impact for check in run.plan.refusals):
                 break
         actions = [] if run.plan.refusals else self._procedure.plan(run.target)
-        run.report.plan = run.plan.model_copy(update={"recovery": run.target, "actions": actions})
+        run.report.plan = changed(run.plan, recovery=run.target, actions=actions)
         run.audit.note(EventKind.PLANNED, plan=run.plan.model_dump(mode="json"))
         self._must_not_be_refused()
         if run.request.dry_run:
@@ -109,7 +109,7 @@ class RecoverEtcd(RunWorkflow):
         run.withheld_checks = []
         run.apply_checks(procedure_of(target).impacts(target) if target else [])
         if run.plan.refusals:
-            run.report.plan = run.plan.model_copy(update={"recovery": None})
+            run.report.plan = changed(run.plan, recovery=None)
         self._must_not_be_refused()
         assert target is not None  # noqa: S101 - only a refused plan has no target
         run.target = run.unexamined = target

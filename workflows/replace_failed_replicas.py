@@ -19,6 +19,7 @@ from workflows.fleet.approval import FleetApproval
 from workflows.fleet.replicas import FailedReplicas
 
 with workflow.unsafe.imports_passed_through():
+    from replace_etcd.models import changed
     from replace_etcd.models.ending import reason_from
     from replace_etcd.models.failed_replicas import (
         GOOD,
@@ -155,7 +156,7 @@ class ReplaceFailedReplicas(TakesAnswers):
             self._replicas.state.told = delivered
             request = self._replicas.request.model_dump(mode="json", exclude_unset=True)
             state = self._replicas.state
-            args = fitted(state.replicas, lambda rows: [request, state.model_copy(update={"replicas": rows})])
+            args = fitted(state.replicas, lambda rows: [request, changed(state, replicas=rows)])
             workflow.continue_as_new(args=args)
 
     def _audit_replica_count(self) -> None:
@@ -166,7 +167,7 @@ class ReplaceFailedReplicas(TakesAnswers):
     def _audit_replica(self, replica: FailedReplica) -> None:
         """Audit an ended replacement as one step, so that each replica is one line on the audit's page."""
         which = f"{replica.replica or replica.stateful_set} of {replica.user_cluster}"
-        step = replica.as_step().model_copy(update={"summary": f"{which}: {replica.state}"})
+        step = changed(replica.as_step(), summary=f"{which}: {replica.state}")
         self._audit.step(step, self._phase, None)
 
     async def _finish(self, outcome: Outcome, reason: str) -> FailedReplicasResult:
@@ -182,7 +183,7 @@ class ReplaceFailedReplicas(TakesAnswers):
         self._reason = reason_from(found, first, reason, *state.not_seen)
         ending = after(found, first and self._replicas.first_failure(outcome), reason, *state.not_seen)
         is_done = outcome in GOOD or is_plan or not state.replicas
-        self._ending = ending if is_done else ending.model_copy(update={"remedy": [*ending.remedy, SURVEY]})
+        self._ending = ending if is_done else changed(ending, remedy=[*ending.remedy, SURVEY])
         self._publish()
         result = fitted(state.replicas, lambda rows: self._result(outcome, rows))
         self._audit.note_result(result)
@@ -213,7 +214,7 @@ class ReplaceFailedReplicas(TakesAnswers):
         situation = (question and question.situation) or self._ending
         ends = (each.ended_at for each in state.replicas if each.ended_at)
         seen_at = max([question.since, *ends]) if question else None
-        return situation.model_copy(update={"state": health_in_words(state), "seen_at": seen_at})
+        return changed(situation, state=health_in_words(state), seen_at=seen_at)
 
     def _publish(self) -> None:
         rows, choices = self._replicas.state.replicas, self._approval.choices

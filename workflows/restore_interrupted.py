@@ -29,7 +29,7 @@ with workflow.unsafe.imports_passed_through():
     from activities.janitor import JanitorActivities as Janitor
     from activities.record import RecordActivities as Record
     from activities.whole_etcd import WholeEtcdActivities as WholeEtcd
-    from replace_etcd.models import kinds
+    from replace_etcd.models import changed, kinds
     from replace_etcd.models.ending import Statement, reason_fields
     from replace_etcd.models.failure import as_line
     from replace_etcd.models.janitor import (
@@ -159,7 +159,7 @@ class RestoreInterruptedReplacement:
         try:
             statements = await restore[kinds.of_action(found.action)](found, by_hand)
         except StepFailed as lost:
-            failure = lost.failure.model_copy(update={"step": ""})
+            failure = changed(lost.failure, step="")
             return self._with_result(found.because(failure, GIVES_UP), JanitorAction.LOST)
         workflow.upsert_search_attributes([OUTCOME.value_set(Outcome.INTERRUPTED.value)])
         return self._with_result(found.because(*statements), found.verdict, Outcome.INTERRUPTED)
@@ -222,21 +222,20 @@ class RestoreInterruptedReplacement:
             return RemovalSettled(may_be_sent=False)
         settled = await self._steps.run_compensation(Members.settle_removal)
         was_applied = taken.furthest is not Phase.REMOVING or settled.only_an_earlier_one
-        return settled.model_copy(update={"is_removed": was_applied or settled.is_removed})
+        return changed(settled, is_removed=was_applied or settled.is_removed)
 
     def _with_result(
         self, found: Restored, verdict: JanitorAction, outcome: Outcome | None = None
     ) -> Restored:
         steps = self._steps
-        return found.model_copy(
-            update={
-                "verdict": verdict,
-                "outcome": outcome,
-                "restored": steps.restored,
-                "left": [*map(str, steps.leftovers)],
-                "typed_left": steps.leftovers,
-                "steps": steps.done,
-            }
+        return changed(
+            found,
+            verdict=verdict,
+            outcome=outcome,
+            restored=steps.restored,
+            left=[*map(str, steps.leftovers)],
+            typed_left=steps.leftovers,
+            steps=steps.done,
         )
 
     def _set_search_attributes(self, found: Restored, request: RestoreRequest) -> None:

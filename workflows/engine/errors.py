@@ -8,7 +8,7 @@ from temporalio.exceptions import ActivityError, ApplicationError, TimeoutError,
 with workflow.unsafe.imports_passed_through():
     from pydantic import ValidationError
 
-    from replace_etcd.models import heartbeat
+    from replace_etcd.models import changed, heartbeat
     from replace_etcd.models.ending import reason_from
     from replace_etcd.models.failure import Failure
     from replace_etcd.models.stored_failures import failure_in
@@ -36,7 +36,7 @@ class StepFailed(Exception):
     def __init__(self, name: str, kind: str, why: Failure | str) -> None:
         self.name = name
         self.kind = kind
-        self.failure = Failure.of(why).model_copy(update={"step": name})
+        self.failure = changed(Failure.of(why), step=name)
         super().__init__(reason_from(self.failure))
 
     @property
@@ -51,7 +51,7 @@ class StepFailed(Exception):
 
     def explaining(self, consequence: str) -> Failure:
         """Return the failure as the reason for this consequence, which takes the place of the step's name."""
-        return self.failure.prefixed(consequence).model_copy(update={"step": ""})
+        return changed(self.failure.prefixed(consequence), step="")
 
 
 def failure_of(error: BaseException, step: str = "") -> Failure:

@@ -17,7 +17,7 @@ from workflows.engine.steps import StepRunner
 with workflow.unsafe.imports_passed_through():
     from activities.runs import RunActivities
     from replace_etcd.errors import ALWAYS_FINAL
-    from replace_etcd.models import kinds
+    from replace_etcd.models import changed, kinds
     from replace_etcd.models.ending import Refusal, Statement, excerpt_of, reason_from
     from replace_etcd.models.failure import Failure, as_line
     from replace_etcd.models.in_words import enumerated
@@ -152,7 +152,7 @@ class RunReport(Generic[RequestT]):
         is_proposal = self.outcome is Outcome.PLANNED or (question and question.waiting_for == APPROVAL)
         if is_proposal and plan.diagnosis and situation.state != plan.diagnosis.summary:
             lines = Failure.of(*plan.diagnosis.lines)
-            return situation.model_copy(update={"cause": plan.diagnosis.summary, "typed_failure": lines})
+            return changed(situation, cause=plan.diagnosis.summary, typed_failure=lines)
         return situation
 
     async def end_as_cancelled(self, what: Statement) -> NoReturn:

@@ -12,6 +12,7 @@ from workflows.engine.steps import StepRunner
 with workflow.unsafe.imports_passed_through():
     from activities.snapshot import SnapshotActivities as Snapshots
     from replace_etcd.errors import PreconditionFailed
+    from replace_etcd.models import changed
     from replace_etcd.models.failure import Failure
     from replace_etcd.models.plan import SNAPSHOT, Check
     from replace_etcd.models.steps import MembersSeen, SnapshotTaken, SnapshotToCopy
@@ -75,7 +76,7 @@ class SnapshotCopy:
     def do_without(self, why: Failure) -> None:
         """Warn that the result has no snapshot."""
         not_copied = f"warning: the snapshot {self._report.kind.snapshot_origin} was not copied"
-        warning = why.prefixed(not_copied).model_copy(update={"step": ""})
+        warning = changed(why.prefixed(not_copied), step="")
         self._warn(warning, f"there is no copy: {why.description}")
 
     def note_absence(self, seen: MembersSeen) -> None:
@@ -83,7 +84,7 @@ class SnapshotCopy:
         if seen.snapshot_loss:
             self._report.snapshot = None
         elif seen.snapshot_doubt and (snapshot := self._report.snapshot):
-            self._report.snapshot = snapshot.model_copy(update={"typed_is_in_doubt": True})
+            self._report.snapshot = changed(snapshot, typed_is_in_doubt=True)
         if why := seen.snapshot_loss or seen.snapshot_doubt:
             self._warn(Failure(cause=f"warning: {why}"), why)
 

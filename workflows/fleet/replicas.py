@@ -22,7 +22,7 @@ with workflow.unsafe.imports_passed_through():
     from activities.etcd_health import SurveyActivities
     from activities.preflight import PreflightActivities
     from activities.runs import ReplacementRunActivities as Runs
-    from replace_etcd.models import kinds
+    from replace_etcd.models import changed, kinds
     from replace_etcd.models.ending import Quotation, Refusal
     from replace_etcd.models.failed_replicas import (
         ApprovedPlan,
@@ -132,7 +132,7 @@ class FailedReplicas:
         elif etcd.replacement in (Replacement.REFUSED, Replacement.RESTORE):
             row.end(Outcome.REFUSED, etcd.typed_failure or Quotation(etcd.why, None), workflow.now())
             if advice := etcd.typed_failure:
-                self._explain(row, after(advice.model_copy(update={"cause": advice.cause or "refused"})))
+                self._explain(row, after(changed(advice, cause=advice.cause or "refused")))
         return row
 
     def _workflow_id_of(self, row: FailedReplica) -> str:
@@ -204,9 +204,7 @@ class FailedReplicas:
         A replica whose plan is refused ends here.
         """
         request = self.request.replacement_of(row)
-        request = request.model_copy(
-            update={"dry_run": self.request.dry_run, "procedure": request.wanted_procedure}
-        )
+        request = changed(request, dry_run=self.request.dry_run, procedure=request.wanted_procedure)
         summary = f"preflight for {row.replica or 'the failed replica'} of {row.user_cluster}"
         try:
             plan = (await start(PreflightActivities.preflight, request, summary)).plan
@@ -262,7 +260,7 @@ class FailedReplicas:
             return first_reason(self.state.replicas, outcome)
         failure = Failure.of(situation.typed_failure, *situation.stays).with_remedies(*situation.remedy)
         where = f"{row.user_cluster}: {doing(situation.step)} failed" if situation.step else row.user_cluster
-        return failure.prefixed(where).model_copy(update={"step": ""})
+        return changed(failure.prefixed(where), step="")
 
     async def replace(self, row: FailedReplica) -> None:
         """Start the replica's replacement, which refuses any plan but the approved one, and wait until it ends."""

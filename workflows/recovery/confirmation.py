@@ -9,6 +9,7 @@ from workflows.recovery.run import Ended, Run
 
 with workflow.unsafe.imports_passed_through():
     from activities.recovery_plan import RecoveryConfirmationActivities as Confirmation
+    from replace_etcd.models import changed
     from replace_etcd.models.ending import CHANGED_SINCE_APPROVAL
     from replace_etcd.models.failure import Failure
     from replace_etcd.models.phase import IRREVERSIBLE
@@ -43,9 +44,9 @@ async def confirm_plan(run: Run, reset: ResetExamined | None) -> None:
         has_begun=has_begun,
     )
     if confirmed.refusals:
-        changed = Failure.of(CHANGED_SINCE_APPROVAL, failure_of_checks(confirmed.refusals))
+        why = Failure.of(CHANGED_SINCE_APPROVAL, failure_of_checks(confirmed.refusals))
         if has_begun:
-            raise StepFailed(Confirmation.confirm_recovery_plan.__name__, "Moved", changed)
-        raise Ended(Outcome.REFUSED, changed, run.unchanged)
+            raise StepFailed(Confirmation.confirm_recovery_plan.__name__, "Moved", why)
+        raise Ended(Outcome.REFUSED, why, run.unchanged)
     if not has_begun:
-        run.target = run.target.model_copy(update={"served": confirmed.served})
+        run.target = changed(run.target, served=confirmed.served)

@@ -17,6 +17,7 @@ with workflow.unsafe.imports_passed_through():
     from activities.recovery_cluster import RecoveryMemberActivities as Members
     from replace_etcd.diagnosis.changes.owners import remedy_to_pause_healers
     from replace_etcd.errors import NotPaused
+    from replace_etcd.models import changed
     from replace_etcd.models.ending import Quotation, Statement, reason_fields
     from replace_etcd.models.failure import Failure
     from replace_etcd.models.phase import Phase
@@ -71,7 +72,7 @@ async def hold_until_paused(run: Run, error: StepFailed) -> None:
     run.steps.enter(Phase.HELD)
     failure, stays, target = error.failure, ["the run stops no member"], run.target
     if target.healers and error.kind != NotPaused.type_name:
-        failure = failure.model_copy(update={"remedies": [remedy_to_pause_healers(target.healers)]})
+        failure = changed(failure, remedies=[remedy_to_pause_healers(target.healers)])
     if target.repair and target.repair.space and not target.repair.is_final:
         stays.append("etcd still refuses writes")
     question = held(failure, stays, [RETRY_STATES_PAUSE])
@@ -96,7 +97,7 @@ async def _observe_members(run: Run) -> None:
         found = await run.step(Members.observe_members)
         run.observed = found
         uid = found.stateful_set_uid or run.target.stateful_set_uid
-        run.target = run.target.model_copy(update={"stateful_set_uid": uid})
+        run.target = changed(run.target, stateful_set_uid=uid)
         if run.is_switched:
             return
         now = run.target.with_members(found.members)
@@ -105,7 +106,7 @@ async def _observe_members(run: Run) -> None:
             break
     # A member can leave a claim or a hostPath only while it has no pod.
     if any(each.needs_volume and each.volume.outlives_pod for each in found.members):
-        now = now.model_copy(update={"keeps_pods": False})
+        now = changed(now, keeps_pods=False)
     run.target = now
 
 

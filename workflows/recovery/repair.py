@@ -36,6 +36,7 @@ with workflow.unsafe.imports_passed_through():
     from replace_etcd.diagnosis.repair.alarms import remedy_for_live_data, why_alarm_may_return
     from replace_etcd.errors import ChangeReverted, NoProgress, NotPaused
     from replace_etcd.kubernetes.shapes.edit_words import changes_in_words
+    from replace_etcd.models import changed
     from replace_etcd.models.ending import Refusal
     from replace_etcd.models.failure import Failure
     from replace_etcd.models.phase import Phase
@@ -70,8 +71,8 @@ async def carry_out(run: Run) -> Success:
     await run.step(Record.delete_recovery_record)
     run.report.members, diagnosis = verified.members, verified.diagnosis
     left = [] if diagnosis.is_healthy or not diagnosis.next else [diagnosis.next.remedy]
-    changed = [f"this change stays: {change}" for change in changes_in_words(repair.edits)]
-    findings = [*changed, *done, *([diagnosis.summary] if left else [])]
+    staying = [f"this change stays: {change}" for change in changes_in_words(repair.edits)]
+    findings = [*staying, *done, *([diagnosis.summary] if left else [])]
     remedies = [*left, *repair_in(run.target).remedies_to_commit]
     data = "etcd starts as an empty cluster" if repair.has_no_data else "no write was lost"
     return Success(f"nothing was restored, and {data}", *findings, remedies=remedies)
@@ -114,13 +115,14 @@ COMPENSATIONS = (
 
 async def _raise_quota(run: Run, space: Space) -> None:
     repair = repair_in(run.target)
-    _update(
-        run,
+    with_quota = changed(
+        repair,
         edits=[*repair.edits, *space.edits],
         suspended=[*repair.suspended, *space.suspended],
         rolls_out=True,
         to_commit=space.to_commit,
     )
+    run.target = changed(run.target, repair=with_quota)
     # Without edits, the template had the higher quota before this run, so a restarted member has that quota.
     spared = repair.down if space.edits else [*repair.down, *repair.served]
     serving = [pod for pod in run.target.member_pods if pod not in spared]
@@ -150,7 +152,7 @@ async def suspend(run: Run) -> None:
 
 async def put_back(run: Run) -> None:
     """End the suspensions if every member serves, and restore the update strategy."""
-    _update(run, is_final=True)
+    run.target = changed(run.target, repair=changed(repair_in(run.target), is_final=True))
     if edits := repair_in(run.target).to_put_back:
         await _roll_out(run, edits, ends_suspension=True)
     await run.step(Template.resume_rollouts)
@@ -168,10 +170,10 @@ async def _roll_out(
     """Make the edits, and restart the failed members first, then each serving member."""
     repair = repair_in(run.target)
     suspended = [] if ends_suspension else [*repair.suspended_earlier, *repair.suspended]
-    _update(run, served=[])
+    _note_pods_with_change(run, [])
     while True:
         try:
-            changed = await run.step(
+            template = await run.step(
                 Template.change_template,
                 edits=edits,
                 suspended=suspended,
@@ -179,9 +181,9 @@ async def _roll_out(
                 only_if_healthy=ends_suspension,
                 is_pause_stated=run.is_pause_stated,
             )
-            if not changed.revision:
+            if not template.revision:
                 return
-            revision, stale = changed.revision, changed.stale
+            revision, stale = template.revision, template.stale
             first = await run.step(
                 Members.restart_stuck_members,
                 revision=revision,
@@ -207,7 +209,7 @@ async def _roll_out(
 
 async def _follow_up(run: Run, restarted: Restarted) -> None:
     """Remember the members that serve with the change, and add those that their preStop hooks have removed."""
-    _update(run, served=[*repair_in(run.target).served, *restarted.served])
+    _note_pods_with_change(run, [*repair_in(run.target).served, *restarted.served])
     if not restarted.departed or not (await run.step(Members.plan_return_of_members)).target.addition:
         return
     examined = await run.step(Departed.examine_departed_data)
@@ -217,8 +219,9 @@ async def _follow_up(run: Run, restarted: Restarted) -> None:
     await add_members.add(run)
     await run.step(Workloads.delete_recovery_pods)
     await run.step(Departed.release_departed_pods)
-    run.target = run.target.model_copy(update={"addition": None, "candidates": []})
+    run.target = changed(run.target, addition=None, candidates=[])
 
 
-def _update(run: Run, **fields: object) -> None:
-    run.target = run.target.model_copy(update={"repair": repair_in(run.target).model_copy(update=fields)})
+def _note_pods_with_change(run: Run, pods: list[str]) -> None:
+    """Note the pods whose members have served since the last edit. A rollback keeps an edit that has helped."""
+    run.target = changed(run.target, repair=changed(repair_in(run.target), served=pods))

@@ -11,7 +11,7 @@ from workflows.recovery.steps import Steps
 
 with workflow.unsafe.imports_passed_through():
     from replace_etcd.diagnosis.changes.owners import PAUSE, remedies_to_resume
-    from replace_etcd.models import writes
+    from replace_etcd.models import changed, writes
     from replace_etcd.models.ending import Statement, reason_from
     from replace_etcd.models.failure import Failure
     from replace_etcd.models.phase import Phase
@@ -74,7 +74,7 @@ class Report(RunReport[RecoveryRequest]):
             has_warned or target.repair or (target.procedure.switches_data and not target.keeps_pods)
         )
         last = remedies_to_resume(target.healers) if needs_pause else []
-        return situation.model_copy(update={"remedy": [*situation.remedy, *last]})
+        return changed(situation, remedy=[*situation.remedy, *last])
 
 
 class Run(BaseRun[RecoveryRequest, Steps, Report]):
@@ -162,7 +162,7 @@ class Run(BaseRun[RecoveryRequest, Steps, Report]):
         known = [*self.plan.checks, *self.withheld_checks]
         self.withheld_checks = [each for each in known if each.typed_impact not in ("", *impacts)]
         checks = [each for each in known if each not in self.withheld_checks]
-        self.report.plan = self.plan.model_copy(update={"checks": checks})
+        self.report.plan = changed(self.plan, checks=checks)
 
     def forget_lost_nodes(self) -> None:
         """Once a volume is switched, a lost node may return, so only the nodes that still have a member count."""
@@ -176,6 +176,6 @@ class Run(BaseRun[RecoveryRequest, Steps, Report]):
             self.target = result.target
             self.report.plan = self.plan.with_checks(result.checks)
             if result.diagnosis:
-                self.report.plan = self.plan.model_copy(update={"diagnosis": result.diagnosis})
+                self.report.plan = changed(self.plan, diagnosis=result.diagnosis)
                 self.audit.first_diagnosis = result.diagnosis
             self.report.snapshot = result.snapshot or self.report.snapshot

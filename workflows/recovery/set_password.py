@@ -20,6 +20,7 @@ with workflow.unsafe.imports_passed_through():
     from activities.recovery_password import RecoveryPasswordActivities as Password
     from activities.recovery_password import RecoveryPasswordPlanActivities as Planning
     from activities.recovery_workloads import RecoveryWorkloadActivities as Workloads
+    from replace_etcd.models import changed
     from replace_etcd.models.failure import Failure
     from replace_etcd.models.phase import Phase
     from replace_etcd.models.plan import Impact
@@ -52,7 +53,7 @@ async def carry_out(run: Run) -> Success:
     if change.stopped == run.target.member_pods:
         await wait_until_nodes_are_off(run)
     else:
-        run.target = run.target.model_copy(update={"keeps_pods": True})
+        run.target = changed(run.target, keeps_pods=True)
     run.steps.enter(Phase.STOPPING)
     run.steps.make_due(start_members, start_clients)
     if change.restarted:
@@ -111,5 +112,5 @@ async def _confirm_plan(run: Run) -> None:
     if run.plan.refusals or now is None or needs_new_approval(approved, now):
         evidence = [check.evidence for check in run.plan.refusals]
         run.target = before
-        changed = Failure.of("the logins have changed since the plan was approved", *evidence)
-        raise Ended(Outcome.REFUSED, changed, run.unchanged)
+        why = Failure.of("the logins have changed since the plan was approved", *evidence)
+        raise Ended(Outcome.REFUSED, why, run.unchanged)

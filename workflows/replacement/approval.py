@@ -8,14 +8,12 @@ from temporalio import workflow
 from workflows.engine import versions
 
 with workflow.unsafe.imports_passed_through():
+    from replace_etcd.models import changed
     from replace_etcd.models.failure import Failure
     from replace_etcd.models.plan import DrainedPod, Plan
     from replace_etcd.models.target import ReplacementTarget
     from replace_etcd.runs.approval import differences, further_evictions, not_approved
     from replace_etcd.runs.replacement_effects import effects_of
-
-PLACEMENT = ("pod_uid", "node", "node_uid", "node_hostname", "node_ready", "node_lease", "volume_can_move")
-"""The fields of a target that change when its pod starts on another node."""
 
 
 def why_not_covered(
@@ -40,7 +38,17 @@ def is_deleted(target: ReplacementTarget) -> bool:
 
 
 def _placed_like(now: ReplacementTarget, approved: ReplacementTarget) -> ReplacementTarget:
-    return approved.model_copy(update={name: getattr(now, name) for name in PLACEMENT})
+    """Return the approved target with the fields that change when its pod starts on another node."""
+    return changed(
+        approved,
+        pod_uid=now.pod_uid,
+        node=now.node,
+        node_uid=now.node_uid,
+        node_hostname=now.node_hostname,
+        node_ready=now.node_ready,
+        node_lease=now.node_lease,
+        volume_can_move=now.volume_can_move,
+    )
 
 
 def had_same_fields(approved: ReplacementTarget, now: ReplacementTarget) -> bool:
@@ -65,7 +73,7 @@ def had_expected_fields(
 def _only_node_has_recovered(approved: ReplacementTarget, now: ReplacementTarget) -> bool:
     if approved.node_ready or not now.node_ready:
         return False
-    if approved.model_copy(update={"node_ready": True, "node_lease": now.node_lease}) != now:
+    if changed(approved, node_ready=True, node_lease=now.node_lease) != now:
         return False
     versions.mark_approval_survives_a_recovered_node()
     return True

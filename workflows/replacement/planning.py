@@ -12,6 +12,7 @@ from workflows.replacement.run import Run
 
 with workflow.unsafe.imports_passed_through():
     from activities.preflight import PreflightActivities
+    from replace_etcd.models import changed
     from replace_etcd.models.audit import EventKind
     from replace_etcd.models.ending import CHANGED_SINCE_APPROVAL, Refusal
     from replace_etcd.models.failure import Failure
@@ -37,7 +38,7 @@ async def make_plan(run: Run) -> None:
 async def follow_approval_policy(run: Run) -> None:
     """Treat the request as one for approval if the worker insists, and make the more detailed plan for an approver."""
     if run.plan.needs_approval and not run.request.require_approval:
-        run.report.request = run.request.model_copy(update={"require_approval": True})
+        run.report.request = changed(run.request, require_approval=True)
         await make_plan(run)
 
 
@@ -62,9 +63,7 @@ async def take_approval_of_parent(run: Run, parent: Parent) -> None:
     """Use the approval that `ReplaceFailedReplicas` got for many plans, unless this run's plan differs by now."""
 
     def is_approved() -> bool:  # keeping data needs no approval
-        return any(
-            map(parent.has_approved, (run.target, run.target.model_copy(update={"keeps_old_data": False})))
-        )
+        return any(map(parent.has_approved, (run.target, changed(run.target, keeps_old_data=False))))
 
     # A release up to 0.4.0 may have made the approved plan, without a choice of the procedure.
     if not is_approved() and run.target.procedure.has_to_be_chosen:
@@ -137,14 +136,14 @@ async def _preflight(run: Run) -> Plan:
     # The preflight lists the volume's files with a trial Pod, but only for a plan that a person still has to approve.
     awaits_approval = run.request.require_approval and not run.questions.approved
     procedure = run.request.wanted_procedure if run.may_choose and versions.procedure_is_chosen() else None
-    request = run.request.model_copy(update={"require_approval": awaits_approval, "procedure": procedure})
+    request = changed(run.request, require_approval=awaits_approval, procedure=procedure)
     summary = f"preflight for {request.failed_replica or 'the failed replica'} of {request.user_cluster}"
     plan = await run.make_plan(PreflightActivities.preflight, request, summary)
     if plan.target and plan.target.follows_earlier_removal and not versions.second_removal_is_known():
-        target = plan.target.model_copy(update={"follows_earlier_removal": False})
-        plan = plan.model_copy(update={"target": target})
+        target = changed(plan.target, follows_earlier_removal=False)
+        plan = changed(plan, target=target)
     if plan.for_steps.get("learner_pod_comes_first") and not versions.learner_pod_comes_first():
-        plan = plan.model_copy(update={"for_steps": plan.for_steps | {"learner_pod_comes_first": False}})
+        plan = changed(plan, for_steps=plan.for_steps | {"learner_pod_comes_first": False})
     run.report.plan = plan
     run.silent_since = (
         workflow.now() - timedelta(seconds=plan.silent_seconds) if plan.silent_seconds else None

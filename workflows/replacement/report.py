@@ -11,6 +11,7 @@ from workflows.engine.report import RunReport
 
 with workflow.unsafe.imports_passed_through():
     from replace_etcd.diagnosis.changes.owners import remedies_to_resume
+    from replace_etcd.models import changed
     from replace_etcd.models.ending import Statement
     from replace_etcd.models.failure import Failure
     from replace_etcd.models.request import ReplacementRequest
@@ -36,9 +37,7 @@ class Report(RunReport[ReplacementRequest]):
         situation = super()._explain(outcome, reason, stays)
         if self.plan is None or outcome in (Outcome.PLANNED, Outcome.REFUSED):
             return situation
-        return situation.model_copy(
-            update={"remedy": [*situation.remedy, *remedies_to_resume(self.plan.healers)]}
-        )
+        return changed(situation, remedy=[*situation.remedy, *remedies_to_resume(self.plan.healers)])
 
     def _subject_of_result(self) -> dict[str, Any]:
         target = self.plan.target if self.plan else None

@@ -195,7 +195,7 @@ async def test_result_names_the_member_that_can_raise_the_alarm_again(down):
 async def test_member_that_has_got_the_higher_quota_does_not_restart_again(monkeypatch, edits, restarted):
     space = RAISABLE.model_copy(update={"edits": edits})
     run = Mock(target=target_of(space, down=[LAST]))
-    workflow._update(run, served=[LEADER])
+    workflow._note_pods_with_change(run, [LEADER])
     monkeypatch.setattr(workflow, "_roll_out", roll_out := AsyncMock())
     await workflow._raise_quota(run, space)
     roll_out.assert_awaited_once_with(run, edits, restarted, together=False)
