@@ -1,6 +1,8 @@
 """`RecoverEtcd`: examine the data, wait for approval, restore, and roll back or hold when a step fails.
 
-Its procedures are in `recovery/procedures.py`.
+The plan selects one of the procedures in `recovery/procedures.py`, such as a restore or a repair. A restore's point of
+no return is the *switch* of the first volume to the restored data. If an earlier run has left its record, this run
+rolls that run back first; past the switch, this run finishes it instead.
 """
 
 from types import MappingProxyType

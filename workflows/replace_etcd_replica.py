@@ -1,5 +1,9 @@
 """`ReplaceEtcdReplica`: plan, wait for approval, run a procedure, and roll back or hold when a step fails.
 
+The point of no return is the removal of the member. Before it, a failure or a stop rolls back. After it, the run
+*holds*: it leaves a safe state, and waits for `resolve`. After `retry`, the run plans again and repeats its procedure,
+which skips what is done.
+
 The procedures are `replacement/in_place.py` and `runbook.py`. The updates and signals are in `engine/answers.py`.
 """
 

@@ -1,6 +1,8 @@
-"""The two holds of a run: after a step has failed past the point of no return, and for nodes that are not Ready.
+"""A run *holds* when it cannot continue by itself: it leaves a safe state, and waits for a person's answer.
 
-Their course is the same for every run. A subclass says what stays meanwhile, and writes its own kind of record.
+A run holds after a step has failed past the point of no return, and for nodes that are not Ready. The course is the
+same for every kind of run. A subclass says what stays meanwhile, and writes the reason into its kind of record, which
+is the ConfigMap from which the next run continues.
 """
 
 from abc import ABC, abstractmethod
@@ -38,7 +40,7 @@ class Holds(ABC):
             self._report.fail(Outcome.LEFT_INCOMPLETE, error.failure, GIVES_UP)
         self._steps.enter(Phase.HELD)
         try:
-            stays = await self._rest()
+            stays = await self._leave_safe_state()
             question = self._question(error.failure, stays)
             await self._record_hold(question)
             resolution, in_time = await self._ask(limits, question)
@@ -65,7 +67,7 @@ class Holds(ABC):
         return f"stopped{self._questions.stopped_by}" if in_time else "nobody answered `retry` in time"
 
     @abstractmethod
-    async def _rest(self) -> Sequence[Statement]:
+    async def _leave_safe_state(self) -> Sequence[Statement]:
         """Undo what is safe to undo, and describe the state that stays."""
 
     @abstractmethod

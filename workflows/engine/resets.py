@@ -1,4 +1,8 @@
-"""Notices that the workflow was reset, finds out what the run has forgotten, and adds that to the audit."""
+"""Notices that the workflow was reset, finds out what the run has forgotten, and adds that to the audit.
+
+A reset discards the end of the history, but the discarded steps have changed the cluster, and somebody may have stopped
+the run. The activity `examine_reset` reads both from the run's record in the cluster, and from the earlier history.
+"""
 
 import asyncio
 

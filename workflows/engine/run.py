@@ -1,4 +1,11 @@
-"""What a replacement and a recovery share: the state of one run, and the workflow around that run."""
+"""What a replacement and a recovery share: the state of one run, and the workflow around that run.
+
+`BaseRun` is what a procedure gets: it runs steps, and has the plan, the questions to people and the report.
+`RunWorkflow` is the base of the workflow classes. It turns a cancellation into a request to stop, starts the run again
+after a reset of the workflow, and delivers the audit at the end.
+
+A run's *record* is a ConfigMap beside etcd. It locks etcd against other runs, and says how far the run has come.
+"""
 
 import asyncio
 from collections.abc import Awaitable, Callable, Coroutine

@@ -75,11 +75,13 @@ class StepRunner:
     ) -> None:
         self.done: list[Step] = []
         self.restored: list[str] = []
+        """The names of the steps that have restored an object completely."""
         self.phase = Phase.PREFLIGHT
         self.furthest = Phase.PREFLIGHT
         self.current: str | None = None
         self.current_since: datetime | None = None
         self.stops = 0
+        """How often somebody has asked the run to stop."""
         self.etcd: EtcdNow | None = None
         """etcd's health according to the last step that has asked; None once a later step may have changed it."""
         self.to_undo: set[str] = set()
@@ -91,6 +93,7 @@ class StepRunner:
         self.final_errors = FINAL
         """The errors that are not retried before the point of no return."""
         self.final_errors_afterwards = ALWAYS_FINAL
+        """The errors that are not retried after the point of no return."""
         self.halted: Halted | None = None
         """What every step raises from now on."""
         self.is_plan_outdated = False
@@ -105,13 +108,17 @@ class StepRunner:
         self._noted = noted
         self._published_phase: Phase | None = None
         self._left: dict[str, list[Failure]] = {}
+        """By the name of a step, what that step has deliberately left in place."""
         self.kept: list[KeptDirectory] = []
+        """The old data that steps have set aside on the volumes."""
         self._generation = 0
+        """The sequence number of the last step, for the fence."""
         self._unsettled: list[int] = []
         """The generations of the steps that have not returned a result."""
         self._running: workflow.ActivityHandle[Any] | None = None
         self._running_is_interruptible = False
         self._joined: workflow.ActivityHandle[Any] | None = None
+        """The step that was started beside the others, once the run waits for it."""
         self._limits = Limits()
         self._previous_run_ids: list[str] = []
 
@@ -216,7 +223,7 @@ class StepRunner:
         The step's compensations are due before it is scheduled, because a step that fails may have acted. Raises
         `Stopped` if a stop was requested, and `StepFailed` if no retry can help.
         """
-        fields["target"] = self.target  # the target from which the caller has derived the other fields
+        fields.setdefault("target", self.target)  # as the caller has seen it, before any confirmation
         await self.confirm_plan()
         self.make_due(*self._compensations_of(activity))
         result = await self._run_forward(activity, self._input(activity, fields), summary)
@@ -224,20 +231,20 @@ class StepRunner:
         return result
 
     def start_beside(
-        self, activity: Activity[InputT, ResultT], question: InputT
+        self, activity: Activity[InputT, ResultT], input: InputT
     ) -> workflow.ActivityHandle[ResultT]:
         """Start a step that only reads, and that runs beside the following steps until it is joined."""
-        summary = options_of(activity).summary_of(question)
-        return self._start(activity, question, summary, timeouts_of(activity), FINAL, is_urgent=False)
+        summary = options_of(activity).summary_of(input)
+        return self._start(activity, input, summary, timeouts_of(activity), FINAL, is_urgent=False)
 
     async def join(
-        self, activity: Activity[InputT, ResultT], question: InputT, started: workflow.ActivityHandle[ResultT]
+        self, activity: Activity[InputT, ResultT], input: InputT, started: workflow.ActivityHandle[ResultT]
     ) -> ResultT:
         """Wait for a step that runs beside the others, and list it. A request to stop interrupts it at any point."""
         if self.stop_requested:
             started.cancel()
         self._joined = started
-        return await self._run(activity, question, "", timeouts_of(activity), FINAL, started=started)
+        return await self._run(activity, input, "", timeouts_of(activity), FINAL, started=started)
 
     async def run_compensation(
         self,
@@ -310,6 +317,7 @@ class StepRunner:
         words: str = "",
         started: workflow.ActivityHandle[ResultT] | None = None,
     ) -> ResultT:
+        """Schedule the activity unless it is `started`, wait for it, and list it. `final` errors are not retried."""
         self.raise_if_reset()
         if self.halted:
             raise self.halted

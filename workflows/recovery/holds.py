@@ -1,4 +1,9 @@
-"""What a recovery asks people after its approval: whether lost nodes are off, and how to go on after a failure."""
+"""What a recovery asks people after its approval: whether lost nodes are off, and how to go on after a failure.
+
+The *switch* moves the restored data into the place of the old data, and is the point of no return. Before the switch, a
+question without an answer leads to a rollback. Afterwards the run holds, or leaves its record for the next recovery.
+A *healer* is a controller, such as Argo CD, that would revert the run's changes unless it is paused.
+"""
 
 from collections.abc import AsyncIterator, Awaitable, Callable, Sequence
 from contextlib import asynccontextmanager
@@ -133,7 +138,7 @@ class _Holds(Holds):
         super().__init__(run.steps, run.questions, run.report)
         self._run = run
 
-    async def _rest(self) -> Sequence[Statement]:
+    async def _leave_safe_state(self) -> Sequence[Statement]:
         return STAYS
 
     def _question(self, failure: Failure, stays: Sequence[Statement]) -> Situation:

@@ -1,4 +1,8 @@
-"""The table of the procedures of `RecoverEtcd`. `RecoveryTarget.procedure` says which row a target selects."""
+"""The table of the procedures of `RecoverEtcd`. `RecoveryTarget.procedure` says which row a target selects.
+
+The workflow calls a row's `examine`, shows its `plan` for approval, and calls `carry_out`. If a step fails before the
+point of no return, the row's `compensations` run.
+"""
 
 from collections.abc import Awaitable, Callable, Collection, Sequence
 from dataclasses import dataclass, replace
@@ -62,7 +66,8 @@ class Definition:
     compensations: Sequence[Compensation[Steps]]
     """The rollback, in its order."""
     changes_in: Phase | None = None
-    """If set, an earlier run that has ended in another phase has made only its record and its recovery Pods."""
+    """The only phase in which the procedure changes etcd, if it has just one. An earlier run that has ended in another
+    phase has made only its record and its recovery Pods, so only those are rolled back."""
     lasting: Lasting | None = None
     not_achieved: str = ""
     """What the janitor adds after a rollback."""

@@ -1,7 +1,11 @@
 """Repairs an etcd whose data is sound: changes the pod template, restarts members, and frees space.
 
+A repair has `edits` of the template, which stay, and `suspended` settings, such as a preStop hook that would remove a
+restarting member. Those settings are switched off during the restarts, and put back at the end.
+
 There is no point of no return. A rollback stops no member that serves, and takes the change back unless it has helped.
-While a healer is not paused, or if somebody reverts the change, the run stops no further member, and holds.
+The run stops no further member, and holds, if somebody reverts the change, or while a controller that would revert it
+(a *healer*, such as Argo CD) is not paused.
 """
 
 from collections.abc import Sequence
@@ -79,6 +83,7 @@ async def carry_out(run: Run) -> Success:
 
 
 async def _free_space(run: Run, space: Space) -> list[str]:
+    """Compact and defragment, raise the quota if that is not enough, and disarm the alarm. Return what was done."""
     await run.step(Database.keep_history)                         # the snapshot
     members = (await run.step(Database.compact_history)).pods
     results = [await run.step(Database.defragment_member, pod=pod) for pod in members]
@@ -114,6 +119,7 @@ COMPENSATIONS = (
 
 
 async def _raise_quota(run: Run, space: Space) -> None:
+    """Add the higher quota to the repair, and restart the members that still have the lower quota."""
     repair = repair_in(run.target)
     with_quota = changed(
         repair,

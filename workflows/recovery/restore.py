@@ -1,5 +1,9 @@
 """Restores the newest data as a new cluster. The point of no return is the first volume that is really switched.
 
+The *source* is the volume or the file with the chosen data. Its snapshot is restored beside the old data on each
+volume, through a recovery Pod. Then the clients and the members stop, and the *switch* moves the restored data into
+place, and keeps the old data.
+
 A target `is_provisional` if its source serves or a volume is in use, so that the data is examined again after the stop.
 `Phase.RESTORING` puts back the clients and the settings; the data is restored before that phase.
 """
@@ -38,7 +42,9 @@ with workflow.unsafe.imports_passed_through():
 SET_ASIDE = (
     "writes that etcd has acknowledged since the plan are only in the old data, to which --undo returns"
 )
-WITHOUT = "a majority serves the restored data, but not {}, so hashes, alarms and a write were not verified"
+PARTLY_VERIFIED = (
+    "a majority serves the restored data, but not {}, so hashes, alarms and a write were not verified"
+)
 
 
 async def examine(run: Run) -> None:
@@ -64,6 +70,7 @@ async def carry_out(run: Run) -> Success:
 
 
 async def _stop(run: Run) -> None:
+    """Stop the clients and the members, and check that no volume has got newer data than the source."""
     await _prepare_stop(run)
     await run.step(Workloads.stop_clients)
     if blocked := run.target.pods_to_block:                                   # after a rename, with a preStop hook
@@ -80,6 +87,7 @@ async def _stop(run: Run) -> None:
 
 
 async def _switch_and_start(run: Run) -> Success:
+    """Switch the volumes, and start etcd. After a hold or an interruption, this runs again from its top."""
     is_first_start = not run.is_switched
     if is_first_start:
         is_prepared = not (run.lacks_a_volume or run.target.keeps_pods)       # a deleted pod has a new emptyDir
@@ -180,6 +188,7 @@ def _pod_with_snapshot(run: Run) -> str:
 
 
 async def _copy_snapshot(run: Run, spared: str) -> None:
+    """Copy the source's snapshot to the worker, from the recovery Pod that was `spared` for that."""
     if run.examined is None or not run.target.copies_later:
         return
     if run.examined.given:
@@ -213,7 +222,8 @@ async def _verify(run: Run) -> Failure | str:
     if not failed:
         return ""
     return Failure(
-        cause=WITHOUT.format(", ".join(failed)), remedies=[remedy_to_diagnose(run.target.user_cluster)]
+        cause=PARTLY_VERIFIED.format(", ".join(failed)),
+        remedies=[remedy_to_diagnose(run.target.user_cluster)],
     )
 
 
@@ -264,4 +274,5 @@ async def _ask_about_new_writes(run: Run, switched: list[str]) -> None:
 
 
 def _mountable(run: Run) -> list[str]:
+    """Return the pods whose volume a recovery Pod can mount while the member still runs."""
     return [pod for pod in run.with_volume if not run.target.member(pod).is_exclusive]

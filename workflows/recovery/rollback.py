@@ -1,4 +1,9 @@
-"""Rolls a recovery back: its own run after a failure, the next run after an interruption, or the janitor."""
+"""Rolls a recovery back: its own run after a failure, the next run after an interruption, or the janitor.
+
+A rollback is possible until the *switch*, which moves the restored data into the place of the old data on a volume.
+The procedure gives the order of the compensations. This module decides which are due after another run, and which
+outcome the run reports.
+"""
 
 from collections.abc import Sequence
 
@@ -41,9 +46,9 @@ async def roll_back(steps: Steps, *, after: Phase | None = None) -> None:
 
 
 async def roll_back_and_end(run: Run, error: Ended | Stopped | StepFailed) -> ReplacementResult:
-    """End a run that has switched no volume."""
+    """Roll back a run that has switched no volume, and end it with the outcome that says what it had changed."""
     await run.notice_reset()
-    lasting = _lasting(run)
+    lasting = _what_stays(run)
     has_begun = has_made_changes(run)
     if isinstance(error, StepFailed) and error.lost_lock:
         run.report.fail(Outcome.LEFT_INCOMPLETE if has_begun else Outcome.REFUSED, error.failure, GIVES_UP)
@@ -89,7 +94,7 @@ def has_made_changes(run: Run) -> bool:
     """Whether the run has changed more than its own record and Pods, also before a reset."""
     is_deletion = run.request.action is Action.DELETE_OLD_DATA
     has_more_to_undo = run.steps.to_undo - {compensation.__name__ for compensation in OF_OWN_OBJECTS}
-    return bool(has_more_to_undo or (_lasting(run) and not is_deletion) or _forgotten_phase(run))
+    return bool(has_more_to_undo or (_what_stays(run) and not is_deletion) or _forgotten_phase(run))
 
 
 def _forgotten_phase(run: Run) -> Phase | None:
@@ -100,7 +105,7 @@ def _forgotten_phase(run: Run) -> Phase | None:
     return furthest
 
 
-def _lasting(run: Run) -> str:
+def _what_stays(run: Run) -> str:
     """Say what stays of a step that has run, and that no compensation takes back."""
     has_succeeded = {step.name: not step.error for step in run.steps.done}
     for lasting in filter(None, (each.lasting for each in PROCEDURES.values())):

@@ -1,4 +1,9 @@
-"""One run of `RecoverEtcd`: its plan, its target so far, and the engine that runs the steps."""
+"""One run of `RecoverEtcd`: its plan, its target so far, and the engine that runs the steps.
+
+The *target* describes etcd and what the procedure is to do. Every step gets the target, and a step that examines the
+volumes returns a more complete one. The *switch* moves the restored data into the place of the old data on a volume,
+and is the point of no return. A procedure ends by returning `Success`, or by raising `Ended` or a step's error.
+"""
 
 from collections.abc import Collection, Sequence
 
@@ -110,7 +115,7 @@ class Run(BaseRun[RecoveryRequest, Steps, Report]):
         self.withheld_checks: list[Check] = []
         """The checks that apply only if an examination selects another procedure."""
         self.is_pause_stated = False
-        """Whether a person has answered the hold for the healers with `retry`."""
+        """Whether a person has stated, by `retry`, that the controllers which would revert an edit are paused."""
 
     @property
     def target(self) -> RecoveryTarget:

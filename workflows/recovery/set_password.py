@@ -1,5 +1,9 @@
 """Gives root the password of the Secret, in the running cluster; nothing is restored.
 
+The examination decides which members have to stop for the change (`stopped`), and which pods have read the old password
+and restart afterwards (`restarted`). A stopped member's preStop hook may leave a marker file that says that the member
+was removed, so the markers are deleted before the members start.
+
 There is no point of no return. A rollback starts the members again, but cannot take the password back, and says so.
 """
 

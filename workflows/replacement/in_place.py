@@ -1,5 +1,8 @@
 """The procedure in place: the member is replaced, and no node, StatefulSet, ConfigMap or budget of others changes.
 
+The failed pod is kept stopped, while a Pod of ours wipes its volume and runs the new member there as a learner. Once
+the member is a voter, it is *handed over*: our Pod ends, and the StatefulSet's pod starts on the same data.
+
 A step that fails raises, and `ReplaceEtcdReplica` then rolls back or holds.
 """
 

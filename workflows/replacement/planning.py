@@ -1,4 +1,9 @@
-"""Runs the preflight: before the first change, after an approval, and whenever a run continues after a wait."""
+"""Runs the preflight: before the first change, after an approval, and whenever a run continues after a wait.
+
+The preflight is one activity that checks etcd and returns a plan. A plan that is not refused has a *target*: the
+member, its pod, node and volume, and the procedure. The run adopts that target for all later steps, unless people have
+approved a plan with other effects.
+"""
 
 from datetime import timedelta
 

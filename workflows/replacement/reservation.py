@@ -1,4 +1,8 @@
-"""The beginning of a procedure: decide what is left to do and take the locks, before etcd's objects change."""
+"""The beginning of a procedure: decide what is left to do and take the locks, before etcd's objects change.
+
+The first lock is the *record*, a ConfigMap that also says how far a replacement has come. A plan has a `resume` if the
+preflight found the work of an earlier run, or of this run before a hold.
+"""
 
 from temporalio import workflow
 

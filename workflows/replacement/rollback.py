@@ -2,6 +2,9 @@
 
 Before the removal every change is rolled back. After the removal the best outcome is to finish, so the run restores
 what is safe to restore, and asks people how to continue (docs/contract.md, Stop and resume, 2 to 4).
+
+A run also holds while the failed member's node is not Ready, because etcd may still run there. The pod on that node is
+deleted by force only after a person has confirmed that the machine is off.
 """
 
 from collections.abc import AsyncIterator, Sequence
@@ -90,7 +93,7 @@ class Rollback(Holds):
         versions.mark_earlier_changes_inherited()
         await super().hold(error, limits)
 
-    async def _rest(self) -> list[Statement]:
+    async def _leave_safe_state(self) -> list[Statement]:
         steps = self._steps
         removed = steps.member_removal.has_removed_a_member
         stays = steps.target.what_stays(

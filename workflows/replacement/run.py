@@ -1,4 +1,7 @@
-"""One run of `ReplaceEtcdReplica`: its plan, the results of its steps so far, and the engine that runs the steps."""
+"""One run of `ReplaceEtcdReplica`: its plan, the results of its steps so far, and the engine that runs the steps.
+
+A procedure gets this object, runs each step through `step`, and takes the values for a step's input from here.
+"""
 
 from collections.abc import Mapping
 from dataclasses import dataclass
@@ -33,7 +36,7 @@ with workflow.unsafe.imports_passed_through():
 
 @dataclass(frozen=True)
 class Todo:
-    """The parts of the runbook that are left. The restoration at its end always runs."""
+    """The parts of the procedure that are left. The restoration at its end always runs."""
 
     remove: bool = False
     """Take a snapshot, and remove the failed member."""
@@ -83,7 +86,7 @@ class Run(BaseRun[ReplacementRequest, Steps, Report]):
             self.steps, self.compensations, self.questions, self.report, self.snapshot_copy
         )
         self.target: ReplacementTarget
-        """The target of the latest plan that was not refused."""
+        """The target of the latest plan that was not refused. `steps.target` adds values that only steps need."""
         self.shown_plan: Plan | None = None
         """The plan about which people were asked, or on which the parent's approval was used."""
         self.has_begun = False
@@ -92,6 +95,7 @@ class Run(BaseRun[ReplacementRequest, Steps, Report]):
         self.silent_since: datetime | None = None
         """Since when the failed member has not answered, according to the latest preflight."""
         self.has_left_a_volume = False
+        """Whether this run has moved the replica to a new volume."""
         self.may_choose = True
         """Whether the preflight may choose the procedure."""
         self.utility_pod = UtilityPodReady(uid="")

@@ -1,6 +1,6 @@
 """The procedure of the vendor's runbook: its steps, in an order that keeps the quorum.
 
-This procedure is the default only for GKE on-prem. Elsewhere, the default is `in_place.py`.
+This procedure is the default only for GKE on-prem. Elsewhere it runs on request, or if `in_place.py` cannot.
 
 The numbers are the runbook's. Steps without a number are missing there (docs/runbook.md has the reason for each). A
 step that fails raises, and `ReplaceEtcdReplica` then rolls back or holds.

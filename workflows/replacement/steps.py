@@ -1,4 +1,8 @@
-"""The steps of a replacement: each has the plan's target, and the point of no return is the member's removal."""
+"""The steps of a replacement: each has the plan's target, and the point of no return is the member's removal.
+
+A removal whose step has failed may have reached etcd all the same. So the run may roll back only once the *survivors*,
+the other members, show that the removal was not sent.
+"""
 
 import asyncio
 from collections.abc import AsyncIterator, Sequence
