@@ -57,12 +57,13 @@ def test_import_fails_for_a_compensation_that_no_rollback_runs(kind):
 
 @pytest.mark.tier("ci")
 @pytest.mark.timeout(600)  # without its cache, mypy reads most of the product
-def test_mypy_checks_the_input_of_a_step():
-    source = CALLER + "".join(f"    await {call}\n" for call in CALLS)
-    program = [sys.executable, "-m", "mypy", "--command", source]
+def test_mypy_checks_the_input_of_a_step(tmp_path):
+    caller = tmp_path / "caller.py"
+    caller.write_text(CALLER + "".join(f"    await {call}\n" for call in CALLS))
+    program = [sys.executable, "-m", "mypy", caller]
     printed = subprocess.run(program, cwd=ROOT, capture_output=True, text=True, check=False).stdout
     for number, (call, expected) in enumerate(CALLS.items(), start=CALLER.count("\n") + 1):
-        errors = [line for line in printed.splitlines() if line.startswith(f"<string>:{number}: error")]
+        errors = [line for line in printed.splitlines() if f"caller.py:{number}: error" in line]
         assert any(expected in line for line in errors) if expected else errors == [], (call, printed)
 
 
