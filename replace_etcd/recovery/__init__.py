@@ -1,5 +1,9 @@
 """The logic behind the steps of `RecoverEtcd`, the workflow that restores or repairs an etcd (docs/restore.md).
 
+A recovery first builds its *target*: the members, volumes and other facts that every step gets. The *examination* then
+completes the plan, as by reading the volumes, and a person approves that plan. A run's *record* is the ConfigMap that
+is the run's lock and has its progress.
+
 Each procedure has a folder: `restore`, `kept_data` (undo and deletion), `repair`, `members`, `password`, `peer_urls`
 and `held_back`. In each, `__init__` names the files, the activities and the workflow's file, `plan` makes the checks
 and the lines of the plan, and `verdicts` has the decisions that the activities make between their reads.
@@ -23,6 +27,9 @@ from replace_etcd.toolbox import Toolbox
 
 
 def for_recovery(tools: Toolbox) -> Toolbox:
-    """Return the tools with the record of a recovery in place of that of a replacement."""
+    """Return the tools with the record of a recovery in place of that of a replacement.
+
+    The two kinds of run have separate records, because a replacement may be waiting for a person during a recovery.
+    """
     settings = changed(tools.settings, record=tools.settings.record + RECORD_SUFFIX)
     return replace(tools, settings=settings, records=tools.recovery_records)

@@ -1,6 +1,8 @@
 """Asks the members for their status during a recovery, and decides which of them have a quorum.
 
-The steps of a recovery use these fresh reads, because etcd may have changed since the plan was made.
+The steps of a recovery use these fresh reads, because etcd may have changed since the plan was made. The *target* has
+what that plan has fixed, such as the StatefulSet's UID and the members. A member on a *lost* node, which is not Ready
+or was deleted, is not asked.
 """
 
 from collections.abc import Mapping
@@ -35,6 +37,7 @@ async def ask_running_members(tools: Toolbox, target: RecoveryTarget) -> dict[st
     pods = await pods_of(tools, await read_stateful_set(tools, target))
     lost = {member.pod for member in target.members if member.lost_node}
     running = {pod.name for pod in pods if pod.container(target.container).is_running} - lost
+    # `Survivors` is the client that runs `etcdctl` for the members' pods.
     health = await read_statuses(Survivors(tools), target, sorted(running), seconds=ANSWER_SECONDS)
     return without_outside_leader(target, health.statuses)
 
@@ -47,6 +50,7 @@ def without_outside_leader(
     This applies only while a restore changes the peer URLs. A member that is not restored yet may follow the leader
     of the original cluster at the old URLs, which proves no quorum of these pods.
     """
+    # `renaming` has the new peer URLs. With `quorum_of`, these pods have their own quorum, and nothing is restored.
     if not target.renaming or target.renaming.quorum_of:
         return statuses
     restored = identity.cluster_id(target)

@@ -1,4 +1,14 @@
-"""The effects of a recovery's plan, which `runs/approval.py` compares. No I/O."""
+"""Decides whether the approval of a recovery still covers a plan that was made later. No I/O.
+
+etcd may change while a run waits for a person, so the run plans again before it acts. Each plan has a *target*, with
+the objects and the changes that the plan has fixed. This module reduces the approved target and the new target to their
+*effects*: a purpose, clauses that complete "the plan would …", and the identities of objects. Any difference between
+the effects is reported as a statement for that person.
+
+A *repair* edits the pod template or a ConfigMap, restarts members, or frees `space` in a full database. Its `failed`
+pods are those that the repair cures, and its `down` pods do not serve for another reason. Its `suspended` edits last
+only until every member serves.
+"""
 
 from collections.abc import Callable, Collection, Iterable, Iterator
 
@@ -89,6 +99,7 @@ def _clauses_of(target: RecoveryTarget, words: Wording) -> Iterator[str]:
 def _clauses_of_repair(repair: Repair, words: Wording) -> Iterator[str]:
     yield from words(repair.edits)
     yield from (f"suspend {edit.field}" for edit in repair.suspended)
+    # A restore stops and starts every member itself, so only the edits of its repair count.
     if repair.is_part_of_restore:
         return
     yield from (f"set {field} of the headless Service" for field in repair.service)

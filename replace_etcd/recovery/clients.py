@@ -46,7 +46,8 @@ async def find_clients(
     """Return etcd's clients in every namespace, or only in etcd's namespace if the others may not be listed.
 
     Another namespace has to name `SERVICE.NAMESPACE`. In etcd's namespace, `SERVICE:PORT` counts, too, and ConfigMaps
-    are searched. If the shape has well-known clients, their names count there, and so does the port alone.
+    are searched. If the product or chart that deploys this etcd has well-known clients, their names count there, and so
+    does the port alone.
     """
     namespace = stateful_set.namespace
     clients = Clients()

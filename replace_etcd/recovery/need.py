@@ -3,6 +3,11 @@
 A request that names no other action asks for a restore, which stops etcd and replaces every member's data. So every
 procedure that could turn into a restore makes these checks, and refuses with the milder action that the diagnosis
 advises.
+
+The *diagnosis* is derived from the *observation*, all that was read about the etcd. Its `cure` is the kind of action
+that etcd needs, and its `next` is the action that `diagnose` advises. A `cluster_cause` or a `root_cause` is a problem
+of the whole etcd, and `failed` has the cause of each failed member. The *examination* is the later step that reads the
+volumes.
 """
 
 from replace_etcd.diagnosis.causes.table import incident_of
@@ -43,6 +48,7 @@ def check_next_action(
 
     A serving quorum is not always a reason to refuse here: only the volumes show whether its members were wiped.
     """
+    # A scale-down has removed pods whose claims still exist, so scaling back up may restore the quorum.
     if observed.claims_without_replica and not observed.has_majority:
         return [Check.refuse(NEEDED, *remedy_to_scale_back(observed))]
     if request.action is Action.DELETE_OLD_DATA:
@@ -59,6 +65,7 @@ def _check_before_restore(
     """Refuse a restore that is not known to be needed, or after which too few members could start."""
     advice = action.remedy if (action := action_instead(diagnosis)) else ""
     still_failing = [member for member in diagnosis.failed if member.cause.has(Trait.OUTLASTS_RESTORE)]
+    # Other data is a snapshot file, or old data that an earlier run has kept on a volume.
     names_other_data = bool(request.from_snapshot) or is_kept(request.source or "")
     is_decision = diagnosis.next is not None and diagnosis.next.kind is ActionKind.DECIDE
     is_part_of_other_cluster = (
@@ -66,7 +73,9 @@ def _check_before_restore(
         and diagnosis.root_cause is RootCause.OTHER_LEADER
         and not has_stale_followers(observed, advertised_peer_urls(observed))
     )
-    # The member list shows whether that leader is another cluster's. If it is not, the examination refuses.
+    # `originals` are pods elsewhere, of whose volumes these members may be copies. Without originals, a leader that
+    # gave no status is no reason to refuse yet: the member list shows whether that leader is another cluster's. If it
+    # is not, the examination refuses.
     if diagnosis.cure is Cure.UNKNOWN and (observed.originals or not observed.is_led_from_outside):
         doubt = diagnosis.summary if observed.originals else "it is not certain that the quorum is lost"
         return [Check.refuse(NEEDED, doubt, advice)]
@@ -92,11 +101,13 @@ def _check_before_restore(
     if len(observed.members) - len(still_failing) < observed.quorum:
         return [Check.refuse("start of the members", [*map(str, still_failing)], advice)]
     warning = Check.warn("start of the members", [*map(str, still_failing)], still_failing[0].remedy or "")
+    # The warning is shown only if the procedure that is finally chosen starts pods.
     return Impact.STARTS_PODS.concerns(warning)
 
 
 def action_instead(diagnosis: EtcdDiagnosis) -> NextAction | None:
     """Return the advice for a refusal: the diagnosis's next action, without the command that was just refused."""
+    # If `next` only asks for more evidence, `postponed` is the replacement or the restore that would follow.
     if (action := diagnosis.postponed or diagnosis.next) is None:
         return None
     advised = action.remedy

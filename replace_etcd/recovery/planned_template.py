@@ -1,8 +1,11 @@
 """Keeps a recovery from rolling out a pod template that nobody has approved.
 
 A pod that is created again gets the present template. So the plan warns of *pending* changes, which the template has
-and a pod lacks, and stores digests of the template and of the ConfigMaps with etcd's options. Later steps compare
-these digests.
+and a pod lacks, and stores digests of the template and of the ConfigMaps with etcd's options. Later steps compare these
+digests, which the *target*, the plan's data that every step gets, has in `template`.
+
+A *repair* edits the template or a ConfigMap itself, and its own edits must not count as somebody else's change. So
+`_digest` leaves those fields out of the template, while `_digest_of` hashes any JSON value as it is.
 """
 
 import hashlib
@@ -49,9 +52,11 @@ def with_planned_template(target: RecoveryTarget, observed: Observation) -> Judg
             name: _digest_of(observed.config_maps.data(name)) for name in observed.config_maps.found
         },
     )
+    # With `needs_root`, the repair's edits are known only after a later step has logged in as root.
     is_complete = not (target.repair and target.repair.needs_root)
     checks = [_warn_of_pending(observed.stateful_set, pending)] if pending and is_complete else []
     if not target.repair or target.repair.is_part_of_restore:
+        # The warning is shown only if the procedure that is finally chosen starts pods.
         checks = Impact.STARTS_PODS.concerns(*checks)
     return Judged(changed(target, template=planned), checks)
 
@@ -118,7 +123,8 @@ def _digest(template: PodTemplate, target: RecoveryTarget) -> str:
     An edited field is left out if it has its value from before or after the edit, or if it is a mapping or a list, to
     which the API server adds defaults. Any other value is somebody else's change, and counts.
 
-    The variable for disaster recovery is left out, too: the guard of a stop may ask a person to turn it off.
+    ETCD_DISASTER_RECOVERY (`VARIABLE`) is left out, too. With that variable, a chart's start script may delete the
+    data, so the check before a member's stop may ask a person to turn the variable off.
     """
     edits = [edit for edit in (target.repair.all_edits if target.repair else []) if not edit.config_map]
     planned_values = [(edit.path, value) for edit in edits for value in (edit.before, edit.after)]

@@ -3,6 +3,9 @@
 This is the first part of a recovery's plan. etcd may be down, so the description comes from Kubernetes objects. A
 *lost* node is not Ready or was deleted. An *exclusive* volume can be mounted by a recovery Pod only after the member
 has stopped. A member whose volume is missing, or tied to a lost node, needs a new volume.
+
+A *recovery Pod* is the run's own Pod, which mounts one member's volume to read and restore its data. Here, `NotFound`
+carries the reason why a replica cannot be recovered, and the caller turns that reason into a refusal.
 """
 
 from replace_etcd.cluster import CLAIM, LEASE, STORAGE_CLASS, VOLUME, AdminCluster
@@ -136,9 +139,11 @@ async def _with_volume_access(
     if volume and not lost_node and not fitting_nodes:
         lost_node = lost_node_of(volume, claim)
     if lost_node and fitting_nodes and volume and can_move(volume):
+        # The data is reachable from another node, but only after the pod on the lost node is gone.
         moving = await on_lost_node(cluster, member, lost_node)
         return changed(moving, needs_volume=False, is_exclusive=True)
     if lost_node:
+        # The member gets a new claim. The old PersistentVolume is kept, because it may have the newest data.
         kept = changed(member, claim_uid=claim.uid, volume_to_keep=volume_name)
         return await on_lost_node(cluster, kept, lost_node)
     admits_one_pod = "ReadWriteOncePod" in claim.access_modes
@@ -190,7 +195,11 @@ def lost_node_of(volume: PersistentVolume, claim: Claim) -> LostNode:
 
 
 async def on_lost_node(cluster: AdminCluster, member: RecoveryMember, lost: LostNode) -> RecoveryMember:
-    """Return the member without its volume, and with the Lease of its lost node."""
+    """Return the member without its volume, and with the Lease of its lost node.
+
+    A person has to confirm that the machine is off. That confirmation expires if the node renews its Lease.
+    """
+    # `typed_volume` is set if only the PersistentVolume is known, and not its node, so that no Lease can be read.
     if not lost.typed_volume:
         lease = await cluster.get(LEASE, lost.name, NODE_LEASES)
         lost = LostNode(name=lost.name, lease=lease.renew_time if lease else "")

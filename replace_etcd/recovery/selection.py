@@ -1,7 +1,13 @@
 """Chooses the least invasive procedure that helps, in the preflight of a recovery. No I/O.
 
-`Options` has what each procedure could do for an observation, `choose` decides between the options, and the target
-stores the choice. The examination may still change that choice, through the functions at the end.
+`Options` has what each procedure could do for the observed etcd, and `choose` decides between the options. The
+*target*, the plan's data that every step gets, stores the choice. The *examination* follows, and may read the volumes
+or log in as root. It may still change the choice, through the functions at the end.
+
+A *repair* edits the pod template, restarts members or frees space. A *renaming* updates peer URLs, and an *addition*
+adds members that have left to the remaining quorum. A new member first runs in a *learner Pod*, which the run creates,
+and is then *handed over* to its own pod. The *suspension* turns a chart's ETCD_DISASTER_RECOVERY off during a restore,
+because with that variable a starting pod may delete the restored data.
 """
 
 from collections.abc import Sequence
@@ -82,6 +88,7 @@ def options_of(
     own_pods = observed.without_learner_pods()
     is_least = asks_for_the_least(request)
     password_change, password_refusals = plan_password_change(own_pods, diagnosis, request, settings)
+    # `before_a_start` returns a remedy only if a new pod could have ETCD_DISASTER_RECOVERY on.
     needs_suspension = request.action is Action.RESTORE and before_a_start(own_pods)
     return Options(
         action=request.action,
@@ -123,6 +130,7 @@ def _choose_without_repair(options: Options) -> Selection:
         checks = () if addition.joined else options.need_checks
         return Selection(Procedure.ADD_MEMBERS, checks, addition=addition)
     if change := options.password_change:
+        # Unless etcd is known to reject the password, the run may still become a restore, whose need is checked then.
         postponed = () if change.is_denied else options.need_checks
         return Selection(Procedure.SET_PASSWORD, postponed=postponed, password_change=change)
     return Selection(Procedure(options.action), options.need_checks)
@@ -145,7 +153,11 @@ def with_choice(target: RecoveryTarget, choice: Selection) -> RecoveryTarget:
 def undo_of_unfinished(
     unfinished: RecoveryTarget, furthest: Phase, request: RecoveryRequest
 ) -> RecoveryTarget | None:
-    """Return the target of an `--undo` after a restore that has switched every volume, and has not finished."""
+    """Return the target of an `--undo` after a restore that has switched every volume, and has not finished.
+
+    `furthest` is the furthest phase that the restore has reached. To *switch* a volume is to put the restored data in
+    place of its old data.
+    """
     is_switched = furthest in IRREVERSIBLE and furthest is not Phase.SWITCHING
     if not (request.action is Action.UNDO and unfinished.procedure is Procedure.RESTORE and is_switched):
         return None

@@ -1,8 +1,13 @@
 """Builds the target of a recovery from the observation, and makes the checks that need no access to the data.
 
-This part of the preflight is common to all procedures, and precedes the examination of the volumes. Pods are created
-only in dry runs. `Impact.X.concerns(...)` marks checks that count only if the chosen procedure has that impact, such
-as stopping all members.
+The *target* has the members, volumes, credentials and other facts that the plan fixes, and every step gets it. The
+*observation* is all that was read about the etcd. This part of the preflight is common to all procedures, and precedes
+the reading of the volumes. Pods are created only in dry runs. `Impact.X.concerns(...)` marks checks that count only if
+the chosen procedure has that impact, such as stopping all members.
+
+A *recovery Pod* is the run's own Pod that mounts one member's volume. A *repair* restores nothing, but edits the pod
+template or restarts members. A *healer* is a tool, such as Argo CD, that applies the StatefulSet by itself, and so
+reverts our edits. A *shape* describes how a product or a chart deploys etcd. A run *holds* while it waits for a person.
 """
 
 from contextlib import suppress
@@ -78,6 +83,7 @@ async def plan_target(
         )
     template = observed.stateful_set.template
     container = observed.container
+    # The namespace's NetworkPolicies, and whether etcd's image has the shell tools that our Pods need.
     policies, has_tools = await read_pod_needs(tools, observed)
     target = RecoveryTarget(
         user_cluster=observed.namespace,
@@ -201,6 +207,7 @@ def _check_controllers(observed: Observation, target: RecoveryTarget) -> list[Ch
     shape, _ = recognise(observed.stateful_set, observed.container)
     owners = observed.managers
     checks = []
+    # The product has its own procedure for failed members.
     if shape.own_remedy:
         evidence = f"{shape.name} manages this etcd, and would change its members meanwhile"
         checks += Impact.CHANGES_ETCD.concerns(
@@ -221,6 +228,7 @@ def _check_healers(observed: Observation, target: RecoveryTarget, *, is_repair: 
     if is_repair:
         holds = "the run holds before it edits the StatefulSet, until it sees each pause or you state it"
         return [*check_pause(target.healers, holds), *check_upgrades(observed.stateful_set)]
+    # Nothing is scaled if the pods stay. `appliers` finds the marks of tools that apply the StatefulSet.
     if target.keeps_pods or not any(appliers(observed.stateful_set)):
         return []
     danger = "a sync may scale the StatefulSet up again while the members have to stay stopped"
@@ -233,6 +241,8 @@ def _check_start(observed: Observation, target: RecoveryTarget) -> list[Check]:
     stateful_set = observed.stateful_set
     starts = Impact.STARTS_PODS
     checks = []
+    # The option is a chart's ETCD_DISASTER_RECOVERY, with which a pod that starts without healthy peers deletes its
+    # data. `before_a_start` says how to turn the option off, if a new pod could get it.
     if precaution := before_a_start(observed):
         checks += Impact.KEEPS_TEMPLATE.concerns(Check.refuse("start scripts", DELETES, precaution))
     if target.keeps_pods and has_option(observed):
@@ -340,6 +350,7 @@ async def _with_service(
     cluster, name = tools.cluster, observed.stateful_set.service_name
 
     def is_left_by_run(service: Service) -> bool:
+        # A replacement that no longer has a record has left `publishNotReadyAddresses` on the Service.
         return is_ours_to_restore(service) and not observed.unfinished_replacement
 
     try:
@@ -366,6 +377,7 @@ async def _with_admitted_recovery_pod(
     copy of the data keeps etcd's limits.
     """
     template, settings = observed.stateful_set.template, tools.settings
+    # The run's record, the ConfigMap that is its lock, owns each recovery Pod. A placeholder serves for the dry run.
     metadata = {"name": settings.record, "uid": "dry-run"}
     record = ConfigMap({"apiVersion": "v1", "kind": CONFIG_MAP.kind, "metadata": metadata})
     etcd_limits = resource_choices(template, observed.container)[0].get("limits", {})

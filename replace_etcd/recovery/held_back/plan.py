@@ -3,6 +3,10 @@
 The StatefulSet waits for a pod that is not Ready, while the pods that it has not created may have the data for a
 quorum. The examination of a restore asks this module once it has read the volumes; a *candidate* is what it has found
 on one volume. If the pods help, nothing is restored.
+
+Data is *sound* if it is not damaged, and `unsound` names pods that are already known not to count toward a quorum. Two
+candidates have different *histories* if neither continues the other's writes. A candidate with `Reading.SERVING`
+belongs to a member of a running quorum. The result goes into the *target*, the plan's data that every step gets.
 """
 
 from collections.abc import Collection, Mapping, Sequence
@@ -51,6 +55,7 @@ def pods_to_start(
     question = ranking.question_of(candidates)
     if question and question.kind is ranking.ReasonToAsk.HISTORIES:
         return None
+    # By held-back pod, the pod for which the StatefulSet waits.
     waiting = held_back(stateful_set, pods)
     with_claim = [pod for pod in waiting if isinstance(target.member(pod).volume, ClaimedVolume)]
     sound = _sound_pods(target, [*unsound, *(pod for pod in waiting if pod not in with_claim)])

@@ -1,4 +1,9 @@
-"""The decisions that the start of held-back pods makes between its observations of etcd. No I/O."""
+"""The decisions that the start of held-back pods makes between its observations of etcd. No I/O.
+
+With `OrderedReady`, a StatefulSet *holds back* a pod while a pod with a lower ordinal is not Ready. A recovery creates
+the held-back pods itself, and then waits until etcd has settled. `HeldBack.pods` are the pods to create, and
+`HeldBack.sound` are all pods with undamaged data. A member `denies_status` if it answers, but rejects our login.
+"""
 
 from replace_etcd.etcd.etcdctl import alarms_in
 from replace_etcd.models.recovery import HeldBack

@@ -2,6 +2,9 @@
 
 *Kept data* is the old data that a run has moved aside on a member's volume. A recovery's *token* names the directory
 with its kept data, and begins with the time, so the greatest token is that of the last recovery.
+
+Each planning function returns its checks together with the *target*, the plan's data that every step gets. The `of_…`
+functions return the plan for a person, as clauses that follow the word "will".
 """
 
 from collections.abc import Mapping, Sequence
@@ -21,7 +24,11 @@ NOTHING_TO_DO = "do nothing"
 
 
 def check_mountable(target: RecoveryTarget) -> list[Check]:
-    """Refuse unless a recovery Pod can mount the volume of every member now."""
+    """Refuse unless a recovery Pod can mount the volume of every member now.
+
+    A recovery Pod is the run's own Pod, which lists and moves the data. It cannot mount a lost or missing volume
+    (`needs_volume`), or a volume that only the member's running pod may use (`is_exclusive`).
+    """
     if pods := [member.pod for member in target.members if member.needs_volume or member.is_exclusive]:
         remedy = Remedy.of("bring each lost node back").otherwise(
             "if a claim is ReadWriteOncePod, it can be mounted once its pod is gone"

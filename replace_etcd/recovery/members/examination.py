@@ -2,6 +2,9 @@
 
 An *addition* joins each replica without a voting member to the remaining voters, as a learner. Nothing is changed here,
 and `plan.py` judges what was read.
+
+Such a replica has *departed*. Its learner runs in a Pod that the run creates, and is *handed over* to the replica's own
+pod after the promotion. The findings go into the *target*, the plan's data that every step gets.
 """
 
 from dataclasses import replace
@@ -60,7 +63,10 @@ async def _read_node(tools: Toolbox, name: str) -> Node | None:
 
 
 async def _has_scripts(tools: Toolbox, observed: Observation) -> Judged[bool]:
-    """Return whether the image has start scripts, which a learner has to skip; refuse if that cannot be read."""
+    """Return whether the image has start scripts, which a learner has to skip; refuse if that cannot be read.
+
+    Such scripts add or remove members by themselves, but here the run has to add the learner.
+    """
     if not has_start_scripts(observed.container):
         return Judged(False, [])
     try:

@@ -3,6 +3,10 @@
 An *addition* joins each *departed* replica, which has no voting member, to the remaining voters. These operations read
 the member list from the voters, and remove *leftovers*: listed members that are still learners, or have never started.
 They also keep a departed replica's pod stopped while its learner uses the volume from a Pod of ours.
+
+`attempt` is the activity attempt's lock on the run's *record*, the ConfigMap with the run's progress.
+`attempt.check_before_change()` raises if a later attempt has taken the record, so that a stale attempt changes nothing.
+`attempt.settled()` notes that the change is no longer in flight. `target` has the plan's members and volumes.
 """
 
 from replace_etcd.cluster import CLAIM, POD
@@ -46,6 +50,7 @@ async def new_member(tools: Toolbox, attempt: Attempt, target: RecoveryTarget, p
     voting = sorted(filter(voters.votes, target.member_pods), key=lambda voter: voter != voters.leader)
     voter_ids = {voter: member.id for voter in voting if voter != pod and (member := voters.member_of(voter))}
     etcd = EtcdClient(tools, learner_pods=await learner_pods_of(tools, target))
+    # An earlier attempt may have added the member already.
     listed = voters.member_of(pod)
     urls = replica.peer_url.split(",")
     return NewMember(
@@ -107,4 +112,5 @@ async def keep_stopped(tools: Toolbox, attempt: Attempt, target: RecoveryTarget,
             await attempt.check_before_change()
             await cluster.create(CLAIM, new_claim(stateful_set, target.member(name)), namespace)
             attempt.settled()
+    # Delete the pod behind a finalizer: its containers stop, and the StatefulSet cannot reuse the name.
     await held_pod.hold(tools, attempt, pod)

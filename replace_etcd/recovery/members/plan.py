@@ -5,6 +5,10 @@ departed replica as a learner, and promotes it. The learner runs in a *learner P
 volume. The *hand-over* then moves the new voter into the replica's own pod. A replica has *joined* if an earlier run
 has left its voter in a learner Pod, so that only the hand-over remains. A *candidate* is the data on the volume of a
 departed replica.
+
+The *target* is the plan's data that every step gets; its `addition` names the voters and the departed replicas. A
+candidate `has_other_history` if it has writes that the voters lack. The run then adds members only if the request has
+named a voter with `--source` (`trusts_voters`).
 """
 
 from collections.abc import Mapping, Sequence
@@ -186,7 +190,7 @@ def check_data(target: RecoveryTarget) -> Check:
 def members_to_schedule(target: RecoveryTarget) -> list[RecoveryMember]:
     """Return the departed members whose nodes have to accept a new pod.
 
-    A lost node is refused anyway, and the guard of the hand-over judges the members that have joined.
+    A lost node is refused anyway. The members that have joined are checked right before their hand-over.
     """
     members = map(target.member, addition_of(target).to_add)
     return [member for member in members if member.node and not member.lost_node]
@@ -238,6 +242,7 @@ def check_learners(
             pod = observed.pods.get(member.pod) or new_pod(observed.stateful_set, member.pod)
             checks += check_taints(pod, node)
     # A preStop hook does no harm here: a learner Pod has none, and the pods that stop have no member.
+    # The run adds each learner itself, so the start is checked as for an image that adds no member.
     joining = joining_for(joins_by_itself=False, flag=FlagPlace(pointer="", original="", existing=""))
     checks += check_etcd_start(observed, joining, allows_pre_stop=True)
     return Judged(target, checks)

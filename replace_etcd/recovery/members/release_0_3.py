@@ -1,7 +1,11 @@
 """Undoes the edits with which release 0.3 added members, when a later release finishes or rolls back such a run.
 
 That release set the update strategy to OnDelete, and wrapped etcd's command in the pod template, so that a departed
-replica's own pod started as a learner. The target's `Addition` has the original strategy, command and revision.
+replica's own pod started as a learner. The plan of that run (`target.addition`) has the original strategy, command and
+revision.
+
+`guarded_patch` computes a patch from the object's present state, and sends it only if `attempt`, this activity attempt,
+still has the run's lock.
 """
 
 from replace_etcd.cluster import POD, STATEFUL_SET, Patch
@@ -43,6 +47,7 @@ async def undo_edits_of_release_0_3(
         return [added(path, addition.command) if addition.command else {"op": "remove", "path": path}]
 
     def with_revision(pod: Pod | None) -> Patch:
+        # With the label of the original revision, the StatefulSet does not restart a pod that has the edited command.
         is_due = pod is not None and is_edited(pod) and pod.revision != addition.revision
         return [added("/metadata/labels/controller-revision-hash", addition.revision)] if is_due else []
 

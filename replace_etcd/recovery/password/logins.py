@@ -3,6 +3,9 @@
 etcd stores root's password in its data, and a container keeps the password with which it has started, so both can
 differ from the Secret. A login is tried with `etcdctl user list`, which changes nothing. The answers decide whether
 and how the password is set. A *recovery Pod* is a Pod of ours that mounts a member's volume, and reads the Secret anew.
+
+An *access* (`EtcdctlAccess`) says how `etcdctl` is called: its endpoint, certificates and login. A `MemberVolume` runs
+commands in a recovery Pod, and the *target* has the members and the access that the plan has found.
 """
 
 from collections.abc import Collection, Sequence
@@ -111,6 +114,7 @@ async def try_on_copy(volume: MemberVolume) -> Login:
         return Login.UNANSWERED
     directory = new_directory()
     try:
+        # Scratch copies from earlier attempts would take up the room.
         await delete_copies(volume)
         await volume.must_have_room(SCRATCH, database_bytes + log_bytes + WAL_BYTES)
         await volume.copy_to(directory)

@@ -4,7 +4,12 @@ etcd takes the common name of a client certificate for the user, and each member
 trusts. In a maintenance Pod the member has its own ID, log and peers, but listens for clients only on loopback, and
 trusts only a certificate for root that ends with the Pod. Its changes reach the other members through Raft.
 
-A recovery uses these Pods to set root's password when no pod can log in any more.
+A recovery uses these Pods to set root's password when no pod can log in any more. A maintenance Pod is derived from the
+*recovery Pod*, which mounts a member's volume and has a shell and etcd's image. `MaintainedMember` inherits the
+certificate and the `etcdctl` commands of `OpenedCopy`, which runs etcd on a scratch copy of data.
+
+`objects` has the StatefulSet and its ConfigMaps as they were read, and `target` has the plan's members. The `record` is
+the ConfigMap that is the run's lock. It owns the Pod, so that Kubernetes deletes both together.
 """
 
 import asyncio
@@ -72,7 +77,10 @@ def options_of_member(objects: Observation, member: RecoveryMember) -> dict[str,
 
 
 def peer_volumes(objects: Observation, member: RecoveryMember) -> list[tuple[Volume, VolumeMount]]:
-    """Return each volume with a file of the peers' TLS, and its mount; `NotFound` if no other Pod can mount it."""
+    """Return each volume with a file of the peers' TLS, and its mount; `NotFound` if no other Pod can mount it.
+
+    The plan also calls this function only for that error, in order to refuse before any member is stopped.
+    """
     container = _container_of(objects, member)
     pod = new_pod(objects.stateful_set, member.pod)
     by_mount_path = dict[str, tuple[Volume, VolumeMount]]()
@@ -94,6 +102,7 @@ def peer_volumes(objects: Observation, member: RecoveryMember) -> list[tuple[Vol
 
 
 def _container_of(objects: Observation, member: RecoveryMember) -> Container:
+    """Return etcd's container for this member, with the values from ConfigMaps and from the pod's metadata."""
     name = objects.container.name
     pod = new_pod(objects.stateful_set, member.pod)
     return spec_as_started(pod, name, objects.config_maps, member.pod).container_spec(name)
@@ -176,6 +185,7 @@ async def start_maintenance_pod(
     created = await lifecycle.create(tools, attempt, manifest)
     volume = MemberVolume(tools, target, member, await until_ready(tools, created, member))
     size, _, _ = await volume.inspect()
+    # The time limits of later commands grow with the size of the database.
     tools.note_database(target.user_cluster, size)
     return MaintainedMember(volume, options_of_member(objects, member))
 

@@ -1,7 +1,8 @@
 """Decides whether a recovery gives root the password of the Secret, and how, and writes the plan. No I/O.
 
-etcd stores root's password in its data, so a changed Secret locks the pods out. The preflight decides whether to try
-the Secret's password, the examination tries the logins, and `choose_change` picks a method from the results.
+etcd stores root's password in its data, so a changed Secret locks the pods out. `plan_password_change` decides whether
+to try the Secret's password. The *examination*, a step before the approval, tries the logins, and `choose_change` picks
+a method from the results. The choice goes into the *target*, the plan's data that every step gets.
 
 There are three methods, and the first that is possible is chosen:
 
@@ -11,6 +12,11 @@ There are three methods, and the first that is possible is chosen:
 3. Every member is stopped, and a majority runs in maintenance Pods for the change.
 
 If etcd has the Secret's password already, and only some pods have another, a repair restarts those pods instead.
+
+In a `PasswordChange`, `through` is the pod that logs in for method 1, and the `restarted` pods then read the Secret
+again. For methods 2 and 3, etcd is stopped in the `stopped` pods; those whose data has the old password are
+`maintained`. The *marker* is a file that a chart's preStop hook writes, and for which the chart's start script deletes
+the member's data.
 """
 
 from replace_etcd.diagnosis.changes.untried import remedy_to_undo, why_not_restarted
@@ -59,6 +65,7 @@ def plan_password_change(
     has_other_cause = diagnosis.root_cause not in (None, RootCause.WRONG_PASSWORD, RootCause.HELD_BACK)
     if asks_for_data or has_other_cause or not (is_denied or may_have_quorum):
         return Judged(None, [])
+    # The Secrets that our Pods may mount, each with the key of root's password, or "" if it has a certificate.
     allowed, default = client_secrets(observed, settings)
     secret = request.client_secret or default
     pods_have_credentials = bool(credentials_of(observed.container))
@@ -86,7 +93,11 @@ def plan_password_change(
 def choose_change(
     target: RecoveryTarget, container: Container, logins: Logins, *, can_stop_in_place: bool
 ) -> PasswordChange:
-    """Return the change with the least interruption, for an etcd of which a majority rejects the password."""
+    """Return the change with the least interruption, for an etcd of which a majority rejects the password.
+
+    `can_stop_in_place` says that etcd can be stopped and started safely while its pod stays. A member `is_exclusive` if
+    no second Pod can mount its volume while the member runs.
+    """
     change = PasswordChange(
         source=change_of(target).source,
         rejected_by=logins.rejecting,
@@ -113,7 +124,7 @@ def may_be_killed(container: Container) -> bool:
 
 
 def plan_restart(change: PasswordChange, objects: Observation, stale: list[str]) -> Repair:
-    """Return the repair that restarts the `stale` pods, so that they read the Secret again."""
+    """Return the repair that restarts only the `stale` pods (no rollout), so that they read the Secret again."""
     sentence = f"the password of {change.source} works, but {', '.join(stale)} started with another password"
     return Repair(sentence=sentence, restarted=stale, rolls_out=False, hook=harm_of_hook(objects))
 

@@ -7,6 +7,9 @@ restored.
 
 A *listed* URL is in etcd's member list, an *advertised* URL is in the pod template, and a listed URL is *stale* if it
 matches no advertised URL of its pod. A *renaming* lists the old and the new URLs of each member with a stale URL.
+
+`observed.following` has the status of each pod that follows the leader. The *target* is the plan's data that every step
+gets, and has each member's advertised URL as `peer_url`.
 """
 
 from collections.abc import Mapping
@@ -179,7 +182,12 @@ def check_advertised(target: RecoveryTarget, stateful_set: StatefulSet) -> list[
 
 
 def check_hooks(target: RecoveryTarget, running: list[str]) -> list[Check]:
-    """Refuse if a hook could reach another cluster through a member whose volume cannot be mounted to block it."""
+    """Refuse if a hook could reach another cluster through a member whose volume cannot be mounted to block it.
+
+    Before a restore deletes the pods, it ends etcd and blocks its start through a directory on the volume. The preStop
+    hook then finds no member that would forward `member remove` to the original cluster. A volume that `is_exclusive`
+    cannot be mounted for that while its pod runs.
+    """
     exposed = [pod for pod in running if target.member(pod).is_exclusive]
     if not (target.has_pre_stop_hook and exposed):
         return []

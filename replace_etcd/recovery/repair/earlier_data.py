@@ -1,8 +1,13 @@
 """Decides whether members that have found no data may start: as an empty cluster, or in their earlier directory.
 
 Members also find no data if `--data-dir`, a mount or a claim was changed by mistake. A repair that lets them start
-would then give the clients an empty etcd. So the repair's examination searches the volumes, and this module judges
+would then give the clients an empty etcd. So a step before the approval searches the volumes, and this module judges
 the result, without I/O. A *trace* is a path at which the search has found etcd's files.
+
+A *repair* edits the pod template and restarts the members. It `has_no_data` if the cluster seems never to have formed.
+The *earlier directory* is the data directory of an earlier pod template. *Kept data* is old data that a run has moved
+aside on a volume. Where a person has to decide, `question_about` gives the refusal two remedies: one for the earlier
+data, and one for an empty cluster.
 """
 
 import posixpath
@@ -68,6 +73,7 @@ def check_earlier_data(
     """
     if not repair.has_no_data:
         moved = moved_directory(observed)
+        # No member has found data since the directory was moved, or this repair takes that move back.
         if moved and (move_that_hides_data(observed) or repair.edits == [*moved.change.edits]):
             return Judged(repair, [_check_earlier_directory(observed, moved, volumes, claims or [])])
         if with_log := _with_log(observed, edited_template(observed, repair.edits), volumes):
@@ -117,6 +123,7 @@ def _check_earlier_directory(
         why = "the volumes have further data, which may be newer than that in the earlier directory"
     else:
         return Check.ok(NAME, f"the earlier directory has a write-ahead log for {enumerated(with_log)}")
+    # What the members need if they have never had data.
     cure = cure_of_first_install(incident_of(observed))
     on_volumes = [*_traces(volumes), *_unsearched(volumes)]
     elsewhere = [*earlier_volumes(observed), *_unused_claims(observed, claims)]

@@ -2,6 +2,8 @@
 
 The advised limit may exceed a node's memory, or what the namespace admits, which only a trial shows. A smaller
 increase is then tried, but no less than any member has.
+
+A `Repair` has the `edits` of the pod template, and `as_changed` returns the observed etcd as if those edits were made.
 """
 
 import math
@@ -79,4 +81,5 @@ def _with_limit(observed: Observation, repair: Repair, wanted: str, limit: str) 
     edits = differences(observed.stateful_set.template.json, edited.json)
     edits += [edit for edit in repair.edits if edit.config_map]
     lower = repair.described_by(repair.remedy.because(f"{limit} fits instead of {wanted}"))
+    # The advice on what to commit in Helm's values or in Git has to name the lower limit, too.
     return for_the_owner(observed, changed(lower, edits=edits))

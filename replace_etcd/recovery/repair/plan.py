@@ -3,6 +3,16 @@
 The diagnosis has decided which fields change and which pods restart. The `of_…` functions put that into clauses that
 follow the word "will". A *suspension* is an edit that lasts only until every member serves, such as a removed probe.
 The *examination* is the step before the approval that may start Pods, and so can log in to etcd as root.
+
+In a `Repair`, the `failed` pods are those that the repair cures, and the `down` pods do not serve for another reason.
+Of the `down` pods, those that are `crashing` because of their data get the new template, and the others are
+`left_alone`. With `rolls_out`, serving members with an earlier template restart, too; the `restarted` pods restart in
+any case. `together` means that all members restart at once. `hook` describes a preStop hook that may remove its member,
+and `space` is set if the database is full. `owner` says what a person has to change in Helm's values or in Git, so that
+the edits last.
+
+The repair is stored in the *target*, the plan's data that every step gets. A *client Pod* is a Pod of ours that runs
+`etcdctl` with root's credentials.
 """
 
 from dataclasses import replace
@@ -84,6 +94,7 @@ def advised_repair(
     """Return the repair that `diagnose` advises; None if it advises none, or the request asks for something else."""
     action = diagnosis.next
     is_advised = action and (action.kind is ActionKind.NOTHING or advises_repair(action.remedy))
+    # With `unless_quorum`, the request must not act on an etcd that has a quorum.
     is_excluded = request.unless_quorum and observed.has_majority
     if is_advised and asks_for_the_least(request) and not is_excluded:
         return repair_of(incident_of(observed))
@@ -105,7 +116,7 @@ def further_permissions(observed: Observation, repair: Repair) -> list[tuple[str
 def checks_of(observed: Observation, repair: Repair, missing: list[str], settings: Settings) -> list[Check]:
     """Check the `missing` permissions, `--force-new-cluster` before restarts, and the place for a snapshot.
 
-    Whether a member may be stopped is checked later, by the guard right before each restart.
+    Whether a member may be stopped is checked later, right before each restart.
     """
     checks = [refuse_rights(observed.namespace, observed.name, missing)] if missing else []
     if repair.begins_with_restarts or repair.rolls_out:
@@ -154,6 +165,7 @@ def of_return(repair: Repair) -> list[str]:
     if not repair.to_put_back:
         return []
     fields = enumerated(dict.fromkeys(map(field_in_words, repair.to_put_back)))
+    # With a chart's ETCD_DISASTER_RECOVERY (`VARIABLE`) on, the file `RECOVERY_MARKER` makes a pod delete its data.
     has_variable = any(VARIABLE in edit.path for edit in repair.to_put_back)
     marker = f"; first remove {RECOVERY_MARKER} if it exists" if has_variable else ""
     return [f"put {fields} back once every member serves, with one restart of each{marker}"]

@@ -5,6 +5,14 @@ the rollback. A member *serves* if it is a voter that follows the leader. A *sta
 its name to its UID. The plan calls a pod *failed* if the repair is to cure its member, and *down* if its member does
 not serve for another reason. A *suspension* is an edit that lasts only until every member serves, such as a removed
 probe. A *healer* is a tool, such as Argo CD, that reverts edits of the StatefulSet.
+
+Further fields of the `Repair`:
+
+- `left_alone` are the down pods that keep their template: all but those that crash because of their data.
+- `rolls_out` says that serving members with an earlier template restart, too.
+- `hook` describes a preStop hook that may remove its member, and `space` is set if the database is full.
+- `pod_uids` has the pods that the plan has seen, so a pod with another UID is *newer than the plan*.
+- `served` are the pods that the run has seen serve with its latest change.
 """
 
 from collections.abc import Collection, Iterable, Mapping, Sequence
@@ -38,6 +46,7 @@ def edits_to_make(document: Object, edits: Sequence[Edit], *, is_strict: bool) -
 
     If somebody has given a field a third value, `is_strict` raises `PreconditionFailed`; otherwise that value stays.
     """
+    # An edit is orphaned if it replaces a word of a command that somebody else has replaced already.
     due, orphaned = [], orphaned_words(document, edits)
     for edit in edits:
         if is_applied(document, edit):
@@ -51,7 +60,7 @@ def edits_to_make(document: Object, edits: Sequence[Edit], *, is_strict: bool) -
 
 
 def changes_disaster_recovery(edits: Sequence[Edit]) -> bool:
-    """Whether an edit is of the chart's option with which a pod that starts without healthy peers deletes its data."""
+    """Whether an edit is of a chart's ETCD_DISASTER_RECOVERY, with which a pod without healthy peers deletes data."""
     return any(disaster_recovery.VARIABLE in edit.path for edit in edits)
 
 
@@ -238,7 +247,7 @@ def may_healer_start_rollout(healers: Sequence[Healer], stateful_set: StatefulSe
 
 
 def undoable_while_unhealthy(repair: Repair, edits: Sequence[Edit]) -> list[Edit]:
-    """Return the edits without the suspension of the chart's disaster recovery, which would delete a pod's data."""
+    """Return the edits without the suspension of ETCD_DISASTER_RECOVERY, whose return could delete a pod's data."""
     return [edit for edit in edits if disaster_recovery.VARIABLE not in edit.path or edit in repair.edits]
 
 

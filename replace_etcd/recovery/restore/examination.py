@@ -1,14 +1,21 @@
 """Examines the data on the volumes: which histories there are, how much of each can be restored, and what is lost.
 
 A recovery does this for its plan, before it replaces any data. `Examination.read` reads the files, starts etcd on
-copies, groups the volumes by history, and checks each group's databases for damage. The result is `candidates`, from
-which `source`, `question` and `loss` are derived.
+copies, groups the volumes by history, and checks each group's databases for damage. The result is `candidates`, the
+data from which etcd could be restored. From those follow the `source` to restore, or else the `question` for a person
+who has to choose, and the `loss`.
+
+Two volumes have one *history* if the writes of one are a beginning of the other's. A *replay* is a database with the
+log entries that etcd has to apply to it, possibly from other volumes; its *host* is the volume in whose Pod that
+happens. To *open* a replay is to start etcd on a scratch copy of it. `reader` does that I/O, and `reader.used` has the
+opened replay of each candidate. Data is *sound* if it is not damaged, and *confirmed* if independent data has the same
+rows. *Kept* data is old data that an earlier run has moved aside on a volume.
 
 The first pass is cheap: it skips the log entries that every database has applied, and if it is *lazy*, it opens only
 the best data and a second copy that confirms that data. If a loss or a doubt remains, a second pass reads everything.
 A member is *serving* if it is part of a quorum. Data is *offered* by making it a candidate.
 
-Nothing here knows of Kubernetes, so that the power-cut explorer runs the same code on directories.
+Nothing here knows of Kubernetes, so that the tests that simulate power cuts run the same code on directories.
 """
 
 from collections.abc import Collection, Mapping, Sequence
@@ -81,6 +88,7 @@ class Examination:
             count = 0
         serving_to_read = [volume for volume in volumes if volume not in not_serving][:count]
         volumes = [*not_serving, *serving_to_read, *await self._kept_with_wanted(volumes)]
+        # The spared members are not asked for a snapshot in the cheap pass.
         spared = {} if self.wanted or serving else _with_large_database(volumes, statuses)
         asked = {pod: status for pod, status in statuses.items() if pod not in spared}
         if not await self._try_cheap_pass(await self.reader.read_files(volumes, asked), spared):
@@ -93,6 +101,7 @@ class Examination:
             )
             self.candidates.setdefault(pod, unread)
             self.candidates[pod] = changed(self.candidates[pod], reading=Reading.SERVING)
+        # A snapshot file (`THE_FILE`) replaces the volumes' data, so that data is described even without a choice.
         question = ranking.question_of([*self.candidates.values()], with_one=self.wanted == THE_FILE)
         names_read = self.reader.files.keys() | self.reader.used.keys()
         shown = question.shown if question else []
@@ -402,6 +411,7 @@ class Examination:
         if best.damaged:
             self._use(soundness, best.damaged)
         if sound := best.sound:
+            # If one volume gives both, the damaged data has the pod's name, and the sound data is `POD/sound`.
             shares_volume = best.damaged and best.damaged.replay.host == sound.replay.host
             self._use(soundness, sound, f"{sound.replay.host}/{SOUND}" if shares_volume else "")
         return unsettled

@@ -4,6 +4,9 @@ etcd's database has no checksums over its values, but its write-ahead log has. A
 detect a damaged value, and to correct the value in a copy.
 
 A put in a log is only a request. So the only proof is a put that cannot have failed, and that no other put follows.
+
+A `Part` is a range of consecutive log entries on one volume, and a *chain* joins such parts. A *row* is one put or
+deletion in the database. `LocalDatabase` is the worker's copy of the database file.
 """
 
 from collections.abc import AsyncIterator, Mapping, Sequence
@@ -63,6 +66,7 @@ async def _digests_of_certain_values(requests: AsyncIterator[bytes]) -> dict[byt
     """Return, by key, the checksum of the last value that was put, if that put cannot have failed."""
     digests = dict[bytes, int]()
     async for request in requests:
+        # Authentication or an alarm may have made etcd reject the earlier puts.
         if changes_admission(request):
             digests.clear()
         for put in puts_in(request):

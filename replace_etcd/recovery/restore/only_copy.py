@@ -1,6 +1,9 @@
 """Compares, before a replacement wipes a volume, the data on that volume with the data of the survivors.
 
-Two wiped members can form a new cluster under the old ID, beside a failed member that has the only real data.
+The *survivors* are the healthy voters that are not being replaced. Two wiped members can form a new cluster under the
+old ID, beside a failed member that has the only real data. The wipe would destroy that data, so the replacement asks
+here whether the volume has writes that the survivors lack. No etcd is started: the volume's files answer through a
+`VolumeWitness`, and the survivors through `etcdctl`.
 """
 
 from contextlib import AsyncExitStack
@@ -37,6 +40,7 @@ class JudgedVolume(NamedTuple):
 
 async def compare_with_survivors(tools: Toolbox, target: ReplacementTarget, pod: Pod) -> JudgedVolume:
     """Compare the volume that this Pod mounts with the survivors."""
+    # The readers of a volume take a recovery's models, but use only these fields; the others stay unset.
     fields = target.model_dump(include={"user_cluster", "data_path", "log_path"})
     member = RecoveryMember.model_construct(pod=target.replica, **fields)
     volume = MemberVolume(tools, RecoveryTarget.model_construct(token="", **fields), member, pod)
@@ -65,6 +69,7 @@ async def _read(volume: MemberVolume) -> DataFiles:
     if files.skips_entries and not files.has_data:  # the last file may just have been begun
         files, names = await read_databases(volume, leaves=LAST_LEAVES)
         await read_log(volume, files, names, 0)
+    # Ignore entries without a write that etcd has appended to a log that had lost its end.
     drop_idle_forks([files])
     return files
 

@@ -1,7 +1,9 @@
 """The restore's own part of the target, and its conversion from and to the stored form.
 
-`RecoveryTarget` stores these values as flat fields of the same names, as every release has. The *source* is the data
-from which all members are restored. A member *serves* if it is part of a quorum.
+The *target* (`RecoveryTarget`) is the plan's data that every step gets. It stores these values as flat fields of the
+same names, so that the payloads of earlier releases stay readable. The *examination* reads each volume through a
+*recovery Pod*, the run's own Pod that mounts the volume. It finds the *candidates*, the data that could be restored.
+The *source* is the data from which all members are restored. A member *serves* if it is part of a quorum.
 """
 
 from dataclasses import dataclass, field

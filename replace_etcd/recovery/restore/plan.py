@@ -4,6 +4,10 @@ A restore stops etcd and replaces every member's data, so `check_need` refuses i
 *candidate* is data that the examination has found, and the *source* is the chosen candidate. A member *serves* if it
 is part of a quorum. Candidates have different *histories* if neither continues the other's writes. If a person has to
 choose the source, the refusal gives one command for each choice.
+
+The *examination* is the step that has read the volumes, and has stored its results in the *target*, the plan's data
+that every step gets. Data is *sound* if it is not damaged. *Kept data* is old data that an earlier run has moved aside
+on a volume. A member `is_exclusive` if its volume can be read only after the member has stopped.
 """
 
 from collections.abc import Collection
@@ -42,6 +46,7 @@ def check_snapshot_directory(settings: Settings) -> list[Check]:
     if settings.snapshot_dir is not None:
         return []
     evidence = "REPLACE_ETCD_SNAPSHOT_DIR is not set, so no snapshot of the source can be kept"
+    # The refusal counts only if the procedure that is finally chosen is a restore.
     return Impact.RESTORES.concerns(
         Check.refuse("snapshot directory", evidence, "set that variable to a directory with free space")
     )
@@ -116,6 +121,7 @@ def _cure_of_sound_members(action: NextAction | None, newest: str) -> Remedy:
 
 
 def _all_serve(question: ranking.SourceChoice) -> bool:
+    """Whether the choice is only between members of the running quorum."""
     return len(question.shown) > 1 and all(
         candidate.reading is Reading.SERVING for candidate in question.shown
     )
@@ -235,7 +241,11 @@ def remedy_for_kept_data(target: RecoveryTarget, kept: list[str]) -> Remedy:
 
 
 def remedy_to_stop_members(target: RecoveryTarget, pods: list[str]) -> Remedy | None:
-    """Return how to stop the members, unless their data would end with the pods, or a preStop hook would mark it."""
+    """Return how to stop the members, unless their data would end with the pods, or a preStop hook would mark it.
+
+    A chart's hook marks the member as removed, and the chart's start script then deletes the data. `keeps_pods` says
+    that the pods must stay, because they have the data, or because a controller would revert the scaling.
+    """
     is_unsafe = (
         target.has_start_scripts or target.keeps_pods or any(member.lost_node for member in target.members)
     )
@@ -272,6 +282,7 @@ def _warn_of_losses(target: RecoveryTarget, source: Candidate, serving: list[str
 
 def _check_values(restore: Restore, source: Candidate) -> list[Check]:
     """Report whether independent data confirms the source's values. Known damage is reported with the loss."""
+    # `Relation.SAME` marks a candidate whose log agrees with another candidate's, but whose database differs.
     disputes = [
         candidate.difference for candidate in restore.candidates if candidate.relation == Relation.SAME
     ]
@@ -300,6 +311,7 @@ def of_restore(target: RecoveryTarget) -> list[str]:
     restore = restore_in(target)
     source = restore.source.name if restore.source else None
     source_first = sorted(restore.candidates, key=lambda candidate: candidate.name != source)
+    # A restore may include edits of the pod template, without which the restored members would not start.
     repair = target.repair or Repair(sentence="")
     return [
         *repair.owner,

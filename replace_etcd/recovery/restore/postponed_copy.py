@@ -1,8 +1,9 @@
 """Decides whether the source's snapshot may be copied to the worker later, so that the restore need not wait.
 
-The examination saves the snapshot in a recovery Pod. The transfer to the worker's snapshot directory takes time,
-during which etcd would stay down. The transfer is not postponed if the restore gives data up, or if the Pod with the
-snapshot is about to be replaced.
+The *source* is the data from which all members are restored. Its snapshot is first saved in a *recovery Pod*, the run's
+own Pod that mounts a member's volume. The transfer to the worker's snapshot directory takes time, during which etcd
+would stay down. The transfer is not postponed if the Pod with the snapshot is about to be replaced. Nor is it postponed
+if old data will not stay on its volume (`gives_data_up`), so that only the worker's copy would keep it.
 """
 
 import asyncio
@@ -30,6 +31,7 @@ async def postponed_copy(
     snapshot. If that Pod lacks its volume so far, it is replaced after the members stop.
     """
     restore = restore_in(target)
+    # A provisional restore reads the volumes again after the members stop, and then saves a new snapshot.
     loses_snapshot = not (holder.has_data or restore.is_provisional)
     if request.dry_run or restore.source is None or target.gives_data_up or loses_snapshot:
         return None

@@ -1,8 +1,14 @@
 """Chooses the source of a restore among the examined candidates, and says why. No I/O.
 
-Raft orders the members of one history. Nothing orders two histories: a chatty client of an empty cluster, or the bump
-of an earlier restore, raises the revision above that of real data. So only a person chooses between them,
-and between newer data that is damaged, or cannot be opened, and older data that is sound.
+A *candidate* is data that could be restored: that of a member, data that an earlier run has *kept* on a volume, or a
+snapshot file. The *source* is the chosen candidate. Candidates have the same `history` number if the writes of one are
+a beginning of the other's; 0 stands for no history. `reading` says how the data was read, and is `NONE` if no usable
+copy was made. `relation` compares a further history with the first; `SAME` there means that the logs agree, but the
+databases differ. Data is *sound* if it is not damaged, and *confirmed* if independent data has the same rows.
+
+Raft orders the members of one history. Nothing orders two histories: a chatty client of an empty cluster, or the
+`--bump-revision` of an earlier restore, raises the revision above that of real data. So only a person chooses between
+them, and between newer data that is damaged, or cannot be opened, and older data that is sound.
 """
 
 from collections.abc import Collection, Sequence
@@ -137,7 +143,10 @@ def choose(candidates: Sequence[Candidate], wanted: str | None = None) -> Candid
 
 
 def certain_revision(candidate: Candidate) -> int:
-    """A revision that the member had reached before its copy was opened."""
+    """A revision that the member had reached before its copy was opened.
+
+    A plan of release 0.4.0 or earlier counts entries that the scratch copy had added itself (`own_entries`).
+    """
     return candidate.revision - candidate.own_entries
 
 

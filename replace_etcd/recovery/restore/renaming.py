@@ -3,6 +3,9 @@
 etcd dials the peer URLs that are stored in its data. They are *stale* if the pods have other addresses now, as after
 the volumes were copied to another namespace. Without a quorum the list cannot be updated, so even sound data needs a
 restore. A *renaming* lists the old and the new URL of each such member.
+
+The *examination* is the step before the approval that reads the volumes. The *target* has the plan's members, each with
+the peer URL that its pod template advertises. `Listed` has, by pod, the member's ID and the URLs in etcd's member list.
 """
 
 from collections.abc import Collection, Mapping, Sequence
@@ -48,6 +51,7 @@ async def renaming_of_followers(
     else:
         listed = _listed_in(await gather(*(_identity_of(volume) for volume in volumes if volume.has_data)))
     changes = changes_of(_advertised(target), listed, names)
+    # Pods elsewhere that still have the listed names. The members here may be copies of those originals.
     originals = await originals_at(
         etcd.tools.cluster,
         [url for pod, (_, urls) in listed.items() if pod in following for url in urls.split(",")],

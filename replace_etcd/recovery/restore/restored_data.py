@@ -1,8 +1,12 @@
 """Brings the source's snapshot to each volume, and restores it there beside the member's data.
 
-The *source* is the data from which all members are restored. Its snapshot is in the recovery Pod of one member, and
-may have a copy on the worker. A volume is *prepared* once it has the complete restored directory. No member uses that
-directory before the switch.
+The *source* is the data from which all members are restored. Each volume is mounted by a *recovery Pod* of the run. One
+of those Pods has the source's snapshot at the path `SOURCE`, and the worker may have a copy. A volume is *prepared*
+once it has the complete restored directory. No member uses that directory before the *switch*, a later step that
+renames it into the place of the old data.
+
+`attempt` is the activity attempt's lock on the run. `attempt.check_before_change()` raises if a later attempt has taken
+over, and `attempt.settled()` notes that the change is no longer in flight.
 """
 
 import asyncio
@@ -42,6 +46,7 @@ async def prepare_volumes(
     restore = restore_in(target)
     path = Path(restore.snapshot_path)
     source = next((volume for volume in volumes if volume.is_source), None)
+    # A state identifies the data in a snapshot, and so shows which Pods have the right snapshot already.
     wanted = await state_on_worker(path) or (await state_in(source) if source else None)
     if wanted is None and (prepared := [volume for volume in volumes if volume not in unprepared]):
         # etcd may have run on a volume that is switched.

@@ -3,6 +3,11 @@
 To *open* data is to build a scratch data directory in a recovery Pod, and to start etcd on that directory. So etcd
 itself replays the log, and shows whether the data is usable and which revision it reaches. The examination decides
 which data to open and to restore; `Reader` does the I/O, and remembers the results.
+
+A *candidate* is data that could be restored, and the *source* is the chosen candidate. A *recovery Pod* is the run's
+own Pod that mounts one member's volume. `DataFiles` is the parsed content of one data directory. A *replay* is a
+database, or none, with the log entries that etcd has to apply to it; its *host* is the volume in whose Pod the replay
+is opened. Data is *sound* if it is not damaged.
 """
 
 import asyncio
@@ -143,6 +148,7 @@ class Reader:
         for files in (files for files in all_files if files.name in statuses):
             files.log.cluster_id = statuses[files.name].cluster_id
             files.log.member_id = statuses[files.name].member_id
+        # Entries without a write, appended to a log that had lost its end, must not outrank the lost entries.
         drop_idle_forks(all_files)
         self.files |= {files.name: files for files in all_files}
         return all_files
@@ -167,6 +173,7 @@ class Reader:
         """Start etcd on a copy of a volume, with that volume's own log and database."""
         if files.has_data:
             await self._must_have_room(files)
+            # The first list gives the databases, and the second the logs.
             if newest := (await self.open_best(replays_of([files], [files]))).newest:
                 return self.use(newest)
         usual = "no database fits its log" if files.has_data else "it is an empty cluster's"
@@ -236,6 +243,7 @@ class Reader:
             and not has_requests
             and replay.database.file.path == self.snapshots.get(replay.host)
         ):
+            # The copy has exactly the data of the member's snapshot, so no second snapshot has to be taken.
             copy.unchanged_snapshot = replay.database.file.path
         return OpenedReplay(replay, copy, time.monotonic() - begun)
 
@@ -325,6 +333,7 @@ class Reader:
             )
             if damage := await volume.damage_of(f"{directory}.db"):
                 return Candidate(name=THE_FILE, problem=f"{path} is damaged ({damage})")
+            # No entries are replayed. This only appends the requests that keep the copy's leases from expiring.
             await continue_log(volume, directory, (), {}, is_restored=True)
             copy = await self._stack.enter_async_context(opened(volume, directory))
             self.copies[THE_FILE] = copy

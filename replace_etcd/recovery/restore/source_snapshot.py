@@ -1,7 +1,12 @@
 """Saves the snapshot that every member is restored from in a recovery Pod, and checks that it has room.
 
-The examination has started etcd on a scratch copy of the *source*, the chosen data. Only that *opened copy* is
-changed here, never a member's data. If members serve, a snapshot of their data is kept, too.
+A *recovery Pod* is the run's own Pod that mounts one member's volume. The *examination*, which reads the volumes for
+the plan, has started etcd on a scratch copy of the *source*, the chosen data. Only that *opened copy* is changed here,
+never a member's data. If members serve, a snapshot of their data is kept, too.
+
+In a Pod, `SOURCE` is the path of the source's snapshot, and `RUNNING` that of the serving members' snapshot. `DATA` is
+the member's volume, and `SCRATCH` is temporary space. The results go into the *target*, the plan's data that every step
+gets. A restore `is_provisional` if the volumes are read again after the members have stopped.
 """
 
 import asyncio
@@ -108,6 +113,7 @@ async def save_source(
             "authentication stays on, and a client that has logged in before hangs until it logs in again"
         )
         checks.append(Check.warn("logins", evidence, "restart the clients that the recovery does not stop"))
+    # Later steps log in with root's Secret only if the data needs a login, and the Pod has found that Secret.
     has_secret = await volume.shell("test", 'ls "$1" 2>/dev/null || true', CLIENT_DIRECTORY)
     if not (has_authentication and has_secret):
         target = changed(target, client_secret="", client_password_key="")

@@ -1,7 +1,8 @@
 """Finds the volumes that cannot be mounted, read or written. Their members get new volumes; the old ones stay.
 
-This is a part of the examination for a restore, which has to write to every member's volume. The new volumes are only
-planned here.
+This is a part of the plan of a restore, which has to write to every member's volume. Each volume is tried from a
+*recovery Pod*, the run's own Pod that mounts it. The new volumes are only planned here: the *target*, the plan's data
+that every step gets, marks the member with `needs_volume`, and names the old PersistentVolume in `volume_to_keep`.
 """
 
 from collections.abc import Mapping, Sequence
@@ -26,7 +27,11 @@ from replace_etcd.toolbox import Toolbox
 async def mount_usable(
     tools: Toolbox, attempt: Attempt, target: RecoveryTarget, pods: Sequence[str], *, before_stop: bool
 ) -> tuple[RecoveryTarget, list[MemberVolume]]:
-    """Mount the pods' volumes in recovery Pods. Return the target with each failure noted, and the mounted volumes."""
+    """Mount the pods' volumes in recovery Pods. Return the target with each failure noted, and the mounted volumes.
+
+    `before_stop` says that the members have not been stopped yet. `attempt` is this activity attempt's lock on the run,
+    which is checked before a Pod is created.
+    """
     problems = dict[str, str]()
 
     async def try_mount(pod: str) -> MemberVolume | None:
@@ -81,6 +86,7 @@ async def with_usable_volumes(
         renewed = changed(
             without_volume(member), claim_uid=claim.uid, volume_to_keep=claim.volume_name, volume_problem=why
         )
+        # A claim can be replaced only without its pod, so etcd cannot be stopped inside pods that stay.
         target = changed(target.with_members([renewed]), keeps_pods=False)
     if any(problems.values()) and not any_refusal(checks):
         checks += await _check_new_volumes(tools, target)

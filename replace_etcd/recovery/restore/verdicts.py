@@ -3,6 +3,10 @@
 A *candidate* is data that could be restored, and the *source* is the chosen candidate. A member *serves* if it is part
 of a quorum. The *switch* puts the restored data in place of a member's data. A `must_…` function returns if the
 restore may continue, and otherwise raises the error that stops or retries the step.
+
+The *examination* reads the volumes for the plan, and the *target* is the plan's data that every step gets. If the data
+may still change (`is_provisional`), the examination is repeated after the members have stopped. A restore
+`overrides_quorum` if the request has named a source although members serve.
 """
 
 from collections.abc import Collection, Mapping, Sequence
@@ -60,6 +64,7 @@ def chosen_restore(
         ranking.with_verdict(candidate, source, is_wanted=bool(wanted))
         for candidate in {**unread, **examined.candidates}.values()
     ]
+    # An exclusive volume can be mounted only after its member has stopped.
     is_in_use = any(member.is_exclusive for member in target.members) or (source and source.name in serving)
     may_change = is_in_use or target.renaming  # the members may still get entries from another cluster
     return replace(
@@ -178,7 +183,7 @@ def may_still_roll_back(
 def must_have_checked_log(pod: str, checked: str, now: str) -> None:
     """Compare two fingerprints of a member's log: etcd may have accepted writes between the check and the switch.
 
-    A new `emptyDir` has no log, and so an empty fingerprint.
+    A fingerprint is the checksum of the log's last file. A new `emptyDir` has no log, and so an empty fingerprint.
     """
     if now not in (checked, ""):
         raise NoProgress(
@@ -233,6 +238,7 @@ def must_be_the_new_cluster(target: RecoveryTarget, statuses: Mapping[str, Membe
     restore = restore_in(target)
     for member in target.members:
         status = statuses[member.pod]
+        # `snapshot restore` derives these IDs from the peer URLs and the cluster token, so they are known in advance.
         restored = identity.cluster_id(target), identity.member_id(target, member)
         if (status.cluster_id, status.member_id) != restored:
             raise NoProgress(

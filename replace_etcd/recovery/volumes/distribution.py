@@ -1,8 +1,10 @@
 """Brings the source's snapshot into each recovery Pod that lacks it, before a restore prepares the volumes.
 
-The snapshot goes from Pod to Pod if possible. The images may have no network tool but etcd, so a Pod that has the
-snapshot opens it as a copy, and the other Pods take their snapshots of that copy. If that fails, as under a
-NetworkPolicy, the worker uploads its own file through the API server.
+The *source* is the data from which all members are restored. A *recovery Pod* is the run's own Pod that mounts one
+member's volume, and keeps the snapshot at the path `SOURCE`. The snapshot goes from Pod to Pod if possible. The images
+may have no network tool but etcd, so a Pod that has the snapshot *opens* it: the Pod starts etcd on a scratch copy, and
+the other Pods take their snapshots of that copy. If that fails, as under a NetworkPolicy, the worker uploads its own
+file through the API server.
 
 The *state* of a snapshot is its `DataIdentity`, which shows whether a Pod has the right data.
 """
@@ -108,6 +110,7 @@ async def _send_between_pods(giver: MemberVolume, receivers: Sequence[MemberVolu
         await delete_copies(giver)
         await giver.must_have_room(SCRATCH, size + WAL_BYTES)
         await giver.restore(SOURCE, directory)
+        # No entries are replayed. This only keeps the copy's leases from expiring and deleting their keys.
         await continue_log(giver, directory, (), {}, is_restored=True)
         async with opened(giver, directory, port_for_pods=_port_for_pods(giver)) as copy:
             await gather(*(receive(copy, receiver) for receiver in receivers))

@@ -3,6 +3,10 @@
 A recovery normally scales the StatefulSet to zero. That would destroy data in an `emptyDir`, and some controllers
 revert the scaling. Here a suffix makes the name of etcd's image invalid instead, since the image is the only field of
 a container that may change. The kubelet then stops the container, contacts no registry, and keeps the pod's volumes.
+
+The *target* is the plan's data that every step gets; its `stop_suffix` is empty unless a policy denies the usual
+suffix. `attempt` is the activity attempt's lock on the run. Each change, as by `guarded_patch`, first checks that lock,
+so that a stale attempt changes nothing.
 """
 
 from contextlib import suppress
@@ -41,6 +45,7 @@ async def stop(
     async def stop_member(member: RecoveryMember) -> None:
         pod = await tools.cluster.get(POD, member.pod, namespace)
         is_on_lost_node = pod and member.lost_node and pod.node_name == member.lost_node.name
+        # The member's volume is given up, and this pod will not run again.
         if pod and member.needs_volume and (is_on_lost_node or is_over(pod)):
             await lifecycle.delete(tools, attempt, pod, grace=0)
             pod = None

@@ -1,7 +1,12 @@
 """The manifests of a recovery's Pods; no I/O.
 
-A recovery Pod mounts one member's volume twice: in the utility image, for its shell, and in etcd's own image, because
-only the release that will run on the data may open and restore the data.
+The worker cannot reach a volume, so a recovery creates a *recovery Pod* for each member. That Pod mounts the member's
+volume twice: in the *utility image*, for its shell and tools, and in etcd's own image, because only the release that
+will run on the data may open and restore the data.
+
+In that second container the run also starts etcd on scratch copies of the data, the *opened copies*. The *target* is
+the plan's data that every step gets. The *record* is the ConfigMap that is the run's lock and has its progress. A
+*repair* is a recovery that restores nothing, but edits the pod template, restarts members or frees space.
 """
 
 from urllib.parse import urlsplit
@@ -140,6 +145,7 @@ def member_pod(stateful_set: StatefulSet, member: RecoveryMember, record: Config
 
     Under `OrderedReady` the controller would create only the first pod, which may never be Ready without the others.
     """
+    # Turn a chart's ETCD_DISASTER_RECOVERY off, with which a pod that starts without a quorum deletes its data.
     pod = turned_off(new_pod(stateful_set, member.pod)).with_metadata({"ownerReferences": [owner_of(record)]})
     return pod.with_spec({"nodeName": member.node}) if member.node else pod
 

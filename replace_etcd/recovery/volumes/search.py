@@ -1,7 +1,8 @@
 """Searches the whole of a volume for etcd's files that its member has not found. Nothing is written.
 
 A member that looks new may have earlier data elsewhere on its volume, as after a change of its data directory. A
-repair searches for such *traces* before it lets etcd start without data.
+recovery that repairs the pod template searches for such *traces* before it lets etcd start without data. The search
+runs in a Pod of the run, which mounts the volume at `DATA`.
 """
 
 import posixpath

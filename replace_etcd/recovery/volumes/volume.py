@@ -1,11 +1,13 @@
 """The commands of a recovery on one member's volume, which run in that member's recovery Pod.
 
-The worker cannot reach a volume, so the examination, the restore and its undo use a `MemberVolume`. The Pod mounts
-the volume at `DATA`, and has temporary space for snapshots and copies at `SCRATCH`.
+The worker cannot reach a volume, so the run creates a *recovery Pod* for each member, and a `MemberVolume` reads,
+restores and moves the data there. The Pod's container `SHELL` has a shell and tools, and `ETCD` has etcd's image. The
+Pod mounts the volume at `DATA`, and has temporary space for snapshots and copies at `SCRATCH`.
 
 Beside the data directory, each recovery has a *work directory* with `new` (restored, not in use yet), `old` (the data
 before the switch) and `undone` (the restored data after `--undo`). `prepare` fills `new`, and `exchange` is the
-switch, which only renames data and deletes none.
+*switch*, which only renames data and deletes none. Data that a run has moved aside is *kept data*. The *target* is the
+plan's data that every step gets, and its `token` names both the work directory and the new cluster.
 
 The *marker* is a file with which a chart's preStop hook records that it has removed the member. The chart's start
 script deletes the data if it finds that file.
@@ -239,7 +241,7 @@ class MemberVolume:
 
     @property
     def is_source(self) -> bool:
-        """Whether the examination has left the source's snapshot in this Pod."""
+        """Whether the plan names this Pod as the place of the snapshot from which every member is restored."""
         return self.member.pod == self._target.source_pod
 
     @property
