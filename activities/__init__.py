@@ -4,6 +4,11 @@ Every step that changes the cluster observes, acts if needed, and observes again
 are also *fenced*: a stale attempt changes nothing, because the *record*, a ConfigMap that locks the etcd for one run,
 names the one attempt that may act (replace_etcd/record/fence.py). No file imports another.
 
+A *replacement* removes a failed member while etcd has a quorum, empties the member's data directory, and adds a new
+member. The *survivors* are the members that stay. A *recovery* is any other cure, such as a restore. Each step after
+the plan gets the *target*: the objects and facts that the plan has fixed. A step with `fenced(..., defer=True)` may
+take the record only at its first change. The *vendor's runbook* is GKE on-prem's procedure for a replacement by hand.
+
 A replacement (workflows/replacement/), by either procedure. The numbers are the steps of the vendor's runbook.
     preflight               the checks and the plan
     record                  claim, close and delete the record; also that of a recovery
@@ -61,7 +66,7 @@ class Activities:
 
 
 class RecoveryActivities(Activities):
-    """A group of steps of a recovery, which has a record of its own."""
+    """A group of steps of a recovery. Its tools name the recovery's record, because a replacement may have one, too."""
 
     def __init__(self, tools: Toolbox) -> None:
         super().__init__(for_recovery(tools))

@@ -1,6 +1,10 @@
 """Appends the events of a run to the audit database while the replacement is in progress.
 
 If the database is unavailable, the step is retried, and the workflow keeps the undelivered events.
+
+The *audit* lists what runs have done, and who has requested and answered them. Any Temporal client can state any name.
+So the HTTP API leaves a receipt in the database for each name that it has verified, and `with_provenance` marks an
+event as verified only if that receipt exists.
 """
 
 from activities import Activities
@@ -22,6 +26,7 @@ class AuditActivities(Activities):
         events = [
             await with_provenance(await self._with_starter(event), self._tools.audit, self._tools.runs)
             for event in input.events
+            # The API writes these kinds into the database itself, so such an event from a workflow is forged.
             if event.kind not in ONLY_OF_THE_API
         ]
         appended = await self._tools.audit.append(events)

@@ -1,9 +1,14 @@
 """The *wipe* (step 7 of the runbook): empty the data directory of the removed member, and never another directory.
 
 The step checks the preconditions that only the API server and the *survivors* (the members that stay) know. The wipe
-command checks the others inside the *utility Pod*, our Pod that mounts the volume
-(`replace_etcd/kubernetes/pods/wipe.py`). If the cause of the failure is unknown, the wipe moves the old data aside, and
-`delete_old_data` deletes that data once the replacement is verified.
+command checks the others inside the *utility Pod*, our Pod that mounts the volume. If the target `has_one_pod`, the
+same Pod later runs the new member. If the cause of the failure is unknown, the wipe moves the old data aside, and
+`delete_old_data` deletes that data once the replacement is verified. With `keeps_history`, the volume may have the only
+copy of some writes, so the data is moved aside for good.
+
+The *target* has the member, pod and volume that the plan has fixed. `fenced` takes the run's *record*, the ConfigMap
+that locks the etcd, and `check_before_change` fails if a later attempt has taken that record. A *held* pod is a deleted
+pod that our finalizer keeps stopped, and so does not use its volume.
 """
 
 from temporalio import activity
@@ -91,12 +96,14 @@ class DataDirectoryActivities(Activities):
         target = input.target
         async with (
             fenced(self._tools, input, defer=True) as attempt,
+            # If the run has edited the StatefulSet, a revert would restart survivors, so the edit is made again.
             guarded_edit(self._tools, attempt, target),
         ):
             if input.fence.run_id != input.fence.first_run_id:
                 # A reset run may not know that the new member exists. The utility Pod is gone in that case, and
                 # `UtilityPodGone` makes the workflow plan again.
                 await self._volume_must_be_free(input)
+            # An uncordon would let the pod start on the data that is about to be deleted.
             await keep_cordoned(self._tools, attempt, target)
             await self._must_be_removed(input)
             await self._volume_must_be_free(input)
@@ -151,6 +158,7 @@ class DataDirectoryActivities(Activities):
         return bytes(read)
 
     async def _volume_must_be_free(self, input: UtilityPodInput) -> None:
+        """Raise if another pod uses the volume, if the held pod was released, or if the utility Pod is gone."""
         target = input.target
         if isinstance(target.data_volume, HostPath):  # a pod of any namespace can mount it
             pods = await pods_on(self._tools, target.node)
@@ -196,13 +204,14 @@ class OldDataActivities(Activities):
         Idempotent: the directory is named after the removed member's id, so nothing else uses that name, and a missing
         directory counts as deleted.
 
-        The replacement has succeeded by now. So after a failure the data stays as kept data, and the run does not hold.
+        The replacement has succeeded by now. So after a failure the data stays, and the run waits for no person.
         """
         target = input.target
         if activity.info().attempt > ATTEMPTS:
             return _not_deleted(target, f"{ATTEMPTS} attempts to delete it did not finish")
         async with fenced(self._tools, input, changes=False) as attempt:
             await attempt.check_before_change()
+            # Only the check is wanted: a late deletion is harmless, so no change counts as in flight.
             attempt.settled()
             try:
                 answer = await self._delete(target)

@@ -6,6 +6,11 @@ clusters).
 
 A *holder* of the taint is an etcd cluster whose replacement needs it; the last holder removes the taint. If the volume
 cannot follow the pod, `release_volume_claim` gives the replica a new volume after its member is removed.
+
+The *target* has the pod and the node as the plan has seen them, and its `user_cluster` is etcd's namespace. Its
+`node_lease` is the time at which the node last renewed its Lease, so another time proves that the machine runs. Its
+`volume_to_leave` is the old PersistentVolume, and is set only if the replica gets a new volume. `fenced` and the
+`guarded_` patches and deletions check the run's lock, a ConfigMap, so that a stale attempt changes nothing.
 """
 
 import time
@@ -179,7 +184,8 @@ class DeadNodeActivities(Activities):
             return
         if pod.node_name in ("", target.node):
             await guarded_delete(self._tools, attempt, POD, pod, grace=0)
-            if target.procedure.holds_pod:  # the node has failed while the pod was held
+            if target.procedure.holds_pod:  # the node has failed while our finalizer kept the pod stopped
+                # Delete the Pod in which the new member was to run, and remove that finalizer.
                 await Learner(self._tools, attempt, target, target.replica).delete_and_release(grace=0)
 
     async def _must_still_be_down(self, target: ReplacementTarget) -> None:
@@ -230,8 +236,12 @@ class VolumeClaimActivities(Activities):
 
         Idempotent: the claim is deleted by UID, so a retry keeps the new claim, and a pod that is scheduled with it.
         Raises `PreconditionFailed` if a member with this name or peer URL is still listed.
+
+        With a `trial_claim`, an earlier step has tried the new volume through a claim of ours. `pass_on` reserves that
+        volume for the claim that the StatefulSet creates next.
         """
         target = input.target
+        # If the run has edited the StatefulSet, `guarded_edit` makes that edit again when somebody reverts it.
         async with fenced(self._tools, input) as attempt, guarded_edit(self._tools, attempt, target):
             trial = NextVolume(self._tools, attempt, target)
             await self._must_have_no_member(target)
@@ -246,6 +256,7 @@ class VolumeClaimActivities(Activities):
             elif target.trial_claim and not (claim and claim.volume_name):
                 await trial.pass_on()  # an interrupted run has deleted the old claim
             await self._delete_pod(attempt, target, has_old_claim=is_old)
+            # Lift our cordon and our lock on the old node.
             await release_node(self._tools, attempt, target)
             node = await self._wait_for_node(target)
             if target.trial_claim:

@@ -1,4 +1,9 @@
-"""Lists the etcd StatefulSets that the worker is permitted to read. Read-only."""
+"""Lists the etcd StatefulSets that the worker is permitted to read. Read-only.
+
+The result also identifies the worker's Kubernetes cluster: by its name, address and UID, and by the UIDs of the first
+StatefulSets. For one namespace (`user_cluster`), the result can include an unfinished replacement or recovery, which is
+read from the ConfigMap that locks the etcd.
+"""
 
 from activities import Activities
 from replace_etcd.kubernetes.cluster_identity import identify
@@ -20,6 +25,7 @@ class DiscoveryActivities(Activities):
     @step(attempt=30, total=60, priority=FIRST, only_reads=True)
     async def discover_etcd(self, request: DiscoveryRequest) -> DiscoveryResult:
         """List the etcd StatefulSets, and report where the worker lacks the permission to search."""
+        # `describe` recognises an etcd by its manifest, and says why no member of it could be replaced, if so.
         found, not_seen = await find_etcds(self._tools, request.user_cluster, describe)
         if len(found) > MOST:
             not_seen.append(f"{len(found) - MOST} more not listed: name a namespace with --user-cluster")

@@ -1,4 +1,10 @@
-"""The read-only activity of `doctor`: checks the worker's admin cluster, permissions, settings and access to etcd."""
+"""The read-only activity of `doctor`: checks the worker's admin cluster, permissions, settings and access to etcd.
+
+The *admin cluster* is the Kubernetes cluster that hosts etcd, and a *user cluster* is the namespace of one etcd. Each
+check passes, warns or refuses, with its evidence and a remedy. The *vendor* is GKE on-prem. By default, only its etcd
+is replaced by its *runbook*, which drains the node and so needs more permissions. The *janitor* is the scheduled
+workflow that cleans up after terminated runs.
+"""
 
 import asyncio
 import os
@@ -101,7 +107,10 @@ class DoctorActivities(Activities):
         yield _check_of_replacement(f"permissions, {user_cluster}", missing, len(here))
 
     async def _kinds_of_run(self, user_cluster: str) -> AsyncIterator[Check]:
-        """Without a namespace in the request, the first namespace of the settings stands for the others."""
+        """Report which kinds of run the worker's permissions allow.
+
+        Without a namespace in the request, the first namespace of the settings stands for the others.
+        """
         settings = self._tools.settings
         namespace = user_cluster or next(iter(settings.namespaces), "")
         found = await self._stateful_sets(namespace) if namespace else []
@@ -111,6 +120,7 @@ class DoctorActivities(Activities):
             yield check
 
     async def _with_names(self, stateful_set: StatefulSet) -> Settings:
+        """Return the settings with the names of this StatefulSet and its PDB, to which RBAC may be restricted."""
         settings = self._tools.settings
         name = stateful_set.name
         budget = None if name == settings.stateful_set else await find_budget(self._tools, stateful_set)
@@ -147,6 +157,7 @@ class DoctorActivities(Activities):
         yield Check.require("permissions, janitor", not missing, evidence, GRANT_LIST)
 
     async def _stop(self) -> AsyncIterator[Check]:
+        """Refuse while the emergency stop exists, a ConfigMap that forbids replacements."""
         reason = await stop_reason(self._tools)
         name = self._tools.settings.stop_config_map
         remedy = Remedy.of("ask who has created the stop", why=f"deleting ConfigMap {name} lifts the stop")
@@ -155,10 +166,12 @@ class DoctorActivities(Activities):
         )
 
     async def _node_lock(self) -> AsyncIterator[Check]:
+        """Report each replacement that has locked, cordoned or tainted a node."""
         for check in report_holders(await observe_holders(self._tools, await read_nodes(self._tools))):
             yield check
 
     async def _settings(self, user_cluster: str) -> AsyncIterator[Check]:
+        """Check the snapshot directory, and the image of the utility Pod, which empties a failed member's volume."""
         settings = self._tools.settings
         if settings.utility_image != type(settings).model_fields["utility_image"].default:
             yield Check.ok("utility image", settings.utility_image)
@@ -216,6 +229,7 @@ class DoctorActivities(Activities):
         ]
         if objects.manifest.container and objects.manifest.replicas:
             checks += await examine_health(tools, stateful_set)
+        # The empty `Unfinished()` judges the PDB as for a run that continues no earlier replacement.
         if not objects.is_fatal:
             checks += (await examine_budget(tools, objects.manifest, objects.procedure, Unfinished())).checks
         return checks

@@ -1,4 +1,9 @@
-"""Reports the health of every etcd cluster that the worker is permitted to read. Read-only."""
+"""Reports the health of every etcd cluster that the worker is permitted to read. Read-only.
+
+A *survey* of all namespaces takes Ready pods as a sign of health, because an exec in every member would be costly. But
+an etcd with Ready pods may still refuse every write, so the result counts such an etcd as `not_examined`. If the
+request names one namespace (`user_cluster`), the members there are always asked.
+"""
 
 from activities import Activities
 from replace_etcd.kubernetes.cluster_identity import identify_for_plan
@@ -18,6 +23,7 @@ class SurveyActivities(Activities):
     async def survey_etcd(self, request: SurveyRequest) -> SurveyResult:
         """List the etcd clusters that match the request's filters, with their health, the most endangered first."""
         tools = self._tools
+        # In the namespaces of recent runs and plans, the members are asked even if all pods are Ready.
         suspects = (
             () if request.user_cluster else await tools.runs.recent_namespaces(tools.settings.task_queue)
         )

@@ -3,9 +3,16 @@
 Every decision rests on a member list that all survivors confirm, read before and after the change; never on an exit
 code or the text of an error. `remove_member` is the point of no return.
 
-The *survivors* are the members that stay. The *record* is the ConfigMap that locks the etcd for this run. Its phase
-becomes `removing` before the command is sent, so that a retry, a rollback or another run knows that the member may be
-removed. Some images' start scripts add their own member; the steps then only wait for that member.
+The *survivors* are the members that stay, and the *target* has the member and the objects that the plan has fixed. The
+*record* is the ConfigMap that locks the etcd for this run. Its `phase` becomes `removing` before the command is sent,
+so that a retry, a rollback or another run knows that the member may be removed. Its `furthest` is the furthest phase
+reached, which neither a rollback nor a *hold* (a wait for a person) changes. A removal is *lost* if it is certain never
+to be applied. Some images' start scripts add their own member; the steps then only wait for that member.
+
+An `Attempt`, or `fenced`, takes the record, and each `check_before_change` fails if a later attempt has taken it since.
+A first attempt may *defer* the taking until its first change. After `end`, the next attempt need not wait for this
+attempt's lease. The runbook's procedure edits the StatefulSet to `OnDelete` and `--initial-cluster-state=existing`.
+`guarded_edit` makes that edit again if somebody reverts it, because a rollout would restart survivors.
 """
 
 from functools import partial
@@ -105,6 +112,7 @@ class EtcdMemberActivities(Activities):
         is_sent = record is not None and record.furthest is Phase.REMOVING
         checked = None
         if _is_first_attempt(input) and not is_sent:  # the checks read the member lists, too
+            # An error is kept as a value, because it does not matter if the member is removed already.
             checked = await answer_of(partial(self._must_be_safe, input, attempt))
         if checked is None or checked.error is not None:
             members = await self._survivors.members(target)
@@ -186,6 +194,11 @@ class EtcdMemberActivities(Activities):
         return may_be_sent, bool(checked.value)
 
     async def _must_have_snapshot(self, input: RemovalInput) -> None:
+        """Raise `SnapshotGone` if the snapshot is no longer on the worker, or in our Pod.
+
+        A `loss` is certain. A `doubt` means that another worker has saved the file, and this worker cannot see it. A
+        doubt counts only until the snapshot was taken again, or workers with local disks could take turns for ever.
+        """
         loss, doubt = await absence_on_worker(input.snapshot)
         on_worker = loss if input.is_snapshot_retaken else loss or doubt
         if why := on_worker or await why_not_in_pod(self._tools, input.snapshot_in_pod):
@@ -208,12 +221,12 @@ class EtcdMemberActivities(Activities):
     async def _must_be_safe(self, input: RemovalInput, attempt: Attempt) -> bool:
         """Run every check that can forbid the removal, and return whether the member has raised an alarm.
 
-        The ConfigMap copy that the template refers to is ensured first, so that nothing happens between the checks and
-        the removal.
+        If a ConfigMap sets the flag, the edited template refers to our copy with `existing`. That copy is ensured
+        first, so that nothing happens between the checks and the removal.
         """
         target = input.target
         await ensure_flag_copy(self._tools, attempt, target)
-        if target.moves_on_request:  # the member may answer
+        if target.moves_on_request:  # a person has asked to move the member, so it may answer
             alarms = await recheck_before_change(self._tools, self._survivors, target, moment=Moment.REMOVAL)
             await until_safe_to_stop(self._tools, target, target.replica, Stop.REMOVAL)
             return bool(alarms)
@@ -372,6 +385,7 @@ class EtcdMemberActivities(Activities):
         """Uncordon the node so that the pod starts on its empty directory, and wait until its image adds the member."""
         target = input.target
         async with fenced(self._tools, input) as attempt, guarded_edit(self._tools, attempt, target):
+            # A pod that was created while the edit was reverted would write the old ID to the volume.
             await delete_pod_without_existing(self._tools, attempt, target)
             await release_node(self._tools, attempt, target, keep_exclusive=True)
             explained = partial(with_diagnosis, tools=self._tools, target=target, pod=target.replica)
@@ -398,9 +412,11 @@ class EtcdMemberActivities(Activities):
                 seconds=input.patience_seconds,
             )
             if pod and target.join_as_learner:
-                async with self._tools.questions:
+                async with self._tools.questions:  # limits the worker's concurrent polls
                     if await new.promote_when_it_answers():
                         return done
+            # In an idle etcd, a member that has received a snapshot serves only after the next Raft entry. So the poll
+            # lists the alarms now and then, which commits an entry. It also reports why the member is not ready.
             reached = with_raft_entries(new.promote, new.list_alarms)
             reached = with_diagnosis(
                 reached, self._tools, target, target.replica, is_learner=target.join_as_learner
@@ -454,6 +470,7 @@ class EtcdMemberActivities(Activities):
                 tools=self._tools,
                 seconds=input.patience_seconds + self._survivors.seconds_to_read(target),
             )
+            # Some start scripts keep the member ID in a file, which must not stay empty.
             await fill_member_id_file(self._tools, attempt, target, new_id)
         return MembersSeen(members=members, note=f"{target.member_name} is {new_id}, {len(members)} voters")
 

@@ -6,6 +6,10 @@
 3. `hand_over_member` deletes the learner Pod and the finalizer, so that the member continues in the StatefulSet's pod.
 
 The *survivors* are the members that stay. Until the end, the headless Service also publishes pods that are not Ready.
+The *target* has the member and the pod that the plan has fixed; `each_replica[1:]` are further failed members, which
+are removed together with the first. If the target `is_removed`, the member was removed before this plan. `fenced` takes
+the run's lock, a ConfigMap, so that a stale attempt changes nothing; with `defer`, it may do so only at the first
+change.
 """
 
 import time
@@ -64,6 +68,7 @@ class InPlaceActivities(Activities):
             await publish_all_pods(self._tools, attempt, target)
             if target.is_removed:
                 removal.volume_must_have_no_member(await self._survivors.members(target), target)
+                # `has_one_pod` says that the learner Pod is created early, and also wipes the volume.
                 if not target.has_one_pod:  # otherwise the Pod keeps its room on the node, if it is unused
                     await self._learner(attempt, target).delete()
             else:
@@ -94,7 +99,7 @@ class InPlaceActivities(Activities):
                 await attempt.check_before_change()
                 await self._survivors.run_in_any(target, ["member", "remove", other.member_id])
                 await removal.wait_until_applied(self._survivors, other)
-                attempt.settled()
+                attempt.settled()  # the removal is no longer in flight
         return StepResult(
             note=", ".join(f"{each.member_id} ({each.replica})" for each in target.other_members)
         )
@@ -127,7 +132,11 @@ class InPlaceActivities(Activities):
 
     @step("hand over to the StatefulSet's pod {target.replica}", attempt=120, total=900, waits=True)
     async def hand_over_member(self, input: HandOverInput) -> StepResult:
-        """Delete the learner Pod, and release the member's own pod. Done if neither exists."""
+        """Delete the learner Pod, and release the member's own pod. Done if neither exists.
+
+        The hand-over restarts a voter, so it first checks that the quorum can spare that voter. Before a run waits for
+        a person, it passes `only_if_begun`, which only finishes a hand-over that has left the new voter without a pod.
+        """
         target = input.target
         async with fenced(self._tools, input, defer=True) as attempt:
             learner = self._learner(attempt, target)
@@ -150,6 +159,8 @@ class InPlaceActivities(Activities):
         async with fenced(self._tools, input, defer=True) as attempt:
             if target.has_start_scripts:
                 await self._start_must_keep_data(target)
+            # The controller is not told when a pod that it does not own goes away, so such a pod is created here, like
+            # the pods that `OrderedReady` holds back.
             orphans = await without_owner(self._tools, target.user_cluster, target.replicas)
             for replica in target.replicas:
                 await held_pod.release(self._tools, attempt, replica, target.user_cluster)
@@ -166,7 +177,10 @@ class InPlaceActivities(Activities):
         return StepResult(note=str(creation))
 
     async def _start_must_keep_data(self, target: ReplacementTarget) -> None:
-        """Keep the pod stopped while its successor would delete its data, for lack of healthy peers."""
+        """Keep the pod stopped while its successor would delete its data, for lack of healthy peers.
+
+        A chart's start scripts do that if `ETCD_DISASTER_RECOVERY` is on, which `may_be_on` tests.
+        """
         found = await self._tools.cluster.get(STATEFUL_SET, target.stateful_set, target.user_cluster)
         if found is None or not any(map(may_be_on, found.template.containers)):
             return

@@ -3,6 +3,11 @@
 A terminated workflow runs no compensation, and a Temporal server that lost its database does not know the workflow at
 all. In both cases the record (a ConfigMap) remains, and names its Temporal cluster and its run. A record is taken over
 only if that Temporal cluster, or a person, confirms that the run has ended (docs/contract.md, Fencing, 6).
+
+The record is the lock of one etcd, whose namespace is called a *user cluster*. It has the *target* (the objects that
+the run may change), the `furthest` phase that the run has reached, and the backup of the PodDisruptionBudget. With
+these, the janitor's workflow can take the run's changes back. A `Chain` is the state of a run together with its resets,
+all of which have one `first_run_id`. A *sweep* is a search in all namespaces.
 """
 
 from contextlib import suppress
@@ -117,7 +122,10 @@ class JanitorActivities(Activities):
         )
 
     async def _within_permissions(self, target: ReplacementTarget) -> tuple[ReplacementTarget, str]:
-        """A run in place has no cordon to lift, so somebody who may not read nodes can take it over."""
+        """Return the target, with its node marked `UNSEEN` if this identity may not read nodes, and a note about that.
+
+        A replacement in place has no cordon to lift, so somebody who may not read nodes can take it over.
+        """
         is_unchanged = target.procedure.cordons_node or target.node_uid == UNSEEN
         if is_unchanged or await self._tools.cluster.permitted("get", "", NODE.plural, None):
             return target, ""
@@ -131,6 +139,7 @@ class JanitorActivities(Activities):
         target = record.recovery
         state = None
         assert target is not None  # noqa: S101 - the search has returned only such records
+        # From the first switch of a volume to the restored data on, only a new run can finish the recovery.
         if record.furthest in IRREVERSIBLE:
             closed = changed(record, outcome=Outcome.INTERRUPTED)
             remedy = how_to_continue(target.user_cluster, target.stateful_set, closed)
@@ -166,6 +175,7 @@ class JanitorActivities(Activities):
 
     @property
     def _of_recoveries(self) -> "JanitorActivities":
+        """The same steps on the records of recoveries, whose ConfigMaps have another name."""
         return JanitorActivities(for_recovery(self._tools))
 
     async def _recoveries(self, search: Search) -> list[Restored]:
@@ -224,6 +234,7 @@ class JanitorActivities(Activities):
             return None
 
     async def _classify(self, config_map: ConfigMap) -> Restored:
+        """Return the janitor's verdict on one record, such as running, interrupted or stuck. It changes nothing."""
         user_cluster = config_map.namespace
         try:
             record = Record.from_data(config_map.data)
@@ -237,6 +248,7 @@ class JanitorActivities(Activities):
             invalid = Failure(cause=cause, said=str(error), remedies=[BY_HAND])
             activity.logger.error(str(invalid))
             return Restored(user_cluster=user_cluster, verdict=JanitorAction.UNREADABLE).because(invalid)
+        # A person has noted in the ConfigMap that they continue with kubectl.
         if record.taken_by_hand:
             return _found(user_cluster, record, JanitorAction.BY_HAND, f"by {record.taken_by_hand}")
         if record.outcome is not None:

@@ -4,6 +4,12 @@ The Pod is created before the old member is removed, so that nothing is tried fo
 admission, scheduling, the volume, the image and the connection to the *survivors* (the members that stay) are then
 proved. A *gate* keeps etcd in the Pod from starting until the new member is added. Meanwhile the Pod takes the snapshot
 and wipes the volume. It keeps the member's room on the node until the StatefulSet's own pod takes the member over.
+
+The gate is a mount whose path comes from an annotation that the Pod still lacks, so the kubelet cannot create the
+container. The snapshot and the wipe run in a further container, the *utility container*. `held` is the failed member's
+pod, which our finalizer keeps stopped. `own` is the pod that the StatefulSet would create next, and the learner Pod is
+made from it. `fenced` takes the run's lock, a ConfigMap, so that a stale attempt changes nothing. No retry follows a
+`final_error`: the run rolls back or, after the removal, waits for a person.
 """
 
 from activities import Activities
@@ -87,6 +93,7 @@ class LearnerPodActivities(Activities):
                 raise final_error(
                     target, failure if target.is_removed else failure.with_remedies(OTHER_PROCEDURE)
                 )
+            # If the volume may have the only copy of some writes, note in the lock that the wipe keeps the data.
             await note_history(attempt, input, ready)
         return ready
 
@@ -106,7 +113,7 @@ class LearnerPodActivities(Activities):
     async def _reusable_pod(self, attempt: Attempt, input: StepInput) -> Pod | None:
         """Return this run's unused Pod, and delete every other Pod that a run has left on the volume."""
         target = input.target
-        if target.stray_utility_uid:
+        if target.stray_utility_uid:  # the plan has found a Pod that the runbook's procedure has left
             name = utility_pod_name(target, self._tools.settings)
             stray = await self._tools.cluster.get(POD, name, target.user_cluster)
             if stray and is_left_over(stray, input):
@@ -121,7 +128,7 @@ class LearnerPodActivities(Activities):
         return None
 
     async def _create(self, attempt: Attempt, input: StepInput, own: Pod, held: Pod) -> Pod:
-        """Create the first arrangement of the Pod that is admitted."""
+        """Create the Pod, with the utility container as a sidecar or as an init container, whichever is admitted."""
         target = input.target
         fence = input.fence
         credentials = await ContainerTrials(self._tools).credentials(target)

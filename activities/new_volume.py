@@ -2,6 +2,11 @@
 
 The *trial* is a claim and a Pod of ours, which show that the next volume can be bound, mounted and written to. The
 member's own pod and its volume are not touched, so a rollback has only the trial to delete.
+
+The *target* has what the plan has fixed, such as the member's pod (`replica`), its node, and the name of the trial's
+claim. A later step *passes on* the tried volume: it reserves that volume for the member's next claim. `fenced` takes
+the run's lock, a ConfigMap, so that a stale attempt changes nothing. No retry follows a `final_error`: the run rolls
+back or, after the removal, waits for a person.
 """
 
 from activities import Activities
@@ -74,6 +79,7 @@ class NewVolumeActivities(Activities):
                 )
 
             await self._delete_broken(trial)
+            # A volume that is reserved for the member's next claim would not bind to the trial's claim.
             await trial.borrow_reserved()
             await trial.create(CLAIM, trial_claim(own_claim, target, self._tools.settings))
             pod = await self._mount(trial, planned, places)
@@ -85,6 +91,7 @@ class NewVolumeActivities(Activities):
             node = pod.node_name
             _runbook_must_keep_pod_off(target, volume, places)
             await self._must_take_member(target, pod, volume)
+            # Start the containers of the member's next pod on that node too, in a Pod that the trial's claim owns.
             owner = trial_pod.owner_of_trial(target.trial_claim, claim.uid, "", "")
             fields = {name: value for name, value in target if name != "user_cluster"}
             if problems := await try_images(self._tools, planned, fields, node, owner):
@@ -112,7 +119,7 @@ class NewVolumeActivities(Activities):
 
     @step("move the leadership away from {target.replica}", attempt=60, total=300)
     async def move_leadership(self, input: StepInput) -> StepResult:
-        """Make a survivor the leader, because the removal of a leader stalls writes. Done if a survivor leads."""
+        """Make another member the leader, because the removal of a leader stalls writes. Done if another leads."""
         target = input.target
         async with fenced(self._tools, input) as attempt:
             await self._survivors.must_be_healthy(target)
@@ -168,7 +175,7 @@ class NewVolumeActivities(Activities):
         name = f"the new PersistentVolume {volume.name}"
         if refusals := [check for check in found.checks if check.verdict is Verdict.REFUSE]:
             raise final_error(target, failure_of_checks(refusals).prefixed(f"{name} is not usable"))
-        if found.member_inode:
+        if found.member_inode:  # the volume has a directory `member/`
             remedy = Remedy.of("empty that volume if nobody needs its data, or provide another volume")
             failure = Failure(
                 cause=f"{name} has the data of an etcd member", remedies=[remedy.then_start_again()]

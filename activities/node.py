@@ -6,6 +6,12 @@ other's cordon. A node that somebody else cordoned is refused, because the new m
 
 A *user cluster* is the namespace of one etcd, and stands for its replacement in those annotations. Before the cordon, a
 replacement *reserves* the node, so that replacements on one node take turns. A *survivor* is a member that stays.
+
+The *target* has the pod and the node that the plan has fixed. `fenced` takes the run's lock, a ConfigMap, so that a
+stale attempt changes nothing; with `defer`, it may do so only at the first change. Before the cordon, the run edits the
+StatefulSet to `OnDelete` and `--initial-cluster-state=existing`. While a voter is missing, `guarded_edit` and
+`guarded_while_waiting` make that edit again if somebody reverts it, because a rollout would restart survivors. The run
+also makes the PodDisruptionBudget (PDB) *strict*, so that it allows no eviction.
 """
 
 import asyncio
@@ -114,7 +120,7 @@ class NodeActivities(Activities):
             guarded_while_waiting(self._tools, attempt, target),
         ):
             while (other := await self._reserve(attempt, input)) != target.user_cluster:
-                await attempt.take_if_deferred()
+                await attempt.take_if_deferred()  # so that the lock shows the phase of this wait
                 if time.monotonic() > turn_ends:
                     still = f"the replacement of {other} still has {target.node}"
                     raise ApplicationError(
@@ -163,6 +169,8 @@ class NodeActivities(Activities):
             return uncordon(node, holder, keep_exclusive=input.keeps_it)
 
         async with fenced(self._tools, input, defer=True) as attempt:
+            # The member is removed, and its successor does not vote yet. A pod that was created while the edit was
+            # reverted would write the old ID to the volume, so that pod is deleted before it can be scheduled.
             if not attempt.namespace_is_gone and attempt.furthest in MISSING_A_VOTER:
                 async with guarded_edit(self._tools, attempt, input.target):
                     await delete_pod_without_existing(self._tools, attempt, input.target)
@@ -176,7 +184,7 @@ class NodeActivities(Activities):
         """Until the step is cancelled, lift this replacement's cordon whenever a survivor's pod waits for a node.
 
         The failed pod can then start, too. The other steps notice that, and roll back or evict the pod again. So an
-        uncordon is always safe, and needs no fence.
+        uncordon is always safe, and does not take the run's lock.
         """
         target, cluster = input.target, self._tools.cluster
 
@@ -253,6 +261,7 @@ class NodeActivities(Activities):
         return StepResult(note=f"pod {target.replica}, uid {target.pod_uid}")
 
     async def _check_before_eviction(self, input: EvictionInput, began: float) -> None:
+        """Check that the member still fails and the plan still applies. One probe suffices after a recent watch."""
         target, seen, now = input.target, input.seen_to_fail_at, datetime.now(UTC)
         if seen_just_now(seen, now, activity.info().attempt):
             await gather(

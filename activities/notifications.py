@@ -2,6 +2,10 @@
 
 The activity's heartbeat lists the receivers that are done, so that a retry skips them. Addresses and keys stay in the
 worker's settings, and never enter a workflow history.
+
+A *notice* tells people that a run waits for them, or how the run has ended. Its `choices` are the possible answers,
+such as `approve`. A choice that `needs_token` gets no command, because the run accepts that answer only through the
+HTTP API, which verifies the person's name.
 """
 
 from urllib.parse import quote
@@ -41,6 +45,7 @@ class NotificationActivities(Activities):
             report_progress(_checkpoint(done))
         notice = self._with_next_steps(await self._with_requester(input.notice))
         delivery = await self._tools.messenger.send(notice, but=[*done])
+        # `final` has the receivers whose error no retry would cure.
         final = {name: why for name, why in delivery.refused.items() if name in delivery.final}
         for name, why in final.items():
             activity.logger.warning("%s answers %s and is not asked again: check its address", name, why)

@@ -5,6 +5,9 @@ from the eviction until everything is verified. The original PDB is not enough: 
 and so would allow the eviction of a survivor. Only runs of release 0.3.0 or older delete the PDB.
 
 A *survivor* is a member that stays. The backup is stored in the *record*, the ConfigMap that locks the etcd for a run.
+`fenced` takes the record, so that a stale attempt changes nothing. With `defer`, it may do so only at the first change,
+so a step that reads the record calls `take_if_deferred` first. A PDB is *temporary* if a replacement has created it or
+made it strict.
 """
 
 from collections.abc import Callable
@@ -153,6 +156,8 @@ class PodDisruptionBudgetActivities(Activities):
         return result_of_restoring(input.target, budget, wanted)
 
     async def _may_lack_a_voter(self, target: ReplacementTarget, attempt: Attempt) -> bool:
+        """Whether the PDB has to stay strict, because the new member may not be a voter yet."""
+        # `furthest` is the furthest phase that the run has reached, whatever a rollback has done since.
         if not depends_on_voters(target, attempt.furthest):
             return False
         try:

@@ -2,6 +2,9 @@
 
 A refusal is data: a name, the evidence and a remedy. All refusals are collected before any is shown, so that a person
 can fix them together (docs/contract.md, Order, 1).
+
+This is the first step of a replacement. It observes etcd, finds the failed member, and returns the plan that a person
+can approve. Where an experiment is more reliable than a prediction, a check starts a short-lived *trial Pod*.
 """
 
 from dataclasses import replace
@@ -30,6 +33,7 @@ class PreflightActivities(Activities):
         """
         info = activity.info()
         attempt = PreflightAttempt(
+            # Several checks need the same pods and nodes, which this client reads only once.
             replace(self._tools, cluster=read_once(self._tools.cluster, self._tools.nodes)),
             request,
             workflow_id=info.workflow_id or "",
@@ -37,6 +41,7 @@ class PreflightActivities(Activities):
             may_be_retried=info.attempt < TRIES,
         )
         plan = await plan_replacement(attempt)
+        # A workflow cannot read settings, so `as_made_by` adds the worker's cluster and its policy for approvals.
         return PreflightResult(
             plan=await as_made_by(self._tools, plan), run_id=attempt.run_id, note=summary_of(plan.checks)
         )

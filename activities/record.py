@@ -2,6 +2,12 @@
 
 The record is *claimed* before the first change, and from then on has the run's progress. A finished run deletes the
 record. An incomplete run *closes* it: the record stays, with the outcome and its reason, for the run that resumes.
+
+An attempt of a step may change the cluster only while the record names that attempt. `fenced` writes that name, with a
+*lease*: the time `until` which the attempt may send changes. So a takeover or a deletion first waits for the end of the
+lease. A step's `input.fence` identifies its run and its phase, and lists the earlier runs that the run resumes. A run
+*holds* while it waits for a person. The last step also reports etcd's health, because the run's outcome must not
+contradict that health.
 """
 
 from datetime import UTC, datetime
@@ -69,14 +75,16 @@ class RecordActivities(Activities):
 
         Idempotent: a missing record counts as deleted, and the deletion is conditional on UID and resourceVersion.
 
-        If the replacement has made a copy of etcd's ConfigMap, the copy is deleted first: no pod starts with it any
-        more.
+        If the replacement has made a copy of etcd's ConfigMap, to set `--initial-cluster-state=existing`, the copy is
+        deleted first. If pods still use the copy, those pods become its owners instead.
         """
+        # A rollback that knows nothing of an earlier run's changes must not delete the only list of them.
         ownership.must_know_earlier_changes(input)
         etcd = None
         if input.fence.phase is Phase.ROLLING_BACK:
             missing_in = partial(missing_after_rollback, pods_of_survivors(input.target))
             etcd = await observe_outcome(self._survivors, input.target, missing_in, ELECTION_SECONDS)
+        # `records` caches the records that this worker has written, which saves the read.
         if input.target.user_cluster not in self._tools.records and await _get(self._tools, input) is None:
             await release_flag_copy(self._tools, input.target)
             return StepResult(note="there was no record", etcd=etcd)
@@ -119,7 +127,10 @@ class RecoveryRecordActivities(RecoveryActivities):
         return StepResult(etcd=etcd)
 
     async def _observe_outcome(self, input: RecoveryInput) -> EtcdNow:
-        """A rollback may just have started the members, while a procedure has waited for them itself."""
+        """Return etcd's health, after a limited wait for the members that have to serve by now.
+
+        A rollback may just have started the members, while a procedure has waited for them itself.
+        """
         target = input.target
         if input.fence.phase is Phase.ROLLING_BACK:
             missing_in, seconds = partial(missing_after_rollback, target.served), START_SECONDS
@@ -159,6 +170,7 @@ async def _close(tools: Toolbox, input: ClosingInput | ReasonInput, outcome: Out
 
 
 async def _find_or_take_over(tools: Toolbox, input: FencedInput, wanted: Record) -> str:
+    """Accept an existing record if it is this run's, or take it over if this run resumes the record's run."""
     config_map, record = await _read(tools, input)
     ownership.must_not_be_taken_by_hand(record)
     if record.belongs_to(*wanted.chain):
@@ -169,7 +181,8 @@ async def _find_or_take_over(tools: Toolbox, input: FencedInput, wanted: Record)
             f"{record.updated_at:%Y-%m-%d %H:%M:%S} UTC (ConfigMap {tools.settings.record})"
         )
     await ownership.wait_for_lease_end(record)
-    # The undo of an unfinished restore has its own switch before it.
+    # The new record inherits the progress, such as the `furthest` phase reached. The undo of an unfinished restore
+    # inherits nothing, because it has yet to switch the volumes back to their old data.
     is_undo = record.action is not wanted.action
     lasting = {"furthest", "backup", "new_member_id", "learners", "histories_to_keep"}
     kept = {} if is_undo else record.model_dump(include=lasting)

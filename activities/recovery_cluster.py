@@ -2,6 +2,11 @@
 
 The members are observed again after a hold or an interruption, because the target has only what the plan has seen. The
 recovered cluster is verified before its clients are started.
+
+The *target* has the members, their volumes and their nodes, and a *hold* is a run's wait for a person. The *switch* is
+the step that puts the restored data in the place of each volume's old data. A *recovery Pod* is our Pod on a member's
+volume. A node is *lost* if it is not Ready or was deleted. `fenced` takes the run's lock, a ConfigMap, so that a stale
+attempt changes nothing; a change counts as in flight from `check_before_change` until `settled`.
 """
 
 import asyncio
@@ -135,6 +140,7 @@ class RecoveryMemberActivities(RecoveryActivities):
         places = [node for node in ready if volume and volume_fits(volume, ready[node])]
         if volume and not places:
             lost = lost or lost_node_of(volume, claim)
+        # The volume can follow the pod to a Ready node, so the member keeps its data.
         if lost and places and volume and can_move(volume):
             return changed(await on_lost_node(cluster, member, lost), needs_volume=False)
         if lost or claim.is_terminating:
@@ -178,6 +184,7 @@ class RecoveryVerificationActivities(RecoveryActivities):
         self, target: RecoveryTarget
     ) -> tuple[RecoveryTarget, ClusterHealth]:
         """Return the target with the `etcdctl` options that work, which no member could confirm before."""
+        # `refusals` ends the wait if Kubernetes keeps refusing to create a pod. `watch` says why members are down.
         refusals, watch = Refusals(), EtcdWatch(self._tools, target)
         deadline = time.monotonic() + START_SECONDS + self._tools.seconds_to_read(target.user_cluster)
         while True:
@@ -186,6 +193,7 @@ class RecoveryVerificationActivities(RecoveryActivities):
             running = [member.name for member in objects.members if member.is_running]
             if len(running) == len(target.members):
                 health = await read_statuses(self._survivors, target, running, seconds=ANSWER_SECONDS)
+                # If no member has answered, try the container's other endpoints and certificates.
                 asked = await try_other_accesses(self._tools, objects.with_answers(health), ANSWER_SECONDS)
                 target = changed(target, etcdctl=asked.etcdctl)
                 # A member opens its client port only when it has seen a leader, so a denial proves a quorum, too.

@@ -4,7 +4,12 @@ A restore examines the data on every volume, chooses the *source*, restores the 
 data, and then *switches*: it moves the old data aside, and the restored data into its place. The old data is *kept*
 until `--undo` switches back to it, or `--delete-old-data` deletes it. A member *serves* if it is part of a quorum.
 
-The decisions between the reads are in `replace_etcd/recovery/restore/verdicts.py`.
+The *target* has the members and what the steps have found so far; a step returns the changed target to the workflow. A
+*candidate* is data from which etcd could be restored: that of a member, or a file. To *open* a candidate is to start
+etcd on a copy of it, inside a recovery Pod. A log's *fingerprint* changes whenever the member writes, and so shows that
+an examination is stale. `mount` starts a member's recovery Pod if necessary, and `with_few_attempts` ends the retries
+of a command that keeps failing. `fenced` takes the run's *record*, the ConfigMap that locks the etcd and has the run's
+phase, so that a stale attempt changes nothing. The functions of `verdicts` decide without I/O.
 """
 
 import asyncio
@@ -107,14 +112,20 @@ class RecoverySourceActivities(RecoveryActivities):
         """Open every candidate, choose the source, and leave its snapshot in the recovery Pods.
 
         Idempotent: each attempt deletes the copies of earlier attempts, and begins again.
+
+        The step runs for the plan, and may run again once the members are stopped. It then fails if the result would
+        need another approval. If a start of the pods that `OrderedReady` holds back is enough, the target is turned
+        into that start.
         """
         tools, request = self._tools, input.request
         is_planning = input.fence.phase is Phase.EXAMINING
+        # Forget where an earlier examination has left the snapshot of its source.
         without_copy = replace(restore_in(input.target), copies_later=False, snapshot_path="")
         target, postponed = with_restore(input.target, without_copy), None
         async with with_few_attempts(), fenced(tools, input) as attempt, AsyncExitStack() as stack:
             mounts = mount_usable(tools, attempt, target, input.pods, before_stop=is_planning)
             (target, volumes), statuses = await gather(mounts, ask_running_members(tools, target))
+            # These are the snapshots of the source and of a serving member, from an earlier attempt.
             await gather(*(delete_copies(volume, SOURCE, RUNNING) for volume in volumes))
             report_progress("opening a copy of each member's data")
             target, examination = await self._examine(target, input, volumes, statuses, stack)
@@ -126,6 +137,8 @@ class RecoverySourceActivities(RecoveryActivities):
             examined = await self._result_of(examination, target)
             restore = verdicts.chosen_restore(target, request, examined, is_planning=is_planning)
             target = with_restore(target, restore)
+            # These pods do not count toward a majority with undamaged data, which would need no restore. `unsound` has
+            # the pods whose own log shows that they cannot run on their data.
             without_vote = verdicts.pods_without_vote(target, input.unsound, statuses)
             wanted = request.named_source
             if is_planning and not wanted and (start := await self._start_instead(target, without_vote)):
@@ -134,6 +147,7 @@ class RecoverySourceActivities(RecoveryActivities):
             # Kept data that no volume has is refused by `check_kept_source`.
             if not is_kept(wanted or "") or wanted in examination.candidates:
                 checks += check_need(target, request, without_vote, await self._advice(target, without_vote))
+            # At stale peer URLs, a preStop hook's `member remove` could reach the original cluster.
             checks += check_hooks(target, [*statuses]) if target.renaming else []
             if restore.source is None:
                 checks += check_kept_source(target, wanted, await _kept_directories(volumes))
@@ -142,6 +156,7 @@ class RecoverySourceActivities(RecoveryActivities):
                 target, of_snapshots = await save_snapshots(target, request, examination, volumes)
                 checks += of_snapshots
                 holder = examination.reader.copies[restore.source.name].volume
+                # If possible, the snapshot is copied to the worker only once etcd serves again.
                 postponed = await postponed_copy(tools.settings, target, request, holder)
                 target = with_restore(target, replace(restore_in(target), copies_later=postponed is not None))
             await gather(*map(delete_copies, volumes))
@@ -172,6 +187,7 @@ class RecoverySourceActivities(RecoveryActivities):
         target = changed(target, renaming=renaming)
         statuses = without_outside_leader(target, statuses)
         wanted = request.named_source
+        # `overrides_quorum` says that the request has named a source although members serve.
         has_served = restore_in(target).overrides_quorum or wanted in with_quorum(statuses)
         examination = Examination(
             reader, target.member_pods, wanted, has_served=has_served, unsound=input.unsound
@@ -185,6 +201,7 @@ class RecoverySourceActivities(RecoveryActivities):
             file = await asyncio.to_thread(file_of, self._tools.settings, request.from_snapshot)
             examination.candidates[THE_FILE] = await reader.read_file(volumes[0], *file)
         elif not (wanted or reader.serving or renaming):
+            # A majority that only seems undamaged would prevent the restore, so etcd is started on each copy.
             await examination.confirm_soundness(input.unsound)
         return changed(target, renaming=renaming), examination
 
@@ -279,6 +296,7 @@ class RecoverySourceActivities(RecoveryActivities):
         return TargetUpdated(target=target, checks=checks, note=checks[0].evidence)
 
     async def _search(self, attempt: Attempt, target: RecoveryTarget, seen: MemberEvidence) -> Searched:
+        """Search one member's volume for data outside the directories in use, or say why that is impossible."""
         member = target.member(seen.name)
         if seen.pod and not seen.pod.node_name:
             return Searched(why_not="no node takes its pod")
@@ -422,6 +440,7 @@ class RecoveryDataActivities(RecoveryActivities):
             pods = [volume.member.pod for volume in volumes if await volume.has_begun_to_switch()]
             unprepared = [volume.member.pod for volume in volumes if not await volume.is_prepared()]
             if verdicts.may_still_roll_back(restore_in(input.target), input.target.members, pods):
+                # `furthest` is the furthest phase reached, from which a later run decides whether to roll back.
                 await attempt.write_down(phase=Phase.STOPPING, furthest=Phase.STOPPING)
         return SwitchedVolumes(
             pods=pods, unprepared=unprepared, note=", ".join(pods) or "there is none", typed_is_idle=not pods
@@ -435,6 +454,7 @@ class RecoveryDataActivities(RecoveryActivities):
         """
         target = input.target
         is_undo = target.action is Action.UNDO
+        # Two directories on each volume: the present data moves to `aside`, and `following` takes its place.
         aside, following = ("undone", "old") if is_undo else ("old", "new")
         async with fenced(self._tools, input) as attempt:
             volumes = await gather(*(mount(self._tools, attempt, target, pod) for pod in input.pods))
@@ -499,6 +519,11 @@ class RecoveryDataActivities(RecoveryActivities):
         return StepResult()
 
     async def _must_be_stopped(self, target: RecoveryTarget) -> None:
+        """Raise `NoProgress` if etcd may run in any pod.
+
+        If the target `keeps_pods`, etcd was stopped inside its pods, by an image that cannot be pulled. Otherwise the
+        StatefulSet was scaled to 0.
+        """
         if target.keeps_pods:
             if started := await in_place.not_stopped(self._tools, target):
                 raise NoProgress(f"somebody has started etcd again in {', '.join(started)}")

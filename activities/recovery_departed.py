@@ -7,6 +7,12 @@ replica's own pod, once the *guard* has found that the quorum can spare the vote
 
 A learner does not count for the quorum, so the voters keep theirs whatever happens to its pod. Every decision rests on
 the leader's member list, never on the answer to a change.
+
+The *target* has what the plan has fixed, and its `addition` lists the voters and the departed pods. `mount` reaches a
+volume through a *recovery Pod* of ours; a volume that `is_exclusive` can be mounted only once its own pod is stopped.
+`fenced` takes the run's *record*, the ConfigMap that locks the etcd, so that a stale attempt changes nothing. A change
+counts as in flight from `check_before_change` until `settled`. `with_few_attempts` ends the retries of a command that
+keeps failing.
 """
 
 from contextlib import AsyncExitStack, suppress
@@ -155,9 +161,12 @@ class RecoveryDepartedActivities(RecoveryActivities):
         """
         tools, target = self._tools, input.target
         async with fenced(tools, input) as attempt:
+            # None means unknown. An empty value tells a rollback that this recovery has added no learner yet.
             if recorded_learners(attempt) is None:
                 await attempt.write_down(learners={})
             await publish_all_pods(tools, attempt, target)
+            # Remove these pods' learners and unstarted members first: a learner that was promoted just now would be a
+            # voter, whose stop could end the quorum.
             pods = await remove_leftovers(tools, attempt, target, input.pods)
             await gather(*(keep_stopped(tools, attempt, target, pod) for pod in pods))
         return StepResult(note=", ".join(pods))
@@ -173,7 +182,7 @@ class RecoveryDepartedActivities(RecoveryActivities):
     async def confirm_departed_data(self, input: RecoveryInput) -> StepResult:
         """Compare the data that has changed since the plan, or that could not be mounted beside its pod.
 
-        It writes to no volume.
+        A fingerprint changes whenever a member writes to its log. The step writes to no volume.
         """
         tools, target, addition = self._tools, input.target, addition_of(input.target)
         if addition.trusts_voters:
@@ -206,6 +215,7 @@ class RecoveryDepartedActivities(RecoveryActivities):
         left, staying = list[Failure](), list[Failure]()
         async with fenced(tools, input) as attempt:
             with suppress(PreconditionFailed):  # the StatefulSet was deleted, and only its pods have our edit
+                # A run that release 0.3 has begun has edited etcd's command and the update strategy.
                 left = await undo_edits_of_release_0_3(tools, attempt, target)
             voters = (await read_serving(tools, target, seconds=ANSWER_SECONDS)).listed
             for pod in addition_of(target).departed:
@@ -242,6 +252,7 @@ class RecoveryDepartedActivities(RecoveryActivities):
             quorum = await RunningMember.of(
                 voters.leader, voters.status, run, serves=True, members=voters.members
             )
+            # Each side answers questions about its writes: the volume from its files, the quorum from its leader.
             own = VolumeWitness(reader.files[found.name], volume)
             comparison = await compare(own, quorum)
         await delete_copies(volume)
@@ -255,7 +266,7 @@ class RecoveryLearnerActivities(RecoveryActivities):
     async def add_learner(self, input: LearnerInput) -> LeftInPlace:
         """Move the old data aside while the pod is held, and add the learner.
 
-        Idempotent: its own learner is kept while the pod is held, and markers show how far the volume is.
+        Idempotent: its own learner is kept while the pod is held, and marker files show how far the move has come.
         """
         tools, target, name = self._tools, input.target, input.pod
         async with with_few_attempts(), fenced(tools, input) as attempt:
@@ -370,7 +381,7 @@ class RecoveryLearnerActivities(RecoveryActivities):
 
     @step("remove the learner, and put its old data back", attempt=600, gives_back=True, priority=FIRST)
     async def remove_learner(self, input: RecoveryInput) -> LeftInPlace:
-        """Undo `add_learner` for a member that is no voter. Idempotent: markers show how far each volume is.
+        """Undo `add_learner` for a member that is no voter. Idempotent: marker files show each volume's state.
 
         A member that somebody else has added stays, and so do its pod and its data. The second of two voters is
         removed, too: etcd would have no quorum while that voter moved into its own pod.
@@ -443,6 +454,7 @@ class RecoveryLearnerActivities(RecoveryActivities):
         if await volume.has_begun_to_switch():
             await keep_stopped(self._tools, attempt, target, pod)
             await attempt.check_before_change()
+            # `exchange(a, b)` moves the present data into directory `a`, and the data of `b` into its place.
             await volume.exchange("old", "new")  # only a finished exchange can be reversed
             await volume.exchange("undone", "old")
             attempt.settled()

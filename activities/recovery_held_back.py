@@ -6,6 +6,10 @@ publishes every pod, so that the members find each other.
 
 A *doubtful voter* runs without sound data, and so votes for anybody. While one exists, no member with an older log
 starts before the members with the newest log have had their chance to elect a leader.
+
+Data is *sound* if it is not damaged. The *target* has what the plan has fixed: the pods to start, the doubtful voters
+and, after a scale-down, the former number of `replicas`. `fenced` takes the run's lock, a ConfigMap, so that a stale
+attempt changes nothing.
 """
 
 import asyncio
@@ -67,6 +71,7 @@ class RecoveryHeldBackActivities(RecoveryActivities):
             await publish_all_pods(self._tools, attempt, target)
             if planned.replicas:  # a scale-down has removed the pods
                 place = (STATEFUL_SET, target.stateful_set, target.user_cluster)
+                # `disowning` gives up our managed fields, so that a later server-side apply has no conflict.
                 for change in (partial(scaled_up, planned.replicas), disowning):
                     await guarded_patch(self._tools, attempt, *place, change=change)
             for pod in planned.pods:
@@ -126,6 +131,7 @@ class RecoveryHeldBackActivities(RecoveryActivities):
         planned = held_back_in(target)
         start_seconds = self._tools.seconds_to_read(target.user_cluster)
         deadline = time.monotonic() + QUORUM_SECONDS + start_seconds
+        # `refusals` has the pods that Kubernetes keeps refusing to create. `watch` says why members are down.
         refusals, watch = Refusals(), EtcdWatch(self._tools, target)
         while True:
             observed = await self._observe(target)
@@ -135,6 +141,7 @@ class RecoveryHeldBackActivities(RecoveryActivities):
                     return observed
             else:
                 await refusals.observe(self._tools, observed.stateful_set, observed.pods, planned.pods)
+                # Give up early only if the other pods cannot form a quorum.
                 if target.voters - len(refusals.lasting) < observed.quorum:
                     refusals.raise_if_lasting()
             if time.monotonic() > deadline:

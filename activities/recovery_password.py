@@ -7,6 +7,12 @@ stopped members run in *maintenance Pods*, in which root logs in with a one-time
 
 A preStop hook of an image's start scripts leaves a *marker* on the volume that says that the member was removed. The
 scripts delete the data at the next start, so the marker is deleted before a stopped member starts again.
+
+The *target* has what the plan has fixed, and `change_of` returns its part about the password. That part names the pod
+that can still log in (`through`), or else the pods in which etcd is `stopped`, of which the `maintained` run in
+maintenance Pods. etcd is stopped inside its pod by an image that cannot be pulled. `fenced` takes the run's lock, a
+ConfigMap, so that a stale attempt changes nothing; a change counts as in flight from `check_before_change` until
+`settled`.
 """
 
 import asyncio
@@ -130,6 +136,7 @@ class RecoveryPasswordPlanActivities(_PasswordActivities):
             logins = Logins({}, {})
             if volumes:
                 logins = await RunningMembers(self._tools, target).try_all(volumes[0], running)
+            # There is an objection unless the recovery Pod has exactly one usable password.
             objection = await objection_to_password(volumes[0]) if volumes else None
             if not objection and needs_copies(logins, target.voters):
                 others = [pod for pod in input.pods if pod not in logins.rejecting]
@@ -173,6 +180,7 @@ class RecoveryPasswordPlanActivities(_PasswordActivities):
     ) -> Judged[RecoveryTarget]:
         """Return the target for a restart of pods, for a change of the password, or for another procedure."""
         change = change_of(target)
+        # etcd has the Secret's password already, and these pods have started with an earlier one.
         if stale := pods_to_restart(logins, target.voters):
             restart = plan_restart(change, objects, stale)
             target, template_checks = with_planned_template(with_repair(target, restart), objects)
@@ -186,6 +194,7 @@ class RecoveryPasswordPlanActivities(_PasswordActivities):
             return await self._without_change(target, request, objects, works)
         read = await gather(*(read_databases(each) for each in volumes if each.has_data))
         listed = [url for files, _ in read for database in files.databases[:1] for url in database.peer_urls]
+        # The volume may be a copy from another etcd, to which Raft would carry the new password.
         if foreign := foreign_peers(objects.stateful_set, target, listed):
             evidence = (
                 f"it is not set through these members, whose data lists other peers: {', '.join(foreign)}"
@@ -200,10 +209,13 @@ class RecoveryPasswordPlanActivities(_PasswordActivities):
         stopping, stop_checks = await with_admitted_stop(
             self._tools, objects, changed(target, keeps_pods=True)
         )
+        # With `ETCD_DISASTER_RECOVERY` on, a container that starts without healthy peers deletes its data.
+        # `pods_with_option` returns the pods that may have that variable at their next start.
         can_stop_in_place = not (any_refusal(stop_checks) or pods_with_option(objects))
         change = choose_change(target, objects.container, logins, can_stop_in_place=can_stop_in_place)
         try:
             for pod in change.maintained:
+                # Called only for its error: a maintenance Pod has to mount the member's peer certificates.
                 peer_volumes(objects, target.member(pod))
         except NotFound as error:
             return Judged(target, [refuse_maintenance(target, change.rejected_by[0], str(error))])
@@ -213,7 +225,11 @@ class RecoveryPasswordPlanActivities(_PasswordActivities):
     async def _without_change(
         self, target: RecoveryTarget, request: RecoveryRequest, objects: Observation, found: list[Check]
     ) -> Judged[RecoveryTarget]:
-        """Make the checks that the plan has put off. A refusal keeps the change, so that no procedure follows."""
+        """Make the checks that the plan has put off. A refusal keeps the change, so that no procedure follows.
+
+        Without its `password_change`, the target is that of a restore. `UNEXAMINED` stands for a repair that a later
+        step derives, once it has logged in as root.
+        """
         observed = await observe(self._tools, objects)
         diagnosis = assess(await with_unfinished_replacement(self._tools, observed))
         if only_root_can_tell(observed, diagnosis):
@@ -267,7 +283,7 @@ class RecoveryPasswordActivities(_PasswordActivities):
                     continue
                 try:
                     await stop_in_pod(self._tools, attempt, target, target.member(pod))
-                except NoProgress as error:  # the guard refuses, and would do so for the next pod
+                except NoProgress as error:  # etcd cannot spare this member, and so not the next either
                     left.append(error.failure.prefixed(f"{pod} still has the old password"))
                     break
                 left.append(await self._start_again(attempt, target, pod))
@@ -384,6 +400,7 @@ class RecoveryPasswordActivities(_PasswordActivities):
 
     async def _until_answered(self, target: RecoveryTarget, pods: Collection[str]) -> dict[str, Login]:
         """Return the answers to the pods' own logins, once waiting for the members no longer helps."""
+        # `refusals` has the pods that Kubernetes keeps refusing to create. `watch` says why members are down.
         refusals, watch = Refusals(), EtcdWatch(self._tools, target)
         deadline = time.monotonic() + START_SECONDS + self._tools.seconds_to_read(target.user_cluster)
         while True:

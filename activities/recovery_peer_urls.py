@@ -3,6 +3,11 @@
 If these pods have a quorum of their own, `update_peer_urls` is the whole procedure. Otherwise a restore changes the
 URLs. The original cluster may still run at the old URLs, so that restore first *blocks* etcd, to stop the members
 without a change to that cluster. The block is a directory `proxy` in the data directory, on which etcd fails to start.
+
+The *target* has what the plan has fixed, and its *renaming* lists each member's old and new URLs. `as_pods` makes
+`etcdctl` use the pods' own credentials, and not root's Secret. `mount` reaches a volume through a Pod of ours. `fenced`
+takes the run's lock, a ConfigMap, so that a stale attempt changes nothing; `RecordGone` means that somebody has deleted
+that ConfigMap.
 """
 
 import asyncio
@@ -103,6 +108,7 @@ class RecoveryPeerUrlActivities(RecoveryActivities):
         return LeftInPlace.of(*filter(None, left))
 
     async def _own_leader(self, target: RecoveryTarget) -> str:
+        """Return the leader's pod; raise unless one of these pods leads the cluster that the plan has seen."""
         following = with_quorum(await ask_running_members(self._tools, as_pods(target)))
         return own_leader(renaming_of(target), following, target.stateful_set)
 

@@ -1,4 +1,16 @@
-"""The steps that plan a recovery: from the objects, as root, and again after a wait for a person or a reset."""
+"""The steps that plan a recovery: from the objects, as root, and again after a wait for a person or a reset.
+
+`plan_recovery` observes etcd, chooses a *procedure* (such as a restore, a repair, or the addition of members), and
+returns the checks and the *target*: the objects and facts that every later step gets. A *repair* restores nothing: it
+edits the pod template or a ConfigMap, restarts members, or frees space. The plan reads no volume, so a later step, the
+*examination*, completes the plan and may still choose another procedure. If the members deny their status,
+`examine_repair` asks them from a *client Pod*, our Pod with root's credentials. `confirm_recovery_plan` plans again,
+and refuses if the approval does not cover the new plan.
+
+A *record* is the ConfigMap that locks the etcd for one run, and stays if that run is unfinished. A replacement and a
+recovery each have their own record. A run *holds* while it waits for a person. `Judged` is a value together with the
+checks about it.
+"""
 
 import asyncio
 import time
@@ -140,10 +152,13 @@ class RecoveryPlanActivities:
         observed = await observe(
             tools, await read_objects(tools, with_size(found.stateful_set, size)), LIMITS
         )
+        # After a scale-down that scaling alone cannot undo, plan for the former size, unless the request names data or
+        # another action.
         if is_scaled_back_by_recovery(observed) and asks_for_the_least(request):
             as_before = with_size(found.stateful_set, former_size(observed))
             observed = await observe(tools, await read_objects(tools, as_before), LIMITS)
         observed = await with_unfinished_replacement(tools, observed)
+        # An unfinished run may have left a member in a learner Pod of ours. Here that member counts as silent.
         own_pods = observed.without_learner_pods()
         diagnosis = assess(observed)
         options = options_of(observed, diagnosis, request, tools.settings)
@@ -162,6 +177,7 @@ class RecoveryPlanActivities:
         request: RecoveryRequest,
         checks: list[Check],
     ) -> Judged[Plan | None]:
+        """Build the target and the checks of a procedure that is no repair. A refused plan has no target."""
         checks = [*checks, *choice.checks, *await self._check_settings()]
         if _is_refused(checks):
             return Judged(_plan(diagnosis=diagnosis), checks)
@@ -169,6 +185,7 @@ class RecoveryPlanActivities:
         target, of_target = await plan_target(self._tools, observed, request, run_id)
         checks += of_target
         if _is_refused(checks):
+            # No examination follows a refusal, so show the checks that it would have made.
             checks += choice.postponed
         if target:
             target, of_template = with_planned_template(with_choice(target, choice), observed)
@@ -195,6 +212,7 @@ class RecoveryPlanActivities:
         checks: list[Check],
     ) -> Judged[Plan | None]:
         run_id = activity.info().workflow_run_id or ""
+        # If no member is known to have data, the volumes are searched first, so that no empty cluster forms.
         repair = changed(repair, needs_search=may_be_empty(observed))
         target, of_target = await plan_target(self._tools, observed, request, run_id, is_repair=True)
         checks = [*checks, *of_target, *await check_repair(self._tools, observed, repair)]
@@ -204,6 +222,7 @@ class RecoveryPlanActivities:
         # etcd may give its status without a login, but neither a snapshot nor a compaction.
         if target and repair.space and not (observed.etcdctl and observed.etcdctl.logs_in_as_root):
             target = with_login_of_root(target, observed, self._tools.settings)
+        # The repair corrects the headless Service for good, so no temporary edit of the Service is planned.
         if target and repair.service:
             target = changed(target, service_to_widen="")
         if target and not _is_refused(checks):
@@ -264,7 +283,10 @@ class RecoveryPlanActivities:
 
 
 def _is_refused(checks: list[Check]) -> bool:
-    """The workflow applies the other checks, because an examination may still select another procedure."""
+    """Whether a check refuses that applies to every procedure.
+
+    The workflow applies the other checks, because an examination may still select another procedure.
+    """
     return any_refusal(of_every_procedure(checks))
 
 
@@ -342,7 +364,10 @@ class RecoveryConfirmationActivities(RecoveryActivities):
         return PlanConfirmed(served=served, note="the plan is the same")
 
     async def _against_continuation(self, input: ConfirmationInput) -> list[Check]:
-        """The run does not have the record yet, so another run may have finished the switch."""
+        """Refuse unless the unfinished recovery that this run continues is still at the planned step.
+
+        The run does not have the record yet, so another run may have finished the switch to the restored data.
+        """
         plan, _ = await self._planning.check_unfinished(input.request)
         if plan and plan.resume and input.resume and plan.resume.step is input.resume.step:
             return []
@@ -351,12 +376,14 @@ class RecoveryConfirmationActivities(RecoveryActivities):
         )
 
     async def _refusals(self, input: ConfirmationInput) -> list[Check]:
+        """Plan again, and return why the approval does not cover the new plan; empty if it does."""
         is_repair = _is_advised_repair(input)
         plan, checks = await self._planning.plan_from_objects(input.request)
         now = plan.recovery if plan else None
         if is_repair and now and (now.password_change or (now.repair and now.repair.needs_root)):
             examined = await self._repairs.examine_repair(input)
             now, checks = examined.target, [*checks, *examined.checks]
+        # A check may be about one impact, such as a stop of all members, and then counts only with that impact.
         applying = [check for check in checks if check.typed_impact in ("", *input.impacts)]
         if refusals := [check for check in applying if check.verdict is Verdict.REFUSE]:
             return refusals
@@ -366,12 +393,16 @@ class RecoveryConfirmationActivities(RecoveryActivities):
         starts_pods = input.target.procedure in REPAIRS or Impact.STARTS_PODS in input.impacts
         if starts_pods and not is_as_planned(await read_stateful_set(self._tools, now), input.target):
             return _refuse(input, [CHANGED, *map(str, now.template.pending if now.template else [])])
+        # The new plan has examined no volume, so it is compared with the target from before the examination.
         approved = input.target if is_repair else input.unexamined
         return _refuse(input, differences(approved, now, has_begun=input.has_begun))
 
 
 def _is_advised_repair(input: ConfirmationInput) -> bool:
-    """The restart of pods that have an old password comes from an examination, and not from the diagnosis."""
+    """Whether the approved repair comes from the diagnosis, so that a new plan would derive it again.
+
+    The restart of pods that have an old password comes from an examination, and not from the diagnosis.
+    """
     repair = input.target.repair
     if repair is None or input.target.procedure not in REPAIRS:
         return False
@@ -379,7 +410,10 @@ def _is_advised_repair(input: ConfirmationInput) -> bool:
 
 
 def _has_quorum_again(input: ConfirmationInput, plan: Plan) -> bool:
-    """The objects alone refuse no restore while a member is failed, because the quorum may be that of wiped members."""
+    """Whether a restore was approved for a lost quorum, and etcd now needs at most a replacement.
+
+    The objects alone refuse no restore while a member is failed, because the quorum may be that of wiped members.
+    """
     was_needed = (
         input.cure is Cure.RESTORE
         and input.target.action is Action.RESTORE

@@ -3,6 +3,13 @@
 A recovery stops the clients and the members by scaling them to 0, and keeps each former size in an annotation on the
 workload. If the target `keeps_pods`, etcd is stopped inside its pods instead. A *recovery Pod* mounts one member's
 volume for the run. A *lost* node is not Ready or was deleted, and a person has confirmed that its machine is off.
+
+The *target* has the members, clients and nodes that the plan has fixed. It `keeps_pods` if the data would be deleted
+with the pods, or if a controller would revert the scaling. An image that cannot be pulled then stops etcd. A member
+that `needs_volume` starts on a new volume. `fenced` takes the run's *record*, the ConfigMap that locks the etcd, so
+that a stale attempt changes nothing. Under `OrderedReady`, the controller would start only the first member. So
+`start_members` creates all pods itself, with the record as their owner, and hands them to the StatefulSet once that is
+scaled back.
 """
 
 from contextlib import suppress
@@ -63,11 +70,11 @@ class RecoveryWorkloadActivities(RecoveryActivities):
     async def stop_clients(self, input: RecoveryInput) -> StepResult:
         """Scale each client to 0, and wait for its pods. Idempotent: a stopped client keeps its noted size.
 
-        A pod that stays is only named: after the revision bump it has to read everything again anyway.
+        A pod that stays is only named: the restore raises etcd's revision, so that pod has to read everything again.
         """
         off = {node.name for node in input.target.lost_nodes}
         async with fenced(self._tools, input) as attempt:
-            # No client stops for members that have to stay.
+            # Fail before any client stops if the members could not start again, and so have to stay.
             await until_safe_to_stop_all(self._tools, input.target)
             staying = await gather(*(self._stop_client(attempt, each, off) for each in input.target.clients))
         still = ", ".join(pod for pods in staying for pod in pods)
@@ -170,6 +177,7 @@ class RecoveryWorkloadActivities(RecoveryActivities):
             stopped = [] if is_rollback and not is_stopped_by_recovery(found) else members
             planned, of_template = await for_stopped_members(tools, found, target) if stopped else (found, "")
             problems = await gather(*(self._create_pod(attempt, planned, member) for member in stopped))
+            # Return to the size in the annotation; after a recovery, to at least one replica for each member.
             resize = partial(scaled_back, at_least=0 if is_rollback else len(target.members))
             scaled = await guarded_patch(tools, attempt, STATEFUL_SET, *_name(target), change=resize) or found
             # A controller that still sees 0 replicas would delete the pods that it is handed.
@@ -250,7 +258,8 @@ class RecoveryWorkloadActivities(RecoveryActivities):
         return staying
 
     async def _must_still_be_lost(self, lost: LostNode) -> None:
-        if lost.typed_volume:
+        """Raise if the node is Ready, or has renewed its Lease since the plan."""
+        if lost.typed_volume:  # no node is known, only a PersistentVolume that no node can use
             return
         node = await self._tools.cluster.get(NODE, lost.name)
         lease = await self._tools.cluster.get(LEASE, lost.name, NODE_LEASES) or Lease()
@@ -265,6 +274,7 @@ class RecoveryWorkloadActivities(RecoveryActivities):
         """Return why the pod is left to the controller, which may do no better; None if the pod exists."""
         cluster, namespace = self._tools.cluster, stateful_set.namespace
         pod = await cluster.get(POD, member.pod, namespace)
+        # A StatefulSet with 0 replicas deletes its pods, so only a pod that the record owns would stay.
         is_condemned = (
             pod is not None
             and not stateful_set.replicas
@@ -292,6 +302,7 @@ class RecoveryWorkloadActivities(RecoveryActivities):
         return None
 
     def _handed_to(self, stateful_set: StatefulSet, pod: Pod | None) -> Patch:
+        """Return the patch that makes the StatefulSet the pod's owner; empty unless the record owns the pod."""
         is_ours = pod is not None and is_owned_by_record(pod, self._tools.settings)
         return [added("/metadata/ownerReferences", [owner_of(stateful_set)])] if is_ours else []
 

@@ -9,8 +9,12 @@ step has also listed the *stale* pods: by name, the UID of each pod that has to 
 3. `plan_return_of_members`, after each restart in which a pod's preStop hook has removed its member from the cluster.
 4. `verify_repair`, at the end of the repair.
 
-If somebody reverts the edit, or resumes a *healer* (a tool such as Argo CD, which would revert it), no further
-serving member is stopped, and the workflow holds.
+If somebody reverts the edit, or resumes a *healer* (a tool such as Argo CD, which would revert it), no further serving
+member is stopped, and the workflow waits for a person.
+
+A *repair* is a recovery that restores no data. `repair_in` reads its plan from the *target*, which every step gets. The
+`failed` pods are those that the edit is to cure, and `revision` is the StatefulSet's revision with the edit. `fenced`
+takes the run's lock, a ConfigMap, so that a stale attempt changes nothing.
 """
 
 from collections.abc import Sequence
@@ -76,10 +80,12 @@ class RepairRestartActivities(RecoveryActivities):
             stuck = verdicts.pods_to_restart_at_once(
                 repair, state, input.stale, input.failed, together=input.together
             )
+            # No pod is awaited if too many members are down for a quorum, for causes that the edit does not cure.
             awaited = verdicts.pods_to_await(repair, target.voters, [*input.failed, *stuck])
-            async with restarts.guarding(input.revision):
+            async with restarts.guarding(input.revision):  # sets `OnDelete` again if somebody reverts it
                 state = await restarts.restart(state, stuck, awaited, START_SECONDS, together=input.together)
             restarts.refusals.raise_if_lasting()  # Kubernetes refuses to create a new pod
+            # The preStop hooks of these pods have removed their members, which a later step adds again.
             departed = verdicts.departed_pods(repair, state, target.member_pods)
             uncured = [pod for pod in awaited if not (state.serves(pod) or pod in departed)]
             if uncured:
@@ -144,6 +150,7 @@ class RepairRestartActivities(RecoveryActivities):
             await Restarts(tools, attempt, target).until_ready(READY_SECONDS)
             observed = await self._observe(target)
         diagnosis, repair = assess(observed), repair_in(target)
+        # `space` is set if the repair has freed the space of a full database.
         write_error = await self._why_writes_fail(target, observed) if repair.space else ""
         return QuorumReached(
             diagnosis=diagnosis,
@@ -155,7 +162,7 @@ class RepairRestartActivities(RecoveryActivities):
     async def _must_still_be_paused(self, target: RecoveryTarget, pod: str, uid: str) -> None:
         """Raise `NotPaused` if a healer is active again, although it may not revert the edit for minutes.
 
-        A pod that an earlier attempt has deleted is exempt: its member has to come back before the workflow holds.
+        A pod that an earlier attempt has deleted is exempt: its member has to come back before the workflow waits.
         """
         if not target.healers:
             return
@@ -163,6 +170,7 @@ class RepairRestartActivities(RecoveryActivities):
         found = await cluster.get(POD, pod, target.user_cluster)
         if found and found.uid == uid and not found.is_terminating:
             healers = await read_healers(self._tools, await read_stateful_set(self._tools, target))
+            # The edit was made, so a person has stated the pause of each healer that cannot be read.
             must_be_paused(healers, is_stated=True)
 
     async def _must_have_helped(

@@ -8,6 +8,10 @@ probe could end the member meanwhile, or if a blocked leader would let leases ex
 mounts its volume, to take the snapshot and to measure the disk.
 
 A step that `reads_data` takes as long as the database's size requires: `total` ends its retries, not a running attempt.
+
+These steps belong to a *repair*, a recovery that restores no data. The *target* has what the plan has fixed, such as
+the quota. The *guard* lets a member stop only while the other voters keep the quorum. A *recovery Pod* is a Pod of
+ours. `fenced` takes the run's lock, a ConfigMap, so that a stale attempt changes nothing.
 """
 
 import asyncio
@@ -100,6 +104,7 @@ class RepairSpaceActivities(RecoveryActivities):
             await wait_until(all_serve, "every member", tools=tools, seconds=NAME_SECONDS)
             members = await self._leader_last(target)
             for pod, status in members.items():
+                # The alarm would stay unless this member is defragmented.
                 if is_only_cure(status, space_in(target)):
                     await self._must_allow_defragmentation(attempt, target, pod, [*members.values()])
             if tools.settings.snapshot_dir is None:
@@ -125,10 +130,11 @@ class RepairSpaceActivities(RecoveryActivities):
             revision = min(each.revision for each in members.values())
             # A member counts the freed pages as in use until its next commit, and the alarm allows no write.
             # `--physical` forces that commit on the member that gets the request, also for a compacted revision.
+            # The leader gets the command first, and then every member gets it.
             for pod in ([*members][-1], *members):
                 answer = await self._send(attempt, target, pod, "compact", str(revision), "--physical")
                 if COMPACTED in answer.stderr:
-                    attempt.settled()
+                    attempt.settled()  # etcd has refused the command, so no change is in flight
                 else:
                     output_of("etcdctl compact", answer)
         return CompactionDone(pods=[*members], note=f"before revision {revision}")
@@ -206,6 +212,7 @@ class RepairSpaceActivities(RecoveryActivities):
         return why_leader if seconds_to_read(size) >= SHORTEST_LEASE_SECONDS else ""
 
     async def _disk_of(self, attempt: Attempt, target: RecoveryTarget, pod: str) -> ServingDisk:
+        """Start the recovery Pod beside a running member, and return the access to that member's disk."""
         source = source_for_repair(target.member(pod), self._tools.settings)
         volume = await mount(self._tools, attempt, target, pod, before_stop=True, source=source)
         if (found := await self._tools.cluster.get(POD, pod, target.user_cluster)) is None:
@@ -213,6 +220,7 @@ class RepairSpaceActivities(RecoveryActivities):
         return ServingDisk(self._tools.cluster, volume, found, target.container)
 
     async def _send(self, attempt: Attempt, target: RecoveryTarget, pod: str, *words: str) -> CommandResult:
+        """Run `etcdctl` against the pod's member, with root's Secret if etcd denies the command to the pods."""
         seconds = COMMAND_SECONDS + self._tools.seconds_to_read(target.user_cluster)
         with reporting(f"waiting for etcdctl {words[0]} in {pod}"):
             answer = await administer(self._survivors, attempt, target, pod, [*words], seconds=seconds)

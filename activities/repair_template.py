@@ -5,9 +5,14 @@ set in one patch, and other steps restart the pods. An annotation keeps the form
 the controller would then restart no pod.
 
 An *edit* changes one field of the template or of a ConfigMap. A *suspension* is an edit that lasts only until every
-member serves, such as a removed probe; an annotation lists the suspensions. A *healer* is a tool, such as Argo CD,
-that would revert the edits, and that a person has to pause first. A chart's option for *disaster recovery* makes a pod
-delete its data if it starts without healthy peers; the chart's marker file is removed before that option returns.
+member serves, such as a removed probe; an annotation lists the suspensions. A *healer* is a tool, such as Argo CD, that
+would revert the edits, and that a person has to pause first. A chart's variable `ETCD_DISASTER_RECOVERY` makes a pod
+delete its data if it starts without healthy peers. Such a pod also writes a *marker* file, which makes every later pod
+delete its data. So the marker is removed before that variable is turned on again.
+
+A *repair* is a recovery that restores no data. `repair_in` reads its edits from the *target*, which has what the plan
+has fixed. `fenced` takes the run's lock, a ConfigMap, so that a stale attempt changes nothing. The patch `disowning`
+gives up our managed fields, so that a later server-side apply, as by Helm, has no conflict.
 """
 
 from collections.abc import Sequence
@@ -109,6 +114,7 @@ class RepairTemplateActivities(RecoveryActivities):
                 state = await read_state(tools, target)
             except PreconditionFailed:
                 return Resumed(note="nothing to do: the StatefulSet was deleted", typed_is_idle=True)
+            # Add an annotation and remove it again, only to change the resourceVersion.
             for change in (lambda found: [touch(found)] if found else [], untouch):
                 await guarded_patch(tools, attempt, *_address_of(target), change=change)
             staying, remarks = await self._edits_that_stay(state, target)
@@ -119,6 +125,7 @@ class RepairTemplateActivities(RecoveryActivities):
                     f"not taken back, because a sync could start a rollout: {', '.join(changes_in_words(unsafe))}"
                 )
             if not verdicts.is_healthy(state, target.member_pods):
+                # `ETCD_DISASTER_RECOVERY` stays off, or a pod that starts now could delete its data.
                 due = verdicts.undoable_while_unhealthy(repair, due)
             elif verdicts.changes_disaster_recovery(due):
                 await remove_marker(tools, attempt, target)
@@ -142,10 +149,12 @@ class RepairTemplateActivities(RecoveryActivities):
         repair, found = repair_in(target), state.stateful_set
         if not is_as_planned(found, target) and found.update_strategy.json != ON_DELETE:
             return repair.edits, []  # this template is its owner's, also where it has our values
+        # `is_final` says that the run has already seen the change help.
         if not (repair.edits and (repair.is_final or verdicts.has_change_helped(repair, state))):
             return [], []
         of_template = [edit.inverse for edit in reversed(repair.edits) if not edit.config_map]
         undoing = verdicts.edits_to_make(found.template.json, of_template, is_strict=False)
+        # A change that has helped is undone only if Kubernetes admits the pods without it, but not with it.
         refusal = await why_not_admitted(self._tools, target)
         if refusal and not await why_not_admitted(self._tools, target, undoing):
             return [], [f"the change has helped, but is taken back: {refusal}"]
@@ -224,6 +233,7 @@ class RepairTemplateActivities(RecoveryActivities):
         found = await read_stateful_set(self._tools, target)
         healers = await read_healers(self._tools, found)
         must_be_paused(healers, is_stated=is_stated)
+        # Every healer could be read, so no trial is needed.
         if all(healer.application for healer in healers):
             return
         edited = await self._edit(attempt, target, [], suspended_in(found), is_strict=True)
@@ -231,6 +241,7 @@ class RepairTemplateActivities(RecoveryActivities):
         def is_reverted(found: StatefulSet | None) -> bool:
             return found is None or found.spec != edited.spec
 
+        # The wait times out with `NotYet` if nobody reverts the trial, which is the good case.
         with suppress(NotYet):
             await wait_for(
                 self._tools,

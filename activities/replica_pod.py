@@ -3,6 +3,12 @@
 They belong to the runbook's procedure. The failed pod stays until its member is removed, and the template gets
 `--initial-cluster-state=existing` only then: an earlier pod could start without the data, and its member would rejoin
 without its votes. For the same reason no rollout may restart the new pod, which is therefore labelled as up to date.
+
+The *runbook* is the procedure that edits the StatefulSet and cordons the node. The *target* has the pod (`replica`) and
+the node that the plan has fixed, and a *survivor* is a member that stays. Only a node selector ties the new pod to its
+node: `recreate_on_node` puts that selector into the template, and `unpin_when_created` removes it once the pod exists.
+`fenced` takes the run's lock, a ConfigMap, so that a stale attempt changes nothing. `guarded_edit` sets `OnDelete` and
+`existing` again if somebody reverts them.
 """
 
 from activities import Activities
@@ -98,6 +104,7 @@ class ReplicaPodActivities(Activities):
         target = input.target
         async with (
             fenced(self._tools, input) as attempt,
+            # The template has its original flag again, so only `OnDelete` is guarded.
             guarded_edit(self._tools, attempt, target, flag=False),
         ):
             pod = await unpin_when_created(self._tools, attempt, target)

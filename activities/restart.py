@@ -9,6 +9,11 @@ While a survivor is down, a restart would cost the quorum. The pods then keep `e
 
 A *survivor* is a member that is not replaced. The *guard* allows a restart only while the other members keep the
 quorum, and a new pod could start.
+
+The *target* has what the plan has fixed: the replaced pod (`replica`), and the flag's two texts, `original` and
+`existing`. Its volume `follows_replica` if it is a claim. `fenced` takes the run's lock, a ConfigMap, so that a stale
+attempt changes nothing. To *adopt* a pod is to label it with the template's revision, so that no rollout restarts that
+pod.
 """
 
 import asyncio
@@ -65,6 +70,7 @@ class RestartActivities(Activities):
         restarted = []
         async with (
             fenced(self._tools, input, defer=True) as attempt,
+            # Set `OnDelete` again if somebody reverts it. The flag is restored already, and is not guarded.
             guarded_edit(self._tools, attempt, target, flag=False),
         ):
             stateful_set = await read_stateful_set(self._tools, target)
@@ -74,12 +80,15 @@ class RestartActivities(Activities):
                     note=f"{target.joining.why_no_restart}: nothing to restart", typed_is_idle=True
                 )
             if not target.data_volume.follows_replica:  # an earlier attempt may have ended during the restart
+                # Remove the node selector that such a restart puts into the template.
                 await unpin_when_created(self._tools, attempt, target)
             # Until the controller has observed the restored flag, a new pod would get `existing` again.
             stateful_set = await self._template.wait_until_observed(stateful_set, target)
             pods = await pods_of(self._tools, stateful_set)
             with_flag = [pod for pod in pods if flag_in_pod(pod, target) == target.flag.existing]
+            # A survivor that is older than this run has the flag from an earlier run, and is left alone.
             due = await pods_of_this_run(self._tools, target, with_flag)
+            # The digests ignore our own edit, so they differ only if somebody else has changed the template.
             is_planned = template_digest(stateful_set, target.flag) == target.template_digest
             patience = input.patience_seconds + self._survivors.seconds_to_read(target)
             down = list[str]()
@@ -116,6 +125,7 @@ class RestartActivities(Activities):
         began, seconds = time.monotonic(), ALL_VOTERS_SECONDS + self._survivors.seconds_to_read(target)
         voters = VotersOfQuorum(self._tools, target, [target.replica])
         is_in_doubt = pod.name != target.replica  # the guard does not ask whether the pod itself is down
+        # Ask the guard until it allows the restart. After each objection, give up if a survivor is down.
         while not (is_in_doubt and (await voters.wait(patience)).failed):
             try:
                 await self._prepare_stop(attempt, target, pod, 0)
@@ -164,6 +174,7 @@ class RestartActivities(Activities):
     async def _replace(
         self, attempt: Attempt, target: ReplacementTarget, stateful_set: StatefulSet
     ) -> LeftInPlace:
+        """Delete the pod if it has `existing`, and if the StatefulSet would re-create it with the original flag."""
         if not _would_recreate_pod(stateful_set, target):
             return LeftInPlace(
                 note="nothing to do: the StatefulSet would not re-create the pod", typed_is_idle=True
@@ -227,6 +238,7 @@ class RestartActivities(Activities):
     async def _prepare_stop(
         self, attempt: Attempt, target: ReplacementTarget, pod: Pod, seconds: float
     ) -> None:
+        """Pass the guard within `seconds`, and move the leadership away from the pod's member."""
         await prepare_stop(self._tools, attempt, target, pod.name, Stop.NEW_POD, seconds=seconds)
 
     async def _claim_is_being_deleted(self, target: ReplacementTarget) -> bool:

@@ -3,6 +3,10 @@
 A run uses them to end as cancelled, and to learn after a workflow reset how far it had come. That progress is in the
 *record*, the ConfigMap that locks the etcd for one run. The workflow that replaces the members of many clusters uses
 them to find and await replacements that are not its children.
+
+A *user cluster* is the namespace of one etcd. A step's attempt may change the cluster until its *lease* in the record
+ends. The record's `furthest` is the furthest phase that the run has reached, and its `target` or `recovery` has the
+objects that the plan has fixed.
 """
 
 import asyncio
@@ -62,7 +66,10 @@ class RunActivities(Activities):
         )
 
     async def _own_record(self, question: ResetQuestion) -> Record | None:
-        """An attempt of the earlier run continues until its next heartbeat, so wait for the end of its lease."""
+        """Return the record if it is this workflow's, once no attempt from before the reset can change anything.
+
+        An attempt of the earlier run continues until its next heartbeat, so wait for the end of its lease.
+        """
         info = activity.info()
         name = self._tools.settings.record + kinds.BY_TYPE[info.workflow_type or ""].record_suffix
         deadline = datetime.now(UTC) + LEASE
@@ -104,6 +111,8 @@ class ReplacementRunActivities:
         running = dict[str, WorkflowExecution]()
         async for run in self._client.list_workflows(query):
             name = run.typed_search_attributes.get(USER_CLUSTER) or ""
+            # A replacement usually has the ID of its user cluster. With another ID, it counts only if it is on this
+            # task queue and is no dry run.
             if run.id in names:
                 running[names[run.id]] = run
             elif (
@@ -137,7 +146,9 @@ class ReplacementRunActivities:
             raise ApplicationError(
                 still, type=NotYet.__name__, category=ApplicationErrorCategory.BENIGN
             ) from None
+        # An outcome that only a newer release knows counts as the worst outcome.
         outcome = ending.result.outcome_to_act_on if ending.result else ending.outcome
+        # The changes that the replacement has left in the cluster, as structured values.
         left = ending.result.typed_left if ending.result else []
         reason = ending.result.quoted_in(ending.reason) if ending.result else ending.reason
         return ReplacementEnded(outcome=outcome or Outcome.REFUSED, typed_left=left, **reason_fields(reason))

@@ -4,8 +4,11 @@ After the removal the cluster tolerates no further failure until the new member 
 data in that time, the user cluster is restored from this file. So a member is removed only after a snapshot with a
 valid checksum is on another machine than theirs (docs/contract.md, The snapshot).
 
-A *survivor* is a member that stays. The snapshot is first saved in the *utility Pod*, our Pod on the failed member's
-volume, and then copied to the worker's disk.
+A *survivor* is a member that stays, and the *user cluster* is etcd's namespace. The snapshot is first saved in the
+*utility Pod*, our Pod on the failed member's volume, and then copied to the worker's disk. If nobody has named a
+snapshot directory, and the verified file is safe in that Pod, the removal does not wait for the copy: `take_snapshot`
+returns `to_copy`, and `copy_snapshot` runs beside the later steps. `fenced` takes the run's *record*, the ConfigMap
+that locks the etcd, so that a stale attempt fails.
 """
 
 import asyncio
@@ -136,6 +139,7 @@ class SnapshotActivities(Activities):
         return SnapshotTaken(snapshot=snapshot, note=f"{mebibytes(snapshot.size)} at {_place_of(snapshot)}")
 
     async def _continue(self, source: SnapshotToCopy, transfer: Transfer, file: SnapshotOnWorker) -> Snapshot:
+        """Receive the rest of the file after the part that an earlier attempt has left, and keep the whole file."""
         await asyncio.to_thread(file.read_part)
         if problem := self._transfers.reserve(transfer, source.snapshot.size):
             raise SnapshotRefused(problem)
@@ -147,10 +151,12 @@ class SnapshotActivities(Activities):
         return await _keep(file, source.snapshot, source.description)
 
     def _turn(self, directory: Path, attempt: Attempt) -> AbstractAsyncContextManager[Transfer]:
+        """Wait for one of the worker's transfer slots, because many snapshots at once would overload the API server."""
         report_progress("waiting until other snapshots have been copied")
         return self._transfers.turn(directory, partial(_touch_record, attempt))
 
     async def _take(self, input: SnapshotInput, attempt: Attempt, transfer: Transfer) -> SnapshotTaken:
+        """Save the snapshot in the utility Pod. Copy it now, unless the copy can wait; `why_now` says why it cannot."""
         source, survivor = await self._begin(input, attempt, transfer)
         report_progress(f"snapshot of {survivor.pod}: being written to the utility Pod")
         size, is_verified = await source.finish(survivor.pod, transfer.size)
@@ -178,6 +184,7 @@ class SnapshotActivities(Activities):
         self, input: SnapshotInput, source: SnapshotInPod, survivor: Survivor, path: Path, size: int
     ) -> tuple[Snapshot, str]:
         """Return what the file has, also in words. A few pages show the revision, and the survivor counts the keys."""
+        # A database file has two meta pages, and so up to two states. The newer state comes first.
         states, problem = await states_of(survivor.pod, File(source.path, size, in_blocks(source.read)))
         if problem:
             raise SnapshotDamaged(f"the snapshot of {survivor.pod} is damaged: {problem}")
@@ -211,12 +218,14 @@ class SnapshotActivities(Activities):
         """Take over the snapshot that began with the Pod, or begin one; `SnapshotRefused` for lack of space."""
         source = SnapshotInPod(self._tools, input, attempt.token)
         try:
+            # If the Pod will also run the new member, the step that created it has begun a snapshot already.
             if input.target.has_one_pod and (offer := await source.take_offer()):
                 self._reserve(transfer, offer.db_size)
                 return SnapshotInPod(self._tools, input, offer.token), offer.survivor
             turn = activity.info().attempt - 1
             (survivor, db_size), free = await gather(source.choose(turn), source.clean_up())
         except NotStarted:
+            # If the Pod is gone, raise that as the cause.
             await self._utility_pod(input)
             raise
         node = input.target.utility_node or input.target.node
@@ -232,6 +241,7 @@ class SnapshotActivities(Activities):
 
 
 async def _touch_record(attempt: Attempt) -> None:
+    """Raise if a later attempt has taken the record. `settled` follows at once, because no change is sent."""
     await attempt.check_before_change()
     attempt.settled()
 

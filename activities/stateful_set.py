@@ -7,6 +7,11 @@ https://kubernetes.io/docs/concepts/workloads/controllers/statefulset/#update-st
 
 A run that fails after the member's removal *holds*: it waits for a person. Meanwhile `stand_guard` makes the edit again
 whenever somebody reverts it.
+
+The *target* has the original flag and strategy, as the plan has seen them. A *survivor* is a member that stays.
+`fenced` takes the run's *record*, the ConfigMap that locks the etcd, so that a stale attempt changes nothing; with
+`defer`, it may do so only at the first change. The record's `furthest` is the furthest phase that the run has reached,
+which a hold does not change.
 """
 
 from functools import partial
@@ -96,6 +101,7 @@ class StatefulSetActivities(Activities):
             stateful_set = await self._template.wait_until_observed(stateful_set, target)
             left = left_by_rollout(stateful_set, await pods_of(self._tools, stateful_set), target)
             if left:
+                # `OnDelete` has to stay. Note the original strategy, so that a later repair can restore it.
                 noting = partial(noting_strategy, target=target)
                 await self._template.edit(attempt, target, noting, waits=False)
             else:
@@ -158,7 +164,7 @@ class StatefulSetActivities(Activities):
 
 
 class GuardActivities(Activities):
-    """Steps of a replacement on hold. `replace_etcd.record.template_guard` says why the edit must stay meanwhile."""
+    """Steps of a replacement on hold. A reverted edit would restart survivors, and so lose the quorum."""
 
     @step("record the reason for the hold", attempt=90, total=400, priority=FIRST)
     async def note_hold(self, input: HoldInput) -> StepResult:
@@ -190,6 +196,7 @@ class GuardActivities(Activities):
                 return StepResult(
                     note="nothing to guard: the new member is a voter, and the strategy is restored"
                 )
+            # The guard is a background task. Once the new member is a voter, it keeps only `OnDelete`.
             async with guarded_edit(self._tools, attempt, input.target, flag=not rejoined) as guard:
                 guarded = "updateStrategy OnDelete" + ("" if rejoined else " and the flag existing")
                 report_progress(f"guarding {guarded}; waiting for `resolve`")

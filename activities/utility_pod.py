@@ -1,10 +1,15 @@
 """Steps 6 and 8 of the runbook: create and delete the utility Pod, which mounts the failed member's volume.
 
-In place, the learner Pod does this work (`learner_pod.py`).
+The snapshot is saved in this Pod, and the *wipe*, which empties the member's data directory, runs in it. The *runbook*
+is the procedure that evicts the failed pod. The other procedure, in place, usually does both in the new member's Pod.
 
 The Pod is created before the eviction, while a rollback is still possible. It keeps a movable volume on the node, and
 it reveals a bad image, a missing Secret or a volume that cannot attach early enough. It terminates within a second,
 unlike the Pod in the vendor's runbook, which ignores SIGTERM and takes 32 s.
+
+The *target* has the pod, the node and the volume that the plan has fixed. `fenced` takes the run's lock, a ConfigMap,
+so that a stale attempt changes nothing. Only a first attempt in an undisturbed run `is_deferred`: it takes the lock at
+its first change, and no earlier attempt can have created the Pod.
 """
 
 from activities import Activities
@@ -53,6 +58,7 @@ class UtilityPodActivities(Activities):
             # If a Pod has appeared since the preflight, the creation conflicts, and the next attempt reads that Pod.
             expects_none = attempt.is_deferred and not target.stray_utility_uid
             pod = None if expects_none else await self._tools.cluster.get(POD, name, target.user_cluster)
+            # The Pod is from a run that this run resumes, or from a person who has followed the runbook.
             if pod is not None and is_left_over(pod, input):
                 # A volume is left behind only on a node that is confirmed off, where a graceful deletion never ends.
                 await lifecycle.delete(self._tools, attempt, pod, grace=0 if target.volume_to_leave else 1)
@@ -66,6 +72,7 @@ class UtilityPodActivities(Activities):
                 pod = await lifecycle.create(self._tools, attempt, manifest)
             await lifecycle.until_started(self._tools, pod, READY_SECONDS)
             ready = await ContainerTrials(self._tools).of(target, pod, input.fence.first_run_id)
+            # If the volume may have the only copy of some writes, note in the lock that the wipe keeps the data.
             await note_history(attempt, input, ready)
         return ready
 

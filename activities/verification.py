@@ -2,6 +2,11 @@
 
 The step asks the new member and the *survivors* (the members that stayed) for their status, the member list and a hash
 or a sample of their keys. It asks Kubernetes whether every temporary edit and Pod of the run is gone.
+
+The *target* has what the plan has fixed: the new member's pod (`replica`), the removed member's ID, and the number of
+voters. The *record* is the ConfigMap that locks the etcd for the run, and has instructions for continuing by hand. The
+result also says whether the snapshot from before the removal is gone (`loss`), or cannot be seen from this worker
+(`doubt`).
 """
 
 from collections.abc import Collection, Sequence
@@ -59,12 +64,14 @@ class VerificationActivities(Activities):
                 self._health_with(target, survivors), traces_of(target).leftovers(self._tools, target)
             )
             if health.members:
+                # Called only for its error: somebody may have removed the new member.
                 find_member(health.members, input.new_member_id)
             if health.silent or health.leader is None:
                 etcd = await VotersOfQuorum(self._tools, target, [target.replica]).wait(
                     input.patience_seconds
                 )
                 health = await self._health_with(target, [pod for pod in survivors if pod not in etcd.failed])
+        # A different sample of keys is certain, and the next sample could hide it. Different hashes are retried.
         if health.has_different_sample or activity.info().attempt >= HASH_ATTEMPTS:
             must_have_data_of_survivors(self._survivors, target, health)
         if problems := [*health_problems(health, target, input.new_member_id, down=etcd.failed), *objects]:
@@ -86,7 +93,10 @@ class VerificationActivities(Activities):
 
 
 def must_have_data_of_survivors(etcd: Survivors, target: ReplacementTarget, health: ClusterHealth) -> None:
-    """Raise `NewMemberDiffers`, with the command that removes the new member, if only its data differs."""
+    """Raise `NewMemberDiffers`, with the command that removes the new member, if only its data differs.
+
+    `readings` is empty unless the data differs. It then has a text for each pod, which is equal for members that agree.
+    """
     of_survivors = [reading for pod, reading in health.readings.items() if pod != target.replica]
     if len(of_survivors) < 2 or len(set(of_survivors)) > 1:
         if health.has_different_sample:

@@ -4,6 +4,10 @@ A finalizer *holds* that pod, so it is never Ready. With `OrderedReady`, the Sta
 and a lost pod of a *survivor* (a member that stays) would cost the quorum. So `look_after_etcd`, the *guard*, runs
 beside the steps and creates such a pod. The finalizer would also block the deletion of the StatefulSet or its
 namespace. So the guard returns if it sees such a deletion, and `let_go_of_deleted_etcd` removes the finalizer.
+
+A replacement *in place* runs the new member in a Pod of ours, and edits no StatefulSet. Its *target* names the members'
+pods, and its *record* is the ConfigMap that locks the etcd. A survivor's pod is created from the StatefulSet revision
+that the pod last ran, so that a changed template reaches no member while another member is down.
 """
 
 import asyncio
@@ -81,6 +85,7 @@ class WholeEtcdActivities(Activities):
                     self._tools, namespace, target.stateful_set, target.stateful_set_uid
                 ):
                     return why
+                # A person who has taken the run over decides about the pods.
                 if not (record and record.taken_by_hand):
                     await self._bring_back(target, revisions)
             except (ClusterError, Unreachable) as error:
