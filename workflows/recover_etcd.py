@@ -1,8 +1,13 @@
 """`RecoverEtcd`: examine the data, wait for approval, restore, and roll back or hold when a step fails.
 
-The plan selects one of the procedures in `recovery/procedures.py`, such as a restore or a repair. A restore's point of
-no return is the *switch* of the first volume to the restored data. If an earlier run has left its record, this run
-rolls that run back first; past the switch, this run finishes it instead.
+The plan selects one of the procedures in `recovery/procedures.py`, such as a restore or a repair. Its *target*
+describes etcd and what is to be done; an *examination* completes the target, as by reading the volumes. A restore's
+point of no return is the *switch* of the first volume to the restored data. Past the switch, a failed step makes the
+run *hold*: it waits for a person.
+
+The run's *record* is the ConfigMap that locks the etcd, and says how far the run has come. If an earlier run has left
+its record, the plan has a `resume`, and this run rolls that run back first; past the switch, this run finishes it
+instead.
 """
 
 from types import MappingProxyType
@@ -34,7 +39,7 @@ with workflow.unsafe.imports_passed_through():
 
 @workflow.defn(name=kinds.RECOVERY.workflow_type)
 class RecoverEtcd(RunWorkflow):
-    """Recovers one etcd cluster that has lost its quorum."""
+    """Recovers one etcd cluster that no replacement of a member can cure, as after the loss of its quorum."""
 
     ANSWERS = MappingProxyType({**RunWorkflow.ANSWERS, "approve": RecoveryApproval})
     CLAIM = Record.claim_recovery_record.__name__
@@ -51,13 +56,15 @@ class RecoverEtcd(RunWorkflow):
         return await self._carry_out(self._recover)
 
     async def _recover(self, unfinished: ResetExamined | None) -> ReplacementResult:
+        """Run one whole recovery. After a reset of the workflow, `unfinished` says what the record shows."""
         run = self._run
         try:
             if unfinished:
-                await take_up(run, unfinished)
+                await take_up(run, unfinished)  # rolls back, unless the switch has begun
             await self._plan()
             if not self._is_still_approved():
                 await self._wait_for_approval()
+            # Plan again and compare, also if the approval is from before a reset and nobody was asked.
             run.steps.is_plan_outdated = True
             await run.steps.confirm_plan()
             if run.plan.resume:
@@ -93,6 +100,8 @@ class RecoverEtcd(RunWorkflow):
             await run.step(Record.claim_recovery_record)
             if examined.examine:
                 await examined.examine(run)
+            # A procedure's impacts, such as stopping all members, select the checks that apply. If such a check
+            # refuses, no further procedure is examined.
             run.apply_checks(self._procedure.impacts(run.target))
             if any(check.typed_impact for check in run.plan.refusals):
                 break
@@ -104,6 +113,7 @@ class RecoverEtcd(RunWorkflow):
             raise Ended(Outcome.PLANNED)
 
     async def _plan_from_objects(self) -> None:
+        """Make a plan without reading any volume, and take its target. End the run if a check refuses."""
         run = self._run
         summary = f"plan the recovery of {run.request.user_cluster}"
         run.report.plan = await run.make_plan(Planning.plan_recovery, run.request, summary)
@@ -131,11 +141,13 @@ class RecoverEtcd(RunWorkflow):
         if is_switched:
             run.pass_point_of_no_return()
         run.steps.enter(resume.step if is_switched else Phase.EXAMINING)
+        # Run like a compensation, so that no stop interrupts the claim, and its retries have no limit.
         await run.steps.run_compensation(Record.claim_recovery_record)
 
     def _is_still_approved(self) -> bool:
         """Whether an approval from before a reset covers the new plan. A new examination may find another loss."""
         run = self._run
+        # `shown` is the target about which people were asked.
         if not (run.shown and run.questions.approved):
             return False
         if not run.steps.can_roll_back:

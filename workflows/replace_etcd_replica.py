@@ -4,6 +4,10 @@ The point of no return is the removal of the member. Before it, a failure or a s
 *holds*: it leaves a safe state, and waits for `resolve`. After `retry`, the run plans again and repeats its procedure,
 which skips what is done.
 
+The plan fixes the *target*: the failed member with its pod, node and volume, and any `other_members` to replace next.
+The run's *record* is the ConfigMap that locks the etcd, and says how far the run has come. The *utility Pod* mounts the
+failed member's volume, to save a snapshot and to wipe the data. *Survivors* are the other, healthy members.
+
 The procedures are `replacement/in_place.py` and `runbook.py`. The updates and signals are in `engine/answers.py`.
 """
 
@@ -70,6 +74,10 @@ class ReplaceEtcdReplica(RunWorkflow):
         return await self._carry_out(partial(self._replace, parent))
 
     async def _replace(self, parent: Parent | None, unfinished: ResetExamined | None) -> ReplacementResult:
+        """Run one whole replacement. After a reset of the workflow, `unfinished` says what the record shows.
+
+        `run.take_up` then makes this run responsible for every change that was made before the reset.
+        """
         run = self._run
         # After a reset, a run that has lost its approval may still roll back for a stop.
         must_roll_back = run.steps.stop_requested and unfinished and unfinished.furthest in REVERSIBLE
@@ -80,6 +88,8 @@ class ReplaceEtcdReplica(RunWorkflow):
             return planned
         run.has_begun = True
         try:
+            # Both start an activity beside the steps, so that a survivor that loses its pod gets a new one. The second
+            # also halts the run if somebody deletes the etcd.
             with _letting_survivors_start(run), guarding_etcd(run):
                 return await self._replace_members(is_planned=not may_take_up)
         except Halted as deletion:
@@ -107,6 +117,7 @@ class ReplaceEtcdReplica(RunWorkflow):
         return None
 
     async def _replace_members(self, *, is_planned: bool) -> ReplacementResult:
+        """Run the procedure until every failed member is replaced, with a new plan before each repetition."""
         run = self._run
         replicas = run.target.replicas
         if not is_planned:
@@ -167,7 +178,7 @@ class ReplaceEtcdReplica(RunWorkflow):
 
 @contextmanager
 def _letting_survivors_start(run: Run) -> Iterator[None]:
-    """If a survivor is on the node that the runbook cordons, guard that survivor beside the steps."""
+    """If a survivor is on the node that the run cordons, lift the cordon whenever that survivor's pod waits."""
     target = run.steps.target
     summary = f"let survivors start on {target.node}"
     guard = (

@@ -2,6 +2,11 @@
 
 The workflow finds the replicas, makes a plan for each, asks for approval once, and starts a `ReplaceEtcdReplica` for
 each, the most endangered etcd first. These children run to their end even if this workflow is cancelled or terminated.
+
+The *admin cluster* is the Kubernetes cluster, and each *user cluster* is a namespace with an etcd. Each failed replica
+is one *row* of the state, which survives a continue-as-new. The workflow *holds*, and starts no child until a person
+answers, after too many failures or while a node is not Ready. `fitted` builds a payload from the rows, and shortens
+their texts until Temporal's size limit is met. The *audit* is the database of what runs have done.
 """
 
 import asyncio
@@ -79,6 +84,7 @@ class ReplaceFailedReplicas(TakesAnswers):
         """Run the workflow; `submitted` is the JSON of a `FailedReplicasRequest`, or nothing."""
         self._replicas.request = request = accept(FailedReplicasRequest, submitted or {})
         where = request.node or "the cluster"
+        # `told` counts the audit events from before the continue-as-new, so that their numbering continues.
         self._audit.begin_about(request, where, None, earlier_events=state.told if state else 0)
         self._audit_replica_count()
         self._resets.begin()
@@ -116,6 +122,7 @@ class ReplaceFailedReplicas(TakesAnswers):
             return Outcome.PLANNED if planned else Outcome.REFUSED, ""
         if planned and not replicas.state.approved and (why := await self._approval.why_not_approved()):
             return Outcome.DECLINED, f"{why}; nothing was changed"
+        # Temporal repeats an approval after a reset of the workflow. Notice such a reset before any child starts.
         self._resets.note_approval()
         reason = await self._replace_all()
         return worst_outcome(replicas.state.replicas), reason
@@ -128,6 +135,7 @@ class ReplaceFailedReplicas(TakesAnswers):
             why = replicas.too_many_failures() if replicas.at(Stage.PLANNED) else ""
             if why and (left := await self._approval.why_stopped_by_failures(why)):
                 return left
+            # A reset forgets that somebody has cancelled the workflow, so the earlier history is searched for that.
             if (reset := await self._resets.examine_new(self._phase)) and reset.stop:
                 raise asyncio.CancelledError
             chosen = replicas.next(replicas.request.at_once - len(tasks))
@@ -135,6 +143,7 @@ class ReplaceFailedReplicas(TakesAnswers):
             self._publish()
             if not tasks and not replicas.at(Stage.PLANNED):
                 return ""
+            # Replicas are left, but none could start: all wait for the confirmation that their node is off.
             if not tasks:
                 if left := await self._approval.why_stopped_by_node():
                     return left
@@ -260,6 +269,7 @@ class ReplaceFailedReplicas(TakesAnswers):
             return Phase.DONE
         if question := self._approval.open:
             return Phase.WAITING_FOR_APPROVAL if question.waiting_for == APPROVAL else Phase.HELD
+        # The phases are those of a single replacement. Its first phase after the approval stands for all the work.
         return Phase.PROTECTING if self._replicas.state.approved else Phase.PREFLIGHT
 
     @workflow.query(name="replicas")

@@ -1,8 +1,14 @@
 """`RestoreInterruptedReplacement`: the janitor, for replacements and recoveries that were ended from outside.
 
-A terminated workflow runs no compensation. So a Schedule starts this workflow every minute. It reads every record, and
-for each interrupted replacement starts a child workflow that rolls back, or after a removal leaves a safe state.
-`recovery/rollback.py` has the same for a recovery.
+A terminated workflow runs no compensation, but leaves its *record*: the ConfigMap that locks the etcd, and has the
+run's *target* (the objects that it acts on), the original settings, and the `furthest` phase that it has reached. So a
+Schedule starts this workflow every minute. It reads every record, and asks Temporal about the record's run, which gives
+the `verdict`.
+
+For each interrupted run, the workflow starts itself as a child with that namespace (`user_cluster`). The child takes
+the record over and rolls back. Past the point of no return, which is a replacement's removal of the member or a
+recovery's *switch* to the restored data, the child leaves a safe state for the next run instead. Only a recovery's
+record has an `action`.
 """
 
 from functools import partial
@@ -102,11 +108,15 @@ class RestoreInterruptedReplacement:
             if record.outcome is Outcome.INTERRUPTED:
                 # The steps know etcd only as the last record has left it.
                 is_last = record is self._records[-1]
+                # Write the interrupted run's end into the audit, and notify people.
                 await hand_over(*of_interrupted(record, self._steps.etcd if is_last else None))
         return RestoreResult(records=self._records, let_go=released)
 
     async def _release_deleted_etcd(self, namespace: str) -> str:
-        """Release the held pods of an etcd that is being deleted. A run that is still open then ends by itself."""
+        """Release the held pods of an etcd that is being deleted. A run that is still open then ends by itself.
+
+        A *held* pod has our finalizer, which would keep the deletion from ending.
+        """
         search = Search(user_cluster=namespace)
         done = await start(WholeEtcd.let_go_of_deleted_etcd, search, f"let go of the etcd in {namespace}")
         self._records = [
@@ -167,6 +177,7 @@ class RestoreInterruptedReplacement:
     async def _take_over(
         self, step: Activity[TakeOverInput, ResultT], found: Restored, by_hand: str | None
     ) -> ResultT:
+        """Make this run the record's holder. The *fence* names this run, so that the earlier run can change nothing."""
         info = workflow.info()
         fence = Fence(
             workflow_id=info.workflow_id,
@@ -200,7 +211,7 @@ class RestoreInterruptedReplacement:
         steps.bind(taken.target, Limits(), previous_run_ids=taken.previous_run_ids)
         steps.enter(taken.furthest)
         compensations = Compensations(steps, PROCEDURES)
-        compensations.expect_everything(taken.backup)
+        compensations.expect_everything(taken.backup)  # each reverts only a change that it finds
         ended = _how_it_ended(found, by_hand)
         before = f"before that: {found.reason}" if found.reason else ""
         settled = await self._settle_removal(taken)
@@ -221,6 +232,7 @@ class RestoreInterruptedReplacement:
         if taken.furthest not in PAST_THE_REMOVAL:
             return RemovalSettled(may_be_sent=False)
         settled = await self._steps.run_compensation(Members.settle_removal)
+        # A later phase proves the removal. So does `only_an_earlier_one`: the run had removed another member before.
         was_applied = taken.furthest is not Phase.REMOVING or settled.only_an_earlier_one
         return changed(settled, is_removed=was_applied or settled.is_removed)
 

@@ -1,4 +1,9 @@
-"""Turns the declared options of a step (`replace_etcd.step`) into Temporal's timeouts, retry policy and task queue."""
+"""Turns the declared options of a step (`replace_etcd.step`) into Temporal's timeouts, retry policy and task queue.
+
+A *step* is an activity whose decorator `@step` declares how many seconds one `attempt` may take, and all attempts in
+`total`. A step that `reads_data` takes longer with a larger database. A step that `waits`, as for a node or a person,
+has a task queue of its own, so that such steps cannot occupy all of a worker's slots.
+"""
 
 from collections.abc import Awaitable, Callable, Sequence
 from dataclasses import dataclass
@@ -60,7 +65,10 @@ def start(
     timeouts: Timeouts | None = None,
     final: Sequence[str] = FINAL,
 ) -> workflow.ActivityHandle[ResultT]:
-    """Start an activity that is not a step of a run: it has no fence, and the result does not list it."""
+    """Start an activity outside a run's sequence of steps: it gets no *fence*, and the result does not list it.
+
+    The fence is the part of a step's input by which a stale attempt is kept from changing the cluster.
+    """
     config = config_of(activity, summary, timeouts or timeouts_of(activity), final)
     return workflow.start_activity_method(activity, input, **config)
 

@@ -2,6 +2,10 @@
 
 The handlers take any data and validate it themselves, because the SDK would reject invalid data with a traceback. A
 signal passes the update's checks. Its sender hears no rejection, so the run shows the rejection and audits it.
+
+An answer belongs to the run's open question: a plan to approve, a failure to `resolve` by `retry` or `abandon`, or a
+node to confirm as off. Any client of Temporal can write any name into an answer. So a worker may insist on *verified*
+answers, which the HTTP API has noted in the audit database after the sender signed in.
 """
 
 from collections.abc import Callable, Mapping, Sequence
@@ -123,6 +127,7 @@ class TakesAnswers:
     def validate_update(self, name: str, data: Any) -> None:
         """Reject an update that fails a check."""
         try:
+            # A page that shows a question names that question, by its deadline, in the ID of the update.
             update, question = workflow.current_update_info(), self._asker.open
             if update and is_for_another_question(update.id, question.deadline if question else None):
                 raise ApplicationError(HAS_CHANGED)  # noqa: TRY301 - the answer comes from an outdated page
@@ -165,6 +170,7 @@ class TakesAnswers:
     def accept_answer(self, name: str, answer: Input) -> None:
         """Act on an answer that has passed the checks."""
         self._rejections.last = ""
+        # The asker keeps the open question, and has one method for each name in `ANSWERS`.
         getattr(self._asker, name)(answer)
 
     def _receive(self, name: str, data: Any = None, *_: Any) -> None:

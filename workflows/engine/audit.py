@@ -1,5 +1,9 @@
 """Collects the audit events of one run, and delivers them and the notifications in the background.
 
+The *audit* is the database of what runs have done, and of who has requested and answered them. A *notice* is a
+notification for people, about a question or an outcome. Its *situation* says how etcd is, what has happened, and what
+is left to do.
+
 Events stay in the workflow until the audit database has them, so an unreachable database delays no step. Delivery is
 attempted at the start, at the point of no return, when a question is asked or answered, and at the end.
 """
@@ -56,13 +60,17 @@ class Parent(Protocol):
 
 
 class AuditTrail:
-    """The audit events and the notifications of one run."""
+    """The audit events and the notifications of one run.
+
+    `changed` publishes the run's progress again.
+    """
 
     def __init__(self, changed: Callable[[], None]) -> None:
         self._changed = changed
         self._events: list[AuditEvent] = []
         self._delivered = 0
         self._due = 0
+        """How many events are to be delivered by now; `_delivered` counts those that the database has."""
         self._answered_before_start: list[tuple[EventKind, dict[str, Any]]] = []
         self._subject: dict[str, str | None] = {}
         self._requested_by: str | None = None
@@ -242,6 +250,7 @@ class AuditTrail:
         self._publish_end()
 
     def _publish_end(self) -> None:
+        """Follow a background task with a command, so that a replay does not merge its workflow task with the next."""
         versions.mark_command_after_background_task()
         self._changed()
 
@@ -273,7 +282,10 @@ class AuditTrail:
 
 
 def of_interrupted(restored: Restored, etcd: EtcdNow | None = None) -> tuple[list[AuditEvent], list[Notice]]:
-    """Return the events and the notification that the janitor delivers on behalf of an interrupted run."""
+    """Return the events and the notification that the janitor delivers on behalf of an interrupted run.
+
+    The *janitor* is the scheduled workflow that cleans up after a terminated run; `restored` is its report.
+    """
     info = workflow.info()
     now = workflow.now()
     replica = restored.replica if kinds.of_action(restored.action).replaces_members else None

@@ -1,4 +1,8 @@
-"""Delivers audit events and notifications so that a failed delivery never blocks or fails a replacement."""
+"""Delivers audit events and notifications so that a failed delivery never blocks or fails a replacement.
+
+Both go out through activities: events to the audit database, which says what runs have done, and notices to the
+receivers that alert people. What a run cannot deliver by its end goes to a child workflow that outlives the run.
+"""
 
 import asyncio
 from collections.abc import Sequence
@@ -39,6 +43,7 @@ async def hand_over(events: Sequence[AuditEvent], notices: Sequence[Notice]) -> 
 
 async def deliver(part: Undelivered, timeouts: Timeouts | None) -> bool:
     """Deliver events and notifications; returns whether all were delivered."""
+    # `final` are the error types that are not retried; with `ALWAYS_FINAL`, even a denied request is retried.
     options: dict[str, Any] = {"timeouts": timeouts, "final": ALWAYS_FINAL}
     try:
         if part.events:

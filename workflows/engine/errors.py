@@ -1,4 +1,9 @@
-"""The exceptions that interrupt a run: a requested stop, a step that has failed for good, a halt, and a reset."""
+"""The exceptions that interrupt a run: a requested stop, a step that has failed for good, a halt, and a reset.
+
+A stop or a failed step leads to a rollback; past the point of no return, a failed step leads to a *hold*, a wait for a
+person. A `Failure` is an error as a value: its cause, what the tool has said, and the remedies. The *record* is the
+ConfigMap that locks the etcd for one run, and says how far that run has come.
+"""
 
 from contextlib import suppress
 
@@ -42,11 +47,13 @@ class StepFailed(Exception):
     @property
     def lacks_earlier_changes(self) -> bool:
         """Whether the workflow was reset, so that this run may not know all changes that have to be rolled back."""
+        # The name under which histories have the error `EarlierChangesUnknown`.
         return self.kind == "MoreToPutBack"
 
     @property
     def lost_lock(self) -> bool:
         """Whether another run or a later step holds the record, so that this run must not even compensate."""
+        # `RemovalForgotten`: the record shows a member's removal that a reset has taken out of the history.
         return self.kind in ("LockLost", "RemovalForgotten")
 
     def explaining(self, consequence: str) -> Failure:
@@ -66,6 +73,7 @@ def failure_of(error: BaseException, step: str = "") -> Failure:
     message: str = getattr(error, "message", None) or ""
     if not message and isinstance(error, ApplicationError) and error.type == "TimeoutError":
         return Failure(cause="an answer did not come in time")
+    # An error without a `Failure` in its details has only a text, which is parsed.
     return failure_in(message or str(error))
 
 
@@ -86,5 +94,6 @@ def _time_out(error: TimeoutError, step: str) -> Failure:
 
 
 def _typed_report(error: TimeoutError) -> Failure | None:
+    """Return the step's last heartbeat as a `Failure` with its remedies, if the payload's metadata has one."""
     details = error.failure.timeout_failure_info.last_heartbeat_details.payloads if error.failure else []
     return heartbeat.report_in(details[0].metadata) if details else None

@@ -1,8 +1,9 @@
 """A run *holds* when it cannot continue by itself: it leaves a safe state, and waits for a person's answer.
 
-A run holds after a step has failed past the point of no return, and for nodes that are not Ready. The course is the
-same for every kind of run. A subclass says what stays meanwhile, and writes the reason into its kind of record, which
-is the ConfigMap from which the next run continues.
+A run holds after a step has failed past the point of no return, from which no rollback is possible, and for nodes that
+are not Ready. People answer with `retry` or `abandon`, or confirm that the nodes are off. The course is the same for
+every kind of run. A subclass says what *stays*, which is the state that the run leaves meanwhile. It also writes the
+reason into the run's *record*, the ConfigMap that locks the etcd and from which the next run continues.
 """
 
 from abc import ABC, abstractmethod
@@ -35,7 +36,10 @@ class Holds(ABC):
         self._report = report
 
     async def hold(self, error: Stopped | StepFailed, limits: Limits) -> None:
-        """Leave a safe state and ask people. Returns only after `retry`; otherwise the run ends as incomplete."""
+        """Leave a safe state and ask people. Returns only after `retry`; otherwise the run ends as incomplete.
+
+        `report.fail` raises, and so ends the workflow. A run that has lost its record to another run ends at once.
+        """
         if isinstance(error, StepFailed) and error.lost_lock:
             self._report.fail(Outcome.LEFT_INCOMPLETE, error.failure, GIVES_UP)
         self._steps.enter(Phase.HELD)

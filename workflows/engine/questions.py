@@ -1,4 +1,9 @@
-"""The questions that a run asks people, and their answers, which `answers.py` receives."""
+"""The questions that a run asks people, and their answers, which `answers.py` receives.
+
+A run asks for the approval of its plan, for `retry` or `abandon` during a *hold* (a wait for a person after a failure),
+or whether a node that is not Ready is off. One question is open at a time, until its deadline. Each question and each
+answer is added to the audit, the database of what runs have done.
+"""
 
 from collections.abc import Callable
 from dataclasses import dataclass
@@ -58,7 +63,10 @@ class Asker:
         raise NotImplementedError
 
     async def why_not_accepted(self, name: str, answer: Input) -> str:
-        """Say why the answer that is arriving does not count as verified; empty if it does."""
+        """Say why the answer that is arriving does not count as verified; empty if it does.
+
+        An answer is verified if its sender has signed in to the HTTP API.
+        """
         return await self._audit.why_not_verified(KIND_OF_UPDATE[name], answer, current_update_id())
 
     def decline(self, approval: Approval) -> None:
@@ -185,6 +193,7 @@ class Questions(Asker):
         self._steps.raise_if_reset()
         in_time = await super()._ask(waiting_for, choices, limit, why, until)
         self._steps.raise_if_reset()
+        # The cluster may have changed during the wait, so the plan has to be confirmed before the next step.
         self._steps.is_plan_outdated = True
         return in_time
 
@@ -192,4 +201,5 @@ class Questions(Asker):
         """A halt or a reset also ends a wait, and so does a request to stop that is newer than the question."""
         steps = self._steps
         before = steps.stops
+        # A run is halted when nothing is left to act on, as after the deletion of the etcd.
         return lambda: answered() or steps.stops > before or steps.halted is not None or steps.is_reset()

@@ -1,4 +1,9 @@
-"""Publishes a run's progress and outcome: the page in the Web UI, search attributes, query and result."""
+"""Publishes a run's progress and outcome: the page in the Web UI, search attributes, query and result.
+
+All of them show the *situation*: how etcd is, what has happened, what *stays* (what the run has undone or leaves in
+place), and the remedies. etcd's health comes from the last step that has observed it, or else from the plan's
+diagnosis. A field named `typed_…` has the structured value behind a text, for our own processes only.
+"""
 
 import asyncio
 from collections.abc import Sequence
@@ -81,7 +86,7 @@ class RunReport(Generic[RequestT]):
 
     @property
     def only_verified(self) -> bool:
-        """Whether the worker that made the latest plan insists on verified answers."""
+        """Whether the worker that made the latest plan insists on answers from people signed in to the HTTP API."""
         return bool(self.plan and self.plan.needs_verified_approval)
 
     def begin(self, request: RequestT) -> None:
@@ -146,6 +151,7 @@ class RunReport(Generic[RequestT]):
             )
         if plan is None:
             return situation
+        # The plan's view of etcd is current only until the run changes something. `furthest` is the furthest phase.
         has_just_planned = steps.done[-1].name == "preflight" and not steps.done[-1].error
         is_current = has_just_planned or steps.furthest in BEFORE_ANY_CHANGE
         situation = situations.with_plan(situation, plan, is_current=is_current)
@@ -228,6 +234,7 @@ class RunReport(Generic[RequestT]):
         return situation
 
     def _explain(self, outcome: Outcome, reason: Failure | str, stays: Sequence[Statement]) -> Situation:
+        """Return the situation at the end. If etcd may still need help and no next step is known, advise `diagnose`."""
         etcd = self._steps.etcd
         situation = situations.with_left(situations.after(reason, *stays), self._steps.leftovers)
         situation = situations.with_kept(situation, self._steps.kept)

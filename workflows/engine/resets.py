@@ -1,7 +1,10 @@
 """Notices that the workflow was reset, finds out what the run has forgotten, and adds that to the audit.
 
 A reset discards the end of the history, but the discarded steps have changed the cluster, and somebody may have stopped
-the run. The activity `examine_reset` reads both from the run's record in the cluster, and from the earlier history.
+the run. The activity `examine_reset` reads both from the earlier history, and from the run's *record*: the ConfigMap
+that locks the etcd, and has the furthest phase that the run has reached.
+
+Each `versions.…()` is a `workflow.patched`: true in a new run, and false while an older history is replayed.
 """
 
 import asyncio
@@ -35,6 +38,7 @@ class Resets:
     def __init__(self, audit: AuditTrail) -> None:
         self._audit = audit
         self._known_seed: int | None = None
+        """The seed at the start, or at the last examined reset. None makes the next check report a reset."""
         self.latest: ResetExamined | None = None
 
     def begin(self) -> None:

@@ -1,10 +1,14 @@
 """What a replacement and a recovery share: the state of one run, and the workflow around that run.
 
-`BaseRun` is what a procedure gets: it runs steps, and has the plan, the questions to people and the report.
-`RunWorkflow` is the base of the workflow classes. It turns a cancellation into a request to stop, starts the run again
-after a reset of the workflow, and delivers the audit at the end.
+`BaseRun` is what a *procedure*, the sequence of steps that a run has chosen, gets: it runs steps, and has the plan, the
+questions to people and the report. `RunWorkflow` is the base of the workflow classes. It turns a cancellation into a
+request to stop, starts the run again after a reset of the workflow, and delivers the audit at the end.
 
 A run's *record* is a ConfigMap beside etcd. It locks etcd against other runs, and says how far the run has come.
+
+Every step gets the *target*, the objects and facts that the plan has fixed, and the *fence*, the run's ID and the
+step's number by which the record rejects a stale attempt. A plan is *outdated* after any wait for a person, and is
+confirmed before the next step. Each `versions.…()` is a `workflow.patched`, and so true in a new run.
 """
 
 import asyncio
@@ -178,6 +182,7 @@ class RunWorkflow(TakesAnswers):
         raise NotImplementedError
 
     async def _carry_out(self, work: Work) -> ReplacementResult:
+        """Run the work to its end despite cancellations and resets, and then deliver the audit."""
         self._base.resets.begin()
         concluded = self._conclude_audit_after(self._restart_after_resets(work))
         done = await outlast_cancellation(concluded, self._handle_cancellation)
@@ -202,6 +207,7 @@ class RunWorkflow(TakesAnswers):
         """Return what the record shows; None if the run has never had a record. End a run whose record is gone."""
         reset = await self._base.examine_reset()
         assert reset is not None  # noqa: S101 - `WasReset` was raised
+        # The furthest phase in the record; None without a record.
         if reset.furthest:
             self._had_record_at_a_reset = True
             return reset
@@ -231,6 +237,7 @@ class RunWorkflow(TakesAnswers):
         return result
 
     async def _conclude_audit(self) -> None:
+        """Deliver the last events; again if the workflow was reset meanwhile, so that the audit has that reset."""
         while True:
             await self._base.examine_reset()
             await self._base.audit.conclude()

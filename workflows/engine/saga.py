@@ -9,8 +9,9 @@ A compensation is a function with its own condition and input. Its declaration n
 A step that has failed may have acted all the same, and another run may have made the change. So the activity of a
 compensation reads the current state first, and reverts only a change that it finds.
 
-Each procedure lists its compensations in the order that is safe, which is not the order of the steps in reverse.
-Replacements, recoveries and the janitor all roll back through `roll_back`.
+A *procedure* is the sequence of steps that a run has chosen. Each procedure lists its compensations in the order that
+is safe, which is not the order of the steps in reverse. Replacements, recoveries and the *janitor*, the workflow that
+cleans up after terminated runs, all roll back through `roll_back`.
 """
 
 from collections.abc import Awaitable, Callable, Collection, Iterable, Sequence
@@ -72,7 +73,7 @@ async def roll_back(
 ) -> None:
     """Run the compensations that are due, in a procedure's order. `also_due` is for the changes of an earlier run."""
     steps.enter(Phase.ROLLING_BACK)
-    steps.is_rollback_incomplete = False
+    steps.is_rollback_incomplete = False  # set by a compensation that leaves work for another run
     for compensation in order:
         if steps.is_due(compensation) or compensation in also_due:
             await compensation(steps)

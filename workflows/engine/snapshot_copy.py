@@ -1,4 +1,9 @@
-"""The copy of a snapshot from a Pod of ours to the worker, for which etcd does not wait."""
+"""The copy of a snapshot from a Pod of ours to the worker, for which etcd does not wait.
+
+A run saves a snapshot of etcd in a Pod that the run has created. The transfer to the worker goes through the API
+server, and can be slow. So the run calls `begin` to start the transfer as an activity, continues with its steps, and
+calls `finish` before it deletes the Pod. The run's result names the copy, or warns that there is none.
+"""
 
 from typing import Any
 
@@ -80,7 +85,10 @@ class SnapshotCopy:
         self._warn(warning, f"there is no copy: {why.description}")
 
     def note_absence(self, seen: MembersSeen) -> None:
-        """Warn if a step has not found the snapshot on its worker. The result offers no file that is certainly gone."""
+        """Warn if a step has not found the snapshot on its worker. The result offers no file that is certainly gone.
+
+        `snapshot_loss` says why the file is gone. `snapshot_doubt` says why it may be: another worker has saved it.
+        """
         if seen.snapshot_loss:
             self._report.snapshot = None
         elif seen.snapshot_doubt and (snapshot := self._report.snapshot):
@@ -100,6 +108,7 @@ class SnapshotCopy:
             self._copying.cancel()
 
     def _note_end(self, copying: Any) -> None:
+        """Keep the copy for the result. A failed precondition means that the Pod, and so the snapshot, is gone."""
         if not copying.cancelled() and copying.exception() is None:
             self._report.snapshot = copying.result().snapshot
         elif not copying.cancelled() and isinstance(cause := copying.exception().__cause__, ApplicationError):

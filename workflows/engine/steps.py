@@ -1,8 +1,14 @@
 """Runs the steps of a run as activities, one at a time, and remembers the result of each.
 
 A caller passes the fields of a step's input as keywords, which mypy checks against the activity's input model
-(scripts/mypy_steps.py). The runner adds the two fields that every step has: the target, and the fence by which the
-run's record rejects a stale attempt.
+(scripts/mypy_steps.py). The runner adds the two fields that every step has. The *target* is the objects and facts that
+the plan has fixed. The *fence* names the run and numbers the step, so that the run's *record*, the ConfigMap that locks
+the etcd, can reject a stale attempt.
+
+A step makes its compensations *due*, so that a rollback runs them. A *stop* is a person's request to roll back, which
+counts only before the point of no return. A *halt* ends all steps, as when the etcd is deleted. After a *reset* of the
+Temporal workflow, every step raises `WasReset`, and the run starts again from its record. A field named `typed_…` has
+the structured value behind a text.
 """
 
 import asyncio
@@ -57,7 +63,7 @@ class PointOfNoReturn(Protocol):
 
 
 async def _without_a_plan() -> None:
-    """The janitor runs steps, and has no plan to confirm."""
+    """The janitor, which cleans up after terminated runs, runs steps but has no plan to confirm."""
 
 
 class StepRunner:
@@ -78,6 +84,7 @@ class StepRunner:
         """The names of the steps that have restored an object completely."""
         self.phase = Phase.PREFLIGHT
         self.furthest = Phase.PREFLIGHT
+        """The furthest phase reached. Unlike `phase`, it stays while the run waits for a person or rolls back."""
         self.current: str | None = None
         self.current_since: datetime | None = None
         self.stops = 0
@@ -114,7 +121,7 @@ class StepRunner:
         self._generation = 0
         """The sequence number of the last step, for the fence."""
         self._unsettled: list[int] = []
-        """The generations of the steps that have not returned a result."""
+        """The generations of the steps that have not returned a result, and whose changes may still take effect."""
         self._running: workflow.ActivityHandle[Any] | None = None
         self._running_is_interruptible = False
         self._joined: workflow.ActivityHandle[Any] | None = None
@@ -383,6 +390,7 @@ class StepRunner:
             typed_is_idle=result.typed_is_idle,
         )
         self._note(step, result)
+        # An earlier observation stays valid only in the last phases, in which etcd already serves again.
         self.etcd = result.etcd or (self.etcd if self.phase in (Phase.VERIFYING, Phase.RESTORING) else None)
         if isinstance(result, LeftInPlace):
             # A step that restores replaces its earlier report; other steps add to theirs, one volume after another.

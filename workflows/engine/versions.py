@@ -6,6 +6,11 @@ that all released histories contain: the old branch is gone, but the marker has 
 step replaces no behaviour, so its procedure asks `workflow.patched` itself (docs/architecture.md, Add a step).
 
 Where a predicate is asked is part of the history, too. Do not move a call, or reorder the operands around one.
+
+The predicates use these terms. A run *holds* while it waits for a person. A replacement goes *in place*, with the new
+member in a *learner Pod* of ours, or follows the vendor's *runbook*, with a *utility Pod* that wipes the volume. A
+recovery's *switch* puts the restored data in the place of the old data. A plan's *target* is the objects that it has
+fixed, and its *effects* are what it does to them. An answer is *verified* if its sender has signed in to the HTTP API.
 """
 
 from temporalio import workflow

@@ -1,4 +1,10 @@
-"""The questions that `ReplaceFailedReplicas` asks once for all replicas, and the answers."""
+"""The questions that `ReplaceFailedReplicas` asks once for all replicas, and the answers.
+
+That workflow plans the replacements of many etcd clusters, and runs each as a child workflow. It asks for one approval
+of all plans. Later it *holds*, which means that it starts no further child until a person answers: after too many
+children have failed, or while a node is not Ready and may still run etcd. A child is *held* while it waits for a person
+itself, after a failure past its member's removal.
+"""
 
 from collections.abc import Callable
 
@@ -28,7 +34,10 @@ class FleetApproval(Asker):
 
     @property
     def choices(self) -> list[str]:
-        """The answers that the workflow accepts now."""
+        """The answers that the workflow accepts now.
+
+        If exactly one node is not Ready, it can be confirmed as off also while another question, or none, is open.
+        """
         choices = super().choices
         state = self._replicas.state
         may_ask = (self.open or state.approved) and not (state.node_down or self._replicas.starts_no_more)
@@ -89,7 +98,7 @@ class FleetApproval(Asker):
             state.incomplete -= incomplete
             state.refused -= refused
             for each in held:
-                each.is_held = False
+                each.is_held = False  # the child still waits, but no longer counts as a failure
         return left
 
     async def why_stopped_by_node(self) -> str:
@@ -103,7 +112,7 @@ class FleetApproval(Asker):
         left, retried = await self._hold(NODE_DOWN, why, lambda: state.node_down is not None)
         if retried:
             for each in replicas.at(Stage.PLANNED):
-                each.lost_lease = None
+                each.lost_lease = None  # the replica's node counts as Ready, so its child may start
         return left
 
     async def _hold(self, waiting_for: str, why: str, until: Callable[[], bool]) -> tuple[str, bool]:

@@ -1,4 +1,14 @@
-"""Finds, plans and replaces the failed replicas of one `ReplaceFailedReplicas`, and counts the failures."""
+"""Finds, plans and replaces the failed replicas of one `ReplaceFailedReplicas`, and counts the failures.
+
+Each etcd with a failed member has one *row* in the state that the workflow passes to its continue-as-new. That state
+has to fit into one Temporal payload, so the *room* of each row is counted in bytes. The *preflight*, an activity that
+checks one etcd, plans each row; a plan that is not refused has a *target*, the member with its pod, node and volume.
+After the one approval, a child workflow replaces each member.
+
+A row's `lost_lease` is when its node last renewed its Lease, or None if the node is Ready. A child is *held* while it
+waits for a person. `not_seen` says what the search could not read. A field named `typed_…` has the structured value
+behind a text, and `after(…)` turns a failure into the `Situation` that people are shown.
+"""
 
 import asyncio
 from collections.abc import Callable, Sequence
@@ -116,6 +126,7 @@ class FailedReplicas:
             self._ended(row)
 
     def _row(self, etcd: SurveyedEtcd, running: RunningReplacements) -> FailedReplica:
+        """Return the row of an etcd. It has ended already if the survey shows that no replacement can help now."""
         failed = [each for each in etcd.not_healthy if self.request.node in (None, each.node)]
         row = FailedReplica(user_cluster=etcd.namespace, stateful_set=etcd.name)
         if len(failed) == 1:
@@ -218,10 +229,12 @@ class FailedReplicas:
         elif target := plan.target:
             row.replica = target.replica
             row.node = target.node
+            # The child plans again, and continues only if one hash matches: that of the whole target, or that of what
+            # the plan does, which stays the same if the node is deleted or the pod is created again.
             row.approved_digest = digest(target)
             row.digest_without_node = digest_of_effects(target)
             row.lost_lease = None if target.node_ready else target.node_lease
-            if target.volume_to_leave:
+            if target.volume_to_leave:  # --new-volume
                 row.claim_to_delete = target.claim
                 row.volume_to_keep = target.volume_to_leave
             row.explain(*(each.evidence for each in plan.checks if each.verdict is Verdict.WARN))
@@ -244,6 +257,7 @@ class FailedReplicas:
         return None
 
     def _explain(self, row: FailedReplica, situation: Situation | None) -> None:
+        """Keep a replica's whole failure with its remedies, because the row has only a shortened reason."""
         if (
             situation
             and situation.typed_failure

@@ -1,7 +1,13 @@
 """Adds the members that have left, while the others have a quorum; nothing is restored.
 
-There is no point of no return: a failed step rolls back, and a promoted member stays. A voter that the
-guard does not let stop stays in its learner Pod, and the next recovery hands it over.
+A *departed* pod is one whose member has left the member list, as after a preStop hook. The plan's `addition` names
+those pods. Each is kept stopped while its new member runs as a learner in a *learner Pod* of ours, on the same volume.
+Once all are voters, each is *handed over*: our Pod ends, and the StatefulSet's pod starts on the same data. At the end
+the run deletes its *recovery Pods*, which have mounted the volumes, and its *record*, the ConfigMap that locks the
+etcd.
+
+There is no point of no return: a failed step rolls back, and a promoted member stays. If etcd cannot safely spare a
+voter for its hand-over, that voter stays in its learner Pod, and the next recovery hands it over.
 """
 
 from temporalio import workflow
@@ -39,9 +45,9 @@ async def carry_out(run: Run) -> Success:
     await add(run)
     run.report.members = (await run.step(Learners.verify_added_members)).members
     await run.step(Workloads.delete_recovery_pods)
-    await run.step(Departed.release_departed_pods)                # the Service
+    await run.step(Departed.release_departed_pods)                # also restores the headless Service
     await run.step(Record.delete_recovery_record)
-    if run.steps.etcd is None:                                    # up to 0.5.0, the last step did not ask
+    if run.steps.etcd is None:                                    # steps up to 0.5.0 report no health here
         run.note_verified()
     writes = SET_ASIDE if run.target.sets_other_history_aside else "no write was lost"
     return Success(f"every member is a voter again, with {', '.join(departed)}; nothing was restored, and {writes}")
@@ -52,7 +58,7 @@ async def add(run: Run) -> None:
     addition, patience = addition_of(run.target), run.request.limits.rejoin.total_seconds()
     await run.step(Departed.stop_departed_pods, pods=addition.departed)
     await run.step(Departed.confirm_departed_data)
-    for pod in addition.to_add:
+    for pod in addition.to_add:                                   # without an earlier run's new voters
         await run.step(Learners.add_learner, pod=pod)             # and moves the old data aside
         await run.step(Learners.start_learner, pod=pod)
         await run.step(Learners.promote_learner, pod=pod, patience_seconds=patience)

@@ -1,7 +1,12 @@
 """The compensations that several procedures of a recovery have.
 
-Each procedure's module declares its further compensations, and lists all in the order of its rollback. An activity
-undoes only the changes that it finds marked as a recovery's.
+Each procedure's module declares its further compensations, and lists all in the order of its rollback. A compensation
+is due once a step that it `undoes` is scheduled, and its activity undoes only the changes that it finds marked as a
+recovery's.
+
+The *record* is the ConfigMap that locks the etcd for the run. The *target* says what the run is to do: it has a
+`repair` if the pod template may be edited, and an `addition` if *departed* members, which have left the member list,
+are added again. A *widened* Service also publishes the pods that are not Ready, so that the members find each other.
 """
 
 from temporalio import workflow

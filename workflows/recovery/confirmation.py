@@ -1,4 +1,10 @@
-"""Confirms the approved plan of a recovery. The engine calls this after each wait for a person."""
+"""Confirms the approved plan of a recovery. The engine calls this after each wait for a person.
+
+An approval may be hours old. So one step plans again, without reading the volumes, and compares the result with the
+approved *target*, which describes etcd and what is to be done. `unexamined` is that target as it was before the volumes
+were read. `cure` is the kind of action that the diagnosis has asked for, `impacts` select the checks, and `resume` is
+set if the run continues an earlier run. The *switch* of the volumes to the restored data is the point of no return.
+"""
 
 from temporalio import workflow
 
@@ -21,17 +27,18 @@ with workflow.unsafe.imports_passed_through():
 async def confirm_plan(run: Run, reset: ResetExamined | None) -> None:
     """End the run if the cause that it was to cure is gone, or if the plan would now do something else.
 
-    Past the switch, the best outcome is to finish, and `with_holds` observes the members again. Only a history of
-    release 0.7.0 comes here after a `reset`.
+    Past the switch, the best outcome is to finish, so no plan is compared. Only a history of release 0.7.0 comes here
+    after a `reset` of the workflow.
     """
     if not run.questions.approved or run.is_switched:
         return
     if not run.steps.can_roll_back:
+        # `furthest` is the phase in the run's record, the ConfigMap that locks the etcd; None if that is gone.
         if reset and reset.furthest is None:
             run.report.fail(Outcome.REFUSED, "the recovery had ended before the reset", run.unchanged)
         return
     if reset and reset.furthest in IRREVERSIBLE and not run.plan.resume:
-        return  # the fence rejects every step from before the switch
+        return  # the run's record shows the switch, and so rejects every step of an earlier phase
     has_begun = has_made_changes(run)
     confirmed = await run.step(
         Confirmation.confirm_recovery_plan,
@@ -46,7 +53,9 @@ async def confirm_plan(run: Run, reset: ResetExamined | None) -> None:
     if confirmed.refusals:
         why = Failure.of(CHANGED_SINCE_APPROVAL, failure_of_checks(confirmed.refusals))
         if has_begun:
+            # "Moved" is the error type of a failed precondition. The run rolls back, and reports that it has.
             raise StepFailed(Confirmation.confirm_recovery_plan.__name__, "Moved", why)
         raise Ended(Outcome.REFUSED, why, run.unchanged)
     if not has_begun:
+        # The members that serve right before the first change. A rollback is judged against them.
         run.target = changed(run.target, served=confirmed.served)

@@ -1,8 +1,13 @@
 """What a recovery asks people after its approval: whether lost nodes are off, and how to go on after a failure.
 
 The *switch* moves the restored data into the place of the old data, and is the point of no return. Before the switch, a
-question without an answer leads to a rollback. Afterwards the run holds, or leaves its record for the next recovery.
-A *healer* is a controller, such as Argo CD, that would revert the run's changes unless it is paused.
+question without an answer leads to a rollback. Afterwards the run *holds*, which means that it waits for `retry` or
+`abandon`. If it gives up, it leaves its *record*, the ConfigMap that locks the etcd and has the run's progress, for the
+next recovery.
+
+The *target* describes the members and what is to be done. A *healer* is a controller, such as Argo CD, that would
+revert the run's changes unless it is paused. `held(…)` builds the question from the failure, the state that *stays*
+meanwhile, and the alternatives.
 """
 
 from collections.abc import AsyncIterator, Awaitable, Callable, Sequence
@@ -59,6 +64,7 @@ async def wait_until_nodes_are_off(run: Run) -> None:
 
 async def with_holds(run: Run, steps: Callable[[Run], Awaitable[Success]]) -> Success:
     """Run these steps. If one fails past the point of no return, hold, and after `retry` run them again."""
+    # A run that resumes an earlier run, or continues after a hold, may find other nodes and volumes than planned.
     is_continued = run.plan.resume is not None
     while True:
         try:
@@ -78,9 +84,11 @@ async def hold_until_paused(run: Run, error: StepFailed) -> None:
     failure, stays, target = error.failure, ["the run stops no member"], run.target
     if target.healers and error.kind != NotPaused.type_name:
         failure = changed(failure, remedies=[remedy_to_pause_healers(target.healers)])
+    # The repair is to free a full database, and has not finished that yet.
     if target.repair and target.repair.space and not target.repair.is_final:
         stays.append("etcd still refuses writes")
     question = held(failure, stays, [RETRY_STATES_PAUSE])
+    # `run_compensation` runs any step that no stop may interrupt; here it writes the reason into the record.
     await run.steps.run_compensation(
         Record.note_recovery_reason, outcome=None, **reason_fields(quoted_reason(question))
     )
@@ -109,7 +117,8 @@ async def _observe_members(run: Run) -> None:
         nodes = ", ".join(node.name for node in now.lost_nodes if node not in run.target.lost_nodes)
         if not nodes or await _are_off(run, nodes, ", ".join(found.lost)):
             break
-    # A member can leave a claim or a hostPath only while it has no pod.
+    # A member can leave a claim or a hostPath only while it has no pod. With `keeps_pods`, etcd would be stopped
+    # inside its pods; without, the StatefulSet is scaled to 0.
     if any(each.needs_volume and each.volume.outlives_pod for each in found.members):
         now = changed(now, keeps_pods=False)
     run.target = now

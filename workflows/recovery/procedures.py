@@ -1,7 +1,12 @@
 """The table of the procedures of `RecoverEtcd`. `RecoveryTarget.procedure` says which row a target selects.
 
+A *procedure* is the sequence of steps for one kind of trouble, and the *target* describes etcd and what is to be done.
 The workflow calls a row's `examine`, shows its `plan` for approval, and calls `carry_out`. If a step fails before the
-point of no return, the row's `compensations` run.
+point of no return, the row's `compensations` run. The *janitor*, which cleans up after terminated runs, uses the same
+rows.
+
+While it examines, a run creates only its *record*, the ConfigMap that locks the etcd, and its *recovery Pods*, which
+mount the volumes. In a row's texts, the *history* is etcd's old revisions.
 """
 
 from collections.abc import Awaitable, Callable, Collection, Sequence
@@ -60,6 +65,7 @@ class Definition:
     impacts: Callable[[RecoveryTarget], Collection[Impact]]
     """What the procedure does to etcd, which selects its checks."""
     plan: Callable[[RecoveryTarget], list[str]]
+    """Returns the actions that people are asked to approve."""
     examine: Callable[[Run], Awaitable[None]] | None
     """The steps that complete the plan. They may select another procedure."""
     carry_out: Callable[[Run], Awaitable[Success]]
@@ -161,6 +167,7 @@ PROCEDURES = {
         ),
     ),
 }
+# Fails the import if a declared compensation is in no rollback, or a rollback lists an undeclared one.
 saga.close(procedure.compensations for procedure in PROCEDURES.values())
 
 

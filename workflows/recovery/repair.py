@@ -1,11 +1,18 @@
 """Repairs an etcd whose data is sound: changes the pod template, restarts members, and frees space.
 
-A repair has `edits` of the template, which stay, and `suspended` settings, such as a preStop hook that would remove a
-restarting member. Those settings are switched off during the restarts, and put back at the end.
+The run's *target* has the planned `repair`. A repair has `edits` of the template, which stay, and `suspended` settings,
+such as a preStop hook that would remove a restarting member. Those settings are switched off during the restarts, and
+put back at the end, together with those that an earlier run has left off (`suspended_earlier`). `space` is set if the
+database has reached its quota.
+
+Of the pods that do not serve, the repair cures those in `failed`; those in `down` fail for other reasons. The pods in
+`restarted` restart even if they have the newest template. With `together`, old and new members cannot form one cluster,
+so all restart at once.
 
 There is no point of no return. A rollback stops no member that serves, and takes the change back unless it has helped.
-The run stops no further member, and holds, if somebody reverts the change, or while a controller that would revert it
-(a *healer*, such as Argo CD) is not paused.
+The run stops no further member, and *holds* for a person's answer, if somebody reverts the change, or while a
+controller that would revert it (a *healer*, such as Argo CD) is not paused. The run's *record* is the ConfigMap that
+locks the etcd, and its *recovery Pods* mount the members' volumes.
 """
 
 from collections.abc import Sequence
@@ -63,7 +70,7 @@ async def carry_out(run: Run) -> Success:
     """Repair, and return what was done and what is left to do."""
     repair = repair_in(run.target)
     run.steps.enter(Phase.STOPPING)
-    run.steps.make_due(restore_service_of_members)
+    run.steps.make_due(restore_service_of_members)                # steps may let the Service publish unready pods
     done = []
     if repair.begins_with_restarts or not (repair.space or repair.suspended_earlier):
         await _roll_out(run, [*repair.edits, *repair.suspended], repair.restarted, repair.failed, repair.together)
@@ -77,6 +84,7 @@ async def carry_out(run: Run) -> Success:
     left = [] if diagnosis.is_healthy or not diagnosis.next else [diagnosis.next.remedy]
     staying = [f"this change stays: {change}" for change in changes_in_words(repair.edits)]
     findings = [*staying, *done, *([diagnosis.summary] if left else [])]
+    # A lasting edit also has to be made where the StatefulSet comes from, such as Helm's values or Git.
     remedies = [*left, *repair_in(run.target).remedies_to_commit]
     data = "etcd starts as an empty cluster" if repair.has_no_data else "no write was lost"
     return Success(f"nothing was restored, and {data}", *findings, remedies=remedies)
@@ -84,13 +92,15 @@ async def carry_out(run: Run) -> Success:
 
 async def _free_space(run: Run, space: Space) -> list[str]:
     """Compact and defragment, raise the quota if that is not enough, and disarm the alarm. Return what was done."""
-    await run.step(Database.keep_history)                         # the snapshot
+    await run.step(Database.keep_history)                         # a snapshot, with the revisions to be compacted
     members = (await run.step(Database.compact_history)).pods
     results = [await run.step(Database.defragment_member, pod=pod) for pod in members]
     await run.step(Workloads.delete_recovery_pods)
     size = max(member.size for member in results)
     skipped = [f"{member.pod} was not defragmented: {member.why_not}" for member in results if member.why_not]
     done = [f"the history is discarded, and the database has {in_mebibytes(size)}", *skipped]
+    # Above the share `FULL` of the quota, the alarm would soon return. `why_not` says why a member was not
+    # defragmented; it `is_dangerous` if a defragmentation would endanger the member or its clients.
     full = [member for member in results if member.size >= FULL * space.quota]
     is_live_data = any(not member.why_not for member in full)
     is_dangerous = any(member.is_dangerous for member in full)
@@ -101,7 +111,7 @@ async def _free_space(run: Run, space: Space) -> list[str]:
     elif size >= space.quota or (needs_quota and space.why_not_raised):
         raise _still_full(space, results, skipped)
     await run.step(Database.disarm_space_alarm)
-    if absent := repair_in(run.target).left_alone:
+    if absent := repair_in(run.target).left_alone:                # pods that are down, and keep their template
         done.append(why_alarm_may_return(absent))
     return done
 # fmt: on
@@ -125,7 +135,7 @@ async def _raise_quota(run: Run, space: Space) -> None:
         repair,
         edits=[*repair.edits, *space.edits],
         suspended=[*repair.suspended, *space.suspended],
-        rolls_out=True,
+        rolls_out=True,  # serving members restart, too
         to_commit=space.to_commit,
     )
     run.target = changed(run.target, repair=with_quota)
@@ -157,7 +167,10 @@ async def suspend(run: Run) -> None:
 
 
 async def put_back(run: Run) -> None:
-    """End the suspensions if every member serves, and restore the update strategy."""
+    """End the suspensions if every member serves, and restore the update strategy.
+
+    From here on the repair `is_final`: it has helped, so no rollback takes it back.
+    """
     run.target = changed(run.target, repair=changed(repair_in(run.target), is_final=True))
     if edits := repair_in(run.target).to_put_back:
         await _roll_out(run, edits, ends_suspension=True)
@@ -173,7 +186,10 @@ async def _roll_out(
     *,
     ends_suspension: bool = False,
 ) -> None:
-    """Make the edits, and restart the failed members first, then each serving member."""
+    """Make the edits, and restart the failed members first, then each serving member.
+
+    A *stale* pod is one that has to restart. After a hold for a healer, all of this is repeated.
+    """
     repair = repair_in(run.target)
     suspended = [] if ends_suspension else [*repair.suspended_earlier, *repair.suspended]
     _note_pods_with_change(run, [])
@@ -187,7 +203,7 @@ async def _roll_out(
                 only_if_healthy=ends_suspension,
                 is_pause_stated=run.is_pause_stated,
             )
-            if not template.revision:
+            if not template.revision:  # the suspensions stay, because not every member serves
                 return
             revision, stale = template.revision, template.stale
             first = await run.step(

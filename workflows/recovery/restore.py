@@ -1,11 +1,18 @@
 """Restores the newest data as a new cluster. The point of no return is the first volume that is really switched.
 
 The *source* is the volume or the file with the chosen data. Its snapshot is restored beside the old data on each
-volume, through a recovery Pod. Then the clients and the members stop, and the *switch* moves the restored data into
-place, and keeps the old data.
+volume, through a *recovery Pod* that mounts the volume. Then the clients and the members stop, and the *switch* moves
+the restored data into place, and keeps the old data. Past the switch, a failed step makes the run *hold* for a person's
+`retry`. The run's *record*, the ConfigMap that locks the etcd, lets a later run `resume` the switch.
 
-A target `is_provisional` if its source serves or a volume is in use, so that the data is examined again after the stop.
-`Phase.RESTORING` puts back the clients and the settings; the data is restored before that phase.
+The *target* describes the members and the source. It `is_provisional` if its source serves or a volume is in use, so
+that the data is examined again after the stop. It `keeps_pods` if etcd is stopped inside its pods, instead of by
+scaling to 0. It `copies_later` if the snapshot goes to the worker only once etcd serves again. It has a `repair` if the
+pod template has to change, so that the pods start and keep the restored data.
+
+`run.with_volume` are the pods that keep their volumes; the others get new ones. A *fingerprint* changes whenever a
+member writes to its log, so the switch can refuse a volume that has changed since its check. `Phase.RESTORING` puts
+back the clients and the settings; the data is restored before that phase.
 """
 
 from temporalio import workflow
@@ -73,7 +80,9 @@ async def _stop(run: Run) -> None:
     """Stop the clients and the members, and check that no volume has got newer data than the source."""
     await _prepare_stop(run)
     await run.step(Workloads.stop_clients)
-    if blocked := run.target.pods_to_block:                                   # after a rename, with a preStop hook
+    # If the peer URLs have changed, a preStop hook's `member remove` could reach the cluster at the old URLs. So etcd
+    # is ended, and kept from starting, before the hooks run.
+    if blocked := run.target.pods_to_block:
         await run.step(PeerUrls.block_etcd, pods=blocked)
     await run.step(Workloads.stop_members)
     if blocked:
@@ -88,7 +97,7 @@ async def _stop(run: Run) -> None:
 
 async def _switch_and_start(run: Run) -> Success:
     """Switch the volumes, and start etcd. After a hold or an interruption, this runs again from its top."""
-    is_first_start = not run.is_switched
+    is_first_start = not run.is_switched                                      # some volume may have its old data
     if is_first_start:
         is_prepared = not (run.lacks_a_volume or run.target.keeps_pods)       # a deleted pod has a new emptyDir
         if run.steps.furthest is Phase.SWITCHING and versions.recovery_repeats_its_checks():
@@ -121,7 +130,7 @@ async def _switch_and_start(run: Run) -> Success:
 
 @saga.compensation(undoes=[PeerUrls.block_etcd])
 async def unblock_etcd(steps: Steps) -> None:
-    """Let etcd start again on the volumes that were blocked after a rename."""
+    """Let etcd start again on the volumes on which it was blocked, after a change of the peer URLs."""
     if pods := steps.target.pods_to_block:
         await steps.run_compensation(PeerUrls.unblock_etcd, pods=pods)
 
@@ -146,7 +155,12 @@ COMPENSATIONS = (
 
 
 async def _prepare_stop(run: Run) -> None:
-    """Suspend ETCD_DISASTER_RECOVERY if that is planned. The quorum may return during a hold for a healer."""
+    """Confirm that the quorum is still lost, and make the planned edits of the template.
+
+    One such edit turns off ETCD_DISASTER_RECOVERY, which makes a pod delete its data if the pod starts without healthy
+    peers. The run holds until each *healer*, a tool such as Argo CD that would revert the edits, is paused. The quorum
+    may return during that hold, so the check is repeated.
+    """
     while True:
         await run.step(Source.confirm_lost_quorum)
         run.steps.enter(Phase.STOPPING)
@@ -163,7 +177,7 @@ async def _prepare_stop(run: Run) -> None:
 
 
 async def _put_back(run: Run) -> Failure | str:
-    """The data is restored, so a restart that fails is no reason to hold."""
+    """Turn the suspended settings on again. The data is restored, so a restart that fails is only a warning."""
     try:
         await repair.put_back(run)
     except StepFailed as error:
@@ -191,7 +205,7 @@ async def _copy_snapshot(run: Run, spared: str) -> None:
     """Copy the source's snapshot to the worker, from the recovery Pod that was `spared` for that."""
     if run.examined is None or not run.target.copies_later:
         return
-    if run.examined.given:
+    if run.examined.given:  # the request's snapshot file, which is on the worker already
         run.report.snapshot = run.examined.given
     elif spared:
         run.snapshot_copy.begin(run.examined.to_copy)
@@ -205,14 +219,15 @@ async def _copy_snapshot(run: Run, spared: str) -> None:
 async def _verify(run: Run) -> Failure | str:
     """Verify the cluster. After a hold or an interruption a majority is enough, and the result names the other pods."""
     failed, has_written = list[str](), False
-    # The verification would wait in vain for a member that is still lost.
+    # `run.observed` is set only after a hold or an interruption. The verification would wait in vain for a member
+    # whose volume is still lost.
     if run.observed and run.observed.lost:
         found = await run.step(Members.observe_members)
         failed = found.failed if found.lost else []
     if not failed:
         try:
             verified = await run.step(Verification.verify_recovery)
-            run.report.members, has_written = verified.members, not verified.left
+            run.report.members, has_written = verified.members, not verified.left  # no check was denied
         except StepFailed as error:
             if run.observed and not error.lost_lock:
                 failed = (await run.step(Members.observe_members)).failed

@@ -1,8 +1,12 @@
 """Rolls a recovery back: its own run after a failure, the next run after an interruption, or the janitor.
 
-A rollback is possible until the *switch*, which moves the restored data into the place of the old data on a volume.
-The procedure gives the order of the compensations. This module decides which are due after another run, and which
-outcome the run reports.
+A rollback is possible until the *switch*, which moves the restored data into the place of the old data on a volume. The
+run's *procedure*, such as a restore or a repair, gives the order of the compensations. This module decides which are
+due after another run, and which outcome the run reports.
+
+Of another run, only its *record* is known: the ConfigMap that locks the etcd, and has that run's *target* (what it was
+to do) and the `furthest` phase that it has reached. The *janitor* is the scheduled workflow that cleans up after
+terminated runs. A *lasting* step, such as a compaction, has no compensation, so the result says what stays of it.
 """
 
 from collections.abc import Sequence
@@ -32,12 +36,14 @@ with workflow.unsafe.imports_passed_through():
 OF_OWN_OBJECTS = (delete_recovery_pods, delete_recovery_record)
 """The compensations of a run that has only examined etcd."""
 INCOMPLETE = "the new members vote, and no voter was stopped that could not start again"
+"""What a rollback says if it has to leave an added member in a Pod of ours, for the next recovery to finish."""
 
 
 async def roll_back(steps: Steps, *, after: Phase | None = None) -> None:
     """Run the compensations that are due; `after` is the phase of an earlier run, whose changes are not known."""
     procedure = procedure_of(steps.target)
     also_due: Sequence[saga.Compensation[Steps]] = ()
+    # `changes_in` is the only phase in which the procedure changes etcd; None if there are several.
     if after is not None and procedure.changes_in in (None, after):
         also_due = procedure.compensations
     elif procedure.changes_in:  # a run that nobody has approved must restart no pod
@@ -46,7 +52,10 @@ async def roll_back(steps: Steps, *, after: Phase | None = None) -> None:
 
 
 async def roll_back_and_end(run: Run, error: Ended | Stopped | StepFailed) -> ReplacementResult:
-    """Roll back a run that has switched no volume, and end it with the outcome that says what it had changed."""
+    """Roll back a run that has switched no volume, and end it with the outcome that says what it had changed.
+
+    `report.fail` and `end_as_cancelled` raise. A run that has lost its record to another run does not roll back.
+    """
     await run.notice_reset()
     lasting = _what_stays(run)
     has_begun = has_made_changes(run)
@@ -115,6 +124,7 @@ def _what_stays(run: Run) -> str:
 
 
 def _restoration(steps: Steps, lasting: str) -> Restoration:
+    """Return the result's statement about the rollback: what stays, or that everything is restored."""
     achieved = INCOMPLETE if steps.is_rollback_incomplete else lasting
     return Restoration(achieved, steps.leftovers, is_partial=True) if achieved else steps.restoration
 

@@ -3,6 +3,11 @@
 The *target* describes etcd and what the procedure is to do. Every step gets the target, and a step that examines the
 volumes returns a more complete one. The *switch* moves the restored data into the place of the old data on a volume,
 and is the point of no return. A procedure ends by returning `Success`, or by raising `Ended` or a step's error.
+
+A *procedure* is the sequence of steps for one kind of trouble, such as a restore. Past the point of no return, a failed
+step leads to a *hold*, a wait for a person. The *record* is the ConfigMap that locks the etcd for the run. A *healer*
+is a tool, such as Argo CD, that people pause so that it does not revert the run's edits. A field named `typed_…` has
+the structured value behind a text.
 """
 
 from collections.abc import Collection, Sequence
@@ -70,11 +75,12 @@ class Report(RunReport[RecoveryRequest]):
         )
 
     def _explain(self, outcome: Outcome, reason: Failure | str, stays: Sequence[Statement]) -> Situation:
-        """Whoever has read the plan may have paused the healers, however the run has ended."""
+        """Add the advice to resume the healers, which a reader of the plan may have paused, however the run ends."""
         situation, plan = super()._explain(outcome, reason, stays), self.plan
         if outcome is Outcome.PLANNED or not (plan and plan.actions and (target := plan.recovery)):
             return situation
         has_warned = any(check.name == PAUSE for check in plan.checks)
+        # A healer would revert a repair's edits, and the scaling to 0, which a target that `keeps_pods` avoids.
         needs_pause = (
             has_warned or target.repair or (target.procedure.switches_data and not target.keeps_pods)
         )
@@ -138,7 +144,7 @@ class Run(BaseRun[RecoveryRequest, Steps, Report]):
 
     @property
     def is_switched(self) -> bool:
-        """Whether every volume is switched."""
+        """Whether every volume is switched: the furthest phase that the run has reached comes after the switch."""
         return self.steps.furthest in (Phase.STARTING, Phase.VERIFYING, Phase.RESTORING)
 
     def pass_point_of_no_return(self) -> None:
@@ -151,7 +157,10 @@ class Run(BaseRun[RecoveryRequest, Steps, Report]):
         self.steps.enter(Phase.STOPPING)
 
     def note_verified(self, failed: Sequence[str] = (), *, has_written: bool = False) -> None:
-        """Take etcd's health from the verification: every member is a healthy voter, except in these pods."""
+        """Take etcd's health from the verification: every member is a healthy voter, except in these pods.
+
+        `has_written` if the verification has written a key, and so proved that etcd takes writes.
+        """
         if self.steps.etcd and self.steps.etcd.missing:  # a later observation contradicts the verification
             return
         voters = self.target.voters
@@ -163,7 +172,11 @@ class Run(BaseRun[RecoveryRequest, Steps, Report]):
         )
 
     def apply_checks(self, impacts: Collection[Impact]) -> None:
-        """Give the plan the checks that apply to a procedure with these impacts, and withhold the others."""
+        """Give the plan the checks that apply to a procedure with these impacts, and withhold the others.
+
+        An *impact* is something that a procedure does to etcd, such as stopping all members. A check without an impact
+        always applies.
+        """
         known = [*self.plan.checks, *self.withheld_checks]
         self.withheld_checks = [each for each in known if each.typed_impact not in ("", *impacts)]
         checks = [each for each in known if each not in self.withheld_checks]

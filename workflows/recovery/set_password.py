@@ -1,10 +1,12 @@
 """Gives root the password of the Secret, in the running cluster; nothing is restored.
 
-The examination decides which members have to stop for the change (`stopped`), and which pods have read the old password
-and restart afterwards (`restarted`). A stopped member's preStop hook may leave a marker file that says that the member
-was removed, so the markers are deleted before the members start.
+The examination tries the password, and puts its plan into the run's target as `password_change`. If no pod can log in
+any more, etcd has to stop in some pods for the change (`stopped`). Pods that have read the old password restart
+afterwards (`restarted`). A stopped member's preStop hook may leave a *marker*, a file that says that the member was
+removed. The start scripts would then delete the member's data, so the markers are deleted before the members start.
 
-There is no point of no return. A rollback starts the members again, but cannot take the password back, and says so.
+There is no point of no return. A rollback starts the members again, but cannot take the password back, and says so. The
+run's *record* is the ConfigMap that locks the etcd, and its *recovery Pods* mount the members' volumes.
 """
 
 from temporalio import workflow
@@ -34,7 +36,7 @@ with workflow.unsafe.imports_passed_through():
 
 
 def impacts(target: RecoveryTarget) -> list[Impact]:
-    """Only the examination shows which members have to stop."""
+    """Return what the change does to etcd, which selects the checks. Only the examination shows who has to stop."""
     change = change_of(target)
     starts = [Impact.STARTS_PODS, Impact.KEEPS_TEMPLATE] if change.stopped or change.restarted else []
     return [
@@ -57,9 +59,9 @@ async def carry_out(run: Run) -> Success:
     if change.stopped == run.target.member_pods:
         await wait_until_nodes_are_off(run)
     else:
-        run.target = changed(run.target, keeps_pods=True)
+        run.target = changed(run.target, keeps_pods=True)         # stop etcd inside its pods; do not scale to 0
     run.steps.enter(Phase.STOPPING)
-    run.steps.make_due(start_members, start_clients)
+    run.steps.make_due(start_members, start_clients)              # a rollback runs these, whichever step fails
     if change.restarted:
         run.steps.make_due(restart_with_password)
     if change.stopped:
@@ -75,8 +77,8 @@ async def carry_out(run: Run) -> Success:
     if change.stopped:
         await run.step(Workloads.start_members)
     await run.step(Password.verify_password)
-    if run.target.service_to_widen:
-        await run.step(Workloads.start_clients)                   # the Service
+    if run.target.service_to_widen:                               # the Service publishes unready pods until now
+        await run.step(Workloads.start_clients)                   # restores that Service; no client was stopped
     await run.step(Record.delete_recovery_record)
     return Success(f"root has the password of {change.source}; nothing was restored, and no write was lost")
 # fmt: on
@@ -106,7 +108,10 @@ COMPENSATIONS = (
 
 
 async def _confirm_plan(run: Run) -> None:
-    """The approval may be hours old. New Pods read the Secret again."""
+    """Examine again, and refuse if the change now needs more than was approved, which may be hours ago.
+
+    The recovery Pods are deleted first, because only new Pods read the Secret again.
+    """
     approved = change_of(run.target)
     run.steps.enter(Phase.EXAMINING)
     await run.step(Workloads.delete_recovery_pods)

@@ -1,5 +1,9 @@
 """Starts the pods that `OrderedReady` holds back; nothing is restored, and no pod is stopped.
 
+With that policy, the StatefulSet creates no pod while a lower ordinal is not Ready. If the missing pods have sound
+data, creating them brings the quorum back. The run has read their volumes through *recovery Pods* before the approval,
+and ends by deleting its *record*, the ConfigMap that locks the etcd.
+
 There is no point of no return. A rollback leaves the created pods, because the StatefulSet wants them.
 """
 
@@ -29,10 +33,10 @@ async def carry_out(run: Run) -> Success:
     await _confirm_data(run, pods)
     await run.step(Workloads.delete_recovery_pods)        # a volume may be attached to only one node
     diagnosis = (reached := await run.step(Pods.start_held_back_pods)).diagnosis
-    await run.step(Pods.restore_service_of_members)
+    await run.step(Pods.restore_service_of_members)       # the Service publishes unready pods until now
     await run.step(Record.delete_recovery_record)
     run.report.members = reached.members
-    run.note_verified([each.pod for each in diagnosis.failed])
+    run.note_verified([each.pod for each in diagnosis.failed])  # etcd's health, for the result
     done = f"etcd has a quorum with {', '.join(sorted(pods))}, which OrderedReady held back; nothing was restored"
     left = [] if diagnosis.is_healthy or not diagnosis.next else [diagnosis.next.remedy]
     return Success(done, diagnosis.summary if left else "", remedies=left)
@@ -44,7 +48,10 @@ COMPENSATIONS = (delete_recovery_pods, restore_service_of_members, delete_recove
 
 
 async def _confirm_data(run: Run, pods: list[str]) -> None:
-    """The approval may be hours old, and a voter must not start without the data that was examined."""
+    """The approval may be hours old, and a voter must not start without the data that was examined.
+
+    The `candidates` are the examined volumes. A fingerprint changes whenever a member writes to its log.
+    """
     logs = (await run.step(Source.confirm_source, pods=pods)).fingerprints
     changed = [
         each.name for each in run.target.candidates if logs.get(each.name) not in (None, each.fingerprint)

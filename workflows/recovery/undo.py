@@ -1,4 +1,13 @@
-"""Returns to the data that the last restore has kept. The data that is in use is set aside, and never deleted."""
+"""Returns to the data that the last restore has kept. The data that is in use is set aside, and never deleted.
+
+A restore keeps each member's old data on its volume, in a directory named by that restore's `token`. An undo stops the
+clients and the members, *switches* each volume by moving that data back into place, and starts both again. The switch
+is the point of no return: a later failure makes the run *hold* until a person answers `retry`, and `_switch_and_start`
+then runs again.
+
+The run reaches the volumes through *recovery Pods*. Its *record*, the ConfigMap that locks the etcd, has the `furthest`
+phase, from which a later run can `resume`.
+"""
 
 from temporalio import workflow
 
@@ -45,7 +54,7 @@ async def _confirm_old_data(run: Run) -> None:
 async def _switch_and_start(run: Run) -> Success:
     """The members stop past the point of no return: with a quorum, nothing undoes what a preStop hook does."""
     if not run.is_switched:
-        is_repeated = run.steps.furthest is Phase.SWITCHING
+        is_repeated = run.steps.furthest is Phase.SWITCHING  # somebody may have started the clients
         run.pass_point_of_no_return()
         run.steps.enter(Phase.SWITCHING)
         if is_repeated and versions.recovery_repeats_its_checks():

@@ -1,4 +1,9 @@
-"""Whether the approval of a replacement covers a later plan, by the comparison in `replace_etcd/runs/approval.py`.
+"""Whether the approval of a replacement covers a later plan.
+
+A run plans again after each wait, and the cluster may have changed by then. A plan's *target* is the member with its
+pod, node and volume. Its *effects* are what the replacement does: the purpose, the actions, the harms, and the
+identities of the objects. An approval covers a later plan with the same actions on the same objects, and with no
+further harm or eviction. Once the run has begun, the plan may lack the actions that are done.
 
 Up to release 0.7.0, a run compared the fields of two targets. The histories of those runs still replay that way.
 """
@@ -52,7 +57,10 @@ def _placed_like(now: ReplacementTarget, approved: ReplacementTarget) -> Replace
 
 
 def had_same_fields(approved: ReplacementTarget, now: ReplacementTarget) -> bool:
-    """For a replay: whether a later plan has the approved target, or differs only because the node was deleted."""
+    """For a replay: whether a later plan has the approved target, or differs only because the node was deleted.
+
+    `as_approved_in` ignores a new decision to keep the old data, and `allows` also ignores a deleted node.
+    """
     return approved == now.as_approved_in(approved) or (approved.allows(now) and is_deleted(now))
 
 

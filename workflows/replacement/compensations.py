@@ -1,6 +1,12 @@
 """The compensations that both procedures of a replacement have, and the choice between their rollbacks.
 
-`runbook.py` and `in_place.py` each declare their further compensations, and list all in the order of their rollback.
+`runbook.py` and `in_place.py` each declare their further compensations, and list all in the order of their rollback. A
+compensation is *due* once a step that it `undoes` is scheduled. A rollback is possible until the member's removal;
+afterwards the run only leaves a safe state, and *holds* for a person's answer.
+
+The *target* is what the plan has fixed: the member, its node and volume, and the procedure. The *record* is the
+ConfigMap that locks the etcd. The *utility Pod* mounts the failed member's volume, for the snapshot and the wipe. The
+*janitor* is the workflow that cleans up after terminated runs.
 """
 
 from collections.abc import Mapping, Sequence
@@ -44,7 +50,7 @@ async def uncordon_node(steps: Steps) -> None:
 
 @saga.compensation(undoes=[NewVolume.try_new_volume])
 async def discard_new_volume(steps: Steps) -> None:
-    """Give back the volume that `--new-volume` has tried."""
+    """Give back the volume that `--new-volume` has bound and mounted on trial, through the `trial_claim`."""
     if steps.target.trial_claim and versions.new_volume_is_tried():
         await steps.run_compensation(NewVolume.discard_new_volume)
 
@@ -86,7 +92,10 @@ class Compensations:
         self._procedures = procedures
 
     def expect_everything(self, backup: Backup | None = None) -> None:
-        """Make every compensation due, because this run continues an earlier run and cannot know its changes."""
+        """Make every compensation due, because this run continues an earlier run and cannot know its changes.
+
+        `backup` has the original PodDisruptionBudget. An empty backup makes the step use the one in the record.
+        """
         self._steps.backup = backup or self._steps.backup or Backup()
         self._steps.make_due(*saga.compensations)
         self._steps.covers_earlier_runs = True

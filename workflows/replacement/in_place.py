@@ -1,9 +1,13 @@
 """The procedure in place: the member is replaced, and no node, StatefulSet, ConfigMap or budget of others changes.
 
-The failed pod is kept stopped, while a Pod of ours wipes its volume and runs the new member there as a learner. Once
-the member is a voter, it is *handed over*: our Pod ends, and the StatefulSet's pod starts on the same data.
+The failed pod is *held*: it is deleted, but our finalizer keeps it from being created again. Meanwhile a Pod of ours,
+the *learner Pod*, wipes its volume and runs the new member there as a learner. Once the member is a voter, it is
+*handed over*: our Pod ends, and the StatefulSet's pod starts on the same data. A separate *utility Pod* for the
+snapshot and the wipe exists only with `--new-volume`, or in a run of an earlier release.
 
-A step that fails raises, and `ReplaceEtcdReplica` then rolls back or holds.
+`run.target` is what the plan has fixed, with any `other_members` that have failed, too. `run.todo` says which parts are
+left. The *record* is the ConfigMap that locks the etcd, and has the run's progress. A step that fails raises.
+`ReplaceEtcdReplica` then rolls back, or past the removal calls `leave_safe_state` and waits for a person.
 """
 
 from temporalio import workflow
@@ -53,7 +57,7 @@ async def replace_member(run: Run) -> None:
         if run.todo.remove:
             await remove_member(run)                              # snapshot; the point of no return
         run.enter(Phase.CLEANING)
-        if run.target.other_members:
+        if run.target.other_members:                              # etcd adds no member while another is down
             await run.step(InPlace.remove_other_members)
         await run.step(Data.clean_data_directory, **run.mounted_volume)
 
@@ -66,15 +70,15 @@ async def replace_member(run: Run) -> None:
     run.enter(Phase.REJOINING)
     if run.target.joining.workflow_adds_member:
         await run.step(InPlace.run_learner, **run.new_member)     # never Ready, so no budget counts a learner
-        await run.snapshot_copy.finish()                          # etcd has its spare member again
+        await run.snapshot_copy.finish()                          # waits for the transfer; the member votes by now
         await run.step(InPlace.hand_over_member)
     await run.step(Members.wait_for_voter, **run.new_member)
 
-    if run.target.service_to_widen:
+    if run.target.service_to_widen:                               # the Service publishes unready pods until now
         await run.step(InPlace.restore_service)
     run.enter(Phase.VERIFYING)
     run.report.members = (await run.step(Verification.verify_replacement, **run.new_member)).members
-    if run.target.keeps_old_data:
+    if run.target.keeps_old_data:                                 # set aside, because the cause was unknown
         await run.step(OldData.delete_old_data)
     if not run.target.other_members:                              # otherwise the next member follows
         await run.step(Record.delete_replacement_record)
@@ -90,6 +94,7 @@ async def _start_pod(run: Run) -> None:
 
 
 async def _delete_separate_utility_pod(run: Run) -> None:
+    """Free the volume of a utility Pod: this run's own, or a stray one that an earlier run has left."""
     target = run.steps.target
     if not target.has_one_pod or (target.stray_utility_uid and not run.todo.wipe):
         await run.step(Utility.delete_utility_pod)

@@ -1,6 +1,11 @@
 """The link from a replacement to the `ReplaceFailedReplicas` workflow that has started the replacement.
 
 The parent asks people once for all replicas, and sends one notification when all replacements have ended.
+
+The replacement makes its own plan, whose *target* is the member with its pod, node and volume. The parent passes two
+hashes of the approved plan. `digest` is of the whole target. `digest_without_node` is of the plan's *effects*, which
+are what the replacement does, and stay the same if the pod is created again or the node is deleted. A parent up to
+release 0.7.0 has hashed the target without its node's fields there instead.
 """
 
 from temporalio import workflow
@@ -46,7 +51,10 @@ class Parent:
         return (is_of_earlier_release or self._has_approved_effects(target)) and is_deleted(target)
 
     async def forget_unverified_node_down(self, audit: AuditTrail) -> None:
-        """Any client can pass a confirmation in a run's input. Without a proof, the replacement asks people itself."""
+        """Any client can pass a confirmation in a run's input. Without a proof, the replacement asks people itself.
+
+        The proof is the audit database's entry that the sender has signed in to the HTTP API.
+        """
         if self._node_down and versions.every_answer_is_verified():
             sent_as = self._approved.node_down_sent_as
             if await audit.why_not_verified(EventKind.NODE_CONFIRMED_DOWN, self._node_down, sent_as):
@@ -56,6 +64,7 @@ class Parent:
         """Return the parent's confirmation that the node is off. It is valid once, and only if the node stayed off."""
         confirmation = self._node_down
         self._node_down = None
+        # `lost_lease` is when the node had last renewed its Lease as the parent planned.
         still_off = target.node_lease == self._approved.lost_lease or self._node_was_deleted(target)
         return confirmation if still_off else None
 

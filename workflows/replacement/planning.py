@@ -2,7 +2,13 @@
 
 The preflight is one activity that checks etcd and returns a plan. A plan that is not refused has a *target*: the
 member, its pod, node and volume, and the procedure. The run adopts that target for all later steps, unless people have
-approved a plan with other effects.
+approved a plan with other *effects*, which are the actions and their harms. `run.shown_plan` is the plan that people
+were asked about.
+
+A plan has a `resume` if it continues unfinished work, as found in the *record*, the ConfigMap that locks the etcd. A
+target `follows_earlier_removal` if the replacement has removed another member already, so that nothing can be rolled
+back. `report.fail` ends the workflow. "Moved" is the error type for a cluster that no longer matches the plan. Each
+`versions.…()` is a `workflow.patched`, and so true in a new run.
 """
 
 from datetime import timedelta
@@ -79,6 +85,7 @@ async def take_approval_of_parent(run: Run, parent: Parent) -> None:
             [f"the plan for {run.target.replica} is not the approved plan"], run.target.user_cluster
         )
         run.report.fail(Outcome.REFUSED, why_not, nothing_changed())
+    # The worker accepts only an approver who has signed in to the HTTP API, which the audit database shows.
     if run.plan.needs_verified_approval:
         if why := await run.audit.why_not_verified(
             EventKind.APPROVED, parent.approval, parent.approval_sent_as
@@ -138,6 +145,7 @@ def nothing_changed() -> str:
 
 
 async def _preflight(run: Run) -> Plan:
+    """Run the preflight. For the replay of an older history, turn off what its release did not know."""
     # The preflight lists the volume's files with a trial Pod, but only for a plan that a person still has to approve.
     awaits_approval = run.request.require_approval and not run.questions.approved
     procedure = run.request.wanted_procedure if run.may_choose and versions.procedure_is_chosen() else None
@@ -161,6 +169,7 @@ def _adopt(run: Run, plan: Plan, target: ReplacementTarget) -> None:
     resume = plan.resume or Resume(step=Phase.PREFLIGHT, why="")
     run.target = target
     run.steps.bind(
+        # With the fields that no approval covers, such as measurements and the settings of our own Pods.
         plan.target_for_steps(target),
         run.request.limits,
         previous_run_ids=resume.previous_run_ids,

@@ -1,4 +1,8 @@
-"""The two procedures of a replacement, by the name that a target gives (`replace_etcd.models.procedures`)."""
+"""The two procedures of a replacement, by the name that the plan has chosen.
+
+The vendor's runbook edits the StatefulSet and cordons the node. In place, the new member starts in a Pod of ours, and
+neither is changed. Each procedure is a module that satisfies `ProcedureSteps`.
+"""
 
 from typing import Protocol
 
@@ -21,4 +25,5 @@ class ProcedureSteps(ProcedureRollback, Protocol):
 
 
 PROCEDURES: dict[Procedure, ProcedureSteps] = {Procedure.RUNBOOK: runbook, Procedure.IN_PLACE: in_place}
+# Fails the import if a declared compensation is in no rollback, or a rollback lists an undeclared one.
 saga.close(procedure.COMPENSATIONS for procedure in PROCEDURES.values())

@@ -1,6 +1,14 @@
 """Steps 2, 4, 5 and 6 of the runbook: free the data and remove the failed member, for each kind of volume.
 
-The procedure in place uses only `remove_member` and the two functions for `--new-volume`.
+The vendor's runbook deletes the PodDisruptionBudget (2), drains the node (4), removes the member (5), and creates the
+*utility Pod* (6), which mounts the failed member's volume for the snapshot and the wipe. Here the budget is made
+*strict* instead: `protect_survivors` lets it admit no eviction of the *survivors*, the healthy members. The other
+procedure, in place, uses only `remove_member` and the two functions for `--new-volume`.
+
+`run.target` is what the plan has fixed, and `run.todo` says which parts a resumed run has left. A target
+`moves_on_request` if a person wants its member on a new volume even if it answers. `run.silent_since` is since when the
+member has not answered; the steps that probe it fail the run if it answers again. `join_existing_on_delete` sets
+`--initial-cluster-state=existing` (the *flag*) and the update strategy `OnDelete`.
 """
 
 from temporalio import workflow
@@ -64,6 +72,7 @@ async def _evict_failed_pod(run: Run) -> None:
             await run.step(Budget.protect_survivors, backup=run.backup)
             await run.step(Node.evict_failed_pod, silent_since=run.silent_since, is_budget_strict=True)
             return
+        # Only the replay of an older history comes here.
         watched = await run.step(Node.watch_failed_member, silent_since=run.silent_since)
         deleted = await run.step(
             Budget.delete_pod_disruption_budget, backup=run.backup, seen_to_fail_at=watched.finished_at
@@ -85,12 +94,17 @@ async def remove_member(run: Run) -> None:
             may_be_removed = run.steps.member_removal.may_be_applied
             if error.kind != SnapshotGone.type_name or may_be_removed or lost_snapshots == MAX_LOST_SNAPSHOTS:
                 raise
-    run.snapshot_copy.note_absence(removed)
+    run.snapshot_copy.note_absence(removed)  # warns if the snapshot was lost after the removal was sent
     if removed.alarm_stands:  # etcd keeps the alarm of a removed member, and refuses every write
         await run.step(Members.disarm_alarm_of_removed_member)
 
 
 async def _remove_after_snapshot(run: Run, *, is_retaken: bool) -> MemberRemoved:
+    """Take the snapshot, and remove the member. A snapshot that is still `to_copy` goes to the worker afterwards.
+
+    The removal first checks that the snapshot exists, and tries the wipe with the Pod and the inode that the wipe will
+    get.
+    """
     run.enter(Phase.SNAPSHOTTING)
     taken = await run.step(
         Snapshots.take_snapshot,
@@ -100,7 +114,7 @@ async def _remove_after_snapshot(run: Run, *, is_retaken: bool) -> MemberRemoved
     )
     if run.target.moves_on_request:
         await run.step(NewVolume.move_leadership)
-    run.audit.deliver()
+    run.audit.deliver()  # send the events so far to the audit database, before the point of no return
     summary = "removing the member that moves" if run.target.moves_on_request else ""
     to_copy = taken.to_copy
     try:

@@ -1,5 +1,10 @@
 """Whether the failed member is removed, which decides whether a run can still roll back.
 
+The removal is the point of no return. A command whose result was lost may still take effect, so it counts as sent until
+the *survivors*, the healthy members, show otherwise. A *preflight* is the activity that checks etcd and makes a plan;
+it runs again whenever a run continues. `follows_earlier_removal` means that the replacement has removed a member before
+the present one, which rules out a rollback.
+
 Only this module changes that state. Other modules report events to a `MemberRemoval`, and read its properties.
 """
 

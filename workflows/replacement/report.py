@@ -1,4 +1,8 @@
-"""What a replacement adds to the report of a run: the old and the new member, and the notice of an alert's plan."""
+"""What a replacement adds to the report of a run: the old and the new member, and the notice of an alert's plan.
+
+An alert can start a dry run, for which no person waits. The workflow's memo marks such a run, and has the findings of
+the incident's earlier plans, so that people are notified only of a plan, or of a refusal that is new.
+"""
 
 from collections.abc import Sequence
 from typing import Any
@@ -33,7 +37,10 @@ class Report(RunReport[ReplacementRequest]):
         return result
 
     def _explain(self, outcome: Outcome, reason: Failure | str, stays: Sequence[Statement]) -> Situation:
-        """After a plan or a refusal, the pause is still needed for the run that follows."""
+        """Advise to resume the *healers*: tools such as Argo CD, which people pause so that our edits stay.
+
+        After a plan or a refusal, the pause is still needed for the run that follows.
+        """
         situation = super()._explain(outcome, reason, stays)
         if self.plan is None or outcome in (Outcome.PLANNED, Outcome.REFUSED):
             return situation

@@ -1,7 +1,13 @@
 """The beginning of a procedure: decide what is left to do and take the locks, before etcd's objects change.
 
-The first lock is the *record*, a ConfigMap that also says how far a replacement has come. A plan has a `resume` if the
-preflight found the work of an earlier run, or of this run before a hold.
+The first lock is the *record*, a ConfigMap that also says how far a replacement has come. The second lock is on the
+node, and keeps the replacements of other etcd clusters from disturbing that node at the same time. A plan has a
+`resume` if the *preflight*, the activity that checks etcd and plans, found the work of an earlier run, or of this run
+before a *hold*, which is a wait for a person.
+
+`run.target` is what the plan has fixed. With `--new-volume` it has a `volume_to_leave`, and a `trial_claim` through
+which the new volume is tried. `versions.…()` is true in a new run, and `versions.mark_…()` only writes a patch marker
+that older histories have.
 """
 
 from temporalio import workflow
@@ -30,7 +36,7 @@ async def reserve(run: Run) -> None:
 
     run.enter(Phase.PROTECTING)
     await run.step(Record.claim_replacement_record)
-    if resume and resume.alarm_stands:  # the alarm blocks every write, so it comes before any wait
+    if resume and resume.alarm_stands:  # a removed member's alarm blocks every write, so it comes first
         versions.mark_left_alarm_disarmed()
         await run.step(Members.disarm_alarm_of_removed_member)
     if run.steps.target.trial_claim and not run.target.volume_to_leave and versions.new_volume_is_tried():
@@ -56,7 +62,7 @@ async def _inherit_earlier_changes(run: Run, resume: Resume | None) -> None:
         removal.note_sent(is_applied=True)
     elif removal.is_unconfirmed:
         versions.mark_earlier_changes_inherited()
-        await run.steps.confirm_removal()
+        await run.steps.confirm_removal()  # asks the other members, and updates `removal`
         if removal.may_be_applied:
             why = "the removal that was sent earlier may still be applied"
             raise StepFailed("settle_removal", "OutcomeUnknown", why)
@@ -66,7 +72,7 @@ async def _inherit_earlier_changes(run: Run, resume: Resume | None) -> None:
         run.report.new_member_id = resume.new_member_id
     if resume.previous_run_ids or not removal.can_roll_back:
         versions.mark_earlier_changes_inherited()
-        run.compensations.expect_everything(resume.backup)
+        run.compensations.expect_everything(resume.backup)  # a rollback then runs every compensation
 
 
 async def _wait_for_usable_node(run: Run) -> None:
@@ -74,6 +80,7 @@ async def _wait_for_usable_node(run: Run) -> None:
     while not run.target.node_ready:
         if run.target.volume_to_leave and run.rollback.is_known_to_be_off(run.target):
             return
+        # Asks people. If they confirm that the node is off, the pod may be deleted so that it starts elsewhere.
         moved = await run.rollback.leave_dead_node(run.target, run.request.limits)
         await plan_again(run, pod_was_moved=moved)
 

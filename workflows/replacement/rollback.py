@@ -1,10 +1,15 @@
 """Handles a replacement whose step has failed, or that was stopped: rolls back, holds, or leaves it incomplete.
 
-Before the removal every change is rolled back. After the removal the best outcome is to finish, so the run restores
-what is safe to restore, and asks people how to continue (docs/contract.md, Stop and resume, 2 to 4).
+Before the member's removal every change is rolled back. After the removal the best outcome is to finish, so the run
+*holds*: it restores what is safe to restore, says what *stays*, and waits for `retry` or `abandon` (docs/contract.md,
+Stop and resume, 2 to 4). The reason goes into the run's *record*, the ConfigMap that locks the etcd, and from which the
+next run resumes. A run that has lost that lock changes nothing any more.
 
 A run also holds while the failed member's node is not Ready, because etcd may still run there. The pod on that node is
 deleted by force only after a person has confirmed that the machine is off.
+
+The *target* is what the plan has fixed: the member, its pod, node and volume. The `parent` is the workflow that
+replaces many members, if that has started this run. `report.fail` raises, and so ends the workflow.
 """
 
 from collections.abc import AsyncIterator, Sequence
@@ -66,6 +71,7 @@ class Rollback(Holds):
         """Whether a rollback is possible: only if neither this run nor an earlier run has sent a removal."""
         steps = self._steps
         lost_lock = isinstance(error, StepFailed) and error.lost_lock
+        # This run continues an earlier run, so only the record and the other members show whether a removal was sent.
         if steps.can_roll_back and not lost_lock and steps.covers_earlier_runs:
             try:
                 await steps.confirm_removal()
@@ -112,6 +118,8 @@ class Rollback(Holds):
             return self._abandoned, True
         if self.parent:
             await self.parent.notify(WaitReason.HELD, as_reason(question))
+        # During the wait, an activity repeats our edit of the StatefulSet if somebody reverts it, so that no rollout
+        # restarts a healthy member.
         async with self._steps.survivors_guarded():
             return await super()._ask(limits, question)
 
@@ -128,7 +136,7 @@ class Rollback(Holds):
         self._node_off = target, confirmation
         if target.volume_to_leave:
             return False
-        if confirmation.out_of_service:
+        if confirmation.out_of_service:  # the person has asked for the taint that detaches the volume
             await self._steps.run(DeadNode.taint_dead_node, by=confirmation.by, reason=confirmation.reason)
         await self.delete_pod_of_dead_node(target)
         if versions.moved_pod_is_awaited():

@@ -1,6 +1,9 @@
 """One run of `ReplaceEtcdReplica`: its plan, the results of its steps so far, and the engine that runs the steps.
 
-A procedure gets this object, runs each step through `step`, and takes the values for a step's input from here.
+A *procedure*, in place or the vendor's runbook, gets this object, runs each step through `step`, and takes the values
+for a step's input from here. The *preflight* is the activity that checks etcd and makes the plan. The plan's *target*
+is the member with its pod, node and volume, and its `resume` says where unfinished work continues. The *record* is the
+ConfigMap that locks the etcd, and has the run's progress and the original settings.
 """
 
 from collections.abc import Mapping
@@ -64,7 +67,9 @@ class WipeFields(TypedDict):
 
     utility_uid: str
     member_inode: str
+    """The inode of `member/`, which the wipe checks if the image has no `flock`."""
     keeps_history: bool
+    """Whether the volume may have the only copy of some writes, so that the wipe moves the data aside."""
 
 
 class NewMemberFields(TypedDict):
@@ -72,6 +77,7 @@ class NewMemberFields(TypedDict):
 
     new_member_id: str
     patience_seconds: float
+    """For how long the new member may make no progress."""
     snapshot: Snapshot | None
 
 
@@ -155,7 +161,8 @@ class Run(BaseRun[ReplacementRequest, Steps, Report]):
         self.steps.bind(
             target, self.request.limits, previous_run_ids=unfinished.previous_run_ids, furthest=furthest
         )
-        self.compensations.expect_everything(Backup())
+        self.compensations.expect_everything(Backup())  # a rollback then runs every compensation
+        # In the phase `removing` the command may have been sent; a later phase proves that it was applied.
         if furthest in IRREVERSIBLE:
             self.steps.member_removal.note_sent(is_applied=furthest is not Phase.REMOVING)
 

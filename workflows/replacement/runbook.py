@@ -2,8 +2,15 @@
 
 This procedure is the default only for GKE on-prem. Elsewhere it runs on request, or if `in_place.py` cannot.
 
+The run stops the failed pod, removes its member, empties the data directory through a *utility Pod* that mounts the
+volume, and adds a new member. Meanwhile the node is cordoned, and the PodDisruptionBudget (PDB) is *strict*: it admits
+no eviction. The template has `--initial-cluster-state=existing` (the *flag*) and the strategy `OnDelete`, so that no
+healthy member restarts. `run.target` is what the plan has fixed, and `run.todo` says which parts are left. The *record*
+is the ConfigMap that locks the etcd.
+
 The numbers are the runbook's. Steps without a number are missing there (docs/runbook.md has the reason for each). A
-step that fails raises, and `ReplaceEtcdReplica` then rolls back or holds.
+step that fails raises. `ReplaceEtcdReplica` then rolls back, or past the removal calls `leave_safe_state` and waits for
+a person.
 """
 
 from temporalio import workflow
@@ -79,14 +86,15 @@ async def replace_member(run: Run) -> None:
 
     run.enter(Phase.RESTORING)
     await run.step(Template.restore_initial_cluster_state)                # 10
-    await run.step(Restart.restart_replaced_pod, **run.new_member)
+    await run.step(Restart.restart_replaced_pod, **run.new_member)        # so that it gets the original flag
     if run.target.pod_volume:
-        await run.step(ReplicaPod.adopt_replaced_pod)                     # a rollout would cost the pod its data
+        # Labels the pod with the restored template's revision, because a rollout would cost the pod its data.
+        await run.step(ReplicaPod.adopt_replaced_pod)
     await run.step(Template.restore_update_strategy)                      # only now, when no pod is left to restart
     await run.step(Budget.restore_pod_disruption_budget, backup=run.backup)  # 11
     run.enter(Phase.VERIFYING)
     run.report.members = (await run.step(Verification.verify_replacement, **run.new_member)).members
-    if run.target.keeps_old_data:
+    if run.target.keeps_old_data:                                         # set aside, as the cause was unknown
         await run.step(OldData.delete_old_data)
     await run.step(Record.delete_replacement_record)
 

@@ -2,6 +2,10 @@
 
 A removal whose step has failed may have reached etcd all the same. So the run may roll back only once the *survivors*,
 the other members, show that the removal was not sent.
+
+The *target* is the member with its pod, node and volume. It `follows_earlier_removal` if the replacement has removed
+another member already, which rules out a rollback. The *record* is the ConfigMap that locks the etcd, and has the run's
+phase and the original settings. Each step's input has the phase that the step writes there.
 """
 
 import asyncio
@@ -113,7 +117,8 @@ class Steps(StepRunner):
     async def survivors_guarded(self) -> AsyncIterator[None]:
         """Within this block, repeat the edit of the StatefulSet if somebody reverts it, so that no survivor restarts.
 
-        The guard runs in the background and is not listed among the steps.
+        The edit sets `--initial-cluster-state=existing` and the update strategy `OnDelete`. The *guard* that repeats it
+        is an activity in the background, and is not listed among the steps.
         """
         guard, publishing = self._start_guard(Guard.stand_guard)
         yield
@@ -132,6 +137,7 @@ class Steps(StepRunner):
         return guard, asyncio.create_task(self._publish_end_of(guard))
 
     async def _publish_end_of(self, guard: workflow.ActivityHandle[Any]) -> None:
+        """Follow the guard's end with a command, so that a replay does not merge that workflow task with the next."""
         await workflow.wait([guard])
         versions.mark_command_after_background_task()
         self._publish(step_ended=True)

@@ -1,4 +1,10 @@
-"""What a replacement in place does beside its steps: it guards the survivors, and releases a deleted etcd."""
+"""What a replacement in place does beside its steps: it guards the survivors, and releases a deleted etcd.
+
+In place, the failed pod is *held*: it is deleted, but our finalizer keeps it from being created again. Under
+`OrderedReady`, the StatefulSet may then create no pod for a *survivor*, a healthy member, that loses its own. So the
+*guard*, an activity beside the steps, creates such pods. The guard returns only if somebody deletes the namespace or
+the StatefulSet. The run then removes its finalizers, which would keep the deletion from ending.
+"""
 
 from collections.abc import Iterator
 from contextlib import contextmanager
@@ -23,7 +29,7 @@ with workflow.unsafe.imports_passed_through():
 
 @contextmanager
 def guarding_etcd(run: Run) -> Iterator[None]:
-    """Guard the survivors' pods during the block. If the etcd is deleted, the block's step or hold raises `Halted`."""
+    """Guard the survivors' pods during the block. If the etcd is deleted, the block's step or wait raises `Halted`."""
     target = run.steps.target
     if not (target.procedure.holds_pod and versions.etcd_is_guarded()):
         yield
