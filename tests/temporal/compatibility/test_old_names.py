@@ -4,6 +4,7 @@ import importlib
 import os
 import subprocess
 import sys
+from unittest.mock import AsyncMock
 
 import pytest
 from replace_etcd.models.orders import Done, Fence, HoldOrder, Order, PdbOrder, UncordonOrder
@@ -30,11 +31,12 @@ from replace_etcd.models.phase import Phase
 from replace_etcd.models.plan import Check, Pins, Verdict
 from replace_etcd.models.request import Approval, Limits, ReplacementRequest, Word
 from replace_etcd.runtime.aliases import _accept_old_keywords
-from replace_etcd.step import step
+from replace_etcd.step import StepOptions, step
 from replace_etcd.temporal.task_queues import waits_of
 from tests.support.scripted.script import BACKUP, PLAN, TARGET
 from tests.support.scripted_worker import script, scripted
 from workflows.engine.answers import Asker
+from workflows.replacement.run import Run
 
 __all__ = ["script", "scripted"]
 
@@ -97,6 +99,21 @@ def test_a_method_takes_the_old_keywords():
     saga = Saga(lambda _: None)
     saga.bind(pins=TARGET, limits=Limits(), heir_of=["0"])
     assert saga.pins == TARGET
+
+
+async def test_a_run_fills_the_input_for_a_caller_that_omits_a_required_field():
+    run = Run()
+    run.report.request = ReplacementRequest(user_cluster="user-cluster-1")
+    run.steps.run = AsyncMock()
+    run.compensations.keep(BACKUP)
+    await run.step(Budget.protect_survivors)
+    run.steps.run.assert_awaited_once_with(Budget.protect_survivors, "", backup=BACKUP)
+    assert (run.compensations.backup, run.steps.to_undo) == (BACKUP, {"restore_pod_disruption_budget"})
+
+
+def test_the_options_of_a_step_still_take_the_names_of_compensations():
+    options = StepOptions(Order, 1, None, "", False, False, False, 3, ("uncordon_node",), "cordon")
+    assert (options.undo, options.summary) == (("uncordon_node",), "cordon")
 
 
 def test_a_subclass_of_the_protocol_asker_takes_no_arguments():
