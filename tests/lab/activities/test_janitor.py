@@ -153,7 +153,7 @@ async def test_record_of_a_recovery_is_found_and_taken_over_only_once_its_run_is
     assert (await verdicts(with_recoveries=True), await verdicts()) == ([JanitorAction.INTERRUPTED], [])
     taken = await janitor.run(janitor.steps.take_over_recovery, janitor.input())
     assert taken.note.endswith(
-        "finish it: replace-etcd recover --user-cluster user-cluster-1 --stateful-set kube-etcd"
+        "again: replace-etcd recover --user-cluster user-cluster-1 --stateful-set kube-etcd"
     )
 
 
