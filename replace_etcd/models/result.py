@@ -114,10 +114,6 @@ class EtcdNow(Message):
 
     def __str__(self) -> str:
         state = f"{self.healthy} of {self.voters} voters {'is' if self.healthy == 1 else 'are'} healthy"
-        if self.unasked and not self.healthy:
-            return (
-                f"the health of the voters is not known, because {', '.join(self.unasked)} could not be asked"
-            )
         if self.unasked:
             return f"{state}, and {', '.join(self.unasked)} could not be asked"
         if self.tolerance < 0:
