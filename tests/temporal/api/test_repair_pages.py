@@ -55,7 +55,7 @@ async def test_alert_leads_with_the_diagnosis_and_one_action(
         ann, bob, reader = [await signed_in(api, name) for name in ("ann", "bob", "reader")]
         await ann.sees("/", f"the etcd of {user_cluster} needs a repair")
         page = await ann.open(f"/replacements/{fired['replacement']}")
-        assert page.text.index(FULL) < page.text.index("free <i>space</i>") < page.text.index("NOSPACE")
+        assert page.text.index(FULL) < page.text.index("Free <i>space</i>") < page.text.index("NOSPACE")
         assert ("<i>" in page.response.text, "has followed" in page.text) == (False, False)
         assert (await reader.press(await reader.open(page.path), BUTTON)).status == 403
         assert "plan_recovery" not in script.calls

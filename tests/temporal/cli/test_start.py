@@ -110,7 +110,7 @@ async def test_a_refusal_says_why_and_exits_3(
     async with working(client, script):
         answer = await terminal(*command.split(), *caller.words[1:])
     assert answer.code == 3
-    assert "refuse  quorum: 1 of 3 (recover it)\n" in answer.out
+    assert "refuse  quorum: 1 of 3\n        Recover it.\n" in answer.out
     assert "nothing was changed" in answer.out
 
 
