@@ -235,7 +235,10 @@ def next_step(found: ExaminedEtcd) -> Remedy:
         return FIX_ACCESS.then("diagnose again", again)
     step = diagnosis.next.remedy.with_prose(without_passwords)
     if diagnosis.cure is Cure.RESTORE and diagnosis.next.kind is ActionKind.RESTORE:
-        step = step.because("a restore changes the evidence, which `diagnose --report FILE` saves")
+        report = ours("diagnose", user_cluster=found.etcd.namespace, report="etcd-report.json")
+        step = step.otherwise(
+            ["if you need the evidence later, save it with ", report, " before you approve"]
+        )
     return step if step.commands else step.then("diagnose again", again)
 
 

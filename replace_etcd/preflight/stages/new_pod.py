@@ -3,7 +3,6 @@
 from replace_etcd.diagnosis.changes import memory
 from replace_etcd.errors import ReplacementError
 from replace_etcd.kubernetes.objects import Pod, PodTemplate
-from replace_etcd.kubernetes.pods.new_pod import try_admission
 from replace_etcd.kubernetes.pods.trial_pod import owner_of_trial
 from replace_etcd.kubernetes.shapes.flag_in_config_map import copy_name
 from replace_etcd.models.plan import Check, any_refusal
@@ -22,7 +21,13 @@ from replace_etcd.preflight.stages.survivors import ConfirmedEtcd
 from replace_etcd.preflight.stateful_set.image_scripts import check_image_scripts
 from replace_etcd.preflight.storage.claims import check_data_claim, check_other_claims
 from replace_etcd.preflight.storage.pod_volume import check_failed_node
-from replace_etcd.preflight.trials.pods import try_creation, try_images, try_limits_of_learner, try_new_pod
+from replace_etcd.preflight.trials.pods import (
+    try_creation,
+    try_images,
+    try_limits_of_learner,
+    try_new_pod,
+    try_raised_pod,
+)
 from replace_etcd.toolbox import Toolbox
 
 
@@ -184,7 +189,7 @@ async def _examine_memory(
     if shortfall.is_tolerable:
         return [memory.warning_about(shortfall)]
     raised = memory.raised_pod(observed, shortfall, etcd.replica)
-    tried = await try_admission(tools.cluster, raised, [etcd.manifest.pods[etcd.replica]])
+    tried = await try_raised_pod(tools, raised, etcd.manifest.pods[etcd.replica])
     remedy = memory.remedy_to_raise(observed, shortfall, tried)
     return [etcd.resumption.refuse_unless_removed(memory.NAME, shortfall.evidence, remedy)]
 

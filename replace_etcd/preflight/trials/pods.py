@@ -66,6 +66,11 @@ async def try_new_pod(tools: Toolbox, planned: Pod, old_pod: Pod) -> tuple[Pod, 
     return await gather(as_admitted(tools.cluster, planned), try_admission(tools.cluster, planned, [old_pod]))
 
 
+async def try_raised_pod(tools: Toolbox, raised: Pod, old_pod: Pod) -> Admission:
+    """Ask whether the namespace admits a pod with the memory limit that the plan would advise."""
+    return await try_admission(tools.cluster, raised, [old_pod])
+
+
 async def try_limits_of_learner(tools: Toolbox, planned: Pod, admitted: Pod) -> Pod:
     """Return the pod as admission changes it without a controller: an autoscaler skips such a pod."""
     if [each.resources for each in admitted.containers] == [each.resources for each in planned.containers]:

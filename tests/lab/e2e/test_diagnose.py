@@ -97,7 +97,7 @@ async def test_it_only_reads_from_health_to_a_lost_quorum(tmp_path):
             NAMESPACE,
             lambda etcd: etcd["replacement"] == "restore" and etcd["summary"].count("is damaged") == 2,
         )
-        (recover,), command = etcd["next"]["commands"], etcd["next"]["sentence"].split("`")[1]
+        (recover,), command = etcd["next"]["commands"], etcd["next"]["afterwards"].split("`")[1]
         assert recover == f"replace-etcd recover --user-cluster {NAMESPACE} --stateful-set kube-etcd"
         await paste([f"cd {tmp_path}; {command}; [ $? = 1 ]"], kubeconfig, tmp_path)
         (reported,) = json.loads((tmp_path / "etcd-report.json").read_text())["etcds"]

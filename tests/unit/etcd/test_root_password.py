@@ -86,7 +86,7 @@ def test_the_containers_own_password_is_used(etcd: Path) -> None:
         answer = run(etcd, *etcdctl(USER_LIST, access, endpoint=ENDPOINT, seconds=30), **variables)
         said = answer.stdout.strip() or error_message(answer.stderr)
         assert expected in said, (variables, said)
-    assert "sets root's password from the Secret" in remedy_to_ask([said]).sentence, (
+    assert "Set root's password from the Secret" in remedy_to_ask([said]).sentence, (
         "a wrong password is reported with its remedy"
     )
 
