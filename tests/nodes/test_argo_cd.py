@@ -114,7 +114,7 @@ async def test_full_quota(product, install, setup):
     async with keeping_quorum(product):
         result = await repair(product, team, setup)
         higher = f"--quota-backend-bytes={2 * QUOTA}"
-        await team.commit_and_resume(result, higher, args=[*others, higher])
+        await team.commit_and_resume(result, f"to {2 * QUOTA}", args=[*others, higher])
     assert (await read(product, LAST))[1] == {"before"}
 
 

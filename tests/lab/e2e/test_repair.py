@@ -85,7 +85,7 @@ async def test_quota_is_raised_only_while_argo_cd_and_its_parent_are_paused(tmp_
 
             await team.retry(handle)
             result = await team.result(handle)
-            await team.commit_and_resume(result, higher, args=[*others, higher])
+            await team.commit_and_resume(result, f"to {2 * QUOTA}", args=[*others, higher])
         assert (result.left, result.etcd.healthy) == ([], 3), result.reason
         assert result.snapshot.size > QUOTA / 2
         found = await product.stateful_set()
