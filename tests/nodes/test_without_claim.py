@@ -237,8 +237,12 @@ async def test_terminated_run_is_resumed_where_members_share_a_node_and_a_host_p
 
 @carries_out("preflight.storage.pod_volume.check_failed_node")
 async def test_member_of_a_lost_node_is_removed_before_its_pod_moves(product, tmp_path):
+    """The member ends before its node does, which closes the leader's idle connections to the member.
+
+    Otherwise etcd may send the learner's snapshot over such a connection, and wait many minutes for TCP to give up.
+    """
     await cluster_on(product, HOST_PATH)
-    node = (await product.backend.pod())["spec"]["nodeName"]
+    node = (await damage(product))["spec"]["nodeName"]
     await product.lab.power_off(node)
 
     async def is_down():

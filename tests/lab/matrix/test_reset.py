@@ -3,6 +3,7 @@
 import asyncio
 
 import pytest
+from temporalio.client import WorkflowFailureError
 
 from replace_etcd.models.request import ReplacementRequest
 from replace_etcd.models.result import Outcome, ReplacementResult
@@ -32,9 +33,9 @@ async def test_the_new_member_is_kept_and_its_node_stays_schedulable(tmp_path):
                 first = await run.result()
                 (point,) = await tasks_that_scheduled(run, "clean_data_directory")
                 await reset_to(product.client, run.id, point)
-                again = await product.client.get_workflow_handle(
-                    run.id, result_type=ReplacementResult
-                ).result()
+                with pytest.raises(WorkflowFailureError) as ended:
+                    await product.client.get_workflow_handle(run.id).result()
+                again = ReplacementResult.model_validate(ended.value.cause.details[0])
         finally:
             await process.kill()
         node = await product.kube.get("nodes", node_of(cluster.namespace, FAILED))
