@@ -27,6 +27,7 @@ OWN_COMMANDS = {
     "recovery.restore.plan.remedy_for_kept_data",
     "recovery.password.plan.remedy_to_restore_with_password",
     "recovery.target.refuse_rights",
+    "runs.approval.not_approved",
 }
 """These start, watch or stop a run. The run has its own plan and guards, and CI executes its steps."""
 BY_HAND = {
