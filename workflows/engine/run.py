@@ -148,6 +148,8 @@ class RunWorkflow(TakesAnswers):
         super().__init__(run.questions, run.report.rejections)
         self._base = run
         self._had_record_at_a_reset = False
+        self._was_irreversible_at_a_reset = False
+        """Whether the workflow was past its point of no return at a reset. A stop then rolls nothing back."""
         run.steps.confirm_plan = self._confirm_outdated_plan
 
     @property
@@ -199,6 +201,7 @@ class RunWorkflow(TakesAnswers):
         while True:
             with suppress(WasReset), run.steps.interrupted_by_a_reset():
                 return await work(unfinished)
+            self._was_irreversible_at_a_reset |= not run.steps.can_roll_back
             run.forget_progress()
             run.audit.deliver_again()
             unfinished = await self._find_unfinished_work()
@@ -223,7 +226,7 @@ class RunWorkflow(TakesAnswers):
             report.fail(Outcome.LEFT_INCOMPLETE, reset.note, GIVES_UP)
         report.members = []
         ended = f"the {report.kind.noun} had ended before the reset"
-        if self._base.steps.stop_requested:
+        if self._base.steps.stop_requested and not self._was_irreversible_at_a_reset:
             await report.end_as_cancelled(f"{ended}, and this run changed nothing")
         report.fail(Outcome.REFUSED, ended, "this run changed nothing")
 

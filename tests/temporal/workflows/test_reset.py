@@ -230,6 +230,16 @@ async def test_a_finished_replacement_changes_nothing(worker, before):
     assert worker.script.calls == ["examine_reset"]
 
 
+async def test_a_stop_after_the_removal_is_not_called_a_rollback_after_a_reset(worker):
+    is_verifying = worker.script.block("verify_replacement")
+    run = await approved_replacement(worker)
+    await in_time(is_verifying.wait())
+    await run.cancel()
+    worker.script.release("verify_replacement")
+    assert await outcome_of(run) == "replaced"
+    assert await outcome_of(await reset(worker, run, "delete_replacement_record")) == "refused"
+
+
 async def test_a_reset_to_the_last_task_is_in_the_audit(worker):
     run = await approved_replacement(worker)
     await outcome_of(run)
