@@ -32,6 +32,7 @@ from replace_etcd.observation.container import with_container_files
 from replace_etcd.observation.files import read_certificates, with_hooks
 from replace_etcd.observation.learner_pods import with_learner_pods
 from replace_etcd.observation.namespace import read_options
+from replace_etcd.observation.opening import is_opening_its_data
 from replace_etcd.observation.originals import with_originals
 from replace_etcd.observation.outsiders import with_comparisons
 from replace_etcd.observation.peers import try_peers
@@ -190,9 +191,12 @@ async def _ask_silent_again(
     """
     place = ReachedBy.of(asked)
     answered = {each.name for each in asked.members if each.status or each.denies_status}
-    silent = [each.name for each in asked.members if each.is_running and each.name not in {*answered, *hung}]
-    if not silent or not limits.slow_answer:
+    running = [each for each in asked.members if each.is_running and each.name not in {*answered, *hung}]
+    if not running or not limits.slow_answer:
         return asked
+    cluster = etcd.tools.cluster
+    opening = await gather(*(is_opening_its_data(cluster, asked.namespace, each) for each in running))
+    silent = [each.name for each, is_opening in zip(running, opening, strict=True) if not is_opening]
     listings = (partial(etcd.members_by, place, pod, seconds=limits.answer) for pod in silent)
     second, lists = await gather(
         read_statuses(etcd, place, silent, seconds=limits.slow_answer),

@@ -75,6 +75,12 @@ async def recent_log(
     return Logs(log.value or "", unread=log.words, is_forbidden=isinstance(log.error, Forbidden))
 
 
+async def current_log(cluster: AdminCluster, namespace: str, member: MemberEvidence) -> str:
+    """Return the end of the log of etcd's container; empty if the log cannot be read."""
+    read = partial(cluster.read_log, namespace, member.runs_in, member.container, lines=TAIL_LINES)
+    return (await _log(read)).value or ""
+
+
 async def with_storage(
     cluster: AdminCluster, namespace: str, member: MemberEvidence, stateful_set: StatefulSet | None
 ) -> MemberEvidence:

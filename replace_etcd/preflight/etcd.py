@@ -60,6 +60,10 @@ def what_to_await(observed: Observation, limits: WaitLimits, *, is_resumed: bool
 def _until_conclusive(failed: MemberDiagnosis, case: Case, limits: WaitLimits) -> float:
     """Return for how many seconds the diagnosis of one member may still change by itself."""
     member = case.member
+    # The same data gives the same error, and a large database takes longer to open than any limit here. If the member
+    # starts after all, the watch before its pod is stopped, or the last probe, refuses the run.
+    if case.is_opening_damaged_data:
+        return limits.election / 3
     # A member is not replaced for the error of its previous run while the present run may still succeed.
     if failed.cause.cure is Cure.WAIT or (
         case.is_between_crashes and (failed.is_symptom or failed.cause.cure is Cure.REPLACE)

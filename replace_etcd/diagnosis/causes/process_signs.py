@@ -12,8 +12,6 @@ from replace_etcd.diagnosis.evidence.case import (
     CRASH_LOOP_SECONDS,
     NOT_STARTED,
     OPENS_DATA,
-    SERVING,
-    STARTS_SERVER,
     Case,
     PodStage,
 )
@@ -48,6 +46,7 @@ from replace_etcd.diagnosis.evidence.unknown_error import (
 from replace_etcd.kubernetes.objects import Pod, Probe
 from replace_etcd.kubernetes.shapes.known_shapes import BEFORE_HIDDEN_START, has_start_scripts
 from replace_etcd.models.large_database import LARGE_DATABASE
+from replace_etcd.observation.opening import SERVING, STARTS_SERVER
 from replace_etcd.runtime.read_time import seconds_to_read
 
 SCRIPT_SECONDS, SCRIPT_WITHOUT_QUORUM_SECONDS = 300.0, 60.0

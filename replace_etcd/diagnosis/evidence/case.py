@@ -28,17 +28,16 @@ from replace_etcd.diagnosis.evidence.pod import (
     seconds_running,
 )
 from replace_etcd.kubernetes.objects import ContainerStatus, Pod, Termination, Waiting
+from replace_etcd.observation.opening import FINDS_DATA, SERVING, STARTS_SERVER
 from replace_etcd.observation.replica import BACK_OFF
 from replace_etcd.observation.value import MemberEvidence, Observation
 
-SERVING = "ready to serve client requests"
 NOT_STARTED = ("StartError", "ContainerCannotRun")
 LOOPING_RESTARTS = 2
 CRASH_LOOP_SECONDS = 600.0
 """The kubelet resets the crash back-off of a container that has run for this long."""
-OPENS_DATA = re.compile(r'already initialized|"member-initialized": ?true|db file is flocked')
+OPENS_DATA = re.compile(f"{FINDS_DATA.pattern}|db file is flocked")
 """etcd logs these words before it opens existing data; the last after ten seconds, with or without a lock."""
-STARTS_SERVER = re.compile(rf"starting (etcd )?server|{SERVING}")
 
 
 class PodStage(Flag):
@@ -113,7 +112,7 @@ class Case:
     @cached_property
     def is_between_crashes(self) -> bool:
         """Whether the container of a crash loop runs again, and has yet to get further than its last run."""
-        if self._is_opening_damaged_data:
+        if self.is_opening_damaged_data:
             return True
         member, logs, ended = self.member, self.member.logs, self.member.container_status.last_termination
         is_looping = member.container_status.restarts >= LOOPING_RESTARTS
@@ -146,7 +145,7 @@ class Case:
         return STARTUP_SECONDS + (lasted if self._repeats_script or repeats_start else 0)
 
     @property
-    def _is_opening_damaged_data(self) -> bool:
+    def is_opening_damaged_data(self) -> bool:
         """A large database takes minutes to open, and etcd reads its write-ahead log only afterwards."""
         logs = self.member.logs
         before = read_log(logs.previous)
