@@ -36,6 +36,7 @@ from replace_etcd.etcd.etcdctl import (
     parse_status,
 )
 from replace_etcd.etcd.fixed_endpoint import SHORTEST_SECONDS, STATUS_OF_ALL, only_of_own_member, status_at
+from replace_etcd.etcd.starting import ask_starting_member
 from replace_etcd.kubernetes.pods.client_pod import CONTAINER, access_in_client_pod, client_pod_name
 from replace_etcd.kubernetes.shapes.etcdctl_access import documented_access
 from replace_etcd.models.commands import EtcdctlInPod
@@ -378,13 +379,26 @@ class EtcdClient:
     ) -> MemberStatus:
         """Return the `endpoint status` of the pod's member, or of the member at `endpoint`."""
         if endpoint is not None:
-            answer = await self.probe(place, pod, endpoint, seconds=seconds)
-        else:
-            answer = await self.ask(place, pod, ENDPOINT_STATUS, seconds=seconds)
-            if place.etcdctl and place.etcdctl.has_fixed_endpoint:
-                answer = await only_of_own_member(
-                    self.tools.cluster, place.user_cluster, self._runs_in(pod), answer
-                )
+            return self._status_in(place, await self.probe(place, pod, endpoint, seconds=seconds))
+        return await self._own_status(
+            place, pod, await self.ask(place, pod, ENDPOINT_STATUS, seconds=seconds)
+        )
+
+    async def status_after_start(
+        self, place: Place, pod: str, *, seconds: float | None = None
+    ) -> MemberStatus:
+        """Return the status of the pod's member, whose port may still be closed."""
+        answer = await ask_starting_member(partial(self.ask, place, pod, ENDPOINT_STATUS), seconds)
+        return await self._own_status(place, pod, answer)
+
+    async def _own_status(self, place: Place, pod: str, answer: CommandResult) -> MemberStatus:
+        if place.etcdctl and place.etcdctl.has_fixed_endpoint:
+            answer = await only_of_own_member(
+                self.tools.cluster, place.user_cluster, self._runs_in(pod), answer
+            )
+        return self._status_in(place, answer)
+
+    def _status_in(self, place: Place, answer: CommandResult) -> MemberStatus:
         status = parse_status(output_of("etcdctl endpoint status", answer))
         self.tools.note_database(place.user_cluster, status.db_size)
         return status

@@ -151,14 +151,10 @@ class NewMember:
         return False
 
     async def promote_when_it_answers(self) -> bool:
-        """Wait briefly for the learner's first answer, and then promote it. Return whether it was promoted.
-
-        etcd accepts connections as soon as it runs, but answers only once it has caught up, so one request replaces
-        polling.
-        """
+        """Wait briefly for the learner's first answer, and then promote it. Return whether it was promoted."""
         report_progress(f"waiting until learner {self.id} answers")
         try:
-            status = await self.etcd.status(self.target, self.replica, seconds=WATCH_SECONDS)
+            status = await self.etcd.status_after_start(self.target, self.replica, seconds=WATCH_SECONDS)
             is_the_learner = status.member_id == self.id and status.learner
             return is_the_learner and not await self._send_promotion(status.leader_id)
         except RecordGone:
@@ -276,7 +272,7 @@ async def serving_members(
     member = find_member(members, member_id)
     # This counts as progress even if the status query fails.
     progress.see("started" if member.started else "listed")
-    status = await etcd.status(target, target.replica)
+    status = await etcd.status_after_start(target, target.replica)
     why_not_healthy = f"; {status.why_not_healthy}" if status.why_not_healthy else ""
     progress.report(
         f"member {status.member_id} at raft index {status.raft_applied_index} of {status.raft_index}{why_not_healthy}"

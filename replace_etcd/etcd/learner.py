@@ -2,12 +2,14 @@
 
 from contextlib import suppress
 from dataclasses import dataclass
+from functools import partial
 
 from replace_etcd.cluster import POD, CommandResult, Patch, gone
 from replace_etcd.errors import NotStarted, NotYet, OutcomeUnknown, VolumeTaken
 from replace_etcd.etcd.client import EtcdClient, output_of
 from replace_etcd.etcd.command_results import denial_in
 from replace_etcd.etcd.etcdctl import ENDPOINT_STATUS
+from replace_etcd.etcd.starting import ask_starting_member
 from replace_etcd.kubernetes.edits import held_pod
 from replace_etcd.kubernetes.edits.patches import ChangePermit, guarded_patch
 from replace_etcd.kubernetes.objects import Pod, StatefulSet
@@ -144,9 +146,8 @@ class Learner:
         await wait_for(self.tools, place, runs, f"etcd has started in {pod}", ANSWER_SECONDS)
         endpoint = (target.etcdctl or documented_access(self.tools.settings)).endpoint_in(self.replica)
         without_root = target.model_copy(update={"client_secret": ""})
-        answer = await EtcdClient(self.tools).run(
-            without_root, pod, ENDPOINT_STATUS, endpoint=endpoint, seconds=ANSWER_SECONDS
-        )
+        call = partial(EtcdClient(self.tools).run, without_root, pod, ENDPOINT_STATUS, endpoint=endpoint)
+        answer = await ask_starting_member(call, ANSWER_SECONDS)
         return not answer.exit_code or NO_LOGIN in answer.stderr or bool(denial_in(answer.stderr))
 
     async def received_bytes(self, own: Pod) -> int | None:

@@ -55,7 +55,7 @@ async def test_promotion_is_sent_after_one_status_query(in_sync):
 )
 async def test_no_promotion_is_sent_unless_the_new_learner_answers(state, member_id):
     etcd = EtcdWithLearner(**state)
-    assert (await etcd.promote(member_id), etcd.asked) == (False, PROMOTION[:1])
+    assert (await etcd.promote(member_id), {*etcd.asked}) == (False, {PROMOTION[0]})
 
 
 async def test_nothing_is_sent_without_the_record():
@@ -89,6 +89,8 @@ class UnderWrites:
     async def status(self, _target, _pod):
         index = 1000 * (self.now + 1) - next(self.lags)
         return status_of("b", index, index).model_copy(update={"learner": True})
+
+    status_after_start = status
 
     async def status_by_first(self, target, _pods):
         return await self.status_by_any(target)
