@@ -5,11 +5,14 @@ server, and can be slow. So the run calls `begin` to start the transfer as an ac
 calls `finish` before it deletes the Pod. The run's result names the copy, or warns that there is none.
 """
 
+from collections.abc import Iterator
+from contextlib import contextmanager
 from typing import Any
 
 from temporalio import workflow
 from temporalio.exceptions import ApplicationError
 
+from workflows.engine import versions
 from workflows.engine.errors import StepFailed, Stopped
 from workflows.engine.report import RunReport
 from workflows.engine.steps import StepRunner
@@ -62,6 +65,24 @@ class SnapshotCopy:
         self._copying = self._steps.start_beside(Snapshots.copy_snapshot, source)
         self._copying.add_done_callback(self._note_end)
 
+    @contextmanager
+    def yielding(self) -> Iterator[None]:
+        """Stop an unfinished copy during the block, and begin it again afterwards, however the block ends.
+
+        The copy shares a node's CPU, disk and network with a learner that catches up, and etcd survives no failure
+        until then. The copy has begun earlier all the same, because a small snapshot arrives within those seconds.
+        """
+        copying = self._copying
+        if copying is None or copying.done() or not versions.copy_yields_to_the_learner():
+            yield
+            return
+        copying.cancel()
+        try:
+            yield
+        finally:
+            if not _has_succeeded(copying):
+                self.begin(self._source)
+
     async def finish(self) -> None:
         """Wait for the copy before the Pod is deleted. A request to stop ends the copy."""
         if self._source is None or self._copying is None:
@@ -109,9 +130,13 @@ class SnapshotCopy:
 
     def _note_end(self, copying: Any) -> None:
         """Keep the copy for the result. A failed precondition means that the Pod, and so the snapshot, is gone."""
-        if not copying.cancelled() and copying.exception() is None:
+        if _has_succeeded(copying):
             self._report.snapshot = copying.result().snapshot
         elif not copying.cancelled() and isinstance(cause := copying.exception().__cause__, ApplicationError):
             self._is_pod_gone = cause.type == PreconditionFailed.type_name
         if self._report.outcome is None:
             self._report.show()
+
+
+def _has_succeeded(copying: workflow.ActivityHandle[SnapshotTaken]) -> bool:
+    return copying.done() and not copying.cancelled() and copying.exception() is None

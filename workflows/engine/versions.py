@@ -166,6 +166,11 @@ def approval_covers_effects() -> bool:
     return workflow.patched("an-approval-covers-effects")
 
 
+def copy_yields_to_the_learner() -> bool:
+    """Whether the copy of the snapshot to the worker is stopped while the learner catches up."""
+    return workflow.patched("the-copy-yields-to-the-learner")
+
+
 def mark_earlier_changes_inherited() -> None:
     """Mark that the run takes responsibility for what earlier runs have changed or sent."""
     workflow.deprecate_patch("nothing-begun-is-forgotten")

@@ -69,7 +69,8 @@ async def replace_member(run: Run) -> None:
         await run.step(Members.add_member)
     run.enter(Phase.REJOINING)
     if run.target.joining.workflow_adds_member:
-        await run.step(InPlace.run_learner, **run.new_member)     # never Ready, so no budget counts a learner
+        with run.snapshot_copy.yielding():                        # the leader's data comes first
+            await run.step(InPlace.run_learner, **run.new_member)  # never Ready, so no budget counts a learner
         await run.snapshot_copy.finish()                          # waits for the transfer; the member votes by now
         await run.step(InPlace.hand_over_member)
     await run.step(Members.wait_for_voter, **run.new_member)

@@ -128,6 +128,62 @@ async def test_only_the_hand_over_waits_for_the_copy(copying):
     assert (result.outcome, result.snapshot, result.reason) == (Outcome.REPLACED, SNAPSHOT, "")
 
 
+async def until_running(handle, step, *, without):
+    async def is_so():
+        pending = (await handle.describe()).raw_description.pending_activities
+        return {each.activity_type.name for each in pending} & {step, without} == {step}
+
+    await until(is_so)
+
+
+async def until_the_copy_has_yielded(copying):
+    """The copy has begun before the learner, and is stopped while the learner catches up."""
+    has_begun = copying.script.block("copy_snapshot")
+    copying.script.block("add_member")
+    copying.script.block("run_learner")
+    handle = await copying.start()
+    await has_begun.wait()
+    copying.script.release("add_member")
+    await until_running(handle, "run_learner", without="copy_snapshot")
+    copying.script.release("copy_snapshot")
+    return handle
+
+
+async def test_the_copy_yields_to_the_learner_and_follows_its_promotion(copying):
+    handle = await until_the_copy_has_yielded(copying)
+    copying.script.release("run_learner")
+    result = await handle.result()
+    assert (result.outcome, result.snapshot, result.reason) == (Outcome.REPLACED, SNAPSHOT, "")
+    calls = [
+        name for name in copying.script.calls if name in ("copy_snapshot", "run_learner", "hand_over_member")
+    ]
+    assert calls == ["copy_snapshot", "run_learner", "copy_snapshot", "hand_over_member"]
+
+
+async def test_the_copy_goes_on_when_the_learner_fails(copying):
+    handle = await until_the_copy_has_yielded(copying)
+    copying.script.fail("run_learner")
+    copying.script.release("run_learner")
+    await asked(handle)
+
+    async def has_arrived():
+        pending = (await handle.describe()).raw_description.pending_activities
+        return "copy_snapshot" not in {each.activity_type.name for each in pending}
+
+    await until(has_arrived)
+    await handle.execute_update("resolve", {"choice": "abandon", "by": "ann"})
+    assert (await copying.failure(handle))[1].snapshot == SNAPSHOT
+
+
+async def test_a_copy_that_has_arrived_before_the_learner_starts_is_not_repeated(copying):
+    copying.script.block("add_member")
+    handle = await copying.start()
+    await until_running(handle, "add_member", without="copy_snapshot")
+    copying.script.release("add_member")
+    assert (await handle.result()).snapshot == SNAPSHOT
+    assert copying.script.calls.count("copy_snapshot") == 1
+
+
 async def test_a_failed_copy_is_a_warning(copying):
     copying.script.fail("copy_snapshot")
     result = await copying.run()
