@@ -127,7 +127,7 @@ bench: bench-replacement bench-recovery bench-diagnose bench-fleet bench-report
 bench-replacement: setup
 	$(BENCH) replacement --runs $(RUNS) --database-size 0
 	$(BENCH) replacement --runs $(RUNS) --database-size 1GB --link
-	$(BENCH) replacement --runs 1 --database-size 4GB
+	$(BENCH) replacement --runs $(RUNS) --database-size 4GB
 
 bench-recovery: setup
 	$(BENCH) recovery --runs $(RUNS) --database-size 1GB --link
