@@ -18,20 +18,25 @@ OTHER_SECONDS = 30
 LONGEST_HASH_SECONDS = 2
 
 
+def usual_seconds(size: int) -> float:
+    """Return how long one pass over this many bytes usually takes. That is an estimate, and no time limit."""
+    return size / USUAL_RATE
+
+
 def is_hashed_quickly(size: int) -> bool:
     """Whether a serving member may be asked for the hash of this many bytes.
 
     A member that gets writes answers no client and no probe during a hash. If it is the leader, every lease that is
     shorter than the hash expires, and etcd deletes the keys of those leases.
     """
-    return size <= LONGEST_HASH_SECONDS * USUAL_RATE
+    return usual_seconds(size) <= LONGEST_HASH_SECONDS
 
 
 def estimates(size: int, until: str) -> list[str]:
     """Return the clause about the duration, which follows "will"; none for a small database."""
     if size <= LARGE_DATABASE:
         return []
-    minutes = math.ceil((OTHER_SECONDS + PASSES * size / USUAL_RATE) / 60)
+    minutes = math.ceil((OTHER_SECONDS + PASSES * usual_seconds(size)) / 60)
     assumption = f"if disks and network carry the {size_in_words(size)} at {USUAL_RATE // 10**6} MB/s"
     return [f"take about {minutes} min until {until}, {assumption}"]
 

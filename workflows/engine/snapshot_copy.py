@@ -5,8 +5,9 @@ server, and can be slow. So the run calls `begin` to start the transfer as an ac
 calls `finish` before it deletes the Pod. The run's result names the copy, or warns that there is none.
 """
 
+import asyncio
 from collections.abc import Iterator
-from contextlib import contextmanager
+from contextlib import contextmanager, suppress
 from typing import Any
 
 from temporalio import workflow
@@ -22,9 +23,13 @@ with workflow.unsafe.imports_passed_through():
     from replace_etcd.errors import PreconditionFailed
     from replace_etcd.models import changed
     from replace_etcd.models.failure import Failure
+    from replace_etcd.models.large_database import usual_seconds
     from replace_etcd.models.plan import SNAPSHOT, Check
     from replace_etcd.models.steps import MembersSeen, SnapshotTaken, SnapshotToCopy
     from replace_etcd.runs.situations import remedy_to_fetch_snapshot, snapshot_in_pod
+
+Copying = workflow.ActivityHandle[SnapshotTaken]
+LEARNER_START_SECONDS = 10
 
 
 class SnapshotCopy:
@@ -34,7 +39,7 @@ class SnapshotCopy:
         self._steps = steps
         self._report = report
         self._source: SnapshotToCopy | None = None
-        self._copying: workflow.ActivityHandle[SnapshotTaken] | None = None
+        self._copying: Copying | None = None
         self.warning: Failure | str = ""
         """Why the result has no snapshot, or one that may be gone."""
         self._is_pod_gone = False
@@ -67,21 +72,34 @@ class SnapshotCopy:
 
     @contextmanager
     def yielding(self) -> Iterator[None]:
-        """Stop an unfinished copy during the block, and begin it again afterwards, however the block ends.
+        """Stop an unfinished copy while the learner catches up in the block, and begin the copy again afterwards.
 
-        The copy shares a node's CPU, disk and network with a learner that catches up, and etcd survives no failure
-        until then. The copy has begun earlier all the same, because a small snapshot arrives within those seconds.
+        The copy shares a node's CPU, disk and network with the learner, and etcd survives no failure until the learner
+        votes. The copy has begun earlier all the same, because a small snapshot arrives within those seconds.
         """
-        copying = self._copying
-        if copying is None or copying.done() or not versions.copy_yields_to_the_learner():
+        source, copying = self._source, self._copying
+        if source is None or copying is None or copying.done() or not versions.copy_yields_to_the_learner():
             yield
             return
         copying.cancel()
+        pause = asyncio.create_task(self._pause(source, copying))
         try:
             yield
         finally:
-            if not _has_succeeded(copying):
-                self.begin(self._source)
+            pause.cancel()
+            self._resume(copying)
+
+    async def _pause(self, source: SnapshotToCopy, stopped: Copying) -> None:
+        """A learner that takes longer than usual may be stuck, and a request to stop will end the copy at `finish`."""
+        seconds = LEARNER_START_SECONDS + usual_seconds(source.snapshot.size)
+        with suppress(TimeoutError):
+            await workflow.wait_condition(lambda: self._steps.stop_requested, timeout=seconds)
+        self._resume(stopped)
+
+    def _resume(self, stopped: Copying) -> None:
+        """Begin the copy again, only once, and not if it has arrived before the cancellation has reached it."""
+        if self._copying is stopped and not _has_succeeded(stopped):
+            self.begin(self._source)
 
     async def finish(self) -> None:
         """Wait for the copy before the Pod is deleted. A request to stop ends the copy."""
@@ -138,5 +156,5 @@ class SnapshotCopy:
             self._report.show()
 
 
-def _has_succeeded(copying: workflow.ActivityHandle[SnapshotTaken]) -> bool:
+def _has_succeeded(copying: Copying) -> bool:
     return copying.done() and not copying.cancelled() and copying.exception() is None

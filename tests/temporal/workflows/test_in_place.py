@@ -2,6 +2,7 @@
 
 import pytest
 
+from replace_etcd.models import changed
 from replace_etcd.models.failed_replicas import FailedReplicasRequest
 from replace_etcd.models.request import Approval, ReplacementRequest
 from replace_etcd.models.result import EtcdNow, Outcome, Snapshot
@@ -128,6 +129,18 @@ async def test_only_the_hand_over_waits_for_the_copy(copying):
     assert (result.outcome, result.snapshot, result.reason) == (Outcome.REPLACED, SNAPSHOT, "")
 
 
+async def start_copy_before_learner(copying, size):
+    to_copy = changed(copying.script.answers["take_snapshot"].to_copy, snapshot=changed(SNAPSHOT, size=size))
+    copying.script.answers["take_snapshot"] = SnapshotTaken(to_copy=to_copy)
+    has_begun = copying.script.block("copy_snapshot")
+    copying.script.block("add_member")
+    copying.script.block("run_learner")
+    handle = await copying.start()
+    await has_begun.wait()
+    copying.script.release("add_member")
+    return handle
+
+
 async def until_running(handle, step, *, without):
     async def is_so():
         pending = (await handle.describe()).raw_description.pending_activities
@@ -137,13 +150,8 @@ async def until_running(handle, step, *, without):
 
 
 async def until_the_copy_has_yielded(copying):
-    """The copy has begun before the learner, and is stopped while the learner catches up."""
-    has_begun = copying.script.block("copy_snapshot")
-    copying.script.block("add_member")
-    copying.script.block("run_learner")
-    handle = await copying.start()
-    await has_begun.wait()
-    copying.script.release("add_member")
+    """A database of this size may take hours, so the pause does not end by itself."""
+    handle = await start_copy_before_learner(copying, size=10**12)
     await until_running(handle, "run_learner", without="copy_snapshot")
     copying.script.release("copy_snapshot")
     return handle
@@ -173,6 +181,31 @@ async def test_the_copy_goes_on_when_the_learner_fails(copying):
     await until(has_arrived)
     await handle.execute_update("resolve", {"choice": "abandon", "by": "ann"})
     assert (await copying.failure(handle))[1].snapshot == SNAPSHOT
+
+
+async def until_copied_again(copying, handle):
+    async def has_begun_twice():
+        return copying.script.calls.count("copy_snapshot") == 2
+
+    await until(has_begun_twice)
+    copying.script.release("copy_snapshot")
+    await until_running(handle, "run_learner", without="copy_snapshot")
+    copying.script.release("run_learner")
+    result = await handle.result()
+    assert (result.outcome, result.snapshot) == (Outcome.REPLACED, SNAPSHOT)
+    assert copying.script.calls.count("copy_snapshot") == 2
+
+
+async def test_a_request_to_stop_lets_the_copy_go_on_beside_the_learner(copying):
+    handle = await until_the_copy_has_yielded(copying)
+    await handle.execute_update("abort", {"by": "ann", "reason": "it takes long"})
+    await until_copied_again(copying, handle)
+
+
+@pytest.mark.tier("ci")  # waits for a real timer
+async def test_the_copy_does_not_wait_for_a_learner_that_is_stuck(copying):
+    handle = await start_copy_before_learner(copying, size=1)
+    await until_copied_again(copying, handle)
 
 
 async def test_a_copy_that_has_arrived_before_the_learner_starts_is_not_repeated(copying):
