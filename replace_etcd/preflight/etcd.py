@@ -11,6 +11,7 @@ from replace_etcd.errors import CommandFailed
 from replace_etcd.etcd.command_results import denial_in
 from replace_etcd.etcd.health import ClusterHealth
 from replace_etcd.models.etcd_diagnosis import Cause, Cure, EtcdDiagnosis, MemberDiagnosis
+from replace_etcd.models.large_database import usual_seconds
 from replace_etcd.models.plan import Check, introduced
 from replace_etcd.models.remedy import Remedy
 from replace_etcd.models.target import EtcdctlAccess
@@ -50,20 +51,18 @@ def what_to_await(observed: Observation, limits: WaitLimits, *, is_resumed: bool
         waits = [(limits.election, "an election")]
     else:
         failed = [] if is_resumed else diagnosis.failed
-        waits = [
-            (_until_conclusive(one, Case(observed.member(one.pod), observed.now), limits), f"a change: {one}")
-            for one in failed
-        ]
+        waits = [(_until_conclusive(one, observed, limits), f"a change: {one}") for one in failed]
     return max(waits, default=(0.0, ""))
 
 
-def _until_conclusive(failed: MemberDiagnosis, case: Case, limits: WaitLimits) -> float:
+def _until_conclusive(failed: MemberDiagnosis, observed: Observation, limits: WaitLimits) -> float:
     """Return for how many seconds the diagnosis of one member may still change by itself."""
-    member = case.member
-    # The same data gives the same error, and a large database takes longer to open than any limit here. If the member
-    # starts after all, the watch before its pod is stopped, or the last probe, refuses the run.
-    if case.is_opening_damaged_data:
-        return limits.election / 3
+    member = observed.member(failed.pod)
+    case = Case(member, observed.now)
+    size = observed.health.database_size
+    # The wait would end before the member has read its database again, and so would decide nothing.
+    if case.is_opening_damaged_data and usual_seconds(size) - case.seconds_running > limits.start:
+        return 0.0
     # A member is not replaced for the error of its previous run while the present run may still succeed.
     if failed.cause.cure is Cure.WAIT or (
         case.is_between_crashes and (failed.is_symptom or failed.cause.cure is Cure.REPLACE)

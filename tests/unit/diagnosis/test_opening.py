@@ -1,4 +1,4 @@
-"""Nobody waits for the answer of a member that is still opening its data, however large that data is."""
+"""A member that is still opening its data gets no slow query, and no wait that could decide nothing."""
 
 import pytest
 
@@ -60,12 +60,18 @@ async def test_only_a_member_that_could_answer_gets_the_slow_query(log, is_asked
 
 
 @pytest.mark.parametrize(
-    ("log", "seconds"),
-    [(WITH_DATA + OPENING, 5), (WITH_DATA + line("info", "starting etcd server"), LIMITS.start)],
-    ids=["opens the damaged data again", "has got past the damage"],
+    ("log", "size", "seconds_running", "is_awaited"),
+    [
+        (WITH_DATA + OPENING, 2**30, 10, True),
+        (WITH_DATA + OPENING, 4 * 2**30, 10, False),
+        (WITH_DATA + OPENING, 4 * 2**30, 70, True),
+        (WITH_DATA + line("info", "starting etcd server"), 4 * 2**30, 10, True),
+    ],
+    ids=["opens in time", "cannot open in time", "has almost opened", "is past the damage"],
 )
-def test_preflight_waits_for_the_present_run_of_a_crash_loop_only_if_that_run_is_past_the_damage(
-    log, seconds
+def test_preflight_waits_for_the_present_run_of_a_crash_loop_if_the_wait_can_decide(
+    log, size, seconds_running, is_awaited
 ):
-    observed = Installed().observation(serves(), restarted(in_loop(WITH_DATA + DAMAGED), 10, log), serves())
-    assert what_to_await(observed, LIMITS, is_resumed=False)[0] == seconds
+    crashing = restarted(in_loop(WITH_DATA + DAMAGED), seconds_running, log)
+    observed = Installed().observation(serves(db_size=size), crashing, serves(db_size=size))
+    assert what_to_await(observed, LIMITS, is_resumed=False)[0] == (LIMITS.start if is_awaited else 0)
