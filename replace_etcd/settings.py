@@ -61,23 +61,59 @@ class Settings(BaseSettings):
     model_config = SettingsConfigDict(env_prefix="REPLACE_ETCD_", frozen=True)
 
     admin_cluster: AdminClusterName = Field(
-        default="", description="name of the cluster, where several share a Temporal namespace"
+        default="",
+        description="name of the Kubernetes cluster, where several share a Temporal namespace; in lower case and"
+        " without dots",
     )
-    task_queue: str = "replace-etcd"
+    task_queue: str = Field(
+        default="replace-etcd",
+        description="Temporal's task queue; the worker and its clients need the same value. For a named cluster,"
+        " the default is replace-etcd.NAME",
+    )
     context: str | None = Field(
         default=None, description="context of the kubeconfig; by default the current context"
     )
 
-    stateful_set: str = "kube-etcd"
-    container: str = "kube-etcd"
-    pdb: str = "kube-etcd-pdb"
-    certificates_secret_prefix: str = "kube-etcd-certs"  # noqa: S105 - the prefix of a name, no secret
-    certificates_directory: str = "/etcd.local.config/certificates"
-    client_endpoint: str = "https://127.0.0.1:2379"
-    ca_file: str | None = None
-    certificate_file: str | None = None
-    key_file: str | None = None
-    record: str = "kube-etcd-replacement"
+    stateful_set: str = Field(
+        default="kube-etcd",
+        description="name of etcd's StatefulSet; if there is only one, it is found under any name",
+    )
+    container: str = Field(
+        default="kube-etcd",
+        description="name of etcd's container; if there is only one, it is found under any name",
+    )
+    pdb: str = Field(
+        default="kube-etcd-pdb",
+        description="name of etcd's PodDisruptionBudget; if there is only one, it is found under any name",
+    )
+    certificates_secret_prefix: str = Field(
+        default="kube-etcd-certs",
+        description="prefix of the name of the Secret with etcd's certificates; if unset, the volumes of the"
+        " member's pod come first",
+    )
+    certificates_directory: str = Field(
+        default="/etcd.local.config/certificates",
+        description="directory in etcd's container with etcdCA.crt, etcd.crt and etcd.key; if unset, the files that"
+        " the container names come first",
+    )
+    client_endpoint: str = Field(
+        default="https://127.0.0.1:2379",
+        description="endpoint of etcdctl in etcd's container; if unset, the endpoint that the container names comes"
+        " first",
+    )
+    ca_file: str | None = Field(
+        default=None, description="path in etcd's container of the authority that etcdctl trusts"
+    )
+    certificate_file: str | None = Field(
+        default=None, description="path in etcd's container of the client certificate for etcdctl"
+    )
+    key_file: str | None = Field(
+        default=None, description="path in etcd's container of that certificate's private key"
+    )
+    record: str = Field(
+        default="kube-etcd-replacement",
+        description="name of the ConfigMap that locks an etcd and records the progress of its run",
+    )
 
     stop_config_map: str = Field(
         default="kube-system/replace-etcd-stop",
@@ -91,16 +127,22 @@ class Settings(BaseSettings):
 
     utility_image: str = Field(
         default="gcr.io/gke-on-prem-release/etcd-util:latest",
-        description=f"image of the utility Pod; if unset, etcd's own, or else {PUBLIC_UTILITY_IMAGE}",
+        description="image of the utility Pod. The default is only for GKE on-prem: set the tag of your cluster's"
+        " version there, because latest may not exist. Other products use etcd's own image, or else"
+        f" {PUBLIC_UTILITY_IMAGE}",
     )
     pod_labels: Annotated[dict[str, str], NoDecode] = Field(
         default={},
         description="further labels of the Pods that a run creates, as KEY=VALUE separated by commas",
     )
     pod_annotations: Annotated[dict[str, str], NoDecode] = Field(
-        default={}, description="further annotations of those Pods, in the same form"
+        default={},
+        description="further annotations of the Pods that a run creates, as KEY=VALUE separated by commas",
     )
-    utility_name_prefix: str = "etcd-utility"
+    utility_name_prefix: str = Field(
+        default="etcd-utility",
+        description="prefix of the names of a run's temporary Pods, such as the utility Pod",
+    )
     kubelet_directory: str = Field(
         default="/var/lib/kubelet",
         pattern="^/",
@@ -111,18 +153,25 @@ class Settings(BaseSettings):
         description="comma-separated Secrets with etcd's root credentials (NAME for tls.crt and tls.key, NAME/KEY for a"
         " password), if authentication is on and the pods lack them; {stateful_set} expands to the StatefulSet's name",
     )
-    management_namespace_suffix: str = "-gke-onprem-mgmt"
+    management_namespace_suffix: str = Field(
+        default="-gke-onprem-mgmt",
+        description="on GKE on-prem, what is appended to etcd's namespace to name the namespace of its"
+        " OnPremUserCluster",
+    )
 
     snapshot_dir: Path | None = Field(
         default=None,
-        description="directory on the worker for snapshots of survivors; by default none is taken",
+        description="existing directory on the worker for snapshots of survivors. If unset, a shared worker takes"
+        " no snapshot, and local mode uses its state directory; an empty value turns snapshots off in"
+        " local mode",
     )
     snapshots_at_once: int = Field(
         default=4, ge=1, description="snapshots in transfer to this worker at the same time; others wait"
     )
     namespaces: Annotated[list[str], NoDecode] = Field(
         default=[],
-        description="user clusters in which to look for interrupted replacements, separated by commas; by default all",
+        description="namespaces in which to look for interrupted replacements; by default all, for which the worker"
+        " must be allowed to list all ConfigMaps",
     )
     janitor_interval_seconds: Seconds = Field(
         default=60.0, ge=0, description="interval of the search for interrupted replacements; 0 disables it"
@@ -133,8 +182,9 @@ class Settings(BaseSettings):
 
     audit: str = Field(
         default_factory=_audit_file,
-        repr=False,  # the URL may contain a password
-        description="URL of the audit database, SQLite or PostgreSQL; empty for no audit",
+        repr=False,
+        description="URL of the audit database, SQLite or PostgreSQL; empty for no audit. By default, a worker uses"
+        " the SQLite file ~/.local/state/replace-etcd/audit.db",
     )
 
     require_approval: bool = Field(
@@ -142,14 +192,15 @@ class Settings(BaseSettings):
     )
     only_verified_approvals: bool = Field(
         default=False,
-        description="accept an answer that lets a run continue only from the holder of a token of the HTTP API",
+        description="a run can be approved or continued only with a token of the HTTP API, through the API or its"
+        " pages",
     )
 
     notify_webhook_url: SecretStr | None = Field(
-        default=None, description="receives each notification as JSON (docs/audit.md)"
+        default=None, description="URL that receives each notification as JSON (docs/team/monitoring.md)"
     )
     notify_webhook_secret: SecretStr | None = Field(
-        default=None, description="signs the notifications to the webhook"
+        default=None, description="secret that signs the notifications to the webhook"
     )
     notify_slack_url: SecretStr | None = Field(
         default=None, description="incoming webhook of Slack, or of another chat with that format"
@@ -157,7 +208,9 @@ class Settings(BaseSettings):
     notify_pagerduty_key: SecretStr | None = Field(
         default=None, description="integration key of PagerDuty's Events API v2"
     )
-    notify_pagerduty_url: str = "https://events.pagerduty.com/v2/enqueue"
+    notify_pagerduty_url: str = Field(
+        default="https://events.pagerduty.com/v2/enqueue", description="URL of PagerDuty's Events API v2"
+    )
     notify_link_url: str = Field(
         default="",
         pattern=r"^(https?://[^\s<>|]+)?$",
@@ -170,8 +223,14 @@ class Settings(BaseSettings):
     failure_probe_seconds: Seconds = Field(
         default=10.0, ge=0, description="how long the member must fail before its pod is evicted"
     )
-    eviction_grace_seconds: Annotated[int, WithUnits] = Field(default=3, ge=1)
-    command_timeout_seconds: Annotated[int, WithUnits] = Field(default=8, ge=1)
+    eviction_grace_seconds: Annotated[int, WithUnits] = Field(
+        default=3,
+        ge=1,
+        description="grace period with which a run evicts or deletes the pod of the member that it replaces",
+    )
+    command_timeout_seconds: Annotated[int, WithUnits] = Field(
+        default=8, ge=1, description="time limit of one etcdctl command"
+    )
     api_qps: float = Field(
         default=100.0,
         ge=0,
@@ -182,7 +241,8 @@ class Settings(BaseSettings):
     max_concurrent_waits: int = Field(
         default=1000,
         ge=50,
-        description="maximum number of concurrent steps that only wait: for a node, a drain, a catch-up or an operator",
+        description="maximum number of concurrent steps that only wait: for a node, a drain, a catch-up or an"
+        " operator; at least 50",
     )
     probe_address: str | None = Field(
         default=None,
@@ -200,12 +260,20 @@ class Settings(BaseSettings):
     traces: bool = Field(
         default=False, description="send traces to the collector that OTEL_EXPORTER_OTLP_ENDPOINT names"
     )
-    graceful_shutdown_seconds: Seconds = Field(default=20.0, ge=0)
+    graceful_shutdown_seconds: Seconds = Field(
+        default=20.0,
+        ge=0,
+        description="how long a worker that is asked to stop lets its running steps finish",
+    )
     only_user: bool = Field(
         default=False,
         description="nobody else uses this machine, so local mode may run without a network namespace",
     )
-    log_format: str = Field(default="auto", pattern="^(auto|json|console)$")
+    log_format: str = Field(
+        default="auto",
+        pattern="^(auto|json|console)$",
+        description="format of the log: json, console, or auto for console in a terminal and json elsewhere",
+    )
 
     @property
     def client_secrets(self) -> list[str]:

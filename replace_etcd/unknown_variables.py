@@ -5,8 +5,12 @@ from collections.abc import Mapping
 from difflib import get_close_matches
 
 PREFIX = "REPLACE_ETCD_"
-READ_DIRECTLY = ("ENCRYPTION_KEYS_FILE", "LOCAL")
-"""These settings are no fields of a class, so their names count only in upper case."""
+READ_DIRECTLY = {
+    "ENCRYPTION_KEYS_FILE": "file with the keys that encrypt payloads before Temporal gets them; the worker, the"
+    " command line and the API need the same file",
+    "LOCAL": "the value true gives every command --local; false turns local mode off, also for the kubectl plugin",
+}
+"""These settings are no fields of a class, so their names count only in upper case. The texts are for the manual."""
 OF_THE_TESTS = ("TEST_EVIDENCE", "TEST_SHARD", "TEST_TIERS")
 SERVICE_LINK = re.compile(
     r"\w+_(SERVICE_HOST=|SERVICE_PORT(_\w+)?=|PORT_\d+_(TCP|UDP|SCTP)(_PROTO|_PORT|_ADDR)?=|PORT=(tcp|udp|sctp)://)"

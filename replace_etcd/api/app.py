@@ -36,6 +36,12 @@ WEBHOOK_SCHEMAS = models_json_schema(
     [(alertmanager.AlertGroup, "validation"), (pagerduty.PagerDutyWebhook, "validation")],
     ref_template="#/components/schemas/{model}",
 )[1]["$defs"]
+ROUTERS = (
+    replacement_routes.router,
+    replacement_routes.recoveries,
+    *(routes.router for routes in (etcd_cluster_routes, alertmanager, pagerduty, codec_routes, probes)),
+)
+"""The routes for programs. Unlike the web pages, they are in the OpenAPI description and in the manual."""
 
 
 class _PublicJson(JSONResponse):
@@ -61,10 +67,8 @@ def build(services: Services) -> FastAPI:
     app.state.sessions = Sessions(services.tokens, services.settings.session_hours)
     app.state.surveys = health.RecentSurveys()
     app.state.readiness = probes.ReadinessCheck(services)
-    app.include_router(replacement_routes.router)
-    app.include_router(replacement_routes.recoveries)
-    for routes in (etcd_cluster_routes, alertmanager, pagerduty, codec_routes, probes):
-        app.include_router(routes.router)
+    for router in ROUTERS:
+        app.include_router(router)
     for pages in (login, home, health, audit_pages, run_pages):
         app.include_router(pages.router, include_in_schema=False)
     _handle_errors(app, services)

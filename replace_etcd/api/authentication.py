@@ -2,7 +2,6 @@
 
 import base64
 import binascii
-from collections.abc import Callable
 from dataclasses import dataclass
 from typing import Annotated
 
@@ -94,13 +93,15 @@ def require(caller: Caller | None, *roles: Role) -> Caller:
     return caller
 
 
-def permitted(*roles: Role) -> Callable[[Request], Caller]:
+class Permitted:
     """A dependency that requires a token with one of these roles."""
 
-    def check(request: Request) -> Caller:
-        return require(request.state.caller, *roles)
+    def __init__(self, *roles: Role) -> None:
+        self.roles = roles
 
-    return check
+    def __call__(self, request: Request) -> Caller:
+        """The caller of the request; 403 if its token has none of the roles."""
+        return require(request.state.caller, *self.roles)
 
 
 # Only for the OpenAPI description: the middleware authenticates before a route is chosen.
@@ -108,9 +109,9 @@ BEARER = HTTPBearer(auto_error=False, description="created by `replace-etcd api 
 BEARER_TOKEN = [Security(BEARER)]
 APPROVERS = (Role.APPROVE,)
 OPERATORS = (Role.START, Role.APPROVE)
-Reader = Annotated[Caller, Depends(permitted(Role.READ))]
-Starter = Annotated[Caller, Depends(permitted(Role.START))]
-Approver = Annotated[Caller, Depends(permitted(*APPROVERS))]
-Operator = Annotated[Caller, Depends(permitted(*OPERATORS))]
-Decrypter = Annotated[Caller, Depends(permitted(Role.DECRYPT))]
-Alerter = Annotated[Caller, Depends(permitted(Role.ALERT, Role.START))]
+Reader = Annotated[Caller, Depends(Permitted(Role.READ))]
+Starter = Annotated[Caller, Depends(Permitted(Role.START))]
+Approver = Annotated[Caller, Depends(Permitted(*APPROVERS))]
+Operator = Annotated[Caller, Depends(Permitted(*OPERATORS))]
+Decrypter = Annotated[Caller, Depends(Permitted(Role.DECRYPT))]
+Alerter = Annotated[Caller, Depends(Permitted(Role.ALERT, Role.START))]

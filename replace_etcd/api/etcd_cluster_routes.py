@@ -37,7 +37,10 @@ class SurveyQuery(SurveyRequest):
 async def listing(
     services: InjectedServices, _caller: Reader, query: Annotated[SurveyQuery, Query()]
 ) -> Survey:
-    """The worker reads the health from Kubernetes for each request; hundreds of etcd clusters take some seconds."""
+    """The worker reads the health from Kubernetes for each request; hundreds of etcd clusters take some seconds.
+
+    One response has up to about 4,000 etcd clusters.
+    """
     return await survey(services.of(query.admin_cluster), query)
 
 

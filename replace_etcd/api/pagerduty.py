@@ -197,7 +197,9 @@ def read_secrets(path: Path) -> list[str]:
 async def from_pagerduty(
     services: InjectedServices,
     request: Request,
-    x_pagerduty_signature: Annotated[str, Header(max_length=1000)] = "",
+    x_pagerduty_signature: Annotated[
+        str, Header(max_length=1000, description="PagerDuty's signatures of the body")
+    ] = "",
 ) -> AlertResult:
     """The request is authenticated by its signature. An incident starts the same kind of run as an alert does."""
     return await receive(services, await request.body(), x_pagerduty_signature)

@@ -34,7 +34,8 @@ PathId = Annotated[
     Path(
         pattern=r"^[^\x00-\x1f\x7f/]+$",
         max_length=1000,
-        description="id of a run, as a start returns it; a namespace or workflow id means its newest run",
+        description="id of a run, as a start returns it; a workflow id means its newest run, and a namespace its"
+        " newest replacement, never a recovery",
         examples=["019abc2e-8b1f-7c52-9d6e-2f4a6c0d9e11", "user-cluster-1"],
     ),
 ]
@@ -120,16 +121,18 @@ class ListQuery(Input):
 
     model_config = BUILT_AT_ONCE
 
-    admin_cluster: AdminClusterName | None = None
-    user_cluster: Namespace | None = None
-    replica: ReplicaName | None = None
-    incident: FreeText | None = None
-    outcome: Outcome | None = None
+    admin_cluster: AdminClusterName | None = Field(
+        default=None, description="only in this Kubernetes cluster"
+    )
+    user_cluster: Namespace | None = Field(default=None, description="only in this namespace")
+    replica: ReplicaName | None = Field(default=None, description="only replacements of this member")
+    incident: FreeText | None = Field(default=None, description="only replacements for this incident")
+    outcome: Outcome | None = Field(default=None, description="only replacements with this outcome")
     person: FreeText | None = Field(default=None, description="who requested the replacement or answered it")
     since: Moment | None = Field(default=None, description="only replacements started at this time or later")
     until: Moment | None = Field(default=None, description="only replacements started before this time")
     plans: bool = Field(default=False, description="include plans (dry runs)")
-    limit: int = Field(default=50, ge=1, le=500)
+    limit: int = Field(default=50, ge=1, le=500, description="maximum number of runs on a page")
     cursor: Cursor | None = Field(default=None, description="next_cursor of the previous page")
 
 

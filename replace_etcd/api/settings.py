@@ -28,12 +28,18 @@ class ApiSettings(BaseSettings):
 
     model_config = SettingsConfigDict(env_prefix="REPLACE_ETCD_API_", frozen=True, env_ignore_empty=True)
 
-    listen: str = Field(default="127.0.0.1:8080", description="HOST:PORT, for IPv6 [::1]:8080")
+    listen: str = Field(
+        default="127.0.0.1:8080",
+        description="HOST:PORT to listen on, for IPv6 [::1]:8080; any address but the loopback needs TLS or"
+        " REPLACE_ETCD_API_BEHIND_PROXY",
+    )
     tokens_file: Path = Field(
         default=Path("/etc/replace-etcd/tokens"),
         description="file of tokens; `replace-etcd api token` adds one",
     )
-    tls_certificate: Path | None = Field(default=None, description="certificate chain, PEM")
+    tls_certificate: Path | None = Field(
+        default=None, description="file with the certificate chain, PEM; it is read at the start"
+    )
     tls_key: Path | None = Field(
         default=None, description="private key of the certificate, PEM, without a passphrase"
     )
@@ -57,36 +63,59 @@ class ApiSettings(BaseSettings):
         " by commas",
     )
     public_url: str = Field(
-        default="", description="URL that clients use, for an absolute Location header and the pages' links"
+        default="",
+        description="URL that clients use, with the path that a proxy removes; for an absolute Location header and"
+        " the pages' links",
     )
     session_hours: float = Field(
         default=12.0, ge=0.01, le=8760, description="how long a browser stays signed in"
     )
 
-    max_body_bytes: int = Field(default=262_144, ge=1024, description="PagerDuty sends up to 256 KiB")
+    max_body_bytes: int = Field(
+        default=262_144,
+        ge=1024,
+        description="size limit for the body of a request; PagerDuty sends up to 256 KiB",
+    )
     max_alerts_bytes: int = Field(
         default=67_108_864,
         ge=1024,
-        description="size limit for a notification; Alertmanager itself sets none",
+        description="size limit for a notification of Alertmanager, which itself sets none; a notification of the"
+        " default size needs 400 MB of memory",
     )
     body_seconds: float = Field(default=10.0, gt=0, description="time limit for the body of a request")
     request_seconds: float = Field(default=30.0, gt=0, description="time limit for a request")
     answer_seconds: float = Field(
         default=10.0, gt=0, description="time limit for a worker to accept an approval or another answer"
     )
-    token_rate_per_minute: float = Field(default=300.0, gt=0, description="requests a minute for each token")
-    address_rate_per_minute: float = Field(
-        default=120.0, gt=0, description="requests a minute for each address without a valid token"
+    token_rate_per_minute: float = Field(
+        default=300.0, gt=0, description="requests a minute for each token, in each API process"
     )
-    max_connections: int = Field(default=200, ge=1)
+    address_rate_per_minute: float = Field(
+        default=120.0,
+        gt=0,
+        description="requests a minute for each address without a valid token, in each API process",
+    )
+    max_connections: int = Field(
+        default=200, ge=1, description="maximum number of open connections; beyond it, requests get 503"
+    )
 
-    alert_action: AlertAction = AlertAction.DRY_RUN
+    alert_action: AlertAction = Field(
+        default=AlertAction.DRY_RUN,
+        description="what an alert starts: dry_run for a plan, or require_approval for a replacement that waits for"
+        " approval",
+    )
     alert_new_volume: bool = Field(
         default=False, description="whether a run that an alert starts may give a failed member a new volume"
     )
-    alert_admin_cluster_label: str = "admin_cluster"
-    alert_user_cluster_label: str = "user_cluster"
-    alert_replica_label: str = "pod"
+    alert_admin_cluster_label: str = Field(
+        default="admin_cluster", description="label of an alert that names the Kubernetes cluster"
+    )
+    alert_user_cluster_label: str = Field(
+        default="user_cluster", description="label of an alert that names etcd's namespace"
+    )
+    alert_replica_label: str = Field(
+        default="pod", description="label of an alert that names the pod of the failed member"
+    )
     pagerduty_secrets_file: Path | None = Field(
         default=None, description="file with the signing secrets of the webhook subscription, one per line"
     )
@@ -96,7 +125,9 @@ class ApiSettings(BaseSettings):
         " admin_cluster where there are several",
     )
     pagerduty_replay_seconds: float = Field(
-        default=3600.0, gt=0, description="an older event is ignored; PagerDuty retries for 20 minutes"
+        default=3600.0,
+        gt=0,
+        description="an event of PagerDuty that is older than this starts nothing; PagerDuty retries for 20 minutes",
     )
 
     @field_validator("listen")

@@ -45,7 +45,11 @@ app = App(
     no_args_is_help=True,
 )
 
-Role = Annotated[Text, typer.Option(metavar="NAME")]
+WorkerRole = Annotated[
+    Text, typer.Option(metavar="NAME", help="Role of the workers; it may append and read.")
+]
+ApiRole = Annotated[Text, typer.Option(metavar="NAME", help="Role of the HTTP API; it may append and read.")]
+ReaderRole = Annotated[Text, typer.Option(metavar="NAME", help="Role that may only read.")]
 
 
 @dataclass(frozen=True)
@@ -271,7 +275,7 @@ def _import(store: AuditStore, text: str, encryption: Encryption) -> str:
 
 @app.command()
 @_blocking_command
-def migrate(*, worker: Role = None, api: Role = None, reader: Role = None) -> int:
+def migrate(*, worker: WorkerRole = None, api: ApiRole = None, reader: ReaderRole = None) -> int:
     """Update the schema, and grant privileges to the PostgreSQL roles; no role may change stored events."""
     with _open_store():  # which updates the schema
         granted = schema.grant(schema.engine_of(_url()), worker=worker, api=api, reader=reader)

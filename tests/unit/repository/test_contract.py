@@ -132,13 +132,6 @@ class TestPages:
         shown = Limits.model_validate_json(quoted(row[1])[0])
         assert shown == Limits()
 
-    def test_every_setting_is_documented_with_its_default(self) -> None:
-        pages = page("settings") + page("audit")
-        shown = dict(re.findall(r"^#REPLACE_ETCD_(\w+)=(\S*)", pages, re.MULTILINE))
-        assert shown.keys() >= {name.upper() for name in Settings.model_fields}
-        given = {name.lower(): text for name, text in shown.items() if text}
-        assert Settings(**given) == Settings()
-
 
 @pytest.mark.parametrize("document", DOCUMENTS, ids=lambda path: path.name)
 class TestEveryDocument:

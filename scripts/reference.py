@@ -1,0 +1,251 @@
+"""Writes the manual's reference of commands, settings and routes from the code; `make reference` runs it.
+
+A description that is kept by hand beside the code goes stale. The pages are committed, so that they can be read in the
+repository, and they must therefore be the same on every machine. They use lists, because a table of prose is too wide
+for a phone.
+"""
+
+import re
+import textwrap
+from collections.abc import Iterable, Iterator, Mapping
+from pathlib import Path
+from typing import Any
+
+import typer
+from fastapi.openapi.utils import get_openapi
+from fastapi.routing import APIRoute
+from pydantic.fields import FieldInfo
+from pydantic_settings import BaseSettings
+from typer.core import TyperGroup
+
+from replace_etcd.api.app import ROUTERS
+from replace_etcd.api.authentication import Permitted
+from replace_etcd.api.settings import ApiSettings
+from replace_etcd.cli import invocation
+from replace_etcd.cli.app import EXIT_CODES, SECTIONS, app
+from replace_etcd.cli.common_options import CLUSTER_PANEL, TEMPORAL_PANEL
+from replace_etcd.settings import Settings
+from replace_etcd.unknown_variables import PREFIX, READ_DIRECTLY
+
+FOLDER = Path(__file__).parent.parent / "docs" / "reference"
+NOTICE = "<!-- Generated from the code by `make reference`. Change the code, and not this page. -->"
+WIDTH = 120
+NO_BREAK = "\N{NO-BREAK SPACE}"
+
+LITERAL = re.compile(
+    r"""`[^`]+`
+    | (?<![\w-])--?[a-z][a-z-]*                    # an option
+    | \b[A-Z]+_(?:\.\.\.|[A-Z_]*[A-Z](?:_\.\.\.)?) # a variable, or a family of variables
+    | \{?\b[a-z]+(?:_[a-z]+)+\b\}?                 # a field
+    | (?:https?://|(?<!\S)~?/)[^\s,;)]*[^\s,;).]   # a URL or a path
+    | \[::1\]:\d+
+    """,
+    re.VERBOSE,
+)
+"""The words of a help text that a reader types as they are."""
+CITED_PAGE = re.compile(r"\(docs/([\w/-]+\.md)\)")
+
+COMMANDS_INTRODUCTION = """\
+`replace-etcd COMMAND --help` prints the same descriptions. Each command also runs as `kubectl replace-etcd COMMAND`.
+The plugin differs in three ways:
+
+- `-n` and `--namespace` name the namespace of etcd, and Temporal's namespace is only `--temporal-namespace`.
+- Without a namespace, the plugin uses that of the kubeconfig's context. `-A` selects every namespace, where a command
+  can do without one.
+- The plugin runs in [local mode](../start/local-mode.md), unless a Temporal is configured."""
+SETTINGS_INTRODUCTION = """\
+The worker, the HTTP API and the command line read their settings from environment variables. Separate the items of a
+list with commas. The worker's numbers of seconds may also be written as durations, such as `2h`.
+
+Each program warns of a variable that begins with `REPLACE_ETCD_` but is no setting, and names the nearest setting. The
+variables that Kubernetes sets for a Service get no warning.
+
+The addresses and credentials of other systems come from their usual variables:
+
+- `KUBECONFIG` names [the kubeconfig](connections.md).
+- `TEMPORAL_ADDRESS`, `TEMPORAL_NAMESPACE`, `TEMPORAL_API_KEY` and `TEMPORAL_TLS_...` describe
+  [a shared Temporal](../team/temporal.md)."""
+ROUTES_INTRODUCTION = """\
+`GET /openapi.json` needs no token, and describes every body and every response, with examples.
+[The HTTP API](../team/api.md) explains tokens, repeated requests and errors. The body of a start has the fields of
+[the contract's input](contract.md)."""
+
+
+def markdown(text: str) -> str:
+    """Return a help text as one line of Markdown, with its literal words as code."""
+    line = " ".join(text.split())
+    plain = [re.sub(r"[*\[\]]", r"\\\g<0>", part).replace("<", "&lt;") for part in LITERAL.split(line)]
+    code = [f"`{word.strip('`')}`" for word in LITERAL.findall(line)]
+    joined = "".join(before + word for before, word in zip(plain, [*code, ""], strict=True))
+    return CITED_PAGE.sub(r"([details](../\1))", joined)
+
+
+def sentence(text: str) -> str:
+    """Return a description as a sentence of Markdown."""
+    line = markdown(text)
+    return line[:1].upper() + line[1:].removesuffix(".") + "." if line else ""
+
+
+def wrapped(line: str, indent: str = "") -> str:
+    """Break a line of Markdown between its words, but not within code that fits on a line."""
+    glued = re.sub(
+        "`[^`]+`", lambda code: code[0].replace(" ", NO_BREAK) if len(code[0]) < 80 else code[0], line
+    )
+    filled = textwrap.fill(
+        glued, WIDTH, subsequent_indent=indent, break_long_words=False, break_on_hyphens=False
+    )
+    return filled.replace(NO_BREAK, " ")
+
+
+def paragraphs(text: str) -> list[str]:
+    """Return the paragraphs of a docstring as Markdown."""
+    return [wrapped(markdown(paragraph)) for paragraph in text.split("\n\n")]
+
+
+def bullets(lines: Iterable[str]) -> str:
+    """Return lines of Markdown as a list."""
+    return "\n".join(wrapped(f"- {line}", indent="  ") for line in lines)
+
+
+def commands() -> Iterator[str]:
+    """Yield the blocks of the page of commands. The options that many commands share are described once."""
+    invocation.begin(invocation.PROGRAM, [])
+    program = typer.main.get_group(app)
+    yield from ("# Commands", COMMANDS_INTRODUCTION)
+    for heading, section in SECTIONS.items():
+        yield f"## {heading}"
+        for name in section:
+            yield from _command(name, program.commands[name])
+
+    yield "## Common options"
+    yield "Each command above says which of these options it takes."
+    start = program.commands["start"]
+    for heading, panel in (
+        ("Options for the cluster", CLUSTER_PANEL),
+        ("Options for Temporal", TEMPORAL_PANEL),
+    ):
+        yield f"### {heading}"
+        yield bullets(_parameter(start, each) for each in _parameters(start, panel))
+    yield "### Options without a command"
+    yield bullets(_parameter(program, each) for each in _parameters(program, None))
+
+    yield "## Exit codes"
+    yield "These codes apply unless a command names its own. [The contract](contract.md) has the code of each outcome."
+    codes = [each.split(maxsplit=1) for each in EXIT_CODES.removeprefix("Exit codes:").split(";")]
+    yield bullets(f"`{code}`: {sentence(meaning)}" for code, meaning in codes)
+
+
+def _command(name: str, command: Any) -> Iterator[str]:
+    """Yield the blocks of a command and of its subcommands. Typer does not export the types of both."""
+    usage = " ".join([invocation.PROGRAM, name, *command.collect_usage_pieces(typer.Context(command))])
+    yield f"### {name}"
+    yield f"```text\n{usage}\n```"
+    yield from paragraphs(command.help)
+    yield bullets(_parameter(command, each) for each in _parameters(command, None))
+    common = [*_parameters(command, CLUSTER_PANEL), *_parameters(command, TEMPORAL_PANEL)]
+    if common:
+        flags = ", ".join(f"`{each.opts[-1]}`" for each in common)
+        yield wrapped(f"[Common options](#common-options): {flags}.")
+    if isinstance(command, TyperGroup):
+        for word, subcommand in command.commands.items():
+            if not subcommand.hidden:
+                yield from _command(f"{name} {word}", subcommand)
+
+
+def _parameters(command: Any, panel: str | None) -> list[Any]:
+    """Return the visible parameters in a panel of common options; with None, the command's own parameters."""
+    common = (CLUSTER_PANEL, TEMPORAL_PANEL)
+    visible = [each for each in command.params if not each.hidden]
+    if panel is None:
+        visible.sort(key=lambda each: each.param_type_name != "argument")
+        return [each for each in visible if each.rich_help_panel not in common]
+    return [each for each in visible if each.rich_help_panel == panel]
+
+
+def _parameter(command: Any, parameter: Any) -> str:
+    """Return a parameter as `--help` describes it. Typer appends the default and the range in brackets."""
+    spelling, text = parameter.get_help_record(typer.Context(command))
+    if parameter.param_type_name == "argument":
+        spelling = spelling.partition(" <")[0]
+    spelling = spelling.replace("|", " | ")  # so that a long list of choices can be broken on a phone
+    description, _, remarks = f"  {text}".partition("  [")
+    notes = [re.sub(r"^default: \((.*)\)$", r"default: \1", note) for note in remarks[:-1].split("; ")]
+    notes = [f"range: `{note}`" if "<" in note or ">" in note else note for note in notes]
+    return " ".join(filter(None, [f"`{spelling}`:", markdown(description), *map(sentence, notes)]))
+
+
+def settings() -> Iterator[str]:
+    """Yield the blocks of the page of settings."""
+    worker = _variables(Settings)
+    notifications = {name: field for name, field in worker.items() if name.startswith(f"{PREFIX}NOTIFY_")}
+    yield from ("# Settings", SETTINGS_INTRODUCTION)
+    yield "## The worker and local mode"
+    yield "The defaults for the names of Kubernetes objects are those of GKE on-prem."
+    yield _settings({name: field for name, field in worker.items() if name not in notifications})
+    yield "## Notifications"
+    yield "The worker reads these settings."
+    yield _settings(notifications)
+    yield "## The HTTP API"
+    yield _settings(_variables(ApiSettings))
+    yield "## Encryption and the command line"
+    yield bullets(f"`{PREFIX}{name}`: {sentence(text)}" for name, text in READ_DIRECTLY.items())
+
+
+def _variables(model: type[BaseSettings]) -> dict[str, FieldInfo]:
+    prefix = model.model_config["env_prefix"]
+    return {prefix + name.upper(): field for name, field in model.model_fields.items()}
+
+
+def _settings(fields: Mapping[str, FieldInfo]) -> str:
+    return bullets(_setting(name, field) for name, field in fields.items())
+
+
+def _setting(name: str, field: FieldInfo) -> str:
+    """Return a setting with its default. A computed default depends on the machine, so the description states it."""
+    if not field.description:
+        raise ValueError(f"{name} has no description")
+    line = f"`{name}`: {sentence(field.description)}"
+    if field.default_factory or field.default in (None, "", [], {}):
+        return line
+    default = str(field.default).lower() if isinstance(field.default, bool) else str(field.default)
+    return f"{line} Default: `{default.removesuffix('.0')}`."
+
+
+def routes() -> Iterator[str]:
+    """Yield the blocks of the page of routes. OpenAPI has no place for roles, so they come from the dependencies."""
+    found = [route for router in ROUTERS for route in router.routes if isinstance(route, APIRoute)]
+    paths = get_openapi(title="replace-etcd", version="any", routes=found)["paths"]
+    yield from ("# Routes of the HTTP API", ROUTES_INTRODUCTION)
+    for route in found:
+        for method in sorted(route.methods or ()):
+            operation = paths[route.path][method.lower()]
+            yield f"## `{method} {route.path}`"
+            yield wrapped(f"{sentence(operation['summary'])} {_roles(route)}")
+            yield from paragraphs(operation["description"])
+            yield bullets(map(_request_parameter, operation.get("parameters", [])))
+
+
+def _roles(route: APIRoute) -> str:
+    for dependency in route.dependant.dependencies:
+        if isinstance(dependency.call, Permitted):
+            return f"The token needs the role {' or '.join(f'`{role}`' for role in dependency.call.roles)}."
+    return "This route needs no token."
+
+
+def _request_parameter(parameter: Mapping[str, Any]) -> str:
+    name = f"`{parameter['name']}` ({parameter['in']})"
+    return f"{name}: {sentence(parameter['description'])}" if "description" in parameter else name
+
+
+def pages() -> dict[Path, str]:
+    """Return the text of each generated page."""
+    blocks = {"commands": commands(), "settings": settings(), "routes": routes()}
+    return {
+        FOLDER / f"{name}.md": "\n\n".join(filter(None, [*page, NOTICE])) + "\n"
+        for name, page in blocks.items()
+    }
+
+
+if __name__ == "__main__":
+    for path, content in pages().items():
+        path.write_text(content, encoding="utf-8")
