@@ -1,1 +1,4 @@
-"""The benchmarks. `make bench` runs all of them, and `python -m benchmarks PART` runs one (docs/benchmarks.md)."""
+"""The benchmarks. `make bench` runs all of them, and `python -m benchmarks PART` runs one.
+
+docs/contributors/benchmarks.md has the methods and the figures.
+"""

@@ -1,4 +1,4 @@
-"""Writes the generated figures into docs/benchmarks.md and the README."""
+"""Writes the generated figures into docs/contributors/benchmarks.md and the README."""
 
 from __future__ import annotations
 
@@ -21,7 +21,7 @@ def require_clean_commits(results: Path) -> None:
     if dirty := [f"{name} ({commit})" for name, commit in commits.items() if commit.endswith(DIRTY)]:
         raise SystemExit(
             f"No report was written. These results were measured with uncommitted changes: {', '.join(dirty)}.\n"
-            "Commit the changes and repeat these benchmarks; docs/benchmarks.md has the commands."
+            "Commit the changes and repeat these benchmarks; docs/contributors/benchmarks.md has the commands."
         )
 
 

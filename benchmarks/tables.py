@@ -1,4 +1,4 @@
-"""Generates the figures of docs/benchmarks.md and the README from the files in `benchmarks/results`."""
+"""Generates the figures of docs/contributors/benchmarks.md and the README from the files in `benchmarks/results`."""
 
 from __future__ import annotations
 
@@ -11,7 +11,7 @@ from benchmarks.fleet import REAL, Fleets
 from benchmarks.models import RESULTS, Comparison, Machine, Spread, Timing
 from lab.options import parse_size
 
-DOCUMENT = Path(__file__).parent.parent / "docs" / "benchmarks.md"
+DOCUMENT = Path(__file__).parent.parent / "docs" / "contributors" / "benchmarks.md"
 Row = Sequence[str]
 LARGEST_PARTS = 3
 
@@ -121,7 +121,7 @@ def summary(results: Sequence[Comparison]) -> str:
     ]
     return (
         f"From the command until etcd has its spare member again, a replacement takes {', '.join(times)}.\n"
-        "[Benchmarks](docs/benchmarks.md) has the methods, the hardware and the other figures."
+        "[Benchmarks](docs/contributors/benchmarks.md) has the methods, the hardware and the other figures."
     )
 
 
