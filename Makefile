@@ -11,7 +11,7 @@ JOBS ?= 4
 unexport PYTHONDONTWRITEBYTECODE
 
 .PHONY: setup demo test tests test-all explore on-call screenshots lint lock clean programs optional-programs lock-programs
-.PHONY: quick mutants chart
+.PHONY: quick mutants chart docs reference dist
 .PHONY: bench bench-replacement bench-recovery bench-diagnose bench-fleet bench-report
 
 # Programs from conda-forge go into the user's cache. Set-up goes on without one that cannot be fetched, and does not
@@ -118,7 +118,31 @@ screenshots: setup
 	$(BIN)/python -m tests.temporal.ui.screenshots
 	$(BIN)/python -m tests.lab.ui.page_screenshots
 
-# Measured on a quiet machine (docs/benchmarks.md); `make bench` takes about two hours.
+# The manual as a site, in site/. Every warning is an error, so a broken link or anchor fails the build.
+SPHINX := .docs/venv
+$(SPHINX)/.ready: requirements-docs.lock
+	@$(PYTHON) -m venv --clear $(SPHINX)
+	@$(SPHINX)/bin/python -m pip --quiet --disable-pip-version-check install --no-compile $(LOCKED) $<
+	@touch $@
+
+docs: $(SPHINX)/.ready
+	@rm -rf site .docs/doctrees
+	@$(SPHINX)/bin/python -m sphinx --quiet --fail-on-warning --conf-dir scripts/docs --doctree-dir .docs/doctrees . site
+	@cp site/README.html site/index.html
+	@echo "The manual is in site/. To read it: python3 -m http.server --bind 127.0.0.1 --directory site"
+
+# The pages of docs/reference/ that are generated from the code, and committed.
+reference: $(VENV)/.ready
+	@$(BIN)/python scripts/reference.py
+
+# The files of a release, in dist/. With IMAGE=REGISTRY/NAME, the chart names that image, with the version as its tag.
+IMAGE :=
+dist: $(VENV)/.demo-ready
+	@$(FETCH) --optional helm
+	@rm -rf dist
+	@$(BIN)/python -m scripts.release.dist dist $(if $(IMAGE),--image '$(IMAGE)')
+
+# Measured on a quiet machine (docs/contributors/benchmarks.md); `make bench` takes about two hours.
 RUNS ?= 3
 BENCH := $(BIN)/python -m benchmarks
 
@@ -161,6 +185,7 @@ lock: $(VENV)/.ready
 	$(BIN)/uv $(COMPILE) pyproject.toml --extra api --extra lab --group setup --constraint requirements.lock --output-file requirements-demo.lock
 	$(BIN)/uv $(COMPILE) pyproject.toml --extra api --extra postgres --extra traces --constraint requirements.lock --output-file requirements-runtime.lock
 	$(BIN)/uv $(COMPILE) --group mutation --constraint requirements.lock --output-file requirements-mutation.lock
+	$(BIN)/uv $(COMPILE) --group docs --output-file requirements-docs.lock
 	$(BIN)/uv $(COMPILE) requirements.lock --no-deps --format pylock.toml | $(BIN)/python scripts/locked_wheels.py record
 
 # The chart has copies of the manifests, because Flux drops symbolic links. A test compares the copies.
@@ -171,4 +196,4 @@ lock-programs: $(VENV)/.ready
 	$(BIN)/python -m replace_etcd.programs lock
 
 clean:
-	rm -rf $(VENV) .mutation .pytest_cache .mypy_cache .ruff_cache .hypothesis .import_linter_cache
+	rm -rf $(VENV) .docs site dist .mutation .pytest_cache .mypy_cache .ruff_cache .hypothesis .import_linter_cache

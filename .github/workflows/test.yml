@@ -4,6 +4,7 @@ on:
   push:
     branches: [main]
   pull_request:
+  workflow_call: # by release.yml
 
 permissions:
   contents: read
@@ -19,6 +20,7 @@ jobs:
       - uses: actions/setup-python@e797f83bcb11b83ae66e0230d6156d7c80228e7c # v6.0.0
         with:
           python-version: "3.11"
+      - run: make docs
       # Ubuntu restricts user namespaces, and without them the tests that start a lab are deselected.
       - run: sudo sysctl --write kernel.apparmor_restrict_unprivileged_userns=0
       - run: make test ARGS=--max-warnings=0

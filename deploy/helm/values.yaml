@@ -1,7 +1,8 @@
-# docs/install.md has an example. The folder `kubernetes` has copies of ../kubernetes: edit the originals, then
+# docs/team/helm.md has an example. The folder `kubernetes` has copies of ../kubernetes: edit the originals, then
 # run `make chart`.
 
-# Where you have pushed the image that the Dockerfile builds. If empty: replace-etcd, with the chart's appVersion.
+# Where you have pushed the image that the Dockerfile builds. If empty, the chart of a release uses that release's image,
+# and the chart in a checkout uses replace-etcd, with the chart's appVersion.
 image: ""
 
 # The namespaces with an etcd of any product. An entry is a name, or restricts which objects the worker may change:
@@ -17,14 +18,14 @@ userClusters: []
 # Name the server in settings.TEMPORAL_ADDRESS.
 temporalNamespace: ""
 
-# The admin cluster's name, where several share a Temporal namespace (docs/settings.md).
+# The admin cluster's name, where several share a Temporal namespace (docs/team/install.md#several-clusters).
 adminCluster: ""
 
 # With false, the chart creates only Roles in `namespaces`, so the admin of a namespace can install it. The worker then
 # replaces members only in place, and its fleet-wide stop is the ConfigMap replace-etcd-stop in the release's namespace.
 clusterWide: true
 
-# The optional permissions; docs/install.md says what the worker cannot do without each.
+# The optional permissions; docs/team/permissions.md says what the worker cannot do without each.
 drainNodes: true      # list and evict the pods of all namespaces
 newVolumes: true      # list and patch all PersistentVolumes, delete claims
 events: true          # create and list Events
@@ -41,7 +42,7 @@ readNamespaces: null  # read Namespace objects
 # workload and ConfigMap in these namespaces, and list the workloads of all others.
 recovery: false
 
-# Settings of the worker and the API, by name (docs/settings.md, docs/api.md). Secret values belong in the Secrets
+# Settings of the worker and the API, by name (docs/reference/settings.md). Secret values belong in the Secrets
 # replace-etcd-worker and replace-etcd-api. So does REPLACE_ETCD_AUDIT, without which no audit is kept.
 settings: {}
 

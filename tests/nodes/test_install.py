@@ -1,10 +1,11 @@
-"""The commands of docs/install.md start the workers as Pods, which then replace a member of another product than GKE's.
+"""The commands of docs/team/ start the workers as Pods, which then replace a member of another product than GKE's.
 
 The workers have only the permissions that were installed, in a namespace that enforces restricted Pod Security.
 """
 
 import asyncio
 import json
+import re
 import socket
 import sys
 from contextlib import asynccontextmanager
@@ -12,16 +13,20 @@ from contextlib import asynccontextmanager
 import pytest
 import pytest_asyncio
 
-from lab.fixture.names import NAMESPACE, OWNER_NAMESPACE
-from lab.real_nodes.models import Reset
+from lab.binaries import temporal_program
+from lab.fixture.names import NAMESPACE, OWNER_NAMESPACE, nodes
+from lab.real_nodes.images import like_the_original
+from lab.real_nodes.models import Image, Reset
 from lab.real_nodes.network import node_address
 from lab.relay import Relay
 from replace_etcd import __version__
+from scripts.release.dist import package_chart
 from tests.nodes.worker_image import worker_image
 from tests.support.backends.real_nodes import ON_REAL_NODES, reset
 from tests.support.clients.admin_shell import AdminShell, commands_of
 from tests.support.product import WITHIN, replaced
 from tests.support.recoveries.recovery import next_question
+from tests.support.repository.documents import ROOT
 from tests.support.rights.worker_account import Identity
 
 pytestmark = [*ON_REAL_NODES, pytest.mark.tier("all"), pytest.mark.needs("helm")]
@@ -57,6 +62,12 @@ UNINSTALL = {
     "Helm": "helm uninstall replace-etcd --namespace replace-etcd",
     "Kustomize": "kubectl delete -k install --wait=false",
 }
+RELEASE = ROOT / "scripts/release"
+AFTER_THE_RELEASE_TEST = """
+helm uninstall replace-etcd --namespace release-test-workers --ignore-not-found
+kubectl delete namespaces release-test release-test-workers --ignore-not-found
+kubectl delete storageclasses,persistentvolumes --selector like=kind
+"""
 
 
 @pytest_asyncio.fixture(scope="module", loop_scope="session", autouse=True)
@@ -133,3 +144,56 @@ async def test_installed_workers_replace_a_member(product, image, tmp_path, way,
         assert {one for one in refused if not one.startswith(MAY_BE_REFUSED)} == set()
     finally:
         await run(UNINSTALL[way])
+
+
+def stand_ins_for_the_release_test(etcd):
+    """Return an image for each name in the script's manifests."""
+    manifests = "".join(file.read_text() for file in sorted(RELEASE.glob("*.yaml")))
+    temporal, of_etcd, busybox = re.findall(r"image: (\S+)", manifests)
+    return [
+        Image(name=temporal, tools="none", files={"/temporal": temporal_program()}, entrypoint=["/temporal"]),
+        like_the_original(of_etcd, etcd),
+        Image(name=busybox, tools="busybox"),
+    ]
+
+
+def storage_like_kinds(names):
+    """Return a default storage class, and a volume on each node like those that kind's provisioner creates."""
+    default = {"storageclass.kubernetes.io/is-default-class": "true"}
+    objects = [
+        {
+            "apiVersion": "storage.k8s.io/v1",
+            "kind": "StorageClass",
+            "metadata": {"name": "like-kind", "annotations": default, "labels": {"like": "kind"}},
+            "provisioner": "kubernetes.io/no-provisioner",
+            "volumeBindingMode": "WaitForFirstConsumer",
+        }
+    ]
+    for node in names:
+        on_node = {"key": "kubernetes.io/hostname", "operator": "In", "values": [node]}
+        spec = {
+            "storageClassName": "like-kind",
+            "accessModes": ["ReadWriteOnce"],
+            "capacity": {"storage": "1Gi"},
+            "hostPath": {"path": f"/mnt/like-kind/{node}", "type": "DirectoryOrCreate"},
+            "nodeAffinity": {"required": {"nodeSelectorTerms": [{"matchExpressions": [on_node]}]}},
+        }
+        metadata = {"name": f"like-kind-{node}", "labels": {"like": "kind"}}
+        objects.append({"apiVersion": "v1", "kind": "PersistentVolume", "metadata": metadata, "spec": spec})
+    return objects
+
+
+async def test_the_test_of_a_release_passes_with_the_packaged_chart(product, image, tmp_path):
+    """GitHub runs the same script in kind, with the real images."""
+    await reset(product, Reset(empty=True))
+    for each in (image, *stand_ins_for_the_release_test(product.backend.etcd)):
+        await product.lab.publish_image(each)
+    await product.backend.apply(storage_like_kinds(nodes(3)))
+    chart = package_chart(tmp_path, image.name.rpartition(":")[0])
+    shell = AdminShell(tmp_path, product.lab.kubeconfig)
+    script = f'{RELEASE}/replace-member.sh "$KUBECONFIG" {chart} {image.name}'
+    try:
+        assert "has replaced member" in await asyncio.to_thread(shell.run, script)
+        assert "AlreadyExists" in await asyncio.to_thread(shell.run, f"! {script} 2>&1")
+    finally:
+        await asyncio.to_thread(shell.run, AFTER_THE_RELEASE_TEST)

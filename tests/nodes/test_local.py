@@ -24,6 +24,7 @@ from lab.binaries import control_plane_folder, temporal_program
 from lab.fixture.names import NAMESPACE
 from lab.real_nodes.models import Reset
 from replace_etcd.cli.exits import Exit
+from scripts.release.dist import build_packages
 from tests.support.backends.real_nodes import ON_REAL_NODES, reset
 from tests.support.clients.binaries import beside_python
 from tests.support.clients.local_mode import person
@@ -67,7 +68,7 @@ def give_to_user(folder):
 
 @pytest.fixture(scope="module")
 def public():
-    """A folder that every user can read: programs, wheels, and a git repository of the sources."""
+    """A folder that every user can read: programs, wheels, the packages of `make dist`, and a git repository."""
     with tempfile.TemporaryDirectory(prefix="local-") as name:
         folder = Path(name)
         folder.chmod(0o755)
@@ -83,8 +84,7 @@ def public():
                 shutil.copy(ROOT / each, source)
         for words in (["init", "--quiet"], ["add", "."], COMMIT):
             subprocess.run(["git", *words], cwd=source, check=True, timeout=WITHIN)
-        build = [sys.executable, "-m", "hatchling", "build", "--target", "wheel", "--directory", folder]
-        subprocess.run(build, cwd=source, check=True, capture_output=True, timeout=WITHIN)
+        build_packages(folder)
         give_to_user(source)
         project = tomllib.loads((ROOT / "pyproject.toml").read_text())["project"]
         wanted = ["hatchling", *project["dependencies"], *project["optional-dependencies"]["local"]]
@@ -105,7 +105,11 @@ async def after_the_install(public, product, shape, method):
         await asyncio.to_thread(give_to_user, homes)
         del user.environment["REPLACE_ETCD_FAILURE_PROBE_SECONDS"]
         user.environment["PATH"] = f"{user.home}/.local/bin:{public}/bin:/usr/bin:/bin"
-        url = f"git+file://{public}/source" if method == "git" else next(public.glob("*.whl")).as_uri()
+        url = {
+            "git": f"git+file://{public}/source",
+            "wheel": next(public.glob("*.whl")).as_uri(),
+            "source archive": next(public.glob("*.tar.gz")).as_uri(),
+        }[method]
         offline = (
             "--no-index",
             "--find-links",
@@ -126,8 +130,9 @@ async def has_three_voters(backend, user):
     assert len(list(user.states[0].glob(f"snapshots/{NAMESPACE}/*.db"))) == 1
 
 
-async def test_two_commands_replace_a_member(public, product, add_to_summary):
-    async with after_the_install(public, product, "kamaji", "wheel") as user:
+@pytest.mark.parametrize("method", ["wheel", "source archive"])
+async def test_two_commands_replace_a_member(public, product, add_to_summary, method):
+    async with after_the_install(public, product, "kamaji", method) as user:
         installed = time.monotonic()
         diagnosis = await user.runs("diagnose", "-A", code=None)
         diagnosed = time.monotonic() - installed
@@ -140,7 +145,7 @@ async def test_two_commands_replace_a_member(public, product, add_to_summary):
         replaced = time.monotonic() - installed
         await has_three_voters(product.backend, user)
     add_to_summary(
-        f"Kamaji, from a wheel: diagnosis after {diagnosed:.0f} s, three voters after {replaced:.0f} s"
+        f"Kamaji, from the {method}: diagnosis after {diagnosed:.0f} s, three voters after {replaced:.0f} s"
     )
 
 

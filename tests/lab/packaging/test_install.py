@@ -24,6 +24,7 @@ from lab.runner import running_lab
 from lab.temporal_server import running_temporal
 from replace_etcd.cli import app
 from replace_etcd.temporal.replacements import has_worker
+from scripts.release.dist import build_packages
 from tests.support.clients.demo_report import holds
 from tests.support.waiting import until
 
@@ -54,12 +55,6 @@ def run(*command: str | Path, folder: Path, **environment: str) -> str:
     return done.stdout
 
 
-def wheel_of(source: Path, folder: Path) -> Path:
-    run(sys.executable, "-m", "hatchling", "build", "--target", "wheel", "--directory", folder, folder=source)
-    (wheel,) = folder.glob("*.whl")
-    return wheel
-
-
 def files_of(name: str) -> set[str]:
     """Return the paths of the files in a file or folder of the checkout, without bytecode."""
     found = [ROOT / name, *(ROOT / name).rglob("*")]
@@ -67,7 +62,9 @@ def files_of(name: str) -> set[str]:
 
 
 def test_the_wheel_contains_the_product_and_the_lab_as_an_extra(tmp_path: Path) -> None:
-    with ZipFile(wheel_of(ROOT, tmp_path)) as wheel:
+    """The wheel is built from the source archive, so that archive is complete, too."""
+    _, built = build_packages(tmp_path)
+    with ZipFile(built) as wheel:
         held = {name for name in wheel.namelist() if ".dist-info/" not in name}
     product = set().union(*map(files_of, PRODUCT))
     assert held == product | {name.replace("lab", LAB, 1) for name in files_of("lab")}
@@ -118,8 +115,9 @@ def installations(tmp_path_factory: pytest.TempPathFactory) -> Path:
     source.mkdir()
     elsewhere.mkdir()
     git = f"git+file://localhost{repository(source)}"  # before 24.1, pip refuses a URL without a host after an @
+    _, wheel = build_packages(folder)
     requirements = {
-        "file": f"replace-etcd[api,lab] @ {wheel_of(source, folder).as_uri()}",
+        "file": f"replace-etcd[api,lab] @ {wheel.as_uri()}",
         "egg": f"{git}#egg=replace-etcd",
         "git": f"replace-etcd[api,lab] @ {git}",
     }

@@ -11,8 +11,8 @@ from packaging.utils import canonicalize_name
 
 ROOT = Path(__file__).parents[3]
 FULL, RUNTIME, MUTATION = "requirements.lock", "requirements-runtime.lock", "requirements-mutation.lock"
-DEMO = "requirements-demo.lock"
-LOCKS = pytest.mark.parametrize("lock", [FULL, DEMO, RUNTIME, MUTATION])
+DEMO, DOCS = "requirements-demo.lock", "requirements-docs.lock"
+LOCKS = pytest.mark.parametrize("lock", [FULL, DEMO, RUNTIME, MUTATION, DOCS])
 
 
 @dataclass(frozen=True)
@@ -100,3 +100,7 @@ def test_the_demo_installs_nothing_that_only_the_tests_or_a_team_need() -> None:
 
 def test_only_its_own_lock_has_the_mutation_tool() -> None:
     assert [lock for lock in (FULL, RUNTIME, MUTATION) if "mutmut" in pins(lock)] == [MUTATION]
+
+
+def test_only_its_own_lock_has_the_generator_of_the_site() -> None:
+    assert [lock for lock in (FULL, DEMO, RUNTIME, DOCS) if "sphinx" in pins(lock)] == [DOCS]

@@ -14,7 +14,7 @@ from tests.unit.shell.scripts import is_shell_file, scripts_by_hand, scripts_in
 
 ROOT = Path(__file__).parents[3]
 SOURCE = ("activities", "benchmarks", "lab", "replace_etcd", "workflows")
-FOLDERS = (*SOURCE, ".ci", "deploy", "tests")
+FOLDERS = (*SOURCE, ".ci", "deploy", "scripts", "tests")
 MAY_HAVE_SHELL = re.compile(r'"\$|"-e?c"|\.shell\(')
 INTENDED = {
     "SC1003": "a script is quoted for another shell",
