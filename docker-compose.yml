@@ -7,7 +7,7 @@
 # authentication here, so every port is bound to the loopback. Add an authenticating proxy before you expose a port.
 #
 # The layout is that of Temporal's own files (temporalio/samples-server, compose/docker-compose-postgres.yml). The
-# server and its tools have the release that `make demo` runs. docs/install.md says with which images this is tested.
+# server and its tools have the release that `make demo` runs. docs/team/compose.md says how this is tested.
 name: replace-etcd
 
 # Only the worker builds this image: Docker can refuse builds that write one tag at the same time. No registry has it.
@@ -110,7 +110,7 @@ services:
     ports:
       - "127.0.0.1:8080:8080"
 
-  # Two jobs create the audit's database, roles and tables (docs/audit.md). The worker does not wait for them: a
+  # Two jobs create the audit's database, roles and tables (docs/team/audit.md). The worker does not wait for them: a
   # replacement continues without the audit, and its events are delivered later.
   audit-database:
     image: postgres:16.13
@@ -199,7 +199,7 @@ services:
     security_opt: ["no-new-privileges:true"]
     stop_grace_period: 30s
 
-  # The HTTP API (docs/api.md): docker compose --profile api up, http://127.0.0.1:8081. Put a TLS proxy in front of
+  # The HTTP API (docs/team/api.md): docker compose --profile api up, http://127.0.0.1:8081. Put a TLS proxy in front of
   # it before you expose it to other machines.
   api:
     <<: *image

@@ -1,8 +1,7 @@
 """Moves the pod of an unresponsive node to another node, after a person has confirmed that the machine is off.
 
 Force-deletion removes the Pod object at once, and the out-of-service taint detaches its volume at once, even if the old
-process still writes to the volume. That is why the confirmation is required (docs/contract.md, One node, many etcd
-clusters).
+process still writes to the volume. That is why the confirmation is required (docs/contributors/safety.md#a-dead-node).
 
 A *holder* of the taint is an etcd cluster whose replacement needs it; the last holder removes the taint. If the volume
 cannot follow the pod, `release_volume_claim` gives the replica a new volume after its member is removed.

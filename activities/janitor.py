@@ -2,7 +2,7 @@
 
 A terminated workflow runs no compensation, and a Temporal server that lost its database does not know the workflow at
 all. In both cases the record (a ConfigMap) remains, and names its Temporal cluster and its run. A record is taken over
-only if that Temporal cluster, or a person, confirms that the run has ended (docs/contract.md, Fencing, 6).
+only if that Temporal cluster, or a person, confirms that the run has ended (docs/contributors/fencing.md, rule 6).
 
 The record is the lock of one etcd, whose namespace is called a *user cluster*. It has the *target* (the objects that
 the run may change), the `furthest` phase that the run has reached, and the backup of the PodDisruptionBudget. With

@@ -2,7 +2,7 @@
 
 Each replacement that holds a cordon has its own annotation on the node, so that two replacements do not undo each
 other's cordon. A node that somebody else cordoned is refused, because the new member could not start on it
-(docs/contract.md, Fencing, 5).
+(docs/contributors/fencing.md, rule 5).
 
 A *user cluster* is the namespace of one etcd, and stands for its replacement in those annotations. Before the cordon, a
 replacement *reserves* the node, so that replacements on one node take turns. A *survivor* is a member that stays.

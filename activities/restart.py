@@ -1,8 +1,9 @@
 """Restarts the pods that still have `--initial-cluster-state=existing`, so that they get the original flag.
 
 The update strategy stays `OnDelete` meanwhile, so the StatefulSet controller restarts nothing. Normally only the
-replaced pod has `existing`; a survivor has it if its node rebooted during the replacement (docs/contract.md, Order, 8).
-In a rollback, the pod to restart is the one that was re-created after the eviction, and is normally not scheduled yet.
+replaced pod has `existing`; a survivor has it if its node rebooted during the replacement
+(docs/contributors/safety.md#the-runbook, step 8). In a rollback, the pod to restart is the one that was re-created
+after the eviction, and is normally not scheduled yet.
 
 Without a claim a restart may cost a pod its data. So only the replaced pod on a hostPath is restarted, on its own node.
 While a survivor is down, a restart would cost the quorum. The pods then keep `existing`, which does no harm.

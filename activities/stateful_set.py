@@ -2,7 +2,7 @@
 
 Any edit of the pod template starts a rollout, which respects neither PodDisruptionBudgets nor etcd's quorum. So the
 flag and `updateStrategy: OnDelete` are set in one patch. The strategy is restored only when no pod differs from the
-template, so the StatefulSet controller never restarts a pod (docs/contract.md, Order, 3 and 8;
+template, so the StatefulSet controller never restarts a pod (docs/contributors/safety.md#the-runbook, steps 3 and 8;
 https://kubernetes.io/docs/concepts/workloads/controllers/statefulset/#update-strategies).
 
 A run that fails after the member's removal *holds*: it waits for a person. Meanwhile `stand_guard` makes the edit again

@@ -2,7 +2,7 @@
 
 Temporal retries an activity unless the error's type is in the policy's `non_retryable_error_types`. The type is the
 class name, so the classes below *are* the retry decision: `FINAL` lists the errors that no retry can fix, for steps
-before the point of no return (docs/contract.md, Stop and resume, 6).
+before the point of no return (docs/contributors/safety.md#stop-and-resume, rule 6).
 """
 
 from collections.abc import Sequence

@@ -45,7 +45,7 @@ if [ -n "$unreachable" ]; then
     fi
     echo "Name a copy whose server, or proxy-url, is an address that containers reach."
     echo "If the API server's certificate lacks that address, set tls-server-name to the present host of the server."
-    echo "If the cluster is reachable only on the loopback, run the worker as a process: docs/install.md#a-process"
+    echo "If the cluster is reachable only on the loopback, run the worker as a process: docs/team/compose.md#a-process"
   } >&2
   exit 1
 fi

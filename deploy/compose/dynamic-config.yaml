@@ -1,5 +1,6 @@
 # Temporal's dynamic configuration. By default a task queue has four partitions, and priorities apply within each of them.
-# With one partition, the steps of all replacements are dispatched in the priority order of docs/contract.md (One node, many etcd clusters).
+# With one partition, the steps of all replacements are dispatched in the priority order of
+# docs/contributors/safety.md#one-node-many-etcd-clusters.
 matching.numTaskqueueReadPartitions:
   - value: 1
 matching.numTaskqueueWritePartitions:

@@ -6,12 +6,12 @@
 #   kubectl apply -f rbac.yaml -l 'replace-etcd/drain!=node'         # only for drain: replica, without access to other pods
 #   kubectl apply -f rbac.yaml -l '!replace-etcd/new-volume'         # without --new-volume, which deletes claims
 #
-# For every other product, namespace/ has the permissions in the namespace of its etcd (docs/install.md).
+# For every other product, namespace/ has the permissions in the namespace of its etcd (docs/team/permissions.md).
 # A repair or a recovery also needs the two files in recovery/.
 #
 # Set REPLACE_ETCD_NAMESPACES to these user clusters, separated by commas, so that the worker does not need to list
 # ConfigMaps cluster-wide. The names of objects are the defaults of the settings; if a REPLACE_ETCD_ setting changes one,
-# change it here, too. docs/threat-model.md says what these permissions amount to.
+# change it here, too. docs/team/threat-model.md says what these permissions amount to.
 apiVersion: v1
 kind: Namespace
 metadata:

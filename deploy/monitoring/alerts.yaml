@@ -1,4 +1,4 @@
-# Alert rules for Prometheus. Each names a command that shows details or resolves the alert (docs/audit.md).
+# Alert rules for Prometheus. Each names a command that shows details or resolves the alert (docs/team/monitoring.md).
 # Every worker of an admin cluster reports the same values, so the rules take `max` instead of `sum`.
 groups:
   - name: replace-etcd
@@ -10,7 +10,7 @@ groups:
           severity: critical
         annotations:
           summary: "{{ $value }} etcd clusters have lost their quorum"
-          description: No member can be replaced without a quorum. Bring a failed member back, or else restore a snapshot (docs/restore.md).
+          description: No member can be replaced without a quorum. Bring a failed member back, or else restore a snapshot (docs/symptoms/quorum-is-lost.md).
           command: replace-etcd survey --failed
 
       - alert: EtcdWithoutFaultTolerance

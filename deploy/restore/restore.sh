@@ -1,5 +1,6 @@
 #!/usr/bin/env bash
-# Restores the etcd of a user cluster from a snapshot, after its quorum is lost for good (docs/restore.md).
+# Restores the etcd of a user cluster from a snapshot, after its quorum is lost for good
+# (docs/symptoms/all-data-is-lost.md).
 #
 #   restore.sh USER_CLUSTER SNAPSHOT.db UTILITY_IMAGE
 #

@@ -143,7 +143,8 @@ def _check_failing_step(options: DemoOptions) -> None:
         raise CliError("--fail-step: only for a replacement; leave out --team and --fault quorum")
     if options.failing_step not in STEP_WORDS:
         raise CliError(
-            f"--fail-step: there is no step {options.failing_step}; try drain_node, or another of docs/runbook.md"
+            f"--fail-step: there is no step {options.failing_step};"
+            " try drain_node, or another of docs/concepts/runbook.md"
         )
 
 

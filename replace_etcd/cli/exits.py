@@ -1,6 +1,6 @@
 """How a command ends: exit codes, error messages, and cleaning up after a signal.
 
-The exit codes are documented in docs/contract.md, Outcomes.
+The exit codes are documented in docs/reference/contract.md#outcomes.
 """
 
 from __future__ import annotations

@@ -1,7 +1,8 @@
 """Every name of an earlier release that has changed since: modules, classes, functions, members and parameters.
 
-No other module but `worker.py` knows such a name, and the product itself never uses them. docs/contract.md says which
-names are public. These tables are imported with the package, so they import other modules only when an old method runs.
+No other module but `worker.py` knows such a name, and the product itself never uses them.
+docs/reference/contract.md#python-names says which names are public. These tables are imported with the package, so they
+import other modules only when an old method runs.
 """
 
 from replace_etcd.compat import activities, clients, plain_json, preflight, vocabulary, workflows

@@ -1,4 +1,4 @@
-"""The released names for what docs/glossary.md calls a remedy or a cause, and those that two classes shared."""
+"""The released names for what the glossary calls a remedy or a cause, and those that two classes shared."""
 
 from typing import Any
 

@@ -1,6 +1,6 @@
 """Builds `etcdctl` command lines and parses their output, for etcd 3.4 to 3.7. No I/O here.
 
-Decisions are based on member lists and statuses, never on error messages (docs/contract.md, Etcd rules).
+Decisions are based on member lists and statuses, never on error messages (docs/contributors/safety.md#etcd-rules).
 """
 
 import ipaddress

@@ -1,7 +1,7 @@
 """Queries the survivors (the healthy members of an etcd cluster), and probes the failed member through them.
 
 A member list counts only if the survivors agree on it: `member list` is not linearizable in 3.4, and a removal that
-timed out may be applied seconds later (docs/contract.md, Phases).
+timed out may be applied seconds later (docs/reference/contract.md#phases).
 """
 
 import asyncio

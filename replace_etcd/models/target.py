@@ -1,7 +1,7 @@
 """The target of a replacement: the objects that it may touch, and what its steps need to know about them.
 
 The preflight reads each identity (UID, member ID) once, before anything changes. Later steps only confirm these
-identities, because a name that is looked up again can refer to another object (docs/contract.md, Etcd rules).
+identities, because a name that is looked up again can refer to another object (docs/contributors/safety.md#etcd-rules).
 
 `ReplacementTarget` inherits its fields from one class for each subject, so its attributes and its JSON are flat.
 Do not reorder fields or parts: an approval is bound to the hash of the JSON (`failed_replicas.digest`), and workers of

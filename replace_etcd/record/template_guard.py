@@ -2,7 +2,8 @@
 
 The edit sets the update strategy to `OnDelete`, and the initial cluster state to `existing`. Before the removal, a
 revert makes the run roll back. After the removal, a revert would let the StatefulSet controller restart survivors, and
-each restart would lose the quorum. So `OnDelete` is restored first, then `existing` (docs/contract.md, Order, 3).
+each restart would lose the quorum. So `OnDelete` is restored first, then `existing`
+(docs/contributors/safety.md#the-runbook, step 3).
 """
 
 import asyncio

@@ -1,4 +1,4 @@
-"""The logic behind the steps of `RecoverEtcd`, the workflow that restores or repairs an etcd (docs/restore.md).
+"""The logic behind `RecoverEtcd`, the workflow that restores or repairs an etcd (docs/concepts/recovery.md).
 
 A recovery first builds its *target*: the members, volumes and other facts that every step gets. The *examination* then
 completes the plan, as by reading the volumes, and a person approves that plan. A run's *record* is the ConfigMap that

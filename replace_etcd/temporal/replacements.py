@@ -489,7 +489,7 @@ def _with_result(result: ReplacementResult, reason: str) -> Ending:
 
 
 def _failed(cause: BaseException | None) -> Ending:
-    """Map the error of a failed run to its outcome, as docs/contract.md, Outcomes, defines it."""
+    """Map the error of a failed run to its outcome, as docs/reference/contract.md#outcomes defines it."""
     if isinstance(cause, TerminatedError | TimeoutError):
         return Ending(Outcome.INTERRUPTED, f"ended from outside: {cause.message or 'no reason given'}")
     if not isinstance(cause, ApplicationError):

@@ -14,7 +14,7 @@ from replace_etcd.models.result import Outcome
 
 
 class Chain(StrEnum):
-    """The state of a run together with all its resets (docs/contract.md, Fencing, 6)."""
+    """The state of a run together with all its resets (docs/contributors/fencing.md, rule 6)."""
 
     RUNNING = "running"
     CLOSED = "closed"

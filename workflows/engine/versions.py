@@ -3,7 +3,7 @@
 A running workflow replays its history, so a change to the commands of a workflow needs a patch id. Each predicate is
 true for a new run, and false while a history from before the change is replayed. A `mark_` function writes a marker
 that all released histories contain: the old branch is gone, but the marker has to stay in its place. A new
-step replaces no behaviour, so its procedure asks `workflow.patched` itself (docs/architecture.md, Add a step).
+step replaces no behaviour, so its procedure asks `workflow.patched` itself (docs/contributors/extending.md#add-a-step).
 
 Where a predicate is asked is part of the history, too. Do not move a call, or reorder the operands around one.
 

@@ -377,7 +377,7 @@ class FailedReplicas:
 
 
 def _ending(cause: BaseException | None) -> tuple[Outcome, str, ReplacementResult | None]:
-    """Return the outcome, the reason and the result for a child's error (docs/contract.md, Outcomes)."""
+    """Return the outcome, the reason and the result for a child's error (docs/reference/contract.md#outcomes)."""
     if isinstance(cause, ApplicationError):
         if not cause.details:
             return Outcome.REFUSED, cause.message, None

@@ -8,9 +8,9 @@ no eviction. The template has `--initial-cluster-state=existing` (the *flag*) an
 healthy member restarts. `run.target` is what the plan has fixed, and `run.todo` says which parts are left. The *record*
 is the ConfigMap that locks the etcd.
 
-The numbers are the runbook's. Steps without a number are missing there (docs/runbook.md has the reason for each). A
-step that fails raises. `ReplaceEtcdReplica` then rolls back, or past the removal calls `leave_safe_state` and waits for
-a person.
+The numbers are the runbook's. Steps without a number are missing there (docs/concepts/runbook.md has the reason for
+each). A step that fails raises. `ReplaceEtcdReplica` then rolls back, or past the removal calls `leave_safe_state` and
+waits for a person.
 """
 
 from temporalio import workflow
@@ -142,7 +142,7 @@ COMPENSATIONS = (
     delete_replacement_record,
 )
 """The rollback, which is not the steps in reverse. Restoring the PodDisruptionBudget is always safe, so it comes first,
-and the node is uncordoned last (docs/contract.md, Stop and resume, 2)."""
+and the node is uncordoned last (docs/contributors/safety.md#stop-and-resume, rule 2)."""
 
 
 async def leave_safe_state(steps: Steps, *, removed: bool) -> Failure | str:

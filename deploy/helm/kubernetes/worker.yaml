@@ -1,4 +1,4 @@
-# The worker (docs/install.md); rbac.yaml has its ServiceAccount and permissions.
+# The worker (docs/team/install.md); rbac.yaml has its ServiceAccount and permissions.
 apiVersion: apps/v1
 kind: Deployment
 metadata:

@@ -1,8 +1,8 @@
 """The manifest of the learner Pod, in which a new member runs until it is a voter; no I/O.
 
 The Pod is the member's own pod under another name. Its hostname, subdomain and labels give it the member's DNS name. It
-is never Ready: a learner passes `/health`, and a PodDisruptionBudget would then let a survivor go. docs/contract.md
-lists the differences from the member's own pod.
+is never Ready: a learner passes `/health`, and a PodDisruptionBudget would then let a survivor go.
+docs/concepts/in-place.md#the-learner-pod lists the differences from the member's own pod.
 """
 
 import copy

@@ -3,7 +3,7 @@
 If a running etcd loses its files, every health check passes until its next restart. So the script makes its own checks
 inside the Pod, where a lost connection cannot separate the check from the deletion: the Pod's UID and the run token
 must match the step input, and no process may hold the lock on `member/snap/db`. One atomic `mv` takes `member/` away
-from a starting etcd before any of its files is deleted (docs/contract.md, Fencing, 4).
+from a starting etcd before any of its files is deleted (docs/contributors/fencing.md, rule 4).
 """
 
 import posixpath

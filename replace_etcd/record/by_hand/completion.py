@@ -1,7 +1,7 @@
 """The manual steps after the removal: add a new member, then restore everything else.
 
 `--initial-cluster-state=existing` and `OnDelete` stay until all voters have started. Before that, no pod may be
-restarted and the flag must not be restored (docs/contract.md, Order of the steps, 7 and 8).
+restarted and the flag must not be restored (docs/contributors/safety.md#the-runbook, steps 7 and 8).
 """
 
 from replace_etcd.etcd.member_id_file import fill_command

@@ -1,4 +1,7 @@
-"""The manual steps that roll back a replacement before the removal (docs/contract.md, Stop and resume, 2)."""
+"""The manual steps that roll back a replacement before the removal.
+
+They keep the order of the workflow's rollback (docs/contributors/safety.md#stop-and-resume, rule 2).
+"""
 
 from replace_etcd.kubernetes.edits.patches import replaced, tested
 from replace_etcd.kubernetes.edits.stateful_set import restore_hooks, stateful_set_name

@@ -77,7 +77,7 @@ def _completion(target: ReplacementTarget | None) -> type[Completion]:
 
 
 def _roll_back(steps: Rollback) -> list[Step]:
-    """Return the steps of a rollback, in the order of the compensations (docs/contract.md, Stop and resume, 2)."""
+    """Return the steps of a rollback, in the order of docs/contributors/safety.md#stop-and-resume, rule 2."""
     may_have_existing = steps.target.joining.edits_flag and steps.target.data_volume.follows_replica
     if steps.target.leaves_ready_node and steps.target.flag.original == steps.target.flag.existing:
         may_have_existing = False  # the pod has always had that flag, and its member may be healthy

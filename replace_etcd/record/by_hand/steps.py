@@ -1,7 +1,7 @@
 """The manual steps that a rollback and a completion have in common. Each step is safe to repeat.
 
 They are the workflow's steps and compensations, written as shell commands. Each step reads the current state (member
-lists, flags, object names) and skips what is already done (docs/contract.md).
+lists, flags, object names) and skips what is already done (docs/symptoms/temporal-is-lost.md).
 """
 
 import json

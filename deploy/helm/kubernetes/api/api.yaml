@@ -1,4 +1,4 @@
-# The HTTP API (docs/api.md). It is a client of Temporal, and has no permissions in the cluster.
+# The HTTP API (docs/team/api.md). It is a client of Temporal, and has no permissions in the cluster.
 apiVersion: apps/v1
 kind: Deployment
 metadata:

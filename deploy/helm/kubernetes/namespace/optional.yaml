@@ -1,4 +1,4 @@
-# The optional permissions in the namespace of an etcd. The label names the switch of each (docs/install.md).
+# The optional permissions in the namespace of an etcd. The label names the switch of each (docs/team/permissions.md).
 #
 # Diagnose why a member crashes.
 apiVersion: rbac.authorization.k8s.io/v1

@@ -1,4 +1,5 @@
-# What every replacement needs in the namespace of an etcd. docs/threat-model.md says what these permissions amount to.
+# What every replacement needs in the namespace of an etcd.
+# docs/team/threat-model.md says what these permissions amount to.
 apiVersion: rbac.authorization.k8s.io/v1
 kind: Role
 metadata:
