@@ -15,7 +15,7 @@ POD = "/spec/template/spec"
 ON_DELETE = setting("/spec/updateStrategy", {"type": "OnDelete"})
 NOT_CURED = "A replacement does not cure this."
 CURED = "A replacement cures this."
-NO_LOST_QUORUM = ("quorum is lost", "restore.md")
+NO_LOST_QUORUM = ("quorum is lost", "quorum-is-lost.md")
 IN_TURN = "from a running member to one that cannot start"
 
 

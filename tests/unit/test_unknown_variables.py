@@ -10,8 +10,9 @@ import pytest
 from typer.testing import CliRunner
 
 from replace_etcd.cli import app
+from replace_etcd.kubernetes.at_gate import GATE_VARIABLE
 from replace_etcd.unknown_variables import PREFIX, warnings_about
-from tests.support.repository.documents import ROOT
+from tests.support.repository.documents import PAGES, ROOT
 
 TYPO = {"REPLACE_ETCD_REQUIRE_APPROVALS": "true"}
 
@@ -46,8 +47,9 @@ def test_variables_of_a_service_are_no_typos(service):
 
 
 def test_variables_of_the_manual_and_the_installations_are_known():
-    files = [*ROOT.glob("docs/*.md"), ROOT / "CONTRIBUTING.md", *ROOT.glob("deploy/**/*.*")]
-    names = [name for file in files for name in re.findall(r"\b(REPLACE_ETCD_\w+)[=:]", file.read_text())]
+    files = [*PAGES, ROOT / "CONTRIBUTING.md", *ROOT.glob("deploy/**/*.*")]
+    names = [name for file in files for name in re.findall(r"\b(REPLACE_ETCD_\w+)[=:`]", file.read_text())]
+    names = [name for name in names if name != GATE_VARIABLE]  # a variable of a Pod, which a run sets
     assert warnings_about(dict.fromkeys([*names, "replace_etcd_require_approval"], "")) == []
 
 

@@ -101,7 +101,7 @@ def test_each_added_value_is_named():
 
 
 def test_the_next_release_publishes_only_the_names_that_the_contract_lists():
-    imports, members = classes.listed_in(page("contract"))
+    imports, members = classes.listed_in(page("reference/contract"))
     assert "run" in imports["worker"]  # an async function
     assert "user_cluster" in members["replace_etcd.models.request.ReplacementRequest"].split()
     assert "replace_etcd.models.shown" not in imports

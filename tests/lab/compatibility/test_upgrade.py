@@ -122,7 +122,7 @@ def migrate(url, code, folder):
     ],
 )
 async def test_new_workers_finish_what_old_ones_began(released, shapes, fields, database, tmp_path):
-    """As docs/install.md says; one of the old workers is killed as soon as the member is removed."""
+    """As docs/team/install.md says; one of the old workers is killed as soon as the member is removed."""
     async with running_temporal(tmp_path) as temporal, lab_backend(LabOptions(shapes=shapes)) as backend:
         lab = backend.lab
         environment = {
@@ -230,7 +230,7 @@ async def recovered(scripted):
     "release", [*(pytest.param(each, marks=ALL) for each in RELEASES[:-1]), RELEASES[-1]]
 )
 async def test_the_release_reads_what_this_code_writes(release, source, scripted, tmp_path):
-    """The release begins the audit. As docs/install.md says, readers before 0.3.0 fail from the first recovery on."""
+    """The release begins the audit. As the changelog says, readers before 0.3.0 fail from the first recovery on."""
     url, events = f"sqlite:///{tmp_path / 'audit.db'}", scripted.script.events
     read_with(source, url, commands=[f"import {write_history('abandoned', tmp_path)}"])
     results = [(await asyncio.wait_for(scripted.run(), WITHIN)).model_dump(mode="json")]

@@ -31,10 +31,10 @@ STATUS = "kubectl replace-etcd status -n milvus"
 RECOVER = "kubectl replace-etcd recover -n milvus --dry-run"
 PAGES = {
     "README.md": (DIAGNOSE, PLAN),
-    "docs/start.md": (START,),
-    "docs/when-it-stops.md": (STATUS,),
-    "docs/tenant.md": (PLAN,),
-    "docs/restore.md": (RECOVER,),
+    "docs/symptoms/member-crashes.md": (START,),
+    "docs/symptoms/run-is-held.md": (STATUS,),
+    "docs/team/permissions.md": (PLAN,),
+    "docs/symptoms/quorum-is-lost.md": (RECOVER,),
 }
 """The commands that each page shows."""
 VARIABLE = re.compile(r"(?:\b[\d.]+ ?(?:ms|s|min)\b ?)+|\b[0-9a-f]{4,}\b|\d+(?:\.\d+)*|leader|follower")
@@ -63,8 +63,8 @@ async def capture(directory):
         await _damage(backend.lab, "corrupt-wal", second)
         await record("README.md", ann, DIAGNOSE, code=1)
         await record("README.md", ann, PLAN)
-        await record("docs/tenant.md", tenant, PLAN)
-        await record("docs/start.md", ann, START)
+        await record("docs/team/permissions.md", tenant, PLAN)
+        await record("docs/symptoms/member-crashes.md", ann, START)
 
         await _damage(backend.lab, "corrupt-wal", third)
         kubectl = Kubectl(backend.lab.kubeconfig, NAMESPACE, directory)
@@ -75,12 +75,12 @@ async def capture(directory):
         await kubectl("cordon", node)
         addition.release()
         await start.ends(6)
-        await record("docs/when-it-stops.md", ann, STATUS)
+        await record("docs/symptoms/run-is-held.md", ann, STATUS)
         await kubectl("uncordon", node)
         await ann.runs("resolve", "retry", "-n", NAMESPACE)
 
         await _damage(backend.lab, "corrupt-db", first, second)
-        await record("docs/restore.md", ann, RECOVER)
+        await record("docs/symptoms/quorum-is-lost.md", ann, RECOVER)
     return transcripts
 
 

@@ -14,9 +14,11 @@ def test_each_sample_has_a_command_that_is_run():
     assert all(output for shown in samples.values() for output in shown.values())
 
 
-@pytest.mark.parametrize("page", [page for page in PAGES if page != "README.md"])
-def test_page_for_somebody_on_call_begins_with_its_transcript(page):
-    assert "```console" in (ROOT / page).read_text().partition("\n## ")[0]
+@pytest.mark.parametrize("page", [page for page in PAGES if "/symptoms/" in page])
+def test_page_for_somebody_on_call_shows_its_transcript_before_the_risks(page):
+    before, heading, _ = (ROOT / page).read_text().partition("\n## What it risks")
+    assert heading
+    assert "```console" in before
 
 
 @pytest.mark.tier("all")

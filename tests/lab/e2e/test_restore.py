@@ -1,6 +1,7 @@
-"""The last resort of docs/restore.md: a second member dies while one is being replaced, and the quorum is lost.
+"""The last resort: a second member dies while one is being replaced, and the quorum is lost.
 
-`deploy/restore/restore.sh` brings the user cluster back from the snapshot, and the replacement is finished.
+`deploy/restore/restore.sh` brings the user cluster back from the snapshot, and the replacement is finished
+(docs/symptoms/all-data-is-lost.md).
 """
 
 from __future__ import annotations

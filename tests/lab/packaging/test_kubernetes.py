@@ -1,4 +1,4 @@
-"""Runs the Kubernetes commands of docs/install.md against a real API server, which has no nodes to run Pods."""
+"""Runs the Kubernetes commands of docs/team/ against a real API server, which has no nodes to run Pods."""
 
 from __future__ import annotations
 
@@ -83,7 +83,7 @@ def test_the_chart_describes_every_value_that_it_uses() -> None:
     values = set(yaml.safe_load((chart / "values.yaml").read_text()))
     described = json.loads((chart / "values.schema.json").read_text())["properties"]
     assert values == described.keys() - {"global"}  # which Helm adds
-    switches = {row[0].strip("`") for row in rows(section(page("install"), "Permissions"))}
+    switches = {row[0].strip("`") for row in rows(section(page("team/permissions"), "Optional permissions"))}
     templates = "".join(file.read_text() for file in (chart / "templates").iterdir())
     assert values == set(re.findall(r"\.Values\.(\w+)", templates)) | switches
 
@@ -125,7 +125,7 @@ def dry_run(*options: str) -> tuple[dict[str, Json], str]:
 
 
 def documented_options(way: str) -> list[str]:
-    """The arguments of `helm install` in a section of docs/install.md."""
+    """The arguments of `helm install` in a section of the manual."""
     (commands,) = commands_of(way)
     return shlex.split(commands.partition("helm install")[2].replace("\\\n", ""))
 
@@ -205,8 +205,9 @@ def cluster(tmp_path: Path) -> Iterator[AdminShell]:
 @pytest.mark.timeout(600)
 @pytest.mark.needs("kubectl")
 def test_the_worker_kubeconfig_has_only_the_service_account_s_token(cluster: AdminShell) -> None:
-    account, *_ = commands_of("A process")
-    cluster.run(account)
+    _, account = commands_of("Permissions of a process")
+    (kubeconfig,) = commands_of("Kubeconfig of a process")
+    cluster.run(account + kubeconfig)
     who = "kubectl --kubeconfig worker.kubeconfig auth whoami --output jsonpath={.status.userInfo.username}"
     assert cluster.run(who) == "system:serviceaccount:replace-etcd:replace-etcd"
     (user,) = yaml.safe_load(cluster.run("cat worker.kubeconfig"))["users"]
@@ -271,7 +272,8 @@ def test_the_commands_install_a_worker_that_keeps_an_audit_and_snapshots(cluster
 @pytest.mark.timeout(600)
 @pytest.mark.needs("kubectl", "helm")
 def test_the_commands_for_gke_on_prem_and_for_a_process(cluster: AdminShell) -> None:
-    with_helm, beside_kustomize = commands_of("GKE on-prem")
+    (with_helm,) = commands_of("Helm for GKE on-prem")
+    (beside_kustomize,) = commands_of("Kustomize for GKE on-prem")
     with pytest.raises(AssertionError, match="move it from userClusters to namespaces"):
         cluster.run(with_helm.replace(USER_CLUSTERS[0], OTHER_PRODUCT))
     cluster.run(with_helm)
@@ -295,11 +297,11 @@ def test_the_commands_for_gke_on_prem_and_for_a_process(cluster: AdminShell) -> 
     cluster.run(beside_kustomize)
     assert granted_in(cluster) == {right for right in wanted if right.resource == "onpremuserclusters"}
 
-    _, of_a_process, *_ = commands_of("A process")
+    of_a_process, _ = commands_of("Permissions of a process")
     cluster.run(of_a_process.partition("\n")[2])  # Helm has left the namespace
     before = granted_in(cluster)
     assert set(log_rights(OTHER_PRODUCT)) <= before
-    cluster.run(commands_of("Permissions")[0])
+    cluster.run(commands_of("Optional permissions")[0])
     assert before - granted_in(cluster) == set(new_volume_rights(OTHER_PRODUCT))
 
 

@@ -17,10 +17,11 @@ A seed fails if the judge finds one of these:
 - a wiped volume with an acknowledged write, if the survivors have neither that write nor a later version of its key;
 - a question about a failed member that is only behind: the survivors have its rows and its log entries.
 
-The judge accepts a wrong value that no file could reveal (docs/restore.md, Limits). It also accepts a wrong row that a
-lagging member removes by compaction when it catches up. If the structure of the source's database is broken, the judge
-cannot tell which wrong values that database had. Where the files cannot show which of two values is right, the product
-has to name the key in a question, and has to offer the true value as one choice. The judge accepts a question about a
-volume whose log has requests beyond its database, because a log does not show which requests have failed. It also
-accepts a question about a database that etcd has rebuilt without the snapshot from which the cluster was restored.
+The judge accepts a wrong value that no file could reveal (docs/concepts/recovery.md#damage-that-cannot-be-detected). It
+also accepts a wrong row that a lagging member removes by compaction when it catches up. If the structure of the
+source's database is broken, the judge cannot tell which wrong values that database had. Where the files cannot show
+which of two values is right, the product has to name the key in a question, and has to offer the true value as one
+choice. The judge accepts a question about a volume whose log has requests beyond its database, because a log does not
+show which requests have failed. It also accepts a question about a database that etcd has rebuilt without the snapshot
+from which the cluster was restored.
 """

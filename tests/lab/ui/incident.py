@@ -1,4 +1,4 @@
-"""The tools around an incident: the API, a receiver of notices, and an Alertmanager as docs/api.md configures it."""
+"""The tools around an incident: the API, a receiver of notices, and the Alertmanager of docs/team/alerts.md."""
 
 from __future__ import annotations
 
@@ -9,7 +9,6 @@ from collections.abc import AsyncIterator
 from contextlib import asynccontextmanager
 from dataclasses import dataclass, field
 from datetime import UTC, datetime, timedelta
-from pathlib import Path
 
 import httpx
 from starlette.applications import Starlette
@@ -22,9 +21,10 @@ from tests.support.clients.api_process import url_of
 from tests.support.clients.binaries import beside_python
 from tests.support.clients.browser import listening
 from tests.support.product import FAILED, ProductHarness
+from tests.support.repository import documents
 from tests.support.waiting import until
 
-GUIDE = (Path(__file__).parents[3] / "docs" / "api.md").read_text()
+GUIDE = documents.page("team/alerts")
 ROLES = {"ann": ["read", "start", "approve"], "bob": ["read", "approve"], "alertmanager": ["alert"]}
 
 
@@ -88,7 +88,7 @@ async def _alertmanager(product: ProductHarness, incident: Incident) -> AsyncIte
     """Only the API's address and the path of the token differ from the guide."""
     token, configuration = product.directory / "alert.token", product.directory / "alertmanager.yml"
     token.write_text(f"{incident.secrets['alertmanager']}\n")
-    shown = re.search(r"```\n(route:\n.*?)```", GUIDE, re.DOTALL)[1]
+    shown = re.search(r"```yaml\n(route:\n.*?)```", GUIDE, re.DOTALL)[1]
     text = shown.replace("https://replace-etcd.example", incident.api)
     assert re.findall(r"\w+://[^/]+", text) == [incident.api]
     configuration.write_text(text.replace("/etc/alertmanager/replace-etcd.token", str(token)))

@@ -1,7 +1,6 @@
 """A person who has only the output of `demo --team` approves the run, reads its audit, and finds it in Temporal."""
 
 import re
-from pathlib import Path
 
 import pytest
 from playwright.async_api import expect
@@ -11,11 +10,12 @@ from lab.demo.system import list_of_runs
 from replace_etcd.models import janitor
 from tests.support.clients.browser import DESKTOP, PHONE, chromium, follow, has_state, press, window
 from tests.support.clients.demo import demo, interrupted_cleanly
+from tests.support.repository import documents
 from tests.support.waiting import until
 
 __all__ = ["demo"]
 
-GUIDE = (Path(__file__).parents[3] / "docs" / "api.md").read_text()
+GUIDE = documents.page("team/temporal-clients")
 # In one call, because the page replaces its parts when it refreshes.
 TOPS = """texts => texts.map(text => [...document.querySelectorAll("p, h2, label")]
     .find(each => each.textContent.includes(text)).getBoundingClientRect().top)"""

@@ -1,17 +1,27 @@
-"""Runs the commands of docs/install.md as their reader would."""
+"""Runs the commands of the manual's installations as their reader would."""
 
 import json
 import os
-import re
 import shutil
 import subprocess
 from pathlib import Path
 from typing import Any
 
 from lab.binaries import control_plane_folder
-from tests.support.repository.documents import ROOT, page, section
+from tests.support.repository.documents import CODE_BLOCK, ROOT, page, section
 
 Json = dict[str, Any]
+WAYS = {
+    "Helm": ("team/helm", "Install the chart"),
+    "Helm with an audit and snapshots": ("team/helm", "Install with an audit and snapshots"),
+    "Helm for GKE on-prem": ("team/helm", "GKE on-prem"),
+    "Kustomize": ("team/kustomize", "Install the worker"),
+    "Kustomize for GKE on-prem": ("team/kustomize", "GKE on-prem"),
+    "Permissions of a process": ("team/compose", "Grant the permissions"),
+    "Kubeconfig of a process": ("team/compose", "Create the kubeconfig"),
+    "Optional permissions": ("team/permissions", "Optional permissions"),
+}
+"""The page and the section that have the commands of each installation."""
 
 
 class AdminShell:
@@ -45,5 +55,6 @@ class AdminShell:
 
 
 def commands_of(way: str) -> list[str]:
-    """The code blocks in a section of docs/install.md."""
-    return re.findall(r"^```\n(.*?)^```$", section(page("install"), way), re.MULTILINE | re.DOTALL)
+    """The code blocks in a section of the manual."""
+    name, title = WAYS[way]
+    return CODE_BLOCK.findall(section(page(name), title))

@@ -24,7 +24,7 @@ class WebUi:
         self._workflows = f"{address}/namespaces/default/workflows"
 
     async def fill_in_the_start_form(self, workflow_id: str, data: str) -> None:
-        """Fill in the form as docs/start.md says: three fields through the URL, and the JSON typed into *Data*."""
+        """Fill in the form as the manual says: three fields through the URL, and the JSON typed into *Data*."""
         await self._open(FORM.format(workflow_id))
         await expect(self.page.get_by_text("Task Queue is Active")).to_be_visible()
         field = self.page.locator(".cm-content").first

@@ -134,7 +134,7 @@ async def main(version):
     with tempfile.TemporaryDirectory() as directory:
         found = await read(Path(directory))
     found = {name: without_prose(described) for name, described in found.items()}
-    found["imports"], found["classes"] = classes.listed_in(page("contract"))
+    found["imports"], found["classes"] = classes.listed_in(page("reference/contract"))
     found["signatures"] = signatures.recorded(found["imports"], found["classes"])
     found |= {"patches": patch_ids(), "values": values.closed_sets()}
     for name, described in found.items():

@@ -4,14 +4,26 @@ import re
 from pathlib import Path
 
 ROOT = Path(__file__).parents[3]
-DOCUMENTS = [*ROOT.glob("*.md"), *(ROOT / "docs").glob("*.md")]
-MANUAL = [ROOT / "README.md", *sorted((ROOT / "docs").glob("*.md"))]
+PAGES = sorted((ROOT / "docs").rglob("*.md"))
+DOCUMENTS = [*sorted(ROOT.glob("*.md")), *PAGES]
+MANUAL = [ROOT / "README.md", *PAGES]
 CODE_BLOCK = re.compile(r"^```\w*\n(.*?)^```$", re.MULTILINE | re.DOTALL)
 
 
 def page(name: str) -> str:
-    """Return the text of a page in `docs/`."""
+    """Return the text of a page in `docs/`, such as `team/helm`."""
     return (ROOT / "docs" / f"{name}.md").read_text()
+
+
+def name_of(path: Path) -> str:
+    """Return the path of a document in the repository. Pages in different folders may have the same name."""
+    return path.relative_to(ROOT).as_posix()
+
+
+def headings(text: str) -> dict[str, str]:
+    """Return each heading by the anchor that GitHub gives it."""
+    titles = re.findall(r"^#+ (.*)$", without_code_blocks(text), re.MULTILINE)
+    return {re.sub(r"[^\w\- ]", "", title.lower()).replace(" ", "-"): title for title in titles}
 
 
 def section(text: str, title: str) -> str:

@@ -1,4 +1,4 @@
-"""The permissions of each installation of docs/install.md, with those of a recovery, for the lab's namespace."""
+"""The permissions of each installation of docs/team/helm.md, with those of a recovery, for the lab's namespace."""
 
 import shlex
 import subprocess
@@ -15,7 +15,7 @@ CHART, GKE_CHART, TENANT, PROCESS = "the chart", "the chart for GKE", "the chart
 
 def chart(marker="snapshotClaim", *values):
     """Render the permissions with the values of the manual's `helm install` that has this word."""
-    lines = "".join(CODE_BLOCK.findall(page("install"))).replace("\\\n", "").splitlines()
+    lines = "".join(CODE_BLOCK.findall(page("team/helm"))).replace("\\\n", "").splitlines()
     (line,) = [line for line in lines if line.startswith("helm install") and marker in line]
     options = shlex.split(line.replace("my-etcd", NAMESPACE))[2:]
     options += ["--show-only=templates/rbac.yaml", *(f"--set={value}" for value in values)]

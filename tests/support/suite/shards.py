@@ -1,4 +1,4 @@
-"""The shards of `make test-all`; docs/reliability.md says what each has.
+"""The shards of `make test-all`; docs/contributors/tests.md says what each has.
 
 The tests on real nodes run one after another, and mostly wait. So a shard has other tests beside them.
 """

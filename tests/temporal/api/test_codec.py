@@ -70,7 +70,7 @@ async def test_error_names_the_id_of_a_missing_key(api, client):
 async def test_temporal_cli_reads_encrypted_payloads_through_the_codec(
     server, client, user_cluster, tmp_path
 ):
-    """The API runs as a process with the same key file, and the CLI is called as docs/settings.md shows."""
+    """The API runs as a process with the same key file, and the CLI is called as docs/team/temporal.md shows."""
     run = await client.start_workflow(
         "ReplaceEtcdReplica",
         {"user_cluster": user_cluster},

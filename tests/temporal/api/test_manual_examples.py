@@ -14,6 +14,8 @@ from tests.support.repository.documents import CODE_BLOCK, MANUAL, page
 from tests.support.scripted.holds import waiting
 from tests.support.scripted.scripted_recovery import asked, script_recovery
 
+CLIENTS = page("team/temporal-clients")
+
 
 def commands(text, beginning, word=""):
     lines = "".join(CODE_BLOCK.findall(text)).replace("\\\n", "").splitlines()
@@ -56,7 +58,7 @@ async def test_temporal_cli_starts_a_run_that_waits(path, client, script, user_c
         await waiting(run)
         assert script.calls == ["preflight"]
         for line in commands(
-            page("api"), ("temporal workflow query", "temporal workflow update"), "replace-etcd."
+            CLIENTS, ("temporal workflow query", "temporal workflow update"), "replace-etcd."
         ):
             await paste(line)
         assert (await asyncio.wait_for(run.result(), 60))["approved_by"] == "alice"
@@ -64,7 +66,7 @@ async def test_temporal_cli_starts_a_run_that_waits(path, client, script, user_c
 
 @pytest.mark.tier("ci")
 async def test_request_to_the_http_api_starts_a_run_that_waits(api, client, script, user_cluster):
-    (words,) = map(shlex.split, commands(page("api"), "curl http://127.0.0.1:8080"))
+    (words,) = map(shlex.split, commands(page("team/api"), "curl http://127.0.0.1:8080"))
     body = json.loads(words[words.index("--data") + 1]) | {"user_cluster": user_cluster}
     async with working(client, script):
         started = await api.post(words[1].removeprefix("http://127.0.0.1:8080"), body)
@@ -75,7 +77,7 @@ async def test_request_to_the_http_api_starts_a_run_that_waits(api, client, scri
 @pytest.mark.tier("ci")
 async def test_temporal_cli_starts_a_recovery_that_waits(client, script, user_cluster, paste):
     script_recovery(script)
-    start, query, approval = commands(page("api"), "temporal workflow", "recover-etcd.")
+    start, query, approval = commands(CLIENTS, "temporal workflow", "recover-etcd.")
     run = client.get_workflow_handle(f"recover-etcd.{user_cluster}")
     async with working(client, script):
         await paste(start)

@@ -1,4 +1,4 @@
-"""The `tctl` commands of docs/api.md. No registry has `tctl`, so the SDK sends the requests that they stand for."""
+"""The `tctl` commands of the manual. No registry has `tctl`, so the SDK sends the requests that they stand for."""
 
 import asyncio
 import json
@@ -15,7 +15,9 @@ from tests.support.waiting import until
 
 def commands(user_cluster):
     """The options of each command, by its verb."""
-    lines = page("api").replace("\\\n", "").replace("user-cluster-1", user_cluster).splitlines()
+    lines = (
+        page("team/temporal-clients").replace("\\\n", "").replace("user-cluster-1", user_cluster).splitlines()
+    )
     typed = [shlex.split(line)[2:] for line in lines if line.startswith("tctl workflow ")]
     return {verb: dict(zip(words[::2], words[1::2], strict=True)) for verb, *words in typed}
 

@@ -1,11 +1,10 @@
-"""Starting a replacement through Temporal's own HTTP API, with the curl commands of docs/api.md."""
+"""Starting a replacement through Temporal's own HTTP API, with the curl commands of docs/team/temporal-clients.md."""
 
 from __future__ import annotations
 
 import asyncio
 import json
 import re
-from pathlib import Path
 from typing import Any
 
 import pytest
@@ -13,14 +12,15 @@ from temporalio.client import Client
 
 from lab.temporal_server import TemporalServer
 from tests.support.clients.api import eventually, working
+from tests.support.repository import documents
 from tests.support.scripted.script import Script
 
-GUIDE = (Path(__file__).parents[3] / "docs" / "api.md").read_text()
+GUIDE = documents.page("team/temporal-clients")
 
 
 def commands(server: TemporalServer, user_cluster: str) -> list[str]:
     """The curl commands of the guide, adapted to this server and this user cluster."""
-    block = re.search(r"```\n(curl --fail-with-body .*?)```", GUIDE, re.DOTALL)
+    block = re.search(r"```sh\n(curl --fail-with-body .*?)```", GUIDE, re.DOTALL)
     assert block is not None
     text = block[1].replace("http://127.0.0.1:7243", server.http).replace("user-cluster-1", user_cluster)
     return [f"curl --silent{rest}" for rest in re.split(r"^curl", text, flags=re.MULTILINE)[1:]]

@@ -21,7 +21,7 @@ __all__ = ["client", "user_cluster"]
 @pytest.mark.needs("chromium")
 @pytest.mark.timeout(600)
 async def test_web_ui_decrypts_for_a_signed_in_browser(server, client, user_cluster, tmp_path):
-    """As docs/api.md says: the browser signs in to the API first."""
+    """As docs/team/temporal.md says: the browser signs in to the API first."""
     (tmp_path / "keys").write_text(line("one"))
     secret, token = tokens.new_token("operator", ["read", "decrypt"])
     tokens.add(tmp_path / "tokens", token)

@@ -1,11 +1,10 @@
-"""The Web UI reads like the runbook, and starts a replacement with the JSON of docs/start.md."""
+"""The Web UI reads like the runbook, and starts a replacement with the JSON of docs/team/temporal-clients.md."""
 
 from __future__ import annotations
 
 import asyncio
 import json
 import re
-from pathlib import Path
 
 import pytest
 from playwright.async_api import expect
@@ -17,12 +16,13 @@ from replace_etcd.models.steps import PreflightResult
 from replace_etcd.temporal import replacements
 from tests.support.clients.terminal import Terminal, client, script, user_cluster, working
 from tests.support.clients.web_ui import web_ui
+from tests.support.repository import documents
 from tests.support.scripted.script import PLAN, Script
 from tests.support.waiting import until
 
 __all__ = ["client", "script", "user_cluster"]
 
-GUIDE = (Path(__file__).parents[3] / "docs" / "api.md").read_text()
+GUIDE = documents.page("team/temporal-clients")
 ID = "replace-etcd.user-cluster-1"
 DRAINED = [
     DrainedPod(namespace="kube-system", name=f"dns-{number}", uid=f"{number}", evict=True)

@@ -1,11 +1,11 @@
-"""The table in docs/runbook.md has the workflow's steps in their order, and the compensations that really run."""
+"""docs/concepts/runbook.md has the workflow's steps in their order, and the compensations that really run."""
 
 import pytest
 from temporalio.client import WorkflowFailureError
 
 from tests.support.repository.documents import page, quoted, rows, section
 
-TABLE = {quoted(row[1])[0]: quoted(row[2]) for row in rows(section(page("runbook"), "The steps"))}
+TABLE = {quoted(row[1])[0]: quoted(row[2]) for row in rows(section(page("concepts/runbook"), "The steps"))}
 STEPS = list(TABLE)
 REMOVAL = STEPS.index("remove_member")
 

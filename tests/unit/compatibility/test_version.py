@@ -31,5 +31,11 @@ def test_the_chart_has_the_version():
 def test_every_image_tag_is_the_version():
     files = [*MANUAL, ROOT / "docker-compose.yml", *(ROOT / "deploy").rglob("*.yaml")]
     tags = {(path.name, tag) for path in files for tag in IMAGE_TAG.findall(path.read_text())}
-    assert {name for name, _ in tags} >= {"install.md", "docker-compose.yml", "worker.yaml", "api.yaml"}
+    assert {name for name, _ in tags} >= {
+        "helm.md",
+        "kustomize.md",
+        "docker-compose.yml",
+        "worker.yaml",
+        "api.yaml",
+    }
     assert [(name, tag) for name, tag in tags if tag != __version__] == []

@@ -13,7 +13,7 @@ from lab.binaries import (
     etcd_folder,
 )
 from lab.options import LabOptions
-from tests.support.repository.documents import ROOT
+from tests.support.repository.documents import page
 
 DOWNLOAD_URL = "https://dl.k8s.io/RELEASE/bin/linux/ARCH/NAME"
 
@@ -65,8 +65,8 @@ def test_complete_folder_is_found(tmp_path: Path, monkeypatch: pytest.MonkeyPatc
     assert control_plane_folder() == tmp_path
 
 
-def test_contributing_guide_names_the_programs_and_their_url() -> None:
-    text = (ROOT / "CONTRIBUTING.md").read_text()
+def test_page_of_the_lab_names_the_programs_and_their_url() -> None:
+    text = page("contributors/lab")
     assert DOWNLOAD_URL in text
     assert all(program in text for program in CONTROL_PLANE_PROGRAMS)
 

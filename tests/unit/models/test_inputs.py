@@ -76,7 +76,7 @@ def test_client_that_sends_the_defaults_of_the_schema_changes_nothing(model):
 
 def test_openapi_and_the_contract_state_the_same_defaults():
     stated = {}
-    for fields, defaults, _ in rows(section(page("contract"), "The input")):
+    for fields, defaults, _ in rows(section(page("reference/contract"), "The input")):
         names = quoted(fields)
         values = quoted(defaults) or ["null"]
         stated |= zip(names, map(value_of, values * (len(names) // len(values))), strict=True)

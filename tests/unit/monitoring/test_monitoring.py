@@ -64,7 +64,7 @@ def test_every_question_has_its_label() -> None:
 
 
 def test_the_page_lists_every_metric_with_its_label() -> None:
-    documented = dict(re.findall(r"`(replace_etcd_\w+)(?:{(\w+)})?`", page("audit")))
+    documented = dict(re.findall(r"`(replace_etcd_\w+)(?:{(\w+)})?`", page("team/monitoring")))
     assert documented == {each.name: each.label for each in GAUGES if isinstance(each, Gauge)}
 
 

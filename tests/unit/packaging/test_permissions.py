@@ -169,7 +169,9 @@ def test_a_tenant_installs_with_roles_alone() -> None:
 
 
 def test_each_switch_is_a_value_and_a_component_and_is_documented() -> None:
-    table = [quoted(" ".join(row[:2])) for row in rows(section(page("install"), "Permissions"))]
+    table = [
+        quoted(" ".join(row[:2])) for row in rows(section(page("team/permissions"), "Optional permissions"))
+    ]
     assert table == [[switch, component_of(switch)] for switch in SWITCHES]
     folders = {f"{one.parent.name}/{one.name}" for one in DEPLOY.glob("kubernetes/with*/*")}
     assert folders == set(map(component_of, SWITCHES))

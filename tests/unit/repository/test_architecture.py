@@ -1,4 +1,4 @@
-"""The rules of docs/architecture.md that import-linter cannot check."""
+"""The rules of docs/contributors/architecture.md that import-linter cannot check."""
 
 from __future__ import annotations
 

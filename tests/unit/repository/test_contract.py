@@ -21,17 +21,18 @@ from replace_etcd.temporal.task_queues import waits_of
 from tests.support.repository.documents import (
     DOCUMENTS,
     ROOT,
+    headings,
+    name_of,
     page,
     quoted,
     rows,
     section,
-    without_code_blocks,
 )
 from tests.support.scripted.declared import FORWARD_STEPS
 from workflows.engine.report import ERROR_TYPES
 from workflows.replace_etcd_replica import ReplaceEtcdReplica
 
-CONTRACT = page("contract")
+CONTRACT = page("reference/contract")
 
 
 def sentence(text: str, opening: str) -> str:
@@ -107,11 +108,15 @@ class TestContract:
 
 class TestPages:
     def test_the_order_of_the_steps_names_every_step_and_no_other(self) -> None:
-        in_brackets = re.findall(r"\(((?:`\w+`,?\s*)+)\)", section(CONTRACT, "Order of the steps"))
+        order = section(page("contributors/safety"), "Order of the steps")
+        in_brackets = re.findall(r"\(((?:`\w+`,?\s*)+)\)", order)
         assert set(quoted(" ".join(in_brackets))) == FORWARD_STEPS
 
+    def test_the_contract_names_every_step_and_no_other(self) -> None:
+        assert set(quoted(section(CONTRACT, "Names of the steps"))) == FORWARD_STEPS
+
     def test_the_causes_and_problems_of_the_diagnosis(self) -> None:
-        table = rows(section(page("shapes"), "Causes of a failure"))
+        table = rows(section(page("reference/diagnosis"), "Causes of a failure"))
         causes, cure = {}, ""
         for row in (row for row in table if len(row) == 3):
             cure = row[0].strip("`") or cure
@@ -120,7 +125,7 @@ class TestPages:
         assert [quoted(row[0])[0] for row in table if len(row) == 2] == list(ClusterCause)
 
     def test_the_causes_of_the_whole_etcd(self) -> None:
-        table = rows(section(page("shapes"), "Causes of the whole etcd"))
+        table = rows(section(page("reference/diagnosis"), "Causes of the whole etcd"))
         assert {quoted(row[0])[0] for row in table} == set(RootCause)
 
     def test_the_fields_of_the_input(self) -> None:
@@ -133,7 +138,7 @@ class TestPages:
         assert shown == Limits()
 
 
-@pytest.mark.parametrize("document", DOCUMENTS, ids=lambda path: path.name)
+@pytest.mark.parametrize("document", DOCUMENTS, ids=name_of)
 class TestEveryDocument:
     def test_link_targets_exist(self, document: Path) -> None:
         for target in re.findall(r"""(?:\]\(|<img src=")([^)"]+)""", document.read_text()):
@@ -144,9 +149,7 @@ class TestEveryDocument:
             assert file.exists(), target
             if not anchor:
                 continue
-            headings = re.findall(r"^#+ (.*)$", without_code_blocks(file.read_text()), re.MULTILINE)
-            anchors = [re.sub(r"[^\w\- ]", "", heading.lower()).replace(" ", "-") for heading in headings]
-            assert anchor in anchors, target
+            assert anchor in headings(file.read_text()), target
 
     def test_mentioned_files_exist(self, document: Path) -> None:
         for name in quoted(document.read_text()):

@@ -1,4 +1,4 @@
-"""Each hold in docs/when-it-stops.md has a test that carries out its remedy."""
+"""Each hold in docs/reference/holds.md has a test that carries out its remedy."""
 
 import re
 
@@ -56,7 +56,7 @@ OF_A_RECOVERY = {
 
 
 def test_each_documented_hold_is_listed_here():
-    documented = [row[0] for row in rows(section(page("when-it-stops"), "Every hold"))]
+    documented = [row[0] for row in rows(section(page("reference/holds"), "Every hold"))]
     assert documented == [*OF_A_REPLACEMENT, *OF_A_RECOVERY]
 
 

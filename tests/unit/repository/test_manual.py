@@ -1,4 +1,4 @@
-"""The manual stays short, and its commands exist. test_contract.py checks its links and its tables."""
+"""The README lists the whole manual, and its commands exist. test_contract.py checks its links and its tables."""
 
 import re
 import shlex
@@ -8,25 +8,41 @@ import typer
 
 from replace_etcd.cli import invocation
 from replace_etcd.cli.app import app, kubectl_app
-from tests.support.repository.documents import CODE_BLOCK, MANUAL, ROOT, page, quoted, rows, section
+from tests.support.repository.documents import (
+    CODE_BLOCK,
+    MANUAL,
+    PAGES,
+    ROOT,
+    headings,
+    name_of,
+    page,
+    quoted,
+    rows,
+    section,
+)
 from tests.support.suite.shards import SHARDS
 
 README = (ROOT / "README.md").read_text()
+SYMPTOMS = [path for path in PAGES if path.parent.name == "symptoms" and path.name != "diagnose.md"]
 COMMAND = re.compile(r"^(?:\$ |\w+=\S+ +)*(kubectl )?replace-etcd (.*)", re.MULTILINE)
 
 
 def commands():
-    blocks = [block for path in MANUAL for block in CODE_BLOCK.findall(path.read_text())]
+    """The generated reference has no examples, but only the usage of each command."""
+    written = [path for path in MANUAL if name_of(path) != "docs/reference/commands.md"]
+    blocks = [block for path in written for block in CODE_BLOCK.findall(path.read_text())]
     return sorted({found for block in blocks for found in COMMAND.findall(block.replace("\\\n", ""))})
 
 
-def test_the_manual_has_at_most_17_pages():
-    assert len(MANUAL) <= 17
-
-
 def test_the_readme_lists_every_page():
-    listed = re.findall(r"\(docs/([\w-]+\.md)\)", section(README, "The manual"))
-    assert sorted(listed) == [path.name for path in MANUAL[1:]]
+    listed = re.findall(r"\((docs/[\w/-]+\.md)\)", section(README, "The manual"))
+    assert sorted(listed) == sorted(map(name_of, PAGES))
+
+
+@pytest.mark.parametrize("path", SYMPTOMS, ids=name_of)
+def test_page_of_a_symptom_has_the_same_four_parts(path):
+    parts = ["What you see", "What to run", "What it risks", "How you know that it has worked"]
+    assert [title for title in headings(path.read_text()).values() if title in parts] == parts
 
 
 def test_the_readme_lists_every_command():
@@ -36,11 +52,11 @@ def test_the_readme_lists_every_command():
 
 
 def test_every_shard_is_described():
-    table = rows(section(page("reliability"), "The shards"))
+    table = rows(section(page("contributors/tests"), "The shards"))
     assert [int(number) for row in table for number in row[0].split(",")] == list(SHARDS)
 
 
-@pytest.mark.parametrize("path", MANUAL, ids=lambda path: path.name)
+@pytest.mark.parametrize("path", MANUAL, ids=name_of)
 def test_the_vendors_words_are_used_only_about_gke(path):
     sections = re.split(r"^(?=#+ )", path.read_text(), flags=re.MULTILINE)
     words = re.compile(r"user\s+cluster|admin\s+cluster|kubeception", re.IGNORECASE)

@@ -1,4 +1,4 @@
-"""The roles and permissions in docs/threat-model.md match the product."""
+"""The roles and permissions in docs/team/threat-model.md match the product."""
 
 import re
 
@@ -10,7 +10,7 @@ from replace_etcd.models.request import ReplacementRequest
 from tests.support.repository.documents import ROOT, page, quoted, rows, section
 from tests.support.rights.rbac import RULES, rights_of
 
-PAGE = page("threat-model")
+PAGE = page("team/threat-model")
 API = rows(section(PAGE, "People and tools at the HTTP API"))
 
 
