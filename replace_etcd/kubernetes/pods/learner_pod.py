@@ -2,7 +2,7 @@
 
 The Pod is the member's own pod under another name. Its hostname, subdomain and labels give it the member's DNS name. It
 is never Ready: a learner passes `/health`, and a PodDisruptionBudget would then let a survivor go.
-docs/concepts/in-place.md#the-learner-pod lists the differences from the member's own pod.
+docs/concepts/in-place.md#the-learner-pod lists the main differences from the member's own pod.
 """
 
 import copy
