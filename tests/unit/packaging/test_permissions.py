@@ -168,6 +168,27 @@ def test_a_tenant_installs_with_roles_alone() -> None:
     assert SWITCHES["patchPods"] <= rights
 
 
+def documented(title: str) -> set[Right]:
+    """The permissions in a table of the manual. Without the column `where`, they have no namespace."""
+    found = set()
+    for resource, name, verbs, *where in rows(section(page("team/permissions"), title)):
+        kind, _, group = resource.strip("`").partition(".")
+        plural, _, subresource = kind.partition("/")
+        namespace = next(iter(quoted("".join(where))), None)
+        found |= {
+            Right(verb, group, plural, subresource, namespace, name.strip("`")) for verb in quoted(verbs)
+        }
+    return found
+
+
+def test_the_manual_has_exactly_the_required_permissions() -> None:
+    role, _ = yaml.safe_load_all((DEPLOY / "kubernetes/namespace/required.yaml").read_text())
+    in_namespace = documented("In each namespace of an etcd")
+    assert in_namespace == set(rights_of(role))
+    outside = required() - {replace(right, namespace=ETCD) for right in in_namespace}
+    assert documented("Outside those namespaces") == outside
+
+
 def test_each_switch_is_a_value_and_a_component_and_is_documented() -> None:
     table = [
         quoted(" ".join(row[:2])) for row in rows(section(page("team/permissions"), "Optional permissions"))
