@@ -21,7 +21,7 @@ NAVIGATION = {
         "symptoms",
         """
         diagnose member-crashes member-cannot-start node-is-dead volume-is-failing out-of-memory
-        quorum-is-lost all-data-is-lost database-is-full members-disagree
+        quorum-is-lost all-data-is-lost database-is-full etcd-is-slow members-disagree
         bad-template-change no-member-finds-data members-have-left replicas-were-changed pods-are-held-back
         etcd-was-renamed wrong-password
         run-was-refused run-is-held run-must-stop-or-continue recovery-has-failed temporal-is-lost

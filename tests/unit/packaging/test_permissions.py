@@ -189,6 +189,31 @@ def test_the_manual_has_exactly_the_required_permissions() -> None:
     assert documented("Outside those namespaces") == outside
 
 
+def documented_by_value(namespace: str) -> dict[str, set[Right]]:
+    """The manual's rules by Helm value. A row without a value continues the row above."""
+    found: dict[str, set[Right]] = {}
+    for value, resources, verbs, scope in rows(
+        section(page("team/permissions"), "The rules of each Helm value")
+    ):
+        if value:
+            rights = found[value.strip("`")] = set()
+        where, name = None if scope == "cluster" else namespace, "".join(quoted(scope))
+        for resource in quoted(resources):
+            kind, _, group = resource.partition(".")
+            plural, _, subresource = kind.partition("/")
+            rights |= {Right(verb, group, plural, subresource, where, name) for verb in quoted(verbs)}
+    return found
+
+
+@HELM
+def test_the_manual_has_exactly_the_rules_that_each_value_adds() -> None:
+    values = [*SWITCHES, "recovery"]
+    off = {"namespaces": ["a"], **dict.fromkeys(values, False)}
+    least = granted(objects_of(helm(off)))
+    added = {value: granted(objects_of(helm(off | {value: True}))) - least for value in values}
+    assert documented_by_value("a") == added
+
+
 def test_each_switch_is_a_value_and_a_component_and_is_documented() -> None:
     table = [
         quoted(" ".join(row[:2])) for row in rows(section(page("team/permissions"), "Optional permissions"))
