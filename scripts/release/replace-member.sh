@@ -15,11 +15,13 @@ etcdctl_in() { in_etcd exec "$1" -- etcdctl "${@:2}"; }
 replace_etcd() { in_workers exec deployment/replace-etcd-worker -- replace-etcd "$@"; }
 member_id() { etcdctl_in etcd-0 member list | awk -F ', ' '$3 == "etcd-1" {print $1}'; }
 survivors() {
-  in_etcd get pods etcd-0 etcd-2 --output 'jsonpath={.items[*].metadata.uid} {.items[*].status..restartCount}'
+  in_etcd get pods etcd-0 etcd-2 \
+    --output 'jsonpath={.items[*].metadata.uid} {.items[*].status.containerStatuses[*].restartCount}'
 }
 show_evidence() {
+  set +e
   in_etcd describe pods
-  in_etcd logs --selector app=etcd --prefix --tail 30
+  in_etcd logs --selector app --prefix --tail 30
   in_workers describe replicasets,pods
   in_workers logs --selector app=replace-etcd-worker --prefix --tail 100
 }
@@ -34,7 +36,7 @@ echo "== Installing Temporal, etcd and the chart"
 # A Pod is refused until its service account exists.
 in_etcd wait --for create serviceaccount/default --timeout 1m
 in_etcd create --filename "$here/cluster.yaml"
-in_etcd wait --for condition=Ready pod/temporal --timeout 5m
+in_etcd wait --for condition=Ready pod/temporal --timeout 3m
 helm install replace-etcd "$chart" --namespace "$workers" \
   --set "namespaces={$namespace}" --set "settings.TEMPORAL_ADDRESS=temporal.$namespace:7233"
 named=$(in_workers get deployment replace-etcd-worker --output 'jsonpath={.spec.template.spec.containers[*].image}')

@@ -146,12 +146,14 @@ async def test_installed_workers_replace_a_member(product, image, tmp_path, way,
         await run(UNINSTALL[way])
 
 
-def stand_ins_for_the_release_test(etcd):
-    """Return an image for each name in the script's manifests."""
+def stand_ins_for_the_release_test(etcd, folder):
+    """Return an image for each name in the script's manifests. Temporal needs a user, and the shell's loader."""
+    (folder / "passwd").write_text("temporal:x:1000:1000::/tmp:/bin/sh\n")
+    files = {"/temporal": temporal_program(), "/etc/passwd": folder / "passwd"}
     manifests = "".join(file.read_text() for file in sorted(RELEASE.glob("*.yaml")))
     temporal, of_etcd, busybox = re.findall(r"image: (\S+)", manifests)
     return [
-        Image(name=temporal, tools="none", files={"/temporal": temporal_program()}, entrypoint=["/temporal"]),
+        Image(name=temporal, tools="sh", files=files, entrypoint=["/temporal"], user="1000"),
         like_the_original(of_etcd, etcd),
         Image(name=busybox, tools="busybox"),
     ]
@@ -186,7 +188,7 @@ def storage_like_kinds(names):
 async def test_the_test_of_a_release_passes_with_the_packaged_chart(product, image, tmp_path):
     """GitHub runs the same script in kind, with the real images."""
     await reset(product, Reset(empty=True))
-    for each in (image, *stand_ins_for_the_release_test(product.backend.etcd)):
+    for each in (image, *stand_ins_for_the_release_test(product.backend.etcd, tmp_path)):
         await product.lab.publish_image(each)
     await product.backend.apply(storage_like_kinds(nodes(3)))
     chart = package_chart(tmp_path, image.name.rpartition(":")[0])
