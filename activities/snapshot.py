@@ -2,7 +2,7 @@
 
 After the removal the cluster tolerates no further failure until the new member is a voter. If both survivors lose their
 data in that time, the user cluster is restored from this file. So a member is removed only after a snapshot with a
-valid checksum is on another machine than theirs (docs/contract.md, The snapshot).
+valid checksum is on another machine than theirs (docs/concepts/snapshot.md).
 
 A *survivor* is a member that stays, and the *user cluster* is etcd's namespace. The snapshot is first saved in the
 *utility Pod*, our Pod on the failed member's volume, and then copied to the worker's disk. If nobody has named a

@@ -1,7 +1,7 @@
 """Compares the data of serving members, to detect a corrupt survivor before it is copied.
 
 A hash covers everything, but its member applies no write meanwhile. So the members take turns, and a database that is
-too large for a short hash is compared by a sample (docs/contract.md, The comparison of the members).
+too large for a short hash is compared by a sample (docs/concepts/checks.md#the-comparison-of-the-members).
 """
 
 import asyncio

@@ -2,7 +2,7 @@
 
 No large file is written in a survivor's pod, because a full volume there would lose the quorum. The command runs in the
 background of the Pod, so that one step can begin the snapshot and the next step can wait for it. Each attempt first
-kills the commands of earlier attempts and removes their files (docs/contract.md, Fencing, 7).
+kills the commands of earlier attempts and removes their files (docs/contributors/fencing.md, rule 7).
 """
 
 from contextlib import suppress
@@ -124,7 +124,7 @@ tail -c "+$(($2 * 4096 + 1))" "$1" | head -c $(($3 * 4096))
 """
 # $1 directory of the files. Prints nothing if an attempt has left a file there.
 ROOM_IF_UNUSED = '[ -n "$(find "$1" -mindepth 1 -maxdepth 1 -type f)" ] || df -Pk "$1"'
-# $1 the offer. Only one attempt gets it, and only while the snapshot is recent.
+# $1 the offer. Only one attempt gets it, and only for five minutes, because the snapshot lacks every later write.
 TAKE_OFFER = '[ -z "$(find "$1" -mmin -5 2>/dev/null)" ] || { cat "$1" && rm "$1"; }'
 
 
