@@ -322,7 +322,7 @@ def _traces(settings: Settings) -> AbstractContextManager[Sequence[Interceptor]]
         from replace_etcd.monitoring.traces import sending_traces  # noqa: PLC0415 - its packages are an extra
     except ImportError as error:
         raise ReplacementError(
-            f"REPLACE_ETCD_TRACES needs {error.name}: install replace-etcd[traces]"
+            f"REPLACE_ETCD_TRACES needs {error.name}: install replace-etcd again, with the extra traces"
         ) from error
     return sending_traces()
 

@@ -134,7 +134,7 @@ def _check_team(options: DemoOptions) -> None:
     if options.json_file:
         raise CliError("--team: no report is made; leave out --json")
     if not (find_spec("fastapi") and find_spec("uvicorn")):
-        raise CliError("--team needs the API: install replace-etcd[lab,api]")
+        raise CliError("--team needs the API: install replace-etcd again, with the extras lab and api")
 
 
 def _check_failing_step(options: DemoOptions) -> None:

@@ -59,7 +59,7 @@ async def temporal_program() -> tuple[Path, str]:
     try:
         return await _fetch_with_progress_bar() / "temporal", ""
     except ProgramUnavailable as error:
-        extra = "" if find_spec("rattler") else ", or install replace-etcd[local]"
+        extra = "" if find_spec("rattler") else ", or install replace-etcd again, with the extra local"
         raise CliError(f"{INSTALL}{extra}: it cannot be fetched here ({error})", Exit.FAILED) from None
 
 

@@ -81,7 +81,9 @@ def serve_api(listen: str | None) -> int:
     try:
         from replace_etcd.api import server  # noqa: PLC0415 - the extra may not be installed
     except ModuleNotFoundError as error:
-        return _cannot_start(f"the API needs the package {error.name}: install replace-etcd[api]")
+        return _cannot_start(
+            f"the API needs the package {error.name}: install replace-etcd again, with the extra api"
+        )
     try:
         settings = ApiSettings(listen=listen) if listen else ApiSettings()
         asyncio.run(server.serve(settings, Settings()))

@@ -78,7 +78,7 @@ def require_lab() -> None:
     """
     missing = [package for module, package in LAB_PACKAGES.items() if find_spec(module) is None]
     if missing:
-        raise CliError(f"the lab needs {', '.join(missing)}: install replace-etcd[lab]")
+        raise CliError(f"the lab needs {', '.join(missing)}: install replace-etcd again, with the extra lab")
     if INSTALLED_EXTRAS.is_dir() and str(INSTALLED_EXTRAS) not in sys.path:
         sys.path.insert(0, str(INSTALLED_EXTRAS))
 

@@ -78,7 +78,10 @@ def test_without_the_extra_the_lab_says_what_to_install(
     monkeypatch.setitem(sys.modules, "trustme", None)
     answer = CliRunner().invoke(app, words)
     assert (answer.exit_code, answer.stdout) == (2, "")
-    assert answer.stderr == "replace-etcd: the lab needs trustme: install replace-etcd[lab]\n"
+    assert (
+        answer.stderr
+        == "replace-etcd: the lab needs trustme: install replace-etcd again, with the extra lab\n"
+    )
 
 
 def repository(folder: Path) -> Path:

@@ -145,7 +145,7 @@ def test_missing_extra_is_named(monkeypatch: pytest.MonkeyPatch, capsys: pytest.
     assert serve_api(None) == 2
     assert (
         capsys.readouterr().err
-        == "replace-etcd: the API needs the package uvicorn: install replace-etcd[api]\n"
+        == "replace-etcd: the API needs the package uvicorn: install replace-etcd again, with the extra api\n"
     )
 
 
