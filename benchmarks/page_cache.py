@@ -5,6 +5,7 @@ out first, which needs root and Linux 5.10.
 """
 
 import ctypes
+import errno
 import os
 import subprocess
 import sys
@@ -16,6 +17,8 @@ SYS_PROCESS_MADVISE = 440
 MADV_PAGEOUT = 21
 BYTES_AT_ONCE = 2**30
 """One call handles less than 2 GiB."""
+MAPPING_IS_GONE = (errno.ESRCH, errno.ENOMEM)
+"""The failed member keeps crashing, and maps its database anew at each start."""
 
 
 def _mappings(file: Path) -> Iterator[tuple[int, int, int]]:
@@ -47,8 +50,11 @@ def evict(file: Path) -> int:
     with file.open("rb") as opened:
         os.fsync(opened.fileno())
         for mapping in _mappings(file):
-            with suppress(ProcessLookupError):  # the failed member keeps crashing
+            try:
                 _page_out(*mapping)
+            except OSError as error:
+                if error.errno not in MAPPING_IS_GONE:
+                    raise
         os.posix_fadvise(opened.fileno(), 0, 0, os.POSIX_FADV_DONTNEED)
     command = ["fincore", "--bytes", "--noheadings", "--output=RES", str(file)]
     return int(subprocess.check_output(command))
