@@ -113,16 +113,13 @@ def fleet(result: Fleets) -> str:
 
 
 def summary(results: Sequence[Comparison]) -> str:
-    """Return the README's sentences about the time of a replacement, from the results that have a median."""
-    times = [
-        f"{each.command.seconds.median:.0f} s with {'an empty database' if each.size == '0' else each.size}"
+    """Return the README's table of the median times of a replacement."""
+    rows = [
+        [_size_of(each), f"{each.command.seconds.median:.0f} s", f"{each.script.seconds.median:.0f} s"]
         for each in results
-        if each.command and each.command.seconds.runs > 1
+        if each.command and each.script
     ]
-    return (
-        f"From the command until etcd has its spare member again, a replacement takes {', '.join(times)}.\n"
-        "[Benchmarks](docs/contributors/benchmarks.md) has the methods, the hardware and the other figures."
-    )
+    return table(["database", "replace-etcd", "a script without checks or rollback"], rows)
 
 
 def conditions(machines: Mapping[str, Machine]) -> str:
@@ -168,5 +165,5 @@ def fill(document: str, made: dict[str, str]) -> str:
     for name, text in made.items():
         before, begin, rest = document.partition(f"<!-- {name} -->\n")
         if begin:
-            document = f"{before}{begin}{text}\n{rest[rest.index('<!-- end -->') :]}"
+            document = f"{before}{begin}\n{text}\n\n{rest[rest.index('<!-- end -->') :]}"
     return document
