@@ -32,7 +32,7 @@ async def test_served_writes_are_no_progress_while_the_pod_is_not_ready(
         return status_of("b2", index, index)
 
     monkeypatch.setattr(activities._survivors, "members_by", members)
-    monkeypatch.setattr(activities._survivors, "status", status)
+    monkeypatch.setattr(activities._survivors, "status_after_start", status)
     input = harness.input(NewMemberInput, Phase.REJOINING, new_member_id="b2", patience_seconds=0.5)
     with pytest.raises(NoProgress):
         await harness.run(activities.wait_for_voter, input)
