@@ -64,6 +64,21 @@ def crashes(log="", reason="Error", events=()):
     return {"state": ex.BACK_OFF, "ended": ended, "logs": Logs(log), "events": [*events]}
 
 
+def in_loop(log, *, lasted=45, code=1, events=()):
+    """A member in the back-off after a run of this many seconds."""
+    began = (ex.NOW - timedelta(seconds=lasted + 300)).isoformat()
+    ended = {
+        "exitCode": code,
+        "startedAt": began,
+        "finishedAt": (ex.NOW - timedelta(seconds=300)).isoformat(),
+    }
+    return crashes(log, events=events) | {"ended": ended}
+
+
+def restarted(member, seconds, log):
+    return member | {"state": ex.running(seconds), "logs": Logs(log, member["logs"].current)}
+
+
 def serves(**status):
     return {"state": ex.running(), "status": status}
 

@@ -2,7 +2,6 @@
 
 from copy import deepcopy
 from dataclasses import replace
-from datetime import timedelta
 
 import pytest
 
@@ -27,7 +26,7 @@ from tests.unit.diagnosis.examples import (
     silent,
 )
 from tests.unit.diagnosis.installed import KILLED as KILLED_BY_PROBE
-from tests.unit.diagnosis.installed import Installed, crashes, serves
+from tests.unit.diagnosis.installed import Installed, in_loop, restarted, serves
 
 CRASHING, STRANDED, _ = NAMES
 ONE_MORE_QUERY = WaitLimits(answer=1.0, election=1e-9, pause=0.0)
@@ -83,17 +82,6 @@ async def test_member_that_keeps_running_may_have_a_quorum_with_the_member_on_th
 
 
 GIVES_UP = "INFO preparing\nERROR the hook has not released the volume\nINFO tidying up\n"
-
-
-def in_loop(log, *, lasted=45, code=1, events=()):
-    """A member in the back-off after a run of this many seconds."""
-    began = (NOW - timedelta(seconds=lasted + 300)).isoformat()
-    ended = {"exitCode": code, "startedAt": began, "finishedAt": (NOW - timedelta(seconds=300)).isoformat()}
-    return crashes(log, events=events) | {"ended": ended}
-
-
-def restarted(member, seconds, log):
-    return member | {"state": running(seconds), "logs": Logs(log, member["logs"].current)}
 
 
 def diagnosis_with(member):

@@ -1,8 +1,6 @@
 """Parsing of etcd's log, tested on logs that real members wrote (`capture_etcd_logs.py`) and on misleading text."""
 
 import json
-import lzma
-from pathlib import Path
 
 import pytest
 
@@ -11,9 +9,7 @@ from replace_etcd.diagnosis.evidence import etcd_messages as messages
 from replace_etcd.diagnosis.evidence.etcd_log import LogFinding, is_etcd_log, last_error, last_lines, read_log
 from replace_etcd.diagnosis.evidence.etcd_messages import CURED_BY_REPLACEMENT, LoggedCause
 from replace_etcd.observation.replica import TAIL_LINES
-
-LOGS = json.loads(lzma.decompress((Path(__file__).parent / "etcd_logs.json.xz").read_bytes()))
-RELEASES = sorted(LOGS)
+from tests.unit.diagnosis.real_logs import LOGS, RELEASES
 
 # The expected problem by prefix of the scenario's name. The longest prefix wins.
 PROVOKED = {

@@ -10,9 +10,8 @@ from replace_etcd.preflight.stages.members import LIMITS
 from tests.support.etcd.etcd_checks import deploy
 from tests.support.etcd.scripted_etcd import NAMES, ScriptedEtcd
 from tests.unit.diagnosis.examples import DAMAGED, OPENING, SERVED, line
-from tests.unit.diagnosis.installed import Installed, serves
-from tests.unit.diagnosis.test_crash_loop import in_loop, restarted
-from tests.unit.diagnosis.test_etcd_log import LOGS, RELEASES
+from tests.unit.diagnosis.installed import Installed, in_loop, restarted, serves
+from tests.unit.diagnosis.real_logs import LOGS, RELEASES
 
 WITH_DATA = line("info", "server has been already initialized")
 SILENT = NAMES[1]
