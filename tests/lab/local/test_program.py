@@ -41,7 +41,7 @@ def has_process(directory):
 @pytest.mark.tier("ci")
 @pytest.mark.needs("namespaces")
 async def test_shim_starts_after_an_interrupted_first_start_without_proc(state, tmp_path, monkeypatch):
-    monkeypatch.setattr(server, "DESCRIPTORS", Path("/nonexistent"))
+    monkeypatch.setattr(server, "DESCRIPTORS", tmp_path / "no-proc")
     monkeypatch.setenv("HOME", str(tmp_path))
     (tmp_path / "installed").symlink_to(temporal_program())
     shim = script(tmp_path, '[ -e begun ] || { touch begun temporal.db; exit 1; }\n"$HOME/installed" "$@"')
