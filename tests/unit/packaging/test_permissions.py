@@ -168,16 +168,22 @@ def test_a_tenant_installs_with_roles_alone() -> None:
     assert SWITCHES["patchPods"] <= rights
 
 
+def rights_in_row(resources: str, verbs: str, namespace: str | None, name: str) -> set[Right]:
+    """The permissions that the cells of one row of the manual stand for."""
+    found = set()
+    for resource in quoted(resources):
+        kind, _, group = resource.partition(".")
+        plural, _, subresource = kind.partition("/")
+        found |= {Right(verb, group, plural, subresource, namespace, name) for verb in quoted(verbs)}
+    return found
+
+
 def documented(title: str) -> set[Right]:
     """The permissions in a table of the manual. Without the column `where`, they have no namespace."""
     found = set()
     for resource, name, verbs, *where in rows(section(page("team/permissions"), title)):
-        kind, _, group = resource.strip("`").partition(".")
-        plural, _, subresource = kind.partition("/")
         namespace = next(iter(quoted("".join(where))), None)
-        found |= {
-            Right(verb, group, plural, subresource, namespace, name.strip("`")) for verb in quoted(verbs)
-        }
+        found |= rights_in_row(resource, verbs, namespace, name.strip("`"))
     return found
 
 
@@ -197,11 +203,8 @@ def documented_by_value(namespace: str) -> dict[str, set[Right]]:
     ):
         if value:
             rights = found[value.strip("`")] = set()
-        where, name = None if scope == "cluster" else namespace, "".join(quoted(scope))
-        for resource in quoted(resources):
-            kind, _, group = resource.partition(".")
-            plural, _, subresource = kind.partition("/")
-            rights |= {Right(verb, group, plural, subresource, where, name) for verb in quoted(verbs)}
+        where = None if scope == "cluster" else namespace
+        rights |= rights_in_row(resources, verbs, where, "".join(quoted(scope)))
     return found
 
 

@@ -36,6 +36,7 @@ def problem_of(citation):
     return None
 
 
+@pytest.mark.needs("git")
 def test_every_cited_page_exists():
     command = ["git", "grep", "-I", "--files-with-matches", "--fixed-strings", ".md"]
     files = subprocess.check_output(command, cwd=ROOT, text=True).splitlines()
