@@ -17,9 +17,11 @@ def test_the_version_is_later_than_every_release():
     assert Version(__version__) > max(map(Version, RELEASES))
 
 
-def test_the_changelog_has_each_recorded_release_and_no_other():
+def test_the_changelog_has_this_version_and_each_recorded_release():
+    """A release is recorded by the first commit after it."""
+    newest = "Unreleased" if Version(__version__).is_devrelease else __version__
     sections = re.findall(r"^## \[(.+)\]", (ROOT / "CHANGELOG.md").read_text(), re.MULTILINE)
-    assert sections == ["Unreleased", *reversed(RELEASES)]
+    assert sections == [newest, *reversed(RELEASES)]
 
 
 def test_the_chart_has_the_version():
