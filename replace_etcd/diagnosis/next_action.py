@@ -39,7 +39,7 @@ from replace_etcd.diagnosis.evidence.unfinished_run import (
 from replace_etcd.diagnosis.incident import ObservedIncident
 from replace_etcd.diagnosis.judge import diagnosis_of
 from replace_etcd.diagnosis.move import with_offer
-from replace_etcd.diagnosis.released_rollout import remedy_to_stop, rollout_in
+from replace_etcd.diagnosis.released_rollout import remedy_to_stop, rollout_in, unknown_strategy
 from replace_etcd.diagnosis.repair.membership import (
     add_by_recovery,
     initial_cluster_of,
@@ -135,8 +135,8 @@ def _edit_before(
         pods = observed.pods.values()
         if shape.is_reconciled or any(data_ends_with_pod(pod, observed.container.name) for pod in pods):
             return None  # the members keep their pods
-    elif (rollout := rollout_in(incident)).danger and not shape.is_reconciled:
-        return rollout.danger, remedy_to_stop(stateful_set, rollout)
+    if not shape.is_reconciled and (why := _why_to_halt(kind, incident, procedure)):
+        return why, remedy_to_stop(stateful_set, rollout_in(incident))
     successors = [stateful_set.template]
     if kind is ActionKind.REPLACE and procedure.runs_learner_pod:
         successors += held_back_templates(observed, incident.findings)
@@ -151,6 +151,14 @@ def _edit_before(
     return shortfall.evidence, remedy_to_raise(observed, shortfall)
 
 
+def _why_to_halt(kind: ActionKind, incident: ObservedIncident, procedure: ReplacementProcedure) -> str:
+    """A restore renews every pod, and the runbook halts a rollout itself."""
+    unknown, rollout = unknown_strategy(incident.observed.stateful_set), rollout_in(incident)
+    if unknown or kind is ActionKind.RESTORE:
+        return unknown
+    return rollout.harm if kind is ActionKind.REPLACE and procedure.uses_template else rollout.danger
+
+
 def _with_rollout(
     diagnosis: EtcdDiagnosis, kind: ActionKind, incident: ObservedIncident, procedure: ReplacementProcedure
 ) -> EtcdDiagnosis:
@@ -158,8 +166,8 @@ def _with_rollout(
     rollout = rollout_in(incident)
     if not (rollout.waiting and incident.findings):
         return diagnosis
-    if rollout.danger:
-        return ending_with(diagnosis, f"But {rollout.danger}.")
+    if rollout.harm:
+        return ending_with(diagnosis, f"But {rollout.harm}.")
     if kind is ActionKind.REPLACE and procedure.uses_template:
         return ending_with(diagnosis, f"A rollout has yet to restart {enumerated(rollout.waiting)}.")
     return ending_with(diagnosis, f"The run releases a rollout: {rollout.release}.")

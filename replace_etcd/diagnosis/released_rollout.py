@@ -1,10 +1,11 @@
 """Says what a rollout does to the survivors once a run has cured the failed pods, for every kind of run. No I/O.
 
-A rollout waits for a pod that is not Ready, and consults neither etcd nor a PodDisruptionBudget. If the rollout has
-cost that pod its member, its data or its start, the next pod would have the same fate.
+A rollout consults neither etcd nor a PodDisruptionBudget. Which outdated pod the controller deletes next depends on its
+release and its feature gates, so that is not predicted: the rollout is halted first. If the rollout has cost a pod its
+member, its data or its start, the next pod would have the same fate, so that rollout stays halted.
 """
 
-from collections.abc import Collection, Mapping
+from collections.abc import Mapping
 from dataclasses import dataclass
 
 from replace_etcd.diagnosis.causes.scaled_up import scale_up_of
@@ -13,17 +14,20 @@ from replace_etcd.diagnosis.evidence.hooks import has_hook, may_run_harmful_hook
 from replace_etcd.diagnosis.evidence.pod_deletion import is_outdated
 from replace_etcd.diagnosis.incident import ObservedIncident
 from replace_etcd.kubernetes import kubectl_commands
+from replace_etcd.kubernetes.edits.halted_rollout import ROLLING, halting
 from replace_etcd.kubernetes.edits.stateful_set import has_other_revision, would_restart
 from replace_etcd.kubernetes.objects import Pod, StatefulSet
-from replace_etcd.kubernetes.ordinals import ordinal_of
 from replace_etcd.models.etcd_diagnosis import Cause, Cure, Trait
 from replace_etcd.models.in_words import enumerated
+from replace_etcd.models.plan import Check
 from replace_etcd.models.remedy import START_AGAIN, Remedy
+from replace_etcd.models.variants import ON_DELETE
 
 NAME = "no rollout"
 KEEP_STOPPED = (
     "keep updateStrategy OnDelete, and delete no pod, until you have corrected or reverted the template"
 )
+FINISH = "let `recover` finish the rollout and restore updateStrategy, once every member is healthy"
 _OF_ONE_POD = (Cause.DAMAGED_DATA, Cause.DIFFERENT_DATA, Cause.NODE_DOWN, Cause.NOT_PROMOTED)
 """The causes that a restart with another template does not bring about."""
 
@@ -34,22 +38,22 @@ class Rollout:
 
     waiting: list[str]
     """The survivors that the rollout has yet to restart."""
-    is_moving: bool = False
-    """Whether the rollout restarts a survivor even while the failed pods are down."""
     damage: str = ""
     """What a failed pod has lost since it got the new template, unless the template is known to be innocent."""
 
     @property
+    def harm(self) -> str:
+        """Why the rollout must not go on after the run either; empty if it may."""
+        if not (self.waiting and self.damage):
+            return ""
+        return f"{self.damage}; once that pod is Ready, the rollout may do the same to {enumerated(self.waiting)}"
+
+    @property
     def danger(self) -> str:
-        """Why the rollout has to be stopped before the run; empty if it may go on."""
+        """Why a person has to halt the rollout before a run that does not; empty if it can reach no survivor."""
         if not self.waiting:
             return ""
-        waiting = enumerated(self.waiting)
-        if self.is_moving:
-            return f"the rollout still moves, and restarts {waiting} while a member is down"
-        if self.damage:
-            return f"{self.damage}; once that pod is Ready, the rollout may do the same to {waiting}"
-        return ""
+        return self.harm or f"the rollout may restart {enumerated(self.waiting)} while a member is down"
 
     @property
     def release(self) -> str:
@@ -57,18 +61,16 @@ class Rollout:
         return f"the StatefulSet restarts {enumerated(self.waiting)} once the other pods are Ready"
 
 
-def rollout_of(
-    stateful_set: StatefulSet, survivors: Mapping[str, Pod], failed: Collection[Pod], damage: str = ""
-) -> Rollout:
+def rollout_of(stateful_set: StatefulSet, survivors: Mapping[str, Pod], damage: str = "") -> Rollout:
     """Return the rollout under the present update strategy."""
     strategy = stateful_set.update_strategy
-    waiting = [name for name, pod in survivors.items() if would_restart(pod, stateful_set, strategy)]
-    is_stuck = any(_stands_at(stateful_set, pod, waiting) for pod in failed)
-    return Rollout(waiting, not is_stuck, damage)
+    return Rollout(
+        [name for name, pod in survivors.items() if would_restart(pod, stateful_set, strategy)], damage
+    )
 
 
 def rollout_in(incident: ObservedIncident) -> Rollout:
-    """Return the rollout that a run would release by curing every failed member. A missing pod is not Ready."""
+    """Return the rollout that a run would release by curing every failed member."""
     observed = incident.observed
     survivors = {
         member.name: member.pod
@@ -77,8 +79,7 @@ def rollout_in(incident: ObservedIncident) -> Rollout:
         and member.name not in incident.findings
         and is_outdated(member.pod, observed.stateful_set)
     }
-    failed = [observed.pods.get(name) or Pod({"metadata": {"name": name}}) for name in incident.findings]
-    return rollout_of(observed.stateful_set, survivors, failed, damage_by_rollout(incident))
+    return rollout_of(observed.stateful_set, survivors, damage_by_rollout(incident))
 
 
 def damage_by_rollout(incident: ObservedIncident) -> str:
@@ -94,7 +95,9 @@ def damage_by_rollout(incident: ObservedIncident) -> str:
     behind = [pod for pod in others if is_outdated(pod, stateful_set)]
     if not behind or observed.unfinished_replacement or observed.held or scale_up_of(incident):
         return ""
-    hook_may_remove = any(map(has_hook, behind)) and may_run_harmful_hook(observed)
+    hook_may_remove = any(has_hook(observed.as_stated(pod)) for pod in behind) and may_run_harmful_hook(
+        observed
+    )
     for name, finding in incident.findings.items():
         member, cause = observed.member(name), finding.cause
         if member.pod is None or has_other_revision(member.pod, stateful_set):
@@ -112,26 +115,28 @@ def damage_by_rollout(incident: ObservedIncident) -> str:
     return ""
 
 
+def unknown_strategy(stateful_set: StatefulSet) -> str:
+    """Return why no run works under the update strategy; empty for `RollingUpdate` and `OnDelete`."""
+    name = stateful_set.update_strategy.type
+    if name in ("", ROLLING, ON_DELETE["type"]):
+        return ""
+    return f"it is not known which pods the updateStrategy {name} deletes, and when"
+
+
+def check_strategy(stateful_set: StatefulSet) -> list[Check]:
+    """Return the refusal of an update strategy that is not known."""
+    why = unknown_strategy(stateful_set)
+    return [Check.refuse(NAME, why, remedy_to_stop(stateful_set, Rollout([]), START_AGAIN))] if why else []
+
+
 def remedy_to_stop(stateful_set: StatefulSet, rollout: Rollout, then: str = "diagnose again") -> Remedy:
-    """Return the patch that sets `OnDelete`. It notes no former strategy, so no run resumes that rollout."""
-    stop = Remedy.of(
-        "stop the rollout now, which restarts no pod", kubectl_commands.stop_rollouts(stateful_set)
-    )
+    """Return the patch that sets `OnDelete`. It notes the former strategy only if `recover` may finish that rollout."""
+    command, last = kubectl_commands.stop_rollouts(stateful_set), KEEP_STOPPED
+    if unknown_strategy(stateful_set) or kubectl_commands.is_without_claims(stateful_set):
+        last = KEEP_STOPPED if rollout.damage else kubectl_commands.strategy_afterwards(stateful_set)
+    elif not rollout.damage:
+        namespace, name = stateful_set.namespace, stateful_set.name
+        command, last = kubectl_commands.patch(namespace, "statefulset", name, halting(stateful_set)), FINISH
+    stop = Remedy.of("stop the rollout now, which restarts no pod", command)
     remedy = stop.then_start_again() if then == START_AGAIN else stop.then(then)
-    last = KEEP_STOPPED if rollout.damage else kubectl_commands.strategy_afterwards(stateful_set)
     return before_an_edit(stateful_set, remedy.then(last))
-
-
-def _stands_at(stateful_set: StatefulSet, failed: Pod, waiting: list[str]) -> bool:
-    """Whether the StatefulSet controller waits for the failed pod before it restarts any of these survivors.
-
-    With `OrderedReady` the controller waits for every pod that is not Ready. With `Parallel` it updates from the
-    highest ordinal down, and waits only for pods that it has already updated, unless `maxUnavailable` allows more than
-    one.
-    """
-    if failed.is_ready:
-        return False
-    if stateful_set.is_ordered:
-        return True
-    at_once = stateful_set.update_strategy.max_unavailable
-    return at_once in (None, 1) and all(ordinal_of(name) < ordinal_of(failed.name) for name in waiting)

@@ -15,10 +15,13 @@ from replace_etcd.diagnosis.evidence.pending_changes import edited_template
 from replace_etcd.diagnosis.repair.decision import has_spare_voter
 from replace_etcd.etcd.quorum import quorum
 from replace_etcd.kubernetes.edits.stateful_set import has_other_revision, pods_of
-from replace_etcd.kubernetes.objects import Pod
+from replace_etcd.kubernetes.objects import Pod, StatefulSet
 from replace_etcd.kubernetes.pods.new_pod import as_admitted, new_pod, try_admission
 from replace_etcd.kubernetes.shapes.pod_template import memory_limit
+from replace_etcd.membership.stop_hooks import read_hooks
+from replace_etcd.membership.stop_rules import why_hook_removes
 from replace_etcd.membership.successors import Start, why_successors_are_refused, why_successors_cannot_start
+from replace_etcd.models import changed
 from replace_etcd.models.failure import Failure
 from replace_etcd.models.plan import Check, Impact
 from replace_etcd.models.recovery import Procedure, RecoveryTarget
@@ -30,6 +33,10 @@ from replace_etcd.recovery.volumes import in_place
 from replace_etcd.toolbox import Toolbox
 
 CHECK = "start of the members"
+WITHOUT_HOOK = Remedy.of(
+    "put that hook into the pod template, with updateStrategy OnDelete",
+    why="a repair adds a member again only after a hook of the template",
+)
 
 
 async def check_successors(
@@ -111,8 +118,8 @@ def check_released_rollout(observed: Observation, target: RecoveryTarget) -> lis
     rollout = released_rollout.rollout_in(incident_of(observed))
     if not rollout.waiting or target.procedure not in (Procedure.ADD_MEMBERS, Procedure.RESTORE):
         return []
-    verdict = Check.warn(released_rollout.NAME, rollout.danger or rollout.release)
-    if rollout.danger and target.addition and not target.addition.joined:
+    verdict = Check.warn(released_rollout.NAME, rollout.harm or rollout.release)
+    if target.addition and not target.addition.joined:
         stop = released_rollout.remedy_to_stop(observed.stateful_set, rollout, START_AGAIN)
         verdict = Check.refuse(released_rollout.NAME, rollout.danger, stop)
     return Impact.KEEPS_TEMPLATE.concerns(verdict)
@@ -165,10 +172,23 @@ async def _why_repair_fails(tools: Toolbox, target: RecoveryTarget, repair: Repa
     edits = [*repair.edits, *repair.suspended]
     if repair.space:
         edits += [*repair.space.edits, *repair.space.suspended]
-    failure = await why_successors_cannot_start(tools, target, restarted, edits=edits)
+    running = {*_running(target, pods)} - {*repair.down}
+    serving = [pod for pod in pods if pod.name in restarted and pod.name in running]
+    failure = None if repair.hook else await _why_hooks_remove(tools, target, stateful_set, serving)
+    failure = failure or await why_successors_cannot_start(tools, target, restarted, edits=edits)
     if failure or not repair.edits or restarted == target.member_pods:
         return failure
     return await why_successors_are_refused(tools, target, target.member_pods, edits=edits)
+
+
+async def _why_hooks_remove(
+    tools: Toolbox, target: RecoveryTarget, stateful_set: StatefulSet, pods: Sequence[Pod]
+) -> Failure | None:
+    """A pod may have a hook that the template lacks: from its revision, or from admission."""
+    for pod in pods:
+        if failure := why_hook_removes(pod.name, await read_hooks(tools, target, stateful_set, pod)):
+            return changed(failure, remedies=[WITHOUT_HOOK])
+    return None
 
 
 def _running(target: RecoveryTarget, pods: Sequence[Pod]) -> list[str]:

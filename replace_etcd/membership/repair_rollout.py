@@ -293,7 +293,7 @@ class Restarts:
         has_harmful_hook = bool(repair_in(self.target).hook) and not is_last_voter
         staying = []
         for pod in pods:
-            would_run_hook = has_harmful_hook and has_hook(state.pods[pod]) and state.runs(pod)
+            would_run_hook = has_harmful_hook and has_hook(state.as_stated(pod)) and state.runs(pod)
             if would_run_hook or not (together or state.is_down(pod)):
                 staying.append(pod)
             else:

@@ -12,7 +12,6 @@ from dataclasses import replace
 from functools import partial
 
 from replace_etcd.cluster import POD, STATEFUL_SET
-from replace_etcd.diagnosis.evidence.hooks import why_hook_may_remove
 from replace_etcd.diagnosis.waiting import EtcdWatch
 from replace_etcd.errors import CannotStart, NotYet, PreconditionFailed
 from replace_etcd.etcd.administration import administer
@@ -24,15 +23,13 @@ from replace_etcd.kubernetes.edits.patches import ChangePermit
 from replace_etcd.membership import stop_rules
 from replace_etcd.membership.planned_stops import why_not_all_can_stop
 from replace_etcd.membership.recovery_marker import has_marker
+from replace_etcd.membership.stop_hooks import read_hooks
 from replace_etcd.membership.stop_rules import STARTS_AGAIN, ScriptEffects, Stop, StopFacts, next_leader
 from replace_etcd.membership.successors import Start, why_own_pod_cannot_start, why_successors_cannot_start
 from replace_etcd.models.failure import Failure
 from replace_etcd.models.recovery import Procedure, RecoveryTarget, Target
-from replace_etcd.observation.files import read_hook
-from replace_etcd.observation.observe import read_objects
 from replace_etcd.observation.replica import now_of, recent_log
 from replace_etcd.observation.value import MemberEvidence
-from replace_etcd.recovery.password.logins import OwnLogins
 from replace_etcd.recovery.planned_template import NOT_APPROVED, is_as_planned, why_options_differ
 from replace_etcd.runtime.backoff import pause_after
 from replace_etcd.step import report_progress
@@ -170,24 +167,9 @@ async def _read_facts(
 
 async def _read_scripts(tools: Toolbox, facts: StopFacts) -> ScriptEffects:
     """Each of these reads costs an exec, so only what a rule needs is read."""
-    target, replica = facts.target, facts.replica
+    target, pod = facts.target, facts.pods.get(facts.replica)
     peers = stop_rules.healthy_peers(facts) if stop_rules.script_may_delete(facts) else []
-    hooks = await _removing_hooks(tools, facts) if stop_rules.must_stay_member(facts) else []
-    login = None
-    if hooks and target.may_have_wrong_password:
-        login = (await OwnLogins(tools, target).try_own([replica]))[replica]
-    return ScriptEffects(await has_marker(tools, target, peers), hooks, login)
-
-
-async def _removing_hooks(tools: Toolbox, facts: StopFacts) -> list[str]:
-    pod = facts.pods.get(facts.replica)
-    containers = pod.all_containers if pod else []
-    hooked = [container for container in containers if container.pre_stop]
-    if not (hooked and facts.stateful_set):
-        return []
-    observed = await read_objects(tools, facts.stateful_set)
-    effects = [
-        why_hook_may_remove(container, await read_hook(tools.cluster, observed, container, [facts.replica]))
-        for container in hooked
-    ]
-    return [*filter(None, effects)]
+    hooks = ScriptEffects()
+    if pod and facts.stateful_set and stop_rules.must_stay_member(facts):
+        hooks = await read_hooks(tools, target, facts.stateful_set, pod)
+    return replace(hooks, has_marker=await has_marker(tools, target, peers))

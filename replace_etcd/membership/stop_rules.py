@@ -94,7 +94,16 @@ def why_to_wait(facts: StopFacts) -> Failure | None:
 
 def why_harmful(facts: StopFacts, scripts: ScriptEffects) -> Failure | None:
     """Return why the member's stop or its next start could cost data."""
-    return _why_script_deletes(facts, scripts) or _why_hook_removes(facts, scripts)
+    of_hook = why_hook_removes(facts.replica, scripts) if must_stay_member(facts) else None
+    return _why_script_deletes(facts, scripts) or of_hook
+
+
+def why_hook_removes(replica: str, scripts: ScriptEffects) -> Failure | None:
+    """Return the hook that may remove the member. Such a hook is harmless only while etcd denies that to the pod."""
+    if scripts.login in (Login.REJECTED, Login.DENIED) or not scripts.removing_hooks:
+        return None
+    cause = f"the preStop hook of {replica} {scripts.removing_hooks[0]}"
+    return Failure(cause=cause, remedies=[KEEP_RUNNING])
 
 
 def next_leader(replica: str, serving: Serving) -> str:
@@ -197,15 +206,6 @@ def _why_script_deletes(facts: StopFacts, scripts: ScriptEffects) -> Failure | N
     else:
         return None
     return Failure(cause=cause, remedies=[remedy_to_turn_off(facts.stateful_set, facts.target.container)])
-
-
-def _why_hook_removes(facts: StopFacts, scripts: ScriptEffects) -> Failure | None:
-    """A hook that may remove the member is harmless only while etcd denies that to the pod."""
-    is_denied = scripts.login in (Login.REJECTED, Login.DENIED)
-    if is_denied or not (scripts.removing_hooks and must_stay_member(facts)):
-        return None
-    cause = f"the preStop hook of {facts.replica} {scripts.removing_hooks[0]}"
-    return Failure(cause=cause, remedies=[KEEP_RUNNING])
 
 
 def _is_learner(facts: StopFacts) -> bool:

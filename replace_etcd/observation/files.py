@@ -8,7 +8,7 @@ from dataclasses import dataclass, replace
 
 from replace_etcd.cluster import NETWORK_POLICY, AdminCluster
 from replace_etcd.errors import ClusterError, NotSent, NotStarted, OutcomeUnknown, ReplacementError
-from replace_etcd.kubernetes.objects import Container, Pod, Resource
+from replace_etcd.kubernetes.objects import Container, Resource
 from replace_etcd.kubernetes.pods.wipe import TOOLS
 from replace_etcd.kubernetes.shapes.config_maps import in_template
 from replace_etcd.kubernetes.shapes.disaster_recovery import may_be_on
@@ -76,7 +76,7 @@ async def read_files(
     pods: Iterable[str],
 ) -> str:
     """Return the text of those files that exist, from the first of the pods that runs the container's image."""
-    pod = next((pod for pod in pods if _runs_image(observed.pods[pod], container)), None)
+    pod = next((pod for pod in pods if _runs_image(observed, pod, container)), None)
     if pod is None:
         raise NotRead(f"no survivor runs {container.image}")
     for reader in (["cat"], ["sh", "-c", _BY_SHELL, "sh"]):
@@ -185,7 +185,7 @@ async def read_pod_needs(tools: Toolbox, observed: Observation) -> tuple[list[Re
     with suppress(ClusterError):
         if await cluster.permitted("list", NETWORK_POLICY.group, NETWORK_POLICY.plural, observed.namespace):
             policies = await cluster.find(NETWORK_POLICY, observed.namespace)
-    pod = next((pod for pod in running if _runs_image(observed.pods[pod], container)), None)
+    pod = next((pod for pod in running if _runs_image(observed, pod, container)), None)
     if pod and not cleared and "utility_image" not in tools.settings.model_fields_set:
         has_tools = await has_utility_tools(cluster, observed.namespace, pod, container.name)
     return policies, has_tools
@@ -199,8 +199,9 @@ async def has_utility_tools(cluster: AdminCluster, namespace: str, pod: str, con
     return False
 
 
-def _runs_image(pod: Pod, container: Container) -> bool:
-    images = [(own.name, own.image) for own in pod.all_containers]
+def _runs_image(observed: Observation, name: str, container: Container) -> bool:
+    pod = observed.pods[name]
+    images = [(own.name, own.image) for own in (*pod.all_containers, *observed.as_stated(pod).all_containers)]
     return (container.name, container.image) in images
 
 

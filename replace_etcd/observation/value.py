@@ -34,6 +34,7 @@ from replace_etcd.kubernetes.objects import (
     StatefulSet,
     StorageClass,
 )
+from replace_etcd.kubernetes.shapes.admission import as_stated, template_of
 from replace_etcd.kubernetes.shapes.config_maps import ConfigMaps, spec_as_started
 from replace_etcd.kubernetes.shapes.pod_template import expand, option
 from replace_etcd.models.hashes import DataComparison, HashKv
@@ -514,6 +515,16 @@ class Observation:
     def member(self, pod: str) -> MemberEvidence:
         """Return what is known about one replica."""
         return next(member for member in self.members if member.name == pod)
+
+    def as_stated(self, pod: Pod) -> Pod:
+        """Return a pod without the containers that admission has added, and with the probes of its revision."""
+        return as_stated(
+            pod, template_of(pod.revision, self.stateful_set, self.revisions), self.container.name
+        )
+
+    def stated_container(self, member: MemberEvidence) -> Container:
+        """Return the member's `own_container` with the probes of its revision."""
+        return self.as_stated(member.pod or Pod()).find_container(member.container)
 
     def option_of(self, pod: str, name: str) -> str:
         """Return an etcd option as the pod template sets it for a pod; empty if the option is not set."""

@@ -1,6 +1,6 @@
 """Reads the objects in which a cause of the whole etcd may lie: the headless Service, and what has changed."""
 
-from collections.abc import Iterator
+from collections.abc import Iterable, Iterator
 from dataclasses import replace
 from datetime import datetime
 
@@ -8,7 +8,8 @@ from replace_etcd.cluster import CONFIG_MAP, SECRET, SERVICE, AdminCluster, Kind
 from replace_etcd.errors import Forbidden
 from replace_etcd.kubernetes.edits.stateful_set import has_other_revision
 from replace_etcd.kubernetes.held_back_pods import REVISION
-from replace_etcd.kubernetes.objects import ControllerRevision, Resource, StatefulSet
+from replace_etcd.kubernetes.objects import ControllerRevision, Pod, Resource, StatefulSet
+from replace_etcd.kubernetes.shapes.admission import template_of
 from replace_etcd.observation.reading import or_unread
 from replace_etcd.observation.value import (
     CLOSED_BY_PEER,
@@ -52,6 +53,15 @@ async def read_revisions(cluster: AdminCluster, stateful_set: StatefulSet) -> li
         revision for revision in revisions if any(owner.uid == stateful_set.uid for owner in revision.owners)
     ]
     return sorted(own, key=lambda revision: revision.number, reverse=True)
+
+
+async def revisions_of(
+    cluster: AdminCluster, stateful_set: StatefulSet, pods: Iterable[Pod]
+) -> list[ControllerRevision]:
+    """Return the ControllerRevisions that may be listed; nothing is read if these pods have the present template."""
+    if all(template_of(pod.revision, stateful_set) is not None for pod in pods):
+        return []
+    return await read_revisions(cluster, stateful_set) or []
 
 
 def _without_templates(observed: Observation) -> Observation:

@@ -159,10 +159,6 @@ class PlannedProcedure(ABC):
     def earlier_target(self, unfinished: Unfinished, replica: str) -> ReplacementTarget | None:
         """Return the target that has the ID of the member that was removed for this replica."""
 
-    @abstractmethod
-    def after_stuck_rollout(self, waiting: list[str]) -> str:
-        """Say what becomes of a rollout that stands at the failed pod, and has yet to restart these pods."""
-
     # The old pod
 
     @abstractmethod

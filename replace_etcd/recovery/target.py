@@ -20,6 +20,7 @@ from replace_etcd.diagnosis.changes.owners import check_pause, check_upgrades, r
 from replace_etcd.diagnosis.changes.safe_start import before_a_start, has_option, pods_with_option
 from replace_etcd.diagnosis.etcd_start import check_force_new_cluster
 from replace_etcd.diagnosis.evidence.hooks import may_run_harmful_hook
+from replace_etcd.diagnosis.released_rollout import check_strategy
 from replace_etcd.errors import Conflict, Forbidden, Invalid
 from replace_etcd.etcd.etcdctl import CLIENT_PORT
 from replace_etcd.kubernetes.edits.field_owners import appliers
@@ -122,6 +123,7 @@ async def plan_target(
         checks.append(Check.warn("not visible", evidence))
     if request.action is not Action.DELETE_OLD_DATA:
         checks += [*_check_controllers(observed, target), *_check_start(observed, target)]
+        checks += check_strategy(observed.stateful_set)
         checks += _check_healers(observed, target, is_repair=is_repair)
         target, stop_checks = await with_admitted_stop(tools, observed, target)
         target, client_checks = await _with_clients(tools, observed, target)

@@ -73,7 +73,7 @@ async def test_the_member_is_replaced_and_the_result_continues_the_rollout(produ
         strategy = await strategy_of(product)
         played = await play(product, situation)
         assert played.verdict == "replaced", played.reason or played.plan
-        assert f"the rollout stands at {situation.failed}" in played.plan
+        assert "the run halts the rollout first" in played.plan
         assert await strategy_of(product) == ON_DELETE
         await assert_promises_kept(product, situation, played, before)
 

@@ -9,8 +9,9 @@ from replace_etcd.diagnosis.evidence.pod import Finding
 from replace_etcd.diagnosis.evidence.pod_deletion import why_not_deleted
 from replace_etcd.etcd.command_results import denial_in
 from replace_etcd.kubernetes import kubectl_commands as kubectl
-from replace_etcd.kubernetes.objects import StatefulSet
+from replace_etcd.kubernetes.objects import Pod, StatefulSet
 from replace_etcd.kubernetes.quantity import quantity
+from replace_etcd.kubernetes.shapes.admission import as_stated, template_of
 from replace_etcd.models.commands import ShellLine, ours
 from replace_etcd.models.remedy import Remedy
 from replace_etcd.observation.access import NO_ENV, OF_VARIABLES
@@ -128,7 +129,9 @@ def new_pod(remedy: Remedy, member: MemberEvidence, stateful_set: StatefulSet, h
 
 def _returns_safely(member: MemberEvidence, stateful_set: StatefulSet) -> bool:
     """Whether a running pod may be deleted without a quorum: it has no hook, and nothing holds it back."""
-    return not has_hook(member.pod) and not stateful_set.is_ordered
+    pod = member.pod or Pod()
+    stated = as_stated(pod, template_of(pod.revision, stateful_set), member.container)
+    return not has_hook(stated) and not stateful_set.is_ordered
 
 
 def expansion(remedy: Remedy, member: MemberEvidence, stateful_set: StatefulSet, _: bool) -> Remedy:

@@ -23,6 +23,7 @@ from replace_etcd.kubernetes.objects import (
     StatefulSet,
 )
 from replace_etcd.kubernetes.shapes import probes
+from replace_etcd.kubernetes.shapes.admission import as_stated, template_of
 from replace_etcd.kubernetes.shapes.charts import MOVED, successor_of
 from replace_etcd.kubernetes.shapes.disaster_recovery import without_option
 from replace_etcd.kubernetes.shapes.hosted_etcd import has_config_file
@@ -82,6 +83,12 @@ class Templates:
     def template(self) -> PodTemplate:
         """The present template."""
         return self.stateful_set.template
+
+    def stated_container(self, member: MemberEvidence) -> Container:
+        """Return the member's `own_container` with the image and the probes of its revision."""
+        pod = member.pod or Pod()
+        template = template_of(pod.revision, self.stateful_set, self.revisions)
+        return as_stated(pod, template, member.container).find_container(member.container)
 
     def setting(self, container: str, *path: str, to: Any) -> list[Edit]:
         """Return the edits after which a field of a container has a value; None removes the field."""
@@ -161,7 +168,7 @@ def time_to_start(_: Finding, member: MemberEvidence, templates: Templates) -> C
     It also delays Ready, for which it must not begin to need a quorum. A probe that is new since the template that has
     worked is rolled back instead, unless the probe is known to pass after the start.
     """
-    name, own, probe = member.container, member.own_container, failed_probe(member)
+    name, own, probe = member.container, templates.stated_container(member), failed_probe(member)
     wanted = templates.template.container_spec(name)
     if _if_already_made(member, templates) and any(
         wanted.probe(field) != own.probe(field) for field in (probe, probes.STARTUP)
@@ -201,13 +208,13 @@ def more_memory(_: Finding | None, member: MemberEvidence, templates: Templates)
 
 def release_for_data(_: Finding, member: MemberEvidence, templates: Templates) -> Change:
     """etcd does not open the data of a later minor release, so a rollback of the image stops every member."""
-    own = member.own_container.image
+    own = templates.stated_container(member).image
     if (
         _if_already_made(member, templates)
         and templates.template.container_spec(member.container).image != own
     ):
         return ALREADY_MADE
-    serving = [each.own_container for each in templates.serving if each.own_container]
+    serving = [templates.stated_container(each) for each in templates.serving if each.own_container]
     have_run = [
         container.image for container in (*serving, *_earlier_containers(member.container, templates))
     ]

@@ -4,12 +4,20 @@ A new member has to start from the template. If no etcd is known to do so, the t
 """
 
 import re
-from collections.abc import Mapping
+from collections.abc import Mapping, Sequence
 
 from replace_etcd.diagnosis.evidence.pod import Finding
 from replace_etcd.diagnosis.evidence.pod_deletion import is_outdated, why_not_deleted
 from replace_etcd.kubernetes.edits.stateful_set import has_other_revision
-from replace_etcd.kubernetes.objects import Container, Object, Pod, PodTemplate, StatefulSet
+from replace_etcd.kubernetes.objects import (
+    Container,
+    ControllerRevision,
+    Object,
+    Pod,
+    PodTemplate,
+    StatefulSet,
+)
+from replace_etcd.kubernetes.shapes.admission import template_of
 from replace_etcd.kubernetes.shapes.template_edits import differences
 from replace_etcd.models.etcd_diagnosis import Cause, Cure, Trait
 from replace_etcd.models.remedy import Remedy
@@ -25,13 +33,20 @@ _START_VARIABLES = (
 
 
 def proof_of_template(
-    stateful_set: StatefulSet, survivors: Mapping[str, Pod], failed: Pod, cause: Cause | None
+    stateful_set: StatefulSet,
+    survivors: Mapping[str, Pod],
+    failed: Pod,
+    cause: Cause | None,
+    revisions: Sequence[ControllerRevision] = (),
 ) -> str:
     """Return the evidence that a new member can start from the template; empty if there is no such evidence."""
     if ahead := [name for name, pod in survivors.items() if not has_other_revision(pod, stateful_set)]:
         return f"the template is proved by {', '.join(ahead)}"
+    proved = [template_of(pod.revision, stateful_set, revisions) for pod in survivors.values()]
     differs_only_at_start = any(
-        _same_for_a_running_member(pod, stateful_set.template) for pod in survivors.values()
+        _same_for_a_running_member(each, stateful_set.template)
+        for each in (*survivors.values(), *proved)
+        if each
     )
     has_failed_with_it = not has_other_revision(failed, stateful_set)
     if has_failed_with_it and cause and cause.has(Trait.UNSOUND_DATA):
@@ -52,7 +67,9 @@ def has_unproved_template(observed: Observation, findings: Mapping[str, Finding]
     }
     are_behind = survivors and all(is_outdated(survivor, found) for survivor in survivors.values())
     cause = findings[pod].cause if pod in findings else None
-    return bool(are_behind) and not proof_of_template(found, survivors, observed.pods[pod], cause)
+    return bool(are_behind) and not proof_of_template(
+        found, survivors, observed.pods[pod], cause, observed.revisions
+    )
 
 
 def repair_of_unproved_template(observed: Observation, findings: Mapping[str, Finding]) -> Repair | None:
@@ -63,7 +80,10 @@ def repair_of_unproved_template(observed: Observation, findings: Mapping[str, Fi
     needs_new_members = failed and all(each.cause.cure is Cure.REPLACE for each in findings.values())
     if not (needs_new_members and survivors and observed.has_majority and observed.revisions):
         return None
-    if any(proof_of_template(found, survivors, pod, findings[name].cause) for name, pod in failed.items()):
+    if any(
+        proof_of_template(found, survivors, pod, findings[name].cause, observed.revisions)
+        for name, pod in failed.items()
+    ):
         return None
     own = next(iter(survivors.values())).revision
     earlier = next((revision for revision in observed.revisions if revision.name == own), None)
@@ -85,7 +105,7 @@ def repair_of_unproved_template(observed: Observation, findings: Mapping[str, Fi
     )
 
 
-def _same_for_a_running_member(pod: Pod, template: PodTemplate) -> bool:
+def _same_for_a_running_member(pod: PodTemplate, template: PodTemplate) -> bool:
     """Whether pod and template are equal apart from init containers, hooks, probes and etcd's bootstrap options."""
     mine = {container.name: _running_part(container) for container in pod.containers}
     return template.annotations.items() <= pod.annotations.items() and all(

@@ -171,7 +171,7 @@ def _risky_edits(observed: Observation, member: MemberEvidence, edits: Sequence[
     if running == observed.stateful_set.template:
         return []
     templates = (running, observed.stateful_set.template, edited)
-    before, after = member.own_container, edited.container_spec(member.container)
+    before, after = observed.stated_container(member), edited.container_spec(member.container)
 
     def is_risky(edit: Edit) -> bool:
         match edit.path:

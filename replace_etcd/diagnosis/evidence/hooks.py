@@ -36,12 +36,12 @@ def harm_of_hook(observed: Observation) -> str:
 def may_run_harmful_hook(observed: Observation) -> bool:
     """Whether a hook of the template is harmful, or a pod has another hook, whose script was not read."""
     read = _hooks_in(observed.stateful_set.template)
-    in_pods = [hook for pod in observed.pods.values() for hook in _hooks_in(pod)]
+    in_pods = [hook for pod in observed.pods.values() for hook in _hooks_in(observed.as_stated(pod))]
     return bool(harm_of_hook(observed)) or any(hook not in read for hook in in_pods)
 
 
 def has_hook(pod: Pod | None) -> bool:
-    """Whether a pod has a preStop hook. The template may have lost it, or have it back."""
+    """Whether a pod `as_stated` has a preStop hook. The template may have lost it, or have it back."""
     return bool(pod and _hooks_in(pod))
 
 

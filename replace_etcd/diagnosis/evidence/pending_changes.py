@@ -14,15 +14,13 @@ from replace_etcd.diagnosis.evidence.images import exact_release
 from replace_etcd.diagnosis.evidence.pod import seconds_running
 from replace_etcd.diagnosis.evidence.quoting import has_password
 from replace_etcd.kubernetes.objects import Object, PodTemplate, StatefulSet
-from replace_etcd.kubernetes.shapes.charts import Image
-from replace_etcd.kubernetes.shapes.probes import LIVENESS, READINESS, STARTUP
-from replace_etcd.kubernetes.shapes.template_edits import applied, differences, value_at
+from replace_etcd.kubernetes.shapes.admission import is_same_image, template_of, without_additions
+from replace_etcd.kubernetes.shapes.template_edits import applied, differences
 from replace_etcd.models.planned_template import HIDDEN, PendingChange
 from replace_etcd.models.repair import Edit
 from replace_etcd.observation.value import MemberEvidence, Observation
 
 UNREAD = "any field that the template no longer has, because the pod's revision cannot be read"
-_NOT_BY_ADMISSION = {"command", "args", "envFrom", "lifecycle", LIVENESS, READINESS, STARTUP}
 _PUBLIC_FIELDS = {
     *("image", "imagePullPolicy", "resources", "ports", "securityContext", "volumeMounts", "labels"),
     *("tolerations", "nodeSelector", "affinity", "priorityClassName", "serviceAccountName"),
@@ -69,7 +67,7 @@ def running_template(observed: Observation, member: MemberEvidence) -> PodTempla
     if not (member.pod and member.own_container):
         return origin or template
     if origin is None:
-        origin = PodTemplate(_without_admission(member.pod.json, template.json))
+        origin = PodTemplate(without_additions(member.pod.json, template.json))
         origin = origin.with_spec({"volumes": _volumes_of(origin, observed.stateful_set)})
     return PodTemplate(applied(origin.json, _changed_in_place(origin, member)))
 
@@ -101,27 +99,7 @@ def origin_of(observed: Observation, member: MemberEvidence) -> PodTemplate | No
     """Return the template of a member's revision; None if that revision was not read."""
     stateful_set = observed.stateful_set
     name = member.pod.revision if member.pod else stateful_set.current_revision
-    if stateful_set.observed_generation == stateful_set.generation and name == stateful_set.update_revision:
-        return stateful_set.template
-    return next((revision.template for revision in observed.revisions if revision.name == name), None)
-
-
-def _without_admission(own: Any, stated: Any) -> Any:
-    """Return a part of a pod without what the controller, a default or a webhook may have added to the template."""
-    if isinstance(own, dict) and isinstance(stated, dict):
-        shared = {
-            key: _without_admission(own[key], stated[key]) for key in own if stated.get(key) is not None
-        }
-        return shared | {key: own[key] for key in own if key in _NOT_BY_ADMISSION}
-    if not (isinstance(own, list) and isinstance(stated, list)):
-        return own
-    if not all(isinstance(item, dict) and "name" in item for item in (*own, *stated)):
-        return stated if all(item in own for item in stated) else own
-    return [
-        item if item in stated else _without_admission(item, value_at(stated, [item["name"]]))
-        for item in own
-        if value_at(stated, [item["name"]]) or item["name"].startswith("ETCD_")
-    ]
+    return template_of(name, stateful_set, observed.revisions)
 
 
 def _volumes_of(origin: PodTemplate, stateful_set: StatefulSet) -> list[Object] | None:
@@ -135,13 +113,13 @@ def _volumes_of(origin: PodTemplate, stateful_set: StatefulSet) -> list[Object] 
 
 
 def _changed_in_place(origin: PodTemplate, member: MemberEvidence) -> Iterator[Edit]:
-    """Only the image and the resources of a container can change. A webhook for a mirror keeps the image's tag."""
+    """Only the image and the resources of a container can change."""
     path, own = ["spec", "containers", member.container], member.own_container
     stated = origin.find_container(member.container)
-    if stated and Image.of(own.image).tag not in ("", Image.of(stated.image).tag):
+    if stated and not is_same_image(own.image, stated.image):
         yield Edit(path=[*path, "image"], after=own.image)
     if resources := stated.resources.json:
-        yield Edit(path=[*path, "resources"], after=_without_admission(own.resources.json, resources))
+        yield Edit(path=[*path, "resources"], after=without_additions(own.resources.json, resources))
 
 
 def _outside_template(observed: Observation, member: MemberEvidence) -> Iterator[PendingChange]:

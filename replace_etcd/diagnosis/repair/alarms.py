@@ -54,7 +54,7 @@ def _is_killed(member: MemberEvidence, observed: Observation) -> bool:
     is_killed = failed_probe(member) == probes.LIVENESS or (
         member.name in observed.following and was_stopped and is_recent
     )
-    return is_killed and probes.fails_during_alarm(member.own_container, probes.LIVENESS)
+    return is_killed and probes.fails_during_alarm(observed.stated_container(member), probes.LIVENESS)
 
 
 def _shows_alarm(member: MemberEvidence) -> bool:

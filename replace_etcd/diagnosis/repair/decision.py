@@ -408,7 +408,7 @@ def _probe_outruns_restarts(observed: Observation, hook_harm: str) -> bool:
     if hook_harm or not observed.has_majority:
         return bool(killed_for_alarm(observed))
     for member in observed.members:
-        container = member.own_container
+        container = observed.stated_container(member)
         is_starting = member.container_status.has_passed_startup is False and container.startup_probe
         probe = probes.STARTUP if is_starting else probes.LIVENESS
         if probes.fails_during_alarm(container, probe) and (
@@ -535,7 +535,9 @@ def _dangers_of_defragmentation(observed: Observation, repair: Repair) -> Iterat
     for pod, status in observed.following.items():
         member = observed.member(pod)
         container = (
-            as_changed(observed, with_suspensions).container if restarts_first else member.own_container
+            as_changed(observed, with_suspensions).container
+            if restarts_first
+            else observed.stated_container(member)
         )
         if not is_only_cure(status, space):
             continue

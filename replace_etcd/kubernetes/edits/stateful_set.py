@@ -166,8 +166,16 @@ def strategy_restoring_patch(found: StatefulSet, target: ReplacementTarget) -> P
 
 
 async def must_be_edited(tools: Toolbox, target: ReplacementTarget) -> None:
-    """Read the StatefulSet, and check it with `must_have_edit`."""
-    must_have_edit(await read_stateful_set(tools, target), target)
+    """Read the StatefulSet, and check it with `must_have_edit`. In place, a rollout must still be halted."""
+    found = await read_stateful_set(tools, target)
+    must_have_edit(found, target)
+    survivors = [
+        Pod({"metadata": {"name": name, "labels": {"controller-revision-hash": revision}}})
+        for name, revision in target.revisions.items()
+        if revision and not target.is_removed
+    ]
+    if waiting := [pod.name for pod in survivors if would_restart(pod, found, found.update_strategy)]:
+        raise PreconditionFailed(f"somebody has resumed the rollout, which may restart {', '.join(waiting)}")
 
 
 def must_have_edit(found: StatefulSet, target: ReplacementTarget) -> None:

@@ -99,9 +99,6 @@ class PlannedInPlace(PlannedProcedure):
     def earlier_target(self, unfinished: Unfinished, replica: str) -> ReplacementTarget | None:
         return unfinished.target_for(replica)
 
-    def after_stuck_rollout(self, waiting: list[str]) -> str:
-        return f"the rollout restarts {', '.join(waiting)} once the new member is a Ready voter"
-
     def must_see(self, around: Surroundings) -> None:
         """The admin of one namespace sees enough."""
 

@@ -94,12 +94,6 @@ class PlannedRunbook(PlannedProcedure):
     def earlier_target(self, unfinished: Unfinished, replica: str) -> ReplacementTarget | None:
         return unfinished.target
 
-    def after_stuck_rollout(self, waiting: list[str]) -> str:
-        return (
-            f"updateStrategy stays OnDelete, so that {', '.join(waiting)} keeps running, and the result has the"
-            " command that continues the rollout"
-        )
-
     def must_see(self, around: Surroundings) -> None:
         if not (around.sees_nodes and around.sees_volumes):
             raise ReplacementError("the runbook's procedure has to read nodes and PersistentVolumes")

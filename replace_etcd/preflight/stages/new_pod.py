@@ -5,6 +5,7 @@ from replace_etcd.errors import ReplacementError
 from replace_etcd.kubernetes.objects import Pod, PodTemplate
 from replace_etcd.kubernetes.pods.trial_pod import owner_of_trial
 from replace_etcd.kubernetes.shapes.flag_in_config_map import copy_name
+from replace_etcd.models.data_volume import EmptyDir
 from replace_etcd.models.plan import Check, any_refusal
 from replace_etcd.observation.files import observe_scripts
 from replace_etcd.observation.namespace import observe_references
@@ -21,6 +22,7 @@ from replace_etcd.preflight.stages.survivors import ConfirmedEtcd
 from replace_etcd.preflight.stateful_set.image_scripts import check_image_scripts
 from replace_etcd.preflight.storage.claims import check_data_claim, check_other_claims
 from replace_etcd.preflight.storage.pod_volume import check_failed_node
+from replace_etcd.preflight.trials.hooks import try_admitted_hook
 from replace_etcd.preflight.trials.pods import (
     try_creation,
     try_images,
@@ -143,6 +145,9 @@ async def examine_new_pod(
         planned = procedure.new_pod(manifest, replica)
         admitted, answer = await try_new_pod(tools, planned, old_pod)
         checks.append(new_pod.check_admission(answer, replica, resumption))
+        if _restarts_new_pod(procedure, etcd, site):
+            survivors = manifest.pods_of(etcd.replaced.survivors)
+            checks += await try_admitted_hook(tools, manifest.objects, admitted, survivors, resumption)
         checks += await _examine_memory(tools, procedure, etcd, planned, admitted)
         checks += new_pod.check_scheduler(manifest, procedure, planned, resumption)
         if site.node.is_ready and site.around.sees_nodes and not placement.places:
@@ -172,6 +177,12 @@ async def examine_new_pod(
         attempt.raise_if_transient(error)
         checks.append(resumption.could_not_check("new pod", error))
     return checks
+
+
+def _restarts_new_pod(procedure: PlannedProcedure, etcd: IdentifiedEtcd, site: Site) -> bool:
+    flag = etcd.original_flag(procedure)
+    keeps_data = not isinstance(site.volume.pod_volume, EmptyDir)
+    return procedure.model.uses_template and flag.original != flag.existing and keeps_data
 
 
 async def _examine_memory(

@@ -34,6 +34,7 @@ async def examine_template(
             original=original,
             rollback=_remedy_to_roll_back(etcd),
             damage=damage_by_rollout(incident_of(etcd.members.observed)),
+            revisions=etcd.members.observed.revisions,
         )
     ]
     if not procedure.needs_service(etcd.resumption):

@@ -242,7 +242,7 @@ def _check_hook(
 def _runs_with_hook(manifest: Manifest, replica: str, hook: _Hook, flag: FlagPlace) -> bool:
     """Whether somebody has let the replica's pod start with `existing` and with the hook."""
     pod = manifest.pods[replica]
-    has_hook = any(container.lifecycle == hook.container.lifecycle for container in pod.containers)
+    has_hook = any(container.pre_stop == hook.container.pre_stop for container in pod.containers)
     return has_hook and flag_text_in(pod, manifest.container) == flag.existing
 
 

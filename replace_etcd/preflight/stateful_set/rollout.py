@@ -1,15 +1,26 @@
 """Preflight: checks whether the member can be replaced during an unfinished rollout of the StatefulSet.
 
-Damaged data often shows only when a rollout restarts the pod, and the rollout is then stuck at that pod. The runbook
-sets `OnDelete` first; in place, the new member lets the rollout go on. Three cases are refused: a rollout that is still
-progressing, a rollout that has itself cost the pod its member, and a template from which no etcd is known to start.
+Damaged data often shows only when a rollout restarts the pod, and the rollout is then stuck at that pod. The rollout
+is halted before the member stops: the runbook sets `OnDelete` itself, and in place the refusal prints that patch. Also
+refused are a rollout that has itself cost the pod its member, and a template from which no etcd is known to start.
 """
 
+from collections.abc import Sequence
+
 from replace_etcd.diagnosis.changes.template_proof import proof_of_template
-from replace_etcd.diagnosis.released_rollout import KEEP_STOPPED, NAME, Rollout, remedy_to_stop, rollout_of
+from replace_etcd.diagnosis.released_rollout import (
+    FINISH,
+    KEEP_STOPPED,
+    NAME,
+    Rollout,
+    check_strategy,
+    remedy_to_stop,
+    rollout_of,
+)
 from replace_etcd.kubernetes import kubectl_commands
+from replace_etcd.kubernetes.edits.halted_rollout import is_halted
 from replace_etcd.kubernetes.edits.stateful_set import has_other_revision
-from replace_etcd.kubernetes.objects import StatefulSet
+from replace_etcd.kubernetes.objects import ControllerRevision, StatefulSet
 from replace_etcd.kubernetes.ordinals import is_below_partition
 from replace_etcd.kubernetes.shapes.pod_template import template_digest
 from replace_etcd.models.etcd_diagnosis import Cause, Cure
@@ -32,19 +43,20 @@ def check_rollout(
     original: FlagPlace,
     rollback: Remedy | None = None,
     damage: str = "",
+    revisions: Sequence[ControllerRevision] = (),
 ) -> Check:
     """Refuse while a rollout can restart a survivor, or if nothing shows that etcd starts from the template.
 
     `rollback` is the remedy for such a template, if the diagnosis has one. `damage` is what the rollout has done.
     """
+    if not resumption.is_half_done and (refusals := check_strategy(manifest.stateful_set)):
+        return refusals[0]
     behind = _pods_behind(manifest)
     if not behind:
         return Check.ok(NAME, "every pod has the template's revision")
     evidence = _evidence(manifest.stateful_set, behind)
-    survivors, failed = manifest.pods_of(replaced.survivors), manifest.pods[replaced.replica]
-    rollout = rollout_of(
-        manifest.stateful_set, survivors, [failed], "" if resumption.is_half_done else damage
-    )
+    survivors = manifest.pods_of(replaced.survivors)
+    rollout = rollout_of(manifest.stateful_set, survivors, "" if resumption.is_half_done else damage)
     if excuse := _unfinished_replacement(manifest, procedure, resumption, original):
         return _check_needed_member(manifest, procedure, resumption, rollout, evidence, excuse=excuse)
     if cause is not None and cause.cure is Cure.WAIT and rollout.waiting:
@@ -53,7 +65,14 @@ def check_rollout(
     if behind == [replaced.replica]:
         return Check.warn(NAME, [evidence, "it is re-created with the template's revision"])
     return check_outdated_survivors(
-        manifest, procedure, replaced, cause, evidence, rollout=rollout, rollback=rollback
+        manifest,
+        procedure,
+        replaced,
+        cause,
+        evidence,
+        rollout=rollout,
+        rollback=rollback,
+        revisions=revisions,
     )
 
 
@@ -95,15 +114,15 @@ def _check_needed_member(
 ) -> Check:
     """Judge the rollout if etcd lacks a member already.
 
-    One patch stops a dangerous rollout, so that patch comes first. A replacement that has begun is not held up.
+    One patch halts the rollout, so that patch comes first. A replacement that is past its removal is not held up.
     """
     if not rollout.waiting and rollout.damage:
         return _warn_of_stopped_rollout(manifest, rollout, [evidence, excuse])
     if not rollout.waiting or procedure.edit_policy.allows_edits:
         return Check.warn(NAME, [evidence, excuse])
-    if not rollout.danger or procedure.product.is_reconciled:
-        return Check.warn(NAME, [evidence, excuse, rollout.danger or rollout.release])
-    if resumption.is_half_done:
+    if procedure.product.is_reconciled:
+        return Check.warn(NAME, [evidence, excuse, rollout.danger])
+    if resumption.is_half_done and resumption.is_removed:
         stop = remedy_to_stop(manifest.stateful_set, rollout, "let the run go on")
         return Check.warn(NAME, [evidence, excuse, rollout.danger], stop)
     return _refuse_to_release(manifest, rollout, evidence)
@@ -123,6 +142,7 @@ def check_outdated_survivors(
     *,
     rollout: Rollout,
     rollback: Remedy | None = None,
+    revisions: Sequence[ControllerRevision] = (),
 ) -> Check:
     """Judge the case that at least one survivor has an older revision than the template."""
     replica = replaced.replica
@@ -131,10 +151,8 @@ def check_outdated_survivors(
         danger = f"its controller would undo OnDelete, so the rollout could restart {', '.join(waiting)}"
         remedy = "wait until the rollout has ended, and change nothing in the template while a member is down"
         return Check.refuse(NAME, [evidence, danger], remedy)
-    if waiting and rollout.is_moving:
-        return _refuse_to_release(manifest, rollout, evidence)
     survivors = manifest.pods_of(replaced.survivors)
-    proof = proof_of_template(manifest.stateful_set, survivors, manifest.pods[replica], cause)
+    proof = proof_of_template(manifest.stateful_set, survivors, manifest.pods[replica], cause, revisions)
     if not proof:
         doubt = "no pod has started from the template, which the new member needs"
         if replica not in _pods_behind(manifest):
@@ -143,11 +161,14 @@ def check_outdated_survivors(
             f"return the template to that of {replaced.survivors[0].pod}"
         )
         return Check.refuse(NAME, [evidence, doubt], rollback or by_hand)
-    if rollout.danger:
+    if rollout.harm or (waiting and not procedure.edit_policy.allows_edits):
         return _refuse_to_release(manifest, rollout, evidence)
     if waiting:
-        statements = [evidence, f"the rollout stands at {replica}", proof]
-        return Check.warn(NAME, [*statements, procedure.after_stuck_rollout(waiting)])
+        halt = f"the run halts the rollout first, so that it does not restart {', '.join(waiting)}"
+        afterwards = (
+            "updateStrategy stays OnDelete, and the result has the command that continues the rollout"
+        )
+        return Check.warn(NAME, [evidence, proof, halt, afterwards])
     return _warn_of_stopped_rollout(manifest, rollout, [evidence, proof])
 
 
@@ -157,6 +178,8 @@ def _warn_of_stopped_rollout(manifest: Manifest, rollout: Rollout, statements: l
     if rollout.damage:
         return Check.warn(NAME, [*statements, rollout.damage], KEEP_STOPPED)
     remedy = Remedy.of("delete those pods one at a time, but only once every member is healthy")
+    if is_halted(manifest.stateful_set):
+        remedy = Remedy.of(FINISH)
     if kubectl_commands.is_without_claims(manifest.stateful_set):
         remedy = Remedy.of("leave those pods running", why=kubectl_commands.LOSES_DATA)
     return Check.warn(NAME, statements, remedy.because("nothing restarts the outdated pods under OnDelete"))

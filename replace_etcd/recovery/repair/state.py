@@ -7,16 +7,18 @@ full observation of the diagnosis, this state has no logs and no events, so a st
 In its `health`, a member is `denied` if it rejects our login, and `silent` if it gave no status.
 """
 
-from collections.abc import Mapping
+from collections.abc import Mapping, Sequence
 from dataclasses import dataclass
 
 from replace_etcd.etcd.command_results import OutcomeKind
 from replace_etcd.etcd.etcdctl import NOBODY, alarms_in, belongs_to
 from replace_etcd.etcd.serving import Serving, read_serving
 from replace_etcd.kubernetes.edits.stateful_set import pods_of
-from replace_etcd.kubernetes.objects import Pod, StatefulSet
+from replace_etcd.kubernetes.objects import ControllerRevision, Pod, StatefulSet
 from replace_etcd.kubernetes.shapes import probes
+from replace_etcd.kubernetes.shapes.admission import as_stated, template_of
 from replace_etcd.models.recovery import RecoveryTarget
+from replace_etcd.observation.whole_etcd import revisions_of
 from replace_etcd.recovery.answers import ANSWER_SECONDS, read_stateful_set
 from replace_etcd.toolbox import Toolbox
 
@@ -29,6 +31,13 @@ class EtcdState:
     pods: dict[str, Pod]
     serving: Serving
     container: str
+    revisions: Sequence[ControllerRevision] = ()
+    """Read only if admission may have changed a hook or a liveness probe of an outdated pod."""
+
+    def as_stated(self, name: str) -> Pod:
+        """Return a pod without the containers that admission has added, and with the probes of its revision."""
+        pod = self.pods[name]
+        return as_stated(pod, template_of(pod.revision, self.stateful_set, self.revisions), self.container)
 
     @property
     def has_alarm(self) -> bool:
@@ -59,7 +68,7 @@ class EtcdState:
 
     def is_doomed(self, pod: str) -> bool:
         """Whether an alarm makes the pod's liveness probe fail, so that the kubelet is about to stop the member."""
-        container = self.pods[pod].container_spec(self.container)
+        container = self.as_stated(pod).container_spec(self.container)
         return self.has_alarm and probes.fails_during_alarm(container, probes.LIVENESS)
 
     def has_left(self, pod: str) -> bool:
@@ -78,4 +87,17 @@ async def read_state(tools: Toolbox, target: RecoveryTarget) -> EtcdState:
     serving = await read_serving(tools, target, seconds=ANSWER_SECONDS)
     found = await read_stateful_set(tools, target)
     pods = {pod.name: pod for pod in await pods_of(tools, found)}
-    return EtcdState(found, pods, serving, target.container)
+    in_doubt = [pod for pod in pods.values() if _may_differ(pod, found, target.container)]
+    revisions = await revisions_of(tools.cluster, found, in_doubt)
+    return EtcdState(found, pods, serving, target.container, revisions)
+
+
+def _may_differ(pod: Pod, stateful_set: StatefulSet, etcd: str) -> bool:
+    """A hook or a probe that the present template has, too, is not admission's."""
+    own, stated = (
+        pod.find_container(etcd).liveness_probe,
+        stateful_set.template.find_container(etcd).liveness_probe,
+    )
+    hooks = [each.pre_stop for each in stateful_set.template.all_containers]
+    has_other_hook = any(each.pre_stop and each.pre_stop not in hooks for each in pod.all_containers)
+    return has_other_hook or (own.is_http and own.http_request != stated.http_request)

@@ -467,7 +467,7 @@ async def test_a_moving_rollout_is_stopped_and_a_service_is_restored(tmp_path):
         await context.settled()
         await context.lab.control_plane("kill", "kube-controller-manager")
         await context.set_strategy({"type": "RollingUpdate"})
-        await carry_out(await context.harness.plan(), "no rollout", kubeconfig, tmp_path)
+        await carry_out(await context.harness.plan(procedure="in-place"), "no rollout", kubeconfig, tmp_path)
         await context.lab.control_plane("start", "kube-controller-manager")
         await context.settled()
         assert (await context.stateful_set())["spec"]["updateStrategy"] == ON_DELETE

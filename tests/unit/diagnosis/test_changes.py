@@ -479,4 +479,5 @@ def test_template_that_no_member_has_run_is_rolled_back_before_a_replacement(rev
     failed = crashes(ex.line("fatal", "the moon is full")) | {"revision": revision}
     repair = etcd.repair(older, older, failed)
     assert ([each.after for each in repair.edits], repair.failed) == ([CONTAINER["image"]], restarted)
+    etcd.stateful_set["spec"]["updateStrategy"] = {"type": "OnDelete"}
     assert "replace etcd-2" in str(etcd.diagnosis(older, serves(), failed).next.remedy)

@@ -1,9 +1,12 @@
-"""A run that releases a rollout says so, and a rollout that has cost a pod its member is stopped first."""
+"""A rollout that may reach a survivor is halted first, and stays halted if it has cost a pod its member."""
 
 import pytest
 
+from replace_etcd.diagnosis.causes.table import incident_of
 from replace_etcd.diagnosis.next_action import assess
-from replace_etcd.diagnosis.released_rollout import KEEP_STOPPED
+from replace_etcd.diagnosis.released_rollout import FINISH, KEEP_STOPPED
+from replace_etcd.diagnosis.repair.decision import repair_of
+from replace_etcd.kubernetes.edits.halted_rollout import FORMER
 from replace_etcd.membership.planned_stops import check_released_rollout
 from replace_etcd.models.procedures import InPlace, Runbook
 from replace_etcd.models.recovery import Addition, Procedure
@@ -25,11 +28,12 @@ def stops_rollout(remedy):
 
 @pytest.mark.parametrize("policy", ["Parallel", "OrderedReady"])
 @pytest.mark.parametrize(("is_removed", "hook"), [(False, ""), (True, ""), (True, "sleep 5")])
-def test_replacement_says_which_pods_the_rollout_restarts(policy, is_removed, hook):
+def test_rollout_is_halted_before_a_replacement_in_place(policy, is_removed, hook):
     observed = upgraded(OLD, OLD, DAMAGED, is_removed=is_removed, hook=hook, policy=policy)
     diagnosis = assess(observed, procedure=InPlace())
-    assert diagnosis.next.kind == "replace"
-    assert "releases a rollout: the StatefulSet restarts etcd-0 and etcd-1" in diagnosis.state
+    remedy = diagnosis.next.remedy
+    assert (stops_rollout(remedy), remedy.advice.steps[-1].text) == (True, FINISH)
+    assert "the rollout may restart etcd-0 and etcd-1" in diagnosis.state
     assert "has yet to restart etcd-0 and etcd-1" in assess(observed, procedure=Runbook()).state
 
 
@@ -38,12 +42,12 @@ def test_replacement_says_which_pods_the_rollout_restarts(policy, is_removed, ho
     [
         ({"type": "OnDelete"}, ""),
         (ROLLING | {"rollingUpdate": {"partition": 2}}, ""),
-        (ROLLING | {"rollingUpdate": {"partition": 1}}, "etcd-1 once the other pods are Ready."),
+        (ROLLING | {"rollingUpdate": {"partition": 1}}, "etcd-1 while a member is down."),
     ],
 )
 def test_only_pods_that_the_strategy_reaches_count(strategy, restarted):
     diagnosis = assess(upgraded(OLD, OLD, DAMAGED, strategy=strategy), procedure=InPlace())
-    assert diagnosis.summary.partition("the StatefulSet restarts ")[2] == restarted
+    assert diagnosis.summary.partition("the rollout may restart ")[2] == restarted
     lost = assess(upgraded(OLD, OLD, EMPTY, strategy=strategy))
     assert stops_rollout(lost.next.remedy) is bool(restarted)
 
@@ -58,7 +62,7 @@ def test_only_pods_that_the_strategy_reaches_count(strategy, restarted):
         (upgraded(OLD, OLD, UNKNOWN, is_removed=True), "has lost its member"),
         (upgraded(OLD, serves(), UNKNOWN, is_removed=True), "has lost its member"),
         (upgraded(OLD, OLD, EMPTY, policy="OrderedReady"), "has lost its data"),
-        (upgraded(DAMAGED | {"revision": 1}, OLD | LED_BY_LAST, LED_BY_LAST), "the rollout still moves"),
+        (upgraded(DAMAGED | {"revision": 1}, OLD | LED_BY_LAST, LED_BY_LAST), "may restart etcd-1"),
     ],
 )
 def test_dangerous_rollout_is_stopped_first(observed, why):
@@ -66,6 +70,23 @@ def test_dangerous_rollout_is_stopped_first(observed, why):
     remedy = diagnosis.next.remedy
     assert (diagnosis.next.kind, stops_rollout(remedy), why in diagnosis.summary) == ("repair", True, True)
     assert (remedy.advice.steps[-1].text == KEEP_STOPPED) is ("lost" in why)
+
+
+def test_replacement_follows_the_halt_and_a_repair_then_finishes_the_rollout():
+    def halted(*states):
+        observed = upgraded(*states, strategy={"type": "OnDelete"})
+        observed.stateful_set["metadata"]["annotations"] = {FORMER: '{"type":"RollingUpdate"}'}
+        return observed
+
+    assert assess(halted(OLD, OLD, DAMAGED), procedure=InPlace()).next.kind == "replace"
+    assert "finish the rollout" in repair_of(incident_of(halted(OLD, OLD, serves()))).sentence
+
+
+@pytest.mark.parametrize("procedure", [InPlace(), Runbook()])
+def test_unknown_update_strategy_is_replaced_first(procedure):
+    observed = upgraded(serves(), serves(), DAMAGED, strategy={"type": "Recreate"})
+    remedy = assess(observed, procedure=procedure).next.remedy
+    assert (stops_rollout(remedy), "back to Recreate" in remedy.advice.steps[-1].text) == (True, True)
 
 
 def test_rollout_is_stopped_before_an_obstacle_is_removed():
@@ -78,7 +99,7 @@ def test_rollout_is_not_blamed_for_a_pod_that_it_has_not_reached_or_a_start_that
         upgraded(OLD, EMPTY | {"revision": 1}, serves(), policy="OrderedReady"),
         upgraded(OLD, UNKNOWN, serves()),
     ):
-        assert assess(observed, procedure=InPlace()).next.kind == "replace"
+        assert assess(observed, procedure=Runbook()).next.kind == "replace"
 
 
 @pytest.mark.parametrize(
@@ -86,7 +107,7 @@ def test_rollout_is_not_blamed_for_a_pod_that_it_has_not_reached_or_a_start_that
     [
         (Procedure.ADD_MEMBERS, [], UNKNOWN, ["refuse"]),
         (Procedure.ADD_MEMBERS, ["etcd-2"], UNKNOWN, ["warn"]),
-        (Procedure.ADD_MEMBERS, [], DAMAGED, ["warn"]),
+        (Procedure.ADD_MEMBERS, [], DAMAGED, ["refuse"]),
         (Procedure.DELETE_OLD_DATA, [], DAMAGED, []),
     ],
 )

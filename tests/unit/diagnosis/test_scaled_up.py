@@ -96,6 +96,7 @@ def test_the_only_member_first_leaves_localhost(listens, restarts):
     }
     observed = replace(observed, members=[first, *observed.members[1:]], majority=MajorityView([only]))
     observed.stateful_set["status"] = {"updateRevision": "new"}
+    observed.stateful_set["spec"]["updateStrategy"] = {"type": "OnDelete"}
     first.pod["metadata"]["labels"] = {"controller-revision-hash": "old"}
     observed.container["args"].append("--listen-peer-urls=http://0.0.0.0:2380")
     (only,) = assess(observed).next.remedy.commands

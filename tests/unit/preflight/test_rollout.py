@@ -1,11 +1,17 @@
 """Which pods may differ from the template during a replacement, and which other field managers are tolerated."""
 
+from contextlib import nullcontext
+from types import SimpleNamespace
 from typing import Any
+from unittest.mock import AsyncMock
 
 import pytest
 
 from replace_etcd.cluster import Object
-from replace_etcd.diagnosis.released_rollout import KEEP_STOPPED
+from replace_etcd.diagnosis.released_rollout import FINISH, KEEP_STOPPED
+from replace_etcd.errors import PreconditionFailed
+from replace_etcd.kubernetes.edits import stateful_set as edits
+from replace_etcd.kubernetes.edits.halted_rollout import FORMER
 from replace_etcd.kubernetes.objects import Pod, StatefulSet
 from replace_etcd.kubernetes.shapes.pod_template import template_digest
 from replace_etcd.models.commands import ours
@@ -88,7 +94,7 @@ def partition(ordinal: int) -> Object:
 def test_change_of_start_options_only_is_a_warning_under_on_delete() -> None:
     mended = pod_template(*ARGS, livenessProbe=None)
     assert (rollout(mended, ON_DELETE)).verdict is Verdict.WARN
-    assert (rollout(mended, ROLLING)).verdict is Verdict.REFUSE
+    assert judged(*in_rollout(mended, ROLLING, "ooN"), Cause.HANGS).verdict is Verdict.REFUSE
 
 
 @pytest.mark.parametrize(
@@ -99,35 +105,72 @@ def test_change_of_start_options_only_is_a_warning_under_on_delete() -> None:
         ("ooN", "Parallel", ROLLING),
         ("Oon", "OrderedReady", ROLLING),
         ("oOn", "Parallel", ROLLING),
+        ("Oon", "Parallel", ROLLING),
         ("oNn", "Parallel", ON_DELETE),
         ("oNn", "Parallel", partition(1)),
         ("oOn", "Parallel", partition(2)),
         ("ooN", "Parallel", partition(2)),
     ],
 )
-def test_damaged_member_is_replaced_if_the_rollout_is_stuck_at_its_pod(
-    revisions: str, policy: str, strategy: Object
-) -> None:
+def test_runbook_halts_the_rollout_itself(revisions: str, policy: str, strategy: Object) -> None:
     check = judged(*in_rollout(UPGRADE, strategy, revisions, policy=policy))
     assert (check.verdict, check.commands) == (Verdict.WARN, [])
-    assert ("the rollout stands at" in check.evidence) == (strategy == ROLLING)
+    assert ("the run halts the rollout first" in check.evidence) == (strategy == ROLLING)
+
+
+def in_place(manifest, replaced) -> Check:
+    return check_rollout(
+        manifest, PlannedInPlace(), replaced, Resumption(), cause=Cause.DAMAGED_DATA, original=FLAG
+    )
+
+
+@pytest.mark.parametrize("policy", ["Parallel", "OrderedReady"])
+@pytest.mark.parametrize("revisions", ["ooN", "oNn", "Oon"])
+def test_in_place_the_printed_patch_halts_the_rollout_and_notes_its_strategy(
+    revisions: str, policy: str
+) -> None:
+    manifest, replaced = in_rollout(UPGRADE, partition(0), revisions, policy)
+    check = in_place(manifest, replaced)
+    (command,) = check.commands
+    assert (check.verdict, check.remedy.endswith(FINISH)) == ("refuse", True)
+    assert all(words in command for words in ('"OnDelete"', FORMER, "partition"))
+    manifest.stateful_set["spec"]["updateStrategy"] = ON_DELETE
+    manifest.stateful_set["metadata"]["annotations"] = {FORMER: '{"type":"RollingUpdate"}'}
+    check = in_place(manifest, replaced)
+    assert (check.verdict, FINISH.lower() in check.remedy.lower()) == ("warn", True)
+
+
+@pytest.mark.parametrize("check_of", [judged, in_place])
+@pytest.mark.parametrize("name", ["Recreate", "InPlace"])
+def test_unknown_update_strategy_is_refused_even_without_a_rollout(check_of, name: str) -> None:
+    check = check_of(*in_rollout(UPGRADE, {"type": name}, "nNn"))
+    (command,) = check.commands
+    assert (check.verdict, '"OnDelete"' in command) == ("refuse", True)
+    assert f"set updateStrategy back to {name}" in check.remedy
 
 
 @pytest.mark.parametrize(
-    ("revisions", "strategy", "is_ready"),
+    ("strategy", "is_removed", "outcome"),
     [
-        ("Oon", ROLLING, False),
-        ("oNn", ROLLING, True),
-        ("oNn", {**ROLLING, "rollingUpdate": {"maxUnavailable": 2}}, False),
+        (
+            ROLLING,
+            False,
+            pytest.raises(PreconditionFailed, match=r"may restart kube-etcd-0$"),
+        ),
+        (ROLLING, True, nullcontext()),
+        (ON_DELETE, False, nullcontext()),
+        (partition(1), False, nullcontext()),
     ],
 )
-def test_progressing_rollout_must_be_stopped_first(revisions: str, strategy: Object, is_ready: bool) -> None:
-    manifest, replaced = in_rollout(UPGRADE, strategy, revisions)
-    manifest.pods[replaced.replica]["status"] = {"conditions": [{"type": "Ready", "status": str(is_ready)}]}
-    check = judged(manifest, replaced)
-    assert check.verdict is Verdict.REFUSE
-    (command,) = check.commands
-    assert '"OnDelete"' in command
+async def test_rollout_has_to_stay_halted_until_the_removal(
+    monkeypatch, strategy, is_removed, outcome
+) -> None:
+    manifest, _ = in_rollout(UPGRADE, strategy, "oNn")
+    monkeypatch.setattr(edits, "read_stateful_set", AsyncMock(return_value=manifest.stateful_set))
+    monkeypatch.setattr(edits, "must_have_edit", lambda *_: None)
+    target = SimpleNamespace(revisions={"kube-etcd-0": "o", "kube-etcd-2": "n"}, is_removed=is_removed)
+    with outcome:
+        await edits.must_be_edited(None, target)
 
 
 def test_a_pod_that_the_rollout_is_restarting_is_waited_for() -> None:
@@ -229,15 +272,17 @@ BEGUN = resumed(Phase.CLEANING, record())
 @pytest.mark.parametrize(
     ("revisions", "resumption", "damage", "verdict", "words", "stops"),
     [
-        ("ooN", resumed(Phase.CLEANING), "", "warn", "restarts kube-etcd-0 and kube-etcd-1", False),
-        ("ooN", BEGUN, LOST, "warn", "restarts kube-etcd-0 and kube-etcd-1", False),
+        ("ooN", resumed(Phase.CLEANING), "", "refuse", "may restart kube-etcd-0 and kube-etcd-1", True),
+        ("ooN", BEGUN, LOST, "warn", "may restart kube-etcd-0 and kube-etcd-1", True),
         ("ooN", resumed(Phase.CLEANING), LOST, "refuse", "may do the same to kube-etcd-0 and", True),
         ("ooN", Resumption(), LOST, "refuse", "may do the same to kube-etcd-0 and", True),
-        ("Oon", resumed(Phase.CLEANING), "", "refuse", "still moves", True),
-        ("Oon", BEGUN, "", "warn", "still moves", True),
+        ("Oon", resumed(Phase.CLEANING), "", "refuse", "may restart kube-etcd-1", True),
+        ("Oon", BEGUN, "", "warn", "may restart kube-etcd-1", True),
     ],
 )
-def test_replacement_in_place_releases_the_rollout(revisions, resumption, damage, verdict, words, stops):
+def test_replacement_in_place_is_held_up_only_before_it_has_begun(
+    revisions, resumption, damage, verdict, words, stops
+):
     manifest, replaced = in_rollout(UPGRADE, ROLLING, revisions)
     check = check_rollout(
         manifest, PlannedInPlace(), replaced, resumption, cause=Cause.REMOVED, original=FLAG, damage=damage
