@@ -12,7 +12,10 @@ from replace_etcd.models.shown import to_show
 def with_examined_plan(events: Sequence[AuditEvent], final: Plan | None) -> list[AuditEvent]:
     """Add that plan to the events of a history. `final` is the plan in the run's result, if the run has a result."""
     plan, position = None, 0
-    for number, event in enumerate(takewhile(lambda event: event.kind is not EventKind.APPROVED, events)):
+    # After a reset of the workflow, a run plans again.
+    start = max((number for number, event in enumerate(events) if event.kind is EventKind.PLANNED), default=0)
+    until_approval = takewhile(lambda event: event.kind is not EventKind.APPROVED, events[start:])
+    for number, event in enumerate(until_approval, start):
         if event.kind is EventKind.PLANNED:
             plan, position = to_show(Plan, event.data["plan"]), number
         elif plan and "target" in event.data.get("evidence", {}):
