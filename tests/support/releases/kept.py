@@ -67,13 +67,13 @@ def features(history):
         *_features_of_plan(history),
         *(["continued"] if started.continued_execution_run_id else []),
         *(f"activity {each.activity_type.name}" for each in scheduled),
-        *(f"patch {each}" for each in patch_ids(history)),
+        *(f"{started.workflow_type.name} patch {each}" for each in patch_ids(history)),
         *(payload.metadata["encoding"].decode() for each in scheduled for payload in each.input.payloads),
     }
 
 
 def _features_of_plan(history):
-    """The approval policy, the healers, and the stored procedure that was carried out. The events do not show these."""
+    """The approval policy, the healers, the stored procedure that was carried out, and advice in parts."""
     result = result_of(history) or {}
     plan = result.get("plan") or {}
     recovery = plan.get("recovery") or {}
@@ -82,6 +82,8 @@ def _features_of_plan(history):
     found = [name for name in names if plan.get(name) or recovery.get(name)]
     if "procedure" in recovery and result["outcome"] == "recovered":
         found.append(f"procedure {recovery['procedure']}")
+    if '"typed_advice": {' in json.dumps(result):
+        found.append("advice in parts")
     return [f"{started.workflow_type.name} {name}" for name in found]
 
 

@@ -87,10 +87,17 @@ PROCEDURES = (
     *("restore", "undo", "delete_old_data", "add_members", "start_pods"),
     *("update_peer_urls", "set_password", "free_space", "change_template"),
 )
-FEATURES_SINCE_0_7 = FEATURES_OF_0_6 | {
+FEATURES_OF_0_7 = FEATURES_OF_0_6 | {
     *(f"activity {name}" for name in ("confirm_recovery_plan", "examine_reset", "search_for_earlier_data")),
     *(f"RecoverEtcd procedure {name}" for name in PROCEDURES),
     *("ReplaceEtcdReplica healers", "RecoverEtcd healers"),
+}
+FEATURES_SINCE_0_8 = FEATURES_OF_0_7 | {
+    *(f"{name} patch a-reset-restarts-the-run" for name in ("ReplaceEtcdReplica", "RecoverEtcd")),
+    *(f"{name} advice in parts" for name in ("ReplaceEtcdReplica", "RecoverEtcd")),
+    "ReplaceFailedReplicas patch the-approval-follows-a-reset",
+    "ReplaceEtcdReplica patch an-approval-covers-effects",
+    "ReplaceEtcdReplica patch the-copy-yields-to-the-learner",
 }
 FEATURES = {
     "0.1.0": FEATURES_OF_0_1,
@@ -99,6 +106,7 @@ FEATURES = {
     "0.4.0": FEATURES_OF_0_4,
     "0.5.0": FEATURES_OF_0_5,
     "0.6.0": FEATURES_OF_0_6,
+    "0.7.0": FEATURES_OF_0_7,
 }
 
 
@@ -181,12 +189,16 @@ async def replayed(histories, codec):
 def changed_inputs(history, replay, codec):
     """What a released activity would miss, and errors that are retried now and were not."""
     (started,) = attributes(history, "workflow_execution_started")
+    resets = [each for each in history.events if each.workflow_task_failed_event_attributes.new_run_id]
+    last_reset = resets[-1].event_id if resets else 0
     for released in attributes(history, "activity_task_scheduled"):
         name, now = released.activity_type.name, replay.inputs[int(released.activity_id) - 1]
         queue = released.task_queue.name.removeprefix(started.task_queue.name)
         if (now.task_queue or replay.task_queue).removeprefix(replay.task_queue) != queue:
             yield f"{name} is scheduled on {now.task_queue}"
-        yield from changes(needed(name, decoded(released.input, codec)), encoded(now.args), name)
+        # A run that was reset sends all events again, unlike the run that has written this part of its history.
+        if name != "append_audit_events" or released.workflow_task_completed_event_id >= last_reset:
+            yield from changes(needed(name, decoded(released.input, codec)), encoded(now.args), name)
         final = now.retry_policy.non_retryable_error_types if now.retry_policy else None
         for error in set(released.retry_policy.non_retryable_error_types) - set(final or []):
             yield f"{name} is retried after {error}"
@@ -236,7 +248,7 @@ def codec(tmp_path):
 
 @pytest.mark.parametrize("release", RELEASES)
 def test_there_is_a_history_of_every_outcome_workflow_and_encoding(histories, release):
-    wanted = FEATURES.get(release, FEATURES_SINCE_0_7)
+    wanted = FEATURES.get(release, FEATURES_SINCE_0_8)
     assert wanted - set().union(*map(features, histories[release].values())) == set()
 
 
