@@ -12,7 +12,7 @@ from replace_etcd.diagnosis.next_action import assess
 from replace_etcd.diagnosis.repair.alarms import killed_for_alarm
 from replace_etcd.kubernetes.objects import Pod
 from replace_etcd.kubernetes.shapes.admission import as_stated
-from tests.support.kubernetes.admission import WEBHOOKS, hook, istio, kyverno, vault
+from tests.support.kubernetes.webhooks import WEBHOOKS, hook, istio, kyverno, vault
 from tests.unit.diagnosis import examples as ex
 from tests.unit.diagnosis.installed import (
     HOOK,

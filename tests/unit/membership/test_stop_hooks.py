@@ -17,7 +17,7 @@ from replace_etcd.observation.observe import read_objects
 from replace_etcd.preflight.facts import Resumption
 from replace_etcd.preflight.trials.hooks import try_admitted_hook
 from replace_etcd.recovery.repair.state import read_state
-from tests.support.kubernetes.admission import WEBHOOKS, hook, istio, kyverno
+from tests.support.kubernetes.webhooks import WEBHOOKS, hook, istio, kyverno
 from tests.unit.diagnosis.installed import HOOK_POINTER
 from tests.unit.membership.cluster import PODS, Cluster, target_with
 from tests.unit.membership.serving import serving_of
