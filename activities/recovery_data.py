@@ -87,6 +87,7 @@ from replace_etcd.recovery.restore.source import Reader, file_of
 from replace_etcd.recovery.restore.source_snapshot import save_snapshots
 from replace_etcd.recovery.restore.usable_volumes import mount_usable, with_usable_volumes
 from replace_etcd.recovery.target import check_v2_keys
+from replace_etcd.recovery.unknown_members import until_none_may_serve_unseen
 from replace_etcd.recovery.volumes import in_place
 from replace_etcd.recovery.volumes.opened_copy import delete_copies
 from replace_etcd.recovery.volumes.pods import mount, with_few_attempts
@@ -312,8 +313,9 @@ class RecoverySourceActivities(RecoveryActivities):
 
     @step("check that the quorum is still lost", attempt=60, total=300, interruptible=True, only_reads=True)
     async def confirm_lost_quorum(self, input: RecoveryInput) -> StepResult:
-        """Fail if members have a quorum by now, unless the plan gives its data up. Idempotent: it only reads."""
+        """Fail if members may have a quorum by now, unless the plan gives its data up. Idempotent: it only reads."""
         target = input.target
+        await until_none_may_serve_unseen(self._tools, target)
         statuses = await ask_running_members(self._tools, target)
         return StepResult(
             note=verdicts.must_have_no_new_quorum(restore_in(target), statuses, identity.cluster_id(target))

@@ -37,7 +37,7 @@ from replace_etcd.membership.stop_guard import until_safe_to_stop_all
 from replace_etcd.models.data_volume import ClaimedVolume
 from replace_etcd.models.failure import Failure
 from replace_etcd.models.phase import Phase
-from replace_etcd.models.recovery import Client, LostNode, RecoveryMember, RecoveryTarget
+from replace_etcd.models.recovery import Client, LostNode, Procedure, RecoveryMember, RecoveryTarget
 from replace_etcd.models.recovery_steps import RecoveryInput, RecoveryPodsInput
 from replace_etcd.models.remedy import Remedy
 from replace_etcd.models.steps import LeftInPlace, StepResult
@@ -46,6 +46,8 @@ from replace_etcd.recovery.answers import read_stateful_set
 from replace_etcd.recovery.clients import SCALABLE
 from replace_etcd.recovery.planned_template import for_stopped_members, must_be_as_planned
 from replace_etcd.recovery.replicas import new_claim
+from replace_etcd.recovery.restore.growing_log import must_not_get_writes
+from replace_etcd.recovery.unknown_members import until_none_may_serve_unseen
 from replace_etcd.recovery.volumes import in_place
 from replace_etcd.recovery.volumes.pod import LABEL, member_pod, owner_of, recovery_pod_name
 from replace_etcd.runtime.gather import gather
@@ -76,6 +78,9 @@ class RecoveryWorkloadActivities(RecoveryActivities):
         async with fenced(self._tools, input) as attempt:
             # Fail before any client stops if the members could not start again, and so have to stay.
             await until_safe_to_stop_all(self._tools, input.target)
+            if input.target.procedure is Procedure.RESTORE and input.fence.phase is Phase.STOPPING:
+                silent = await until_none_may_serve_unseen(self._tools, input.target)
+                await must_not_get_writes(self._tools, attempt, input.target, silent)
             staying = await gather(*(self._stop_client(attempt, each, off) for each in input.target.clients))
         still = ", ".join(pod for pods in staying for pod in pods)
         stopped = ", ".join(map(str, input.target.clients)) or "none was found"
@@ -109,6 +114,8 @@ class RecoveryWorkloadActivities(RecoveryActivities):
             await gather(*map(self._must_still_be_lost, target.lost_nodes))
             if target.members_to_stop == target.members or not target.keeps_pods:
                 await until_safe_to_stop_all(tools, target)
+                if input.fence.phase is Phase.STOPPING and not target.pods_to_block:  # else etcd has ended
+                    await until_none_may_serve_unseen(tools, target)
             if target.keeps_pods:  # no pod is created or deleted while the run can roll back
                 is_switching = input.fence.phase is Phase.SWITCHING
                 members = [each for each in target.members_to_stop if is_switching or not each.needs_volume]

@@ -20,6 +20,7 @@ from replace_etcd.diagnosis.advice.outside_template import (
     remedy_to_ask,
     remedy_to_create,
 )
+from replace_etcd.diagnosis.advice.unknown_members import remedy_for_unknown
 from replace_etcd.diagnosis.causes.table import incident_of
 from replace_etcd.diagnosis.changes.memory import (
     held_back_templates,
@@ -30,6 +31,7 @@ from replace_etcd.diagnosis.changes.memory import (
 from replace_etcd.diagnosis.changes.template_proof import has_unproved_template
 from replace_etcd.diagnosis.evidence.doubts import failing_probe, has_slow_disk, unexplained_slowness
 from replace_etcd.diagnosis.evidence.lost_quorum import may_regain_quorum
+from replace_etcd.diagnosis.evidence.member_state import states_in, unknown_among
 from replace_etcd.diagnosis.evidence.password import untried_password
 from replace_etcd.diagnosis.evidence.unfinished_run import (
     continuation,
@@ -246,10 +248,11 @@ def _without_failure(observed: Observation, diagnosis: EtcdDiagnosis, which: Map
     is_confirmed = not said and all(status.is_healthy_voter for status in observed.statuses.values())
     if diagnosis.cure is Cure.NONE_NEEDED and is_confirmed:
         return ActionKind.NOTHING, advise(NOTHING_TO_REPLACE)
-    said += [each.answer.words for each in observed.members if each.answer and each.could_not_be_asked]
+    unknown = {pod: state for pod, state in unknown_among(states_in(observed)).items() if state.said}
+    remedy = remedy_to_ask(said) if said and not unknown else remedy_for_unknown(unknown)
+    said += [state.said for state in unknown.values()]
     if untried := untried_password(observed, said):
         return ActionKind.REPAIR, untried
-    remedy = remedy_to_ask(said)
     if remedy is NEEDS_ROOT:
         return ActionKind.REPAIR, _as_root(observed, ASKS_AS_ROOT, which)
     return ActionKind.REPAIR, _then_diagnose_again(remedy, observed)

@@ -40,7 +40,7 @@ class OutcomeKind(StrEnum):
     FAILED = "failed"
     """`etcdctl` or the API server refused the command, or the member denied the request."""
     NOT_REACHABLE = "not reachable"
-    """The request was sent, and the member did not answer; or the member's container is not running."""
+    """The request was sent, and got no answer; or the container is not running. A wrong port looks like this, too."""
     UNKNOWN = "unknown"
     """The command's result was not received, for example because the connection was lost."""
 
@@ -61,6 +61,11 @@ class CommandOutcome(Generic[T]):
     def is_denied(self) -> bool:
         """Whether the member answered by rejecting the identity of `etcdctl`."""
         return isinstance(self.error, CommandFailed) and bool(denial_in(str(self.error)))
+
+    @property
+    def has_no_container(self) -> bool:
+        """Whether the kubelet has refused the exec because the container has ended."""
+        return bool(_NO_CONTAINER.search(self.words))
 
     @property
     def words(self) -> str:

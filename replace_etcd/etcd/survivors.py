@@ -19,7 +19,7 @@ from replace_etcd.errors import (
     ReplacementError,
 )
 from replace_etcd.etcd.client import EtcdClient, Place, output_of, read_from_any
-from replace_etcd.etcd.command_results import OutcomeKind, denial_in
+from replace_etcd.etcd.command_results import OutcomeKind, denial_in, kind_of
 from replace_etcd.etcd.etcdctl import (
     ALARM_LIST,
     ENDPOINT_STATUS,
@@ -100,7 +100,7 @@ class Survivors(EtcdClient):
         return etcd.model_copy(update={"typed_writes": found})
 
     async def may_serve(self, place: Place, pod: Pod) -> bool:
-        """Whether the pod's member may be serving: it answers or denies, or it runs and cannot be queried.
+        """Whether the pod's member may be serving: it answers or denies, is Ready, or runs and cannot be queried.
 
         Raises `NotSent` if the worker could not send the request, which proves nothing about the member.
         """
@@ -110,7 +110,7 @@ class Survivors(EtcdClient):
             try:
                 await self.status(place, pod.name)
             except CommandFailed as error:
-                return bool(denial_in(str(error)))
+                return pod.is_ready or kind_of(error) is not OutcomeKind.NOT_REACHABLE
             except NotSent:
                 raise
             except ReplacementError as error:

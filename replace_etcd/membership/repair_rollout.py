@@ -36,7 +36,7 @@ from replace_etcd.record.template_guard import beside, guard_stateful_set
 from replace_etcd.recovery.answers import read_stateful_set
 from replace_etcd.recovery.repair.plan import repair_in
 from replace_etcd.recovery.repair.state import EtcdState, read_state
-from replace_etcd.recovery.repair.verdicts import first_to_restart
+from replace_etcd.recovery.repair.verdicts import first_to_restart, must_know_members
 from replace_etcd.runtime.backoff import pause_after
 from replace_etcd.step import report_progress
 from replace_etcd.toolbox import Toolbox
@@ -207,6 +207,8 @@ class Restarts:
         return Stop.NEW_MEMBER if repair_in(self.target).hook else Stop.NEW_POD
 
     async def _pass_guard(self, state: EtcdState, stale: Mapping[str, str], *, together: bool) -> None:
+        if together:
+            must_know_members(state, stale, self.target.served)
         due = [pod for pod in state.still_has(stale) if together or state.is_down(pod)]
         due = [pod for pod in due if state.serves(pod) or pod not in self.target.pods_known_down]
         await until_safe_to_restart_together(self.tools, self.target, due, self._stop, state.serving)

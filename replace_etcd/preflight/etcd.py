@@ -3,7 +3,9 @@
 from dataclasses import replace
 
 from replace_etcd.diagnosis.advice.outside_template import remedy_to_ask, remedy_to_create
+from replace_etcd.diagnosis.advice.unknown_members import remedy_for_unknown
 from replace_etcd.diagnosis.evidence.case import Case
+from replace_etcd.diagnosis.evidence.member_state import states_in, unknown_among
 from replace_etcd.diagnosis.evidence.unfinished_run import held_back_by_replacement
 from replace_etcd.diagnosis.judge import diagnose
 from replace_etcd.diagnosis.repair.membership import after_pods_left
@@ -122,12 +124,10 @@ def refuse_without_majority(members: Members, diagnosis: EtcdDiagnosis) -> Check
             f"no answer from {down.why_silent or 'the missing pods'}",
         ]
         return Check.refuse("exactly one failed member", statements, members.advice)
-    if not_asked := {
-        each.name: each.answer.words for each in observed.members if each.answer and each.could_not_be_asked
-    }:
-        said = list(dict.fromkeys(not_asked.values()))
-        reasons = introduced(f"{', '.join(not_asked)} could not be asked", said)
-        return Check.refuse(ACCESS, [evidence, *reasons], remedy_to_ask(said))
+    if unknown := unknown_among(states_in(observed)):
+        said = list(dict.fromkeys(state.said for state in unknown.values()))
+        reasons = introduced(f"{', '.join(unknown)} could not be asked", said)
+        return Check.refuse(ACCESS, [evidence, *reasons], remedy_for_unknown(unknown))
     evidence += f" and follow {health.followed}, which gives no status: {health.why_silent}"
     return Check.refuse(ACCESS, evidence, TOO_SLOW)
 

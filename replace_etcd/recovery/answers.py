@@ -6,17 +6,23 @@ or was deleted, is not asked.
 """
 
 from collections.abc import Mapping
+from dataclasses import replace
 
 from replace_etcd.cluster import STATEFUL_SET
+from replace_etcd.diagnosis.evidence.member_state import States, states_of
 from replace_etcd.errors import PreconditionFailed
+from replace_etcd.etcd.command_results import CommandOutcome
 from replace_etcd.etcd.etcdctl import NOBODY, MemberStatus
-from replace_etcd.etcd.health import largest_group_with_leader, read_statuses
+from replace_etcd.etcd.health import ClusterHealth, largest_group_with_leader, read_statuses
 from replace_etcd.etcd.survivors import Survivors
 from replace_etcd.kubernetes.edits.stateful_set import pods_of
-from replace_etcd.kubernetes.objects import StatefulSet
+from replace_etcd.kubernetes.objects import Pod, StatefulSet
 from replace_etcd.models import changed
 from replace_etcd.models.recovery import RecoveryTarget
+from replace_etcd.observation.replica import RECENT_SECONDS, current_log, now_of, recent_log
+from replace_etcd.observation.value import Logs, MemberEvidence
 from replace_etcd.recovery.etcd_files import identity
+from replace_etcd.runtime.gather import gather
 from replace_etcd.toolbox import Toolbox
 
 ANSWER_SECONDS = 3.0
@@ -33,13 +39,32 @@ async def read_stateful_set(tools: Toolbox, target: RecoveryTarget) -> StatefulS
 
 
 async def ask_running_members(tools: Toolbox, target: RecoveryTarget) -> dict[str, MemberStatus]:
-    """Return the status of each member that answers, by pod."""
+    """Return the status of each member that answers, by pod. This can prove a quorum, but never its loss."""
     pods = await pods_of(tools, await read_stateful_set(tools, target))
     lost = {member.pod for member in target.members if member.lost_node}
     running = {pod.name for pod in pods if pod.container(target.container).is_running} - lost
     # `Survivors` is the client that runs `etcdctl` for the members' pods.
     health = await read_statuses(Survivors(tools), target, sorted(running), seconds=ANSWER_SECONDS)
     return without_outside_leader(target, health.statuses)
+
+
+async def read_states(
+    tools: Toolbox, target: RecoveryTarget, pods: Mapping[str, Pod], health: ClusterHealth
+) -> States:
+    """Return the state of every member, for which the logs of the running members without a status are read."""
+    cluster, namespace = tools.cluster, target.user_cluster
+    answers = {pod: CommandOutcome(value=status) for pod, status in health.statuses.items()} | health.silent
+
+    async def evidence_of(name: str) -> MemberEvidence:
+        member = MemberEvidence(name, target.container, pods.get(name), answers.get(name))
+        if member.status or member.denies_status or not member.is_running:
+            return member
+        current, recent = await gather(
+            current_log(cluster, namespace, member), recent_log(cluster, namespace, member, RECENT_SECONDS)
+        )
+        return replace(member, logs=Logs(current, recent=recent.current))
+
+    return states_of(await gather(*map(evidence_of, target.member_pods)), now_of(cluster))
 
 
 def without_outside_leader(

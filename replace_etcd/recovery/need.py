@@ -10,7 +10,9 @@ of the whole etcd, and `failed` has the cause of each failed member. The *examin
 volumes.
 """
 
+from replace_etcd.diagnosis.advice.unknown_members import objection_to_stop
 from replace_etcd.diagnosis.causes.table import incident_of
+from replace_etcd.diagnosis.evidence.member_state import not_to_stop, states_in
 from replace_etcd.diagnosis.repair.decision import why_not_repaired
 from replace_etcd.diagnosis.repair.membership import remedy_to_scale_back
 from replace_etcd.models import changed
@@ -25,7 +27,7 @@ from replace_etcd.models.etcd_diagnosis import (
     Trait,
 )
 from replace_etcd.models.kinds import RECOVERY
-from replace_etcd.models.plan import Check, Impact
+from replace_etcd.models.plan import Check, Impact, any_refusal, of_every_procedure
 from replace_etcd.models.recovery import (
     Action,
     RecoveryRequest,
@@ -56,7 +58,17 @@ def check_next_action(
         return [Check.require("health", diagnosis.cure is Cure.NONE_NEEDED, diagnosis.summary, remedy)]
     if request.action is Action.UNDO:
         return [Check.warn("lost writes", UNDO_LOSES)]
-    return _check_before_restore(request, observed, diagnosis)
+    checks = _check_before_restore(request, observed, diagnosis)
+    return checks if any_refusal(of_every_procedure(checks)) else [*checks, *_check_unknown(observed)]
+
+
+def _check_unknown(observed: Observation) -> list[Check]:
+    """Refuse a restore while etcd may be serving, whatever the diagnosis has concluded and the request has named."""
+    if not (unknown := not_to_stop(states_in(observed), observed.voters)):
+        return []
+    objection = objection_to_stop(unknown)
+    remedy = objection.remedies[0].then_start_again()
+    return Impact.RESTORES.concerns(Check.refuse(NEEDED, objection.statements, remedy))
 
 
 def _check_before_restore(

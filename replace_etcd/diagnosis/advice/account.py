@@ -42,6 +42,12 @@ def with_unread(diagnosis: EtcdDiagnosis, fact: Unread) -> EtcdDiagnosis:
     return ending_with(diagnosis, f"Not read: {fact.what}, because {fact.why}.")
 
 
+def beginning_with(diagnosis: EtcdDiagnosis, sentence: str) -> EtcdDiagnosis:
+    """Return the diagnosis with a further sentence at its beginning."""
+    causes = [Statement(text=sentence), *diagnosis.causes] if diagnosis.causes else []
+    return diagnosis.model_copy(update={"summary": f"{sentence} {diagnosis.summary}", "causes": causes})
+
+
 def ending_with(diagnosis: EtcdDiagnosis, sentence: str) -> EtcdDiagnosis:
     """Return the diagnosis with a further sentence at its end."""
     return diagnosis.model_copy(

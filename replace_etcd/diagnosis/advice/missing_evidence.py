@@ -7,7 +7,8 @@ and ConfigMaps with which they have started.
 import math
 from datetime import datetime, timedelta
 
-from replace_etcd.diagnosis.advice.outside_template import remedy_to_ask
+from replace_etcd.diagnosis.advice.unknown_members import remedy_for_unknown
+from replace_etcd.diagnosis.evidence.member_state import not_to_stop, states_in, unasked
 from replace_etcd.diagnosis.evidence.pod import seconds_running
 from replace_etcd.diagnosis.evidence.quoting import quoted
 from replace_etcd.diagnosis.incident import ObservedIncident
@@ -45,16 +46,10 @@ def what_to_look_at(incident: ObservedIncident) -> Remedy | None:
 
 
 def _unasked(observed: Observation) -> Remedy | None:
-    """Without any status the member list is not known, and may be shorter than the list of pods."""
-    said = [
-        member.answer.words
-        for member in observed.members
-        if member.answer and member.could_not_be_asked and member.is_ready
-        if not member.denies_status and (member.node is None or member.node.is_ready)
-    ]
-    if observed.statuses or not said:
+    """`recover` refuses to stop these members."""
+    if not (unknown := unasked(not_to_stop(states_in(observed), observed.voters))):
         return None
-    remedy = remedy_to_ask(said).because("a Ready member could not be asked, and may serve")
+    remedy = remedy_for_unknown(unknown).because("a Ready member could not be asked, and may serve")
     return remedy.then("diagnose again", ours("diagnose", user_cluster=observed.namespace))
 
 

@@ -48,6 +48,14 @@ FIXED_VARIABLES = (
 GRANT_EXEC = "grant get and create on pods/exec, as the role admin of the namespace does"
 ALLOW_EXEC = "ask the owner of that admission policy to allow exec into the etcd pods for this identity"
 KUBELET = re.compile(r"dial tcp (\S+):10250\b")
+SET_ENDPOINT = "set REPLACE_ETCD_CLIENT_ENDPOINT to the scheme and port of etcd in its container"
+OF_WRONG_ENDPOINT = (
+    "Error while dialing",
+    "frame too large",
+    "handshake failed: EOF",
+    "handshake failed: read tcp",
+    "does not look like a TLS handshake",
+)
 # Pairs of an error text and its action. The first match wins.
 ACTIONS = (
     *((f"cannot {verb} resource", GRANT_EXEC) for verb in ("get", "create")),
@@ -65,8 +73,16 @@ ACTIONS = (
         "no such host",
         "set REPLACE_ETCD_CLIENT_ENDPOINT to a URL whose host name resolves in the etcd container",
     ),
-    ("no such file", f"set {FILES} to the files that etcdctl uses in the container"),
+    (
+        "no such file",
+        f"set {FILES} to the files that etcdctl uses, or REPLACE_ETCD_CLIENT_ENDPOINT to an http:// URL",
+    ),
+    *((sign, SET_ENDPOINT) for sign in OF_WRONG_ENDPOINT),
     ("tls:", f"set {FILES} to files that etcd accepts from a client"),
+    *(
+        (sign, f"{SET_ENDPOINT}, or correct {FILES}")
+        for sign in ("server preface", "write tcp 127.", "read tcp 127.")
+    ),
     ("executable file not found", "give the etcd container an image that has etcdctl on its PATH"),
 )
 FIX_ACCESS = Remedy.of(

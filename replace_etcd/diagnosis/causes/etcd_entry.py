@@ -6,6 +6,7 @@ from enum import Enum, auto
 
 from replace_etcd.diagnosis.advice.account import account_of, ending_with
 from replace_etcd.diagnosis.advice.combined import NO_CURE
+from replace_etcd.diagnosis.evidence.member_state import not_to_stop, states_in, unasked
 from replace_etcd.diagnosis.evidence.pod import Finding
 from replace_etcd.diagnosis.incident import ObservedIncident
 from replace_etcd.models.etcd_diagnosis import (
@@ -17,6 +18,7 @@ from replace_etcd.models.etcd_diagnosis import (
     RootCause,
 )
 from replace_etcd.models.remedy import Remedy
+from replace_etcd.observation.value import Observation
 
 UNTIL_CURED = "Until this is cured, etcd has no quorum."
 
@@ -66,13 +68,12 @@ class EtcdEntry:
     """Whether the cause counts during an unfinished replacement, which otherwise explains the `SYMPTOMS` itself."""
     cure: Cure = Cure.REPAIR
     """The cure of `SYMPTOMS`, unless the quorum is lost."""
+    beside_unknown: bool = False
+    """Whether the evidence holds while etcd may be serving. Otherwise an outage and its symptoms have to be known."""
 
     def diagnosis(self, incident: ObservedIncident, found: EtcdDiagnosis) -> EtcdDiagnosis | None:
         """Return the diagnosis with this cause, if the incident has its evidence."""
-        is_replacing = incident.observed.unfinished_replacement or incident.observed.held
-        if is_replacing and self.explains is Explains.SYMPTOMS and not self.in_replacement:
-            return None
-        if (explained := self.sign(incident, found)) is None:
+        if not self._counts_in(incident.observed) or (explained := self.sign(incident, found)) is None:
             return None
         kind = (
             {"root_cause" if isinstance(self.kind, RootCause) else "cluster_cause": self.kind}
@@ -93,6 +94,13 @@ class EtcdEntry:
         )
         return diagnosis.model_copy(update=kind)
 
+    def _counts_in(self, observed: Observation) -> bool:
+        is_replacing = observed.unfinished_replacement or observed.held
+        if is_replacing and self.explains is Explains.SYMPTOMS and not self.in_replacement:
+            return False
+        needs_outage = self.explains in (Explains.OUTAGE, Explains.SYMPTOMS) and not self.beside_unknown
+        return not (needs_outage and _may_serve_unseen(observed))
+
     def _of_symptoms(
         self, incident: ObservedIncident, found: EtcdDiagnosis, explained: Explanation
     ) -> EtcdDiagnosis:
@@ -110,6 +118,10 @@ class EtcdEntry:
             cluster_cause=found.cluster_cause,
             **account_of(*explained.causes, own, state=state, members=len(incident.observed.members)),
         )
+
+
+def _may_serve_unseen(observed: Observation) -> bool:
+    return not observed.has_majority and bool(unasked(not_to_stop(states_in(observed), observed.voters)))
 
 
 def _introduced(basis: EtcdDiagnosis, explained: Explanation) -> EtcdDiagnosis:

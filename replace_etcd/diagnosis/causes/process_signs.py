@@ -26,6 +26,7 @@ from replace_etcd.diagnosis.evidence.etcd_log import (
     unfinished_defragmentation,
 )
 from replace_etcd.diagnosis.evidence.etcd_messages import OF_FILES, OF_PEERS, LoggedCause
+from replace_etcd.diagnosis.evidence.member_state import Gap, Unknown, may_serve, state_in, states_in
 from replace_etcd.diagnosis.evidence.pod import (
     SIGNALS,
     STARTUP_SECONDS,
@@ -181,15 +182,9 @@ def start_without_peers(case: Case) -> Evidence | None:
         or member not in pods_with_option(etcd)
     ):
         return None
-    may_serve = [
-        each
-        for each in etcd.members
-        if each.name in etcd.following
-        or each.is_only_ready
-        or (each.could_not_be_asked and not each.may_have_just_crashed)
-    ]
+    possibly_serving = sum(map(may_serve, states_in(etcd).values()))
     has_started_again = case.stage is PodStage.EXITED or (member.container_status.restarts and script(case))
-    return last_line(case) if has_started_again and len(may_serve) < etcd.quorum else None
+    return last_line(case) if has_started_again and possibly_serving < etcd.quorum else None
 
 
 def failed_command(case: Case) -> Evidence | None:
@@ -342,17 +337,27 @@ def unfinished_start(case: Case) -> Evidence | None:
     """etcd has not begun to serve. It logs nothing while it indexes its keys, however long that takes."""
     member, logs = case.member, case.member.logs
     has_loaded = SERVING in logs.beginning + case.log or is_campaigning(case.log)
-    may_serve = member.could_not_be_asked and not OPENS_DATA.search(case.log)
-    if case.etcd is None or logs.unread or has_loaded or may_serve:
+    may_have_loaded = failed_exec(case) and not OPENS_DATA.search(case.log)
+    if case.etcd is None or logs.unread or has_loaded or may_have_loaded:
         return None
     limit = [f"its CPU limit is {member.cpu_limit}"] if member.cpu_limit else []
     return Evidence("".join(last_lines(case.log, 1)), limit, until=_after_start(case, SLOWEST_START))
 
 
+def unreached_server(case: Case) -> Evidence | None:
+    """The member may be serving. It then warns of a failed peer just as a member without a quorum does."""
+    state, log = state_in(case), case.member.logs.current
+    has_served = case.member.is_ready or SERVING in case.member.logs.beginning + log
+    is_unknown = isinstance(state, Unknown) and has_served and not is_campaigning(log)
+    return failed_exec(case) if is_unknown and not case.member.denies_status else None
+
+
 def failed_exec(case: Case) -> Evidence | None:
-    """The request has not reached the member."""
-    answer = case.member.answer
-    return Evidence(answer.words if answer else "") if case.etcd and case.member.could_not_be_asked else None
+    """The member is unknown. A timeout beside members that answer is left to the entries about a hang."""
+    state = state_in(case)
+    if not (case.etcd and isinstance(state, Unknown)) or (state.gap is Gap.TIMED_OUT and case.etcd.statuses):
+        return None
+    return Evidence(state.said)
 
 
 def _after_start(case: Case, seconds: float) -> datetime:

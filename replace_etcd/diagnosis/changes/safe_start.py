@@ -3,6 +3,7 @@
 from replace_etcd.diagnosis.changes.of_template import with_variable
 from replace_etcd.diagnosis.changes.owners import how_to_pause
 from replace_etcd.diagnosis.evidence.hooks import harm_of_hook
+from replace_etcd.diagnosis.evidence.member_state import Down, states_in
 from replace_etcd.diagnosis.evidence.pod_deletion import why_not_deleted
 from replace_etcd.etcd.etcdctl import alarms_in
 from replace_etcd.etcd.quorum import quorum
@@ -89,7 +90,7 @@ def _may_be_deleted(member: MemberEvidence, observed: Observation) -> bool:
     """A member that may answer may have data that its files lack, and a preStop hook may remove a running member."""
     if not member.pod or member.pod.is_terminating or why_not_deleted(member):
         return False
-    if member.status or member.is_only_ready or member.could_not_be_asked:
+    if not isinstance(states_in(observed)[member.name], Down):
         return False
     is_on_lost_node = member.node is not None and not member.node.is_ready
     return is_on_lost_node or not (member.is_running and harm_of_hook(observed))

@@ -47,6 +47,7 @@ from replace_etcd.diagnosis.changes.untried import (
 from replace_etcd.diagnosis.evidence.case import Case, PodStage
 from replace_etcd.diagnosis.evidence.doubts import doubts_about
 from replace_etcd.diagnosis.evidence.hooks import harm_of_hook
+from replace_etcd.diagnosis.evidence.member_state import states_in, unasked
 from replace_etcd.diagnosis.evidence.password import wrong_password
 from replace_etcd.diagnosis.evidence.pending_changes import edited_template
 from replace_etcd.diagnosis.evidence.pod import Finding
@@ -72,6 +73,7 @@ from replace_etcd.kubernetes.shapes.disaster_recovery import DELETES, VARIABLE
 from replace_etcd.kubernetes.shapes.known_shapes import recognise
 from replace_etcd.kubernetes.shapes.template_edits import applied, differences, setting
 from replace_etcd.models.etcd_diagnosis import Cause
+from replace_etcd.models.in_words import enumerated
 from replace_etcd.models.remedy import Remedy, joined
 from replace_etcd.models.repair import Edit, Repair
 from replace_etcd.observation.value import MemberEvidence, Observation
@@ -141,11 +143,20 @@ def decide_repair(observed: Observation, findings: Findings) -> RepairAndObstacl
     if why_kept and _needs_restart_of_working(repair, working):
         return repair, remedy_to_undo(observed, working).because(why_kept)
     obstacles = chain(
+        () if needed.together else _unknown_members(observed, repair),
         _dangers_of_defragmentation(observed, repair),
         _obstacles_to(observed, repair),
         _harms_of_pending_change(observed, repair, findings),
     )
     return repair, next(obstacles, None)
+
+
+def _unknown_members(observed: Observation, repair: Repair) -> Iterator[Remedy]:
+    """Yield an obstacle if the members would restart at once only because some of them count as down."""
+    is_together = repair.together or (repair.space and repair.space.together and repair.space.higher_quota)
+    if is_together and (unknown := unasked(states_in(observed))):
+        why = f"{enumerated(unknown)} may be serving, and the repair would restart all members at once"
+        yield Remedy.of(f"find out why etcdctl gets no answer in {enumerated(unknown)}", why=why)
 
 
 def _partial_repairs(observed: Observation, findings: Findings) -> list[Repair]:

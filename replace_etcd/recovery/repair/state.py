@@ -1,7 +1,7 @@
 """Reads the StatefulSet, its pods and the members' statuses: the value over which a repair decides between its steps.
 
 A *repair* is a recovery that restores nothing, but edits the pod template, restarts members or frees space. Unlike the
-full observation of the diagnosis, this state has no logs and no events, so a step can read it every second.
+full observation of the diagnosis, this state has no events and few logs, so a step can read it every second.
 
 `serving` has the members' answers. Its `pods` are the voters that follow the leader, and `listed` is the member list.
 In its `health`, a member is `denied` if it rejects our login, and `silent` if it gave no status.
@@ -10,8 +10,8 @@ In its `health`, a member is `denied` if it rejects our login, and `silent` if i
 from collections.abc import Mapping, Sequence
 from dataclasses import dataclass
 
-from replace_etcd.etcd.command_results import OutcomeKind
-from replace_etcd.etcd.etcdctl import NOBODY, alarms_in, belongs_to
+from replace_etcd.diagnosis.evidence.member_state import States, may_serve
+from replace_etcd.etcd.etcdctl import alarms_in, belongs_to
 from replace_etcd.etcd.serving import Serving, read_serving
 from replace_etcd.kubernetes.edits.stateful_set import pods_of
 from replace_etcd.kubernetes.objects import ControllerRevision, Pod, StatefulSet
@@ -19,7 +19,7 @@ from replace_etcd.kubernetes.shapes import probes
 from replace_etcd.kubernetes.shapes.admission import as_stated, template_of
 from replace_etcd.models.recovery import RecoveryTarget
 from replace_etcd.observation.whole_etcd import revisions_of
-from replace_etcd.recovery.answers import ANSWER_SECONDS, read_stateful_set
+from replace_etcd.recovery.answers import ANSWER_SECONDS, read_stateful_set, read_states
 from replace_etcd.toolbox import Toolbox
 
 
@@ -31,6 +31,7 @@ class EtcdState:
     pods: dict[str, Pod]
     serving: Serving
     container: str
+    states: States
     revisions: Sequence[ControllerRevision] = ()
     """Read only if admission may have changed a hook or a liveness probe of an outdated pod."""
 
@@ -60,11 +61,8 @@ class EtcdState:
         return pod in self.pods and self.pods[pod].container(self.container).is_running
 
     def is_down(self, pod: str) -> bool:
-        """Whether it is proved that the member does not serve. An exec that has failed proves nothing."""
-        status, silence = self.serving.health.statuses.get(pod), self.serving.health.silent.get(pod)
-        has_no_leader = status is not None and status.leader_id == NOBODY
-        is_silent = silence is not None and silence.kind is OutcomeKind.NOT_REACHABLE
-        return not self.serves(pod) and (not self.runs(pod) or has_no_leader or is_silent)
+        """Whether it is proved that the member does not serve. A request that has failed proves nothing."""
+        return not self.serves(pod) and not (self.runs(pod) and may_serve(self.states[pod]))
 
     def is_doomed(self, pod: str) -> bool:
         """Whether an alarm makes the pod's liveness probe fail, so that the kubelet is about to stop the member."""
@@ -89,7 +87,8 @@ async def read_state(tools: Toolbox, target: RecoveryTarget) -> EtcdState:
     pods = {pod.name: pod for pod in await pods_of(tools, found)}
     in_doubt = [pod for pod in pods.values() if _may_differ(pod, found, target.container)]
     revisions = await revisions_of(tools.cluster, found, in_doubt)
-    return EtcdState(found, pods, serving, target.container, revisions)
+    states = await read_states(tools, target, pods, serving.health)
+    return EtcdState(found, pods, serving, target.container, states, revisions)
 
 
 def _may_differ(pod: Pod, stateful_set: StatefulSet, etcd: str) -> bool:

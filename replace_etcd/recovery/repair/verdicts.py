@@ -18,7 +18,9 @@ Further fields of the `Repair`:
 from collections.abc import Collection, Iterable, Mapping, Sequence
 
 from replace_etcd.cluster import CommandResult
+from replace_etcd.diagnosis.advice.unknown_members import objection_to_stop
 from replace_etcd.diagnosis.changes.quota import FULL
+from replace_etcd.diagnosis.evidence.member_state import unasked
 from replace_etcd.diagnosis.repair.decision import has_spare_voter
 from replace_etcd.errors import NotYet, PreconditionFailed
 from replace_etcd.etcd.command_results import denial_in, error_message
@@ -125,6 +127,16 @@ def pods_with_change(repair: Repair, state: EtcdState) -> list[str]:
     if any(edit.config_map for edit in repair.edits):
         return [name for name in updated if state.pods[name].uid != repair.pod_uids.get(name)]
     return updated
+
+
+def must_know_members(state: EtcdState, stale: Mapping[str, str], served: Collection[str]) -> None:
+    """Raise `NotYet` before a restart of all pods at once, if a member that has `served` cannot be asked any more.
+
+    The guard would pass over that member's preStop hook, and the run could not see whether the first pod returns.
+    """
+    due = {*state.still_has(stale)} & {*served}
+    if unknown := {pod: each for pod, each in unasked(state.states).items() if pod in due}:
+        raise NotYet(objection_to_stop(unknown))
 
 
 def first_to_restart(repair: Repair, state: EtcdState, stale: Mapping[str, str]) -> str:

@@ -12,6 +12,7 @@ may still change (`is_provisional`), the examination is repeated after the membe
 from collections.abc import Collection, Mapping, Sequence
 from dataclasses import dataclass, replace
 
+from replace_etcd.diagnosis.advice.unknown_members import AFTER_SILENCE
 from replace_etcd.errors import NoProgress, NotYet, PreconditionFailed
 from replace_etcd.etcd.etcdctl import MemberStatus
 from replace_etcd.etcd.histories import EMPTY_REVISION
@@ -162,6 +163,15 @@ def may_have_new_writes(planned: Candidate, files: DataFiles) -> bool:
         and planned.facts
         and not files.has_writes_after(planned.facts.term, planned.facts.last_index)
     )
+
+
+def must_not_have_grown(planned: Candidate, files: DataFiles) -> None:
+    """Raise if a running member that has not answered has got writes since the plan."""
+    if may_have_new_writes(planned, files):
+        raise PreconditionFailed(
+            f"etcd may be serving: {planned.name} has not answered, but its log has got writes since the plan",
+            remedies=[AFTER_SILENCE],
+        )
 
 
 def must_not_be_newer(source: Candidate, planned: Candidate, now: Candidate) -> None:

@@ -77,7 +77,12 @@ async def start(tools: Toolbox, attempt: Attempt, target: RecoveryTarget) -> Non
 
 async def is_stopped(tools: Toolbox, target: RecoveryTarget, pod: str) -> bool:
     """Whether a pod has the image that stops etcd."""
-    return bool(_image_patch(target.container, "", await tools.cluster.get(POD, pod, target.user_cluster)))
+    return has_stop_image(target.container, await tools.cluster.get(POD, pod, target.user_cluster))
+
+
+def has_stop_image(container: str, pod: Pod | None) -> bool:
+    """The same for a pod that has been read. The container may still run."""
+    return bool(_image_patch(container, "", pod))
 
 
 async def not_stopped(tools: Toolbox, target: RecoveryTarget) -> list[str]:

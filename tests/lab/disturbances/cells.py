@@ -69,6 +69,7 @@ IN_CI = (
     "in place/survivor down after the vote/verify_replacement",
     "runbook/quota/before",
     "restore/ends by itself/approval",
+    "restore/wrong port/mid-run",
     "undo/admission/approval",
     "delete old data/member fails/approval",
     "add members/image/before",
@@ -78,4 +79,4 @@ IN_CI = (
     "free space/cordon/mid-run",
     "change template/staged template/mid-run",
 )
-"""Each procedure, each disturbance and each moment at least once."""
+"""Each procedure, each disturbance and each moment at least once; one cell stands for all of `CANNOT_ASK`."""

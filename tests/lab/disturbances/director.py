@@ -132,7 +132,7 @@ class Director:
                 healthy = Probe(reading=self._promise.members, accepts_writes=True)
                 await self._until_client_gets(healthy)
                 assert not await self._trouble.remains(), "the cure has not helped"
-                is_outdated = self._cell.begins is Moment.DURING_THE_APPROVAL
+                is_outdated = self._disturbance.is_unseen or self._cell.begins is Moment.DURING_THE_APPROVAL
                 self._promise = replace(self._promise, before=healthy, is_outdated=is_outdated)
         self._is_disturbed.set()
 

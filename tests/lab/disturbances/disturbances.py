@@ -1,12 +1,16 @@
 """What the world does to a run. Each disturbance is in effect when `begin` returns, and lasts until `end`."""
 
+import re
 from contextlib import suppress
+from dataclasses import replace
+from urllib.parse import urlencode
 
 from lab.client import LabError
-from lab.fixture.names import NAMESPACE, NODES
+from lab.fixture.names import CLIENT_PORT, NAMESPACE, NODES
 from lab.kube_client import MERGE_PATCH, ApiError
 from lab.real_nodes.models import Image
 from replace_etcd.kubernetes.edits.patches import added
+from tests.support.faults.proxy import Rule, command_of
 from tests.support.kubernetes.admission import admit_again, deny
 from tests.support.recoveries.root_password import ETCD
 from tests.support.waiting import until
@@ -16,6 +20,8 @@ class Disturbance:
     name: str
     is_cure = False
     """Whether etcd is healthy afterwards."""
+    is_unseen = False
+    """Whether the run cannot see such a cure, so that its plan excuses no stop at any moment."""
     follows_vote = False
     """Whether its three moments are the trouble's `steps_after_vote`."""
 
@@ -234,6 +240,80 @@ class StagedTemplate(BadTemplate):
     also = (added("/spec/updateStrategy", {"type": "RollingUpdate", "rollingUpdate": {"partition": 3}}),)
 
 
+class CannotAsk(Disturbance):
+    """The members serve, but the worker's `etcdctl` in their pods gets no answer. The probes and the client do."""
+
+    is_unseen = True
+
+    def __init__(self, trouble):
+        super().__init__(trouble)
+        self.is_cure = not trouble.reading
+        self._rule = Rule(self._is_question, self.act, times=None)
+
+    @staticmethod
+    def why_not(trouble):
+        if not trouble.stops_members:
+            return "the procedure stops no member"
+        return "" if trouble.reading or callable(trouble.end_by_itself) else "no member can serve"
+
+    async def begin(self):
+        self.trouble.product.proxy.rules[NAMESPACE].insert(0, self._rule)
+        if self.is_cure:
+            await self.trouble.end_by_itself()
+
+    async def end(self):
+        self.trouble.product.proxy.rules[NAMESPACE].remove(self._rule)
+
+    async def act(self, passage):
+        """Pass the exec on, with each word of its command changed."""
+        path, _, query = passage.call.path.partition("?")
+        options = [option for option in query.split("&") if not option.startswith("command=")]
+        command = urlencode([("command", self.changed(word)) for word in command_of(passage.call)])
+        passage.call = replace(passage.call, path=f"{path}?{'&'.join([*options, command])}")
+        return await passage.through()
+
+    def changed(self, word):
+        raise NotImplementedError
+
+    def _is_question(self, call):
+        return call.is_exec and call.path.split("/")[6] in self.trouble.pods
+
+
+class WrongScheme(CannotAsk):
+    name = "wrong scheme"
+
+    def changed(self, word):
+        return re.sub(r"http(s?)://", lambda found: "http://" if found[1] else "https://", word)
+
+
+class WrongPort(CannotAsk):
+    name = "wrong port"
+
+    def changed(self, word):
+        return word.replace(f":{CLIENT_PORT}", f":{CLIENT_PORT + 100}")
+
+
+class WrongCredential(CannotAsk):
+    """The client has no certificate."""
+
+    name = "wrong credential"
+
+    @staticmethod
+    def why_not(trouble):
+        return "the trouble is a wrong credential" if trouble.shape else CannotAsk.why_not(trouble)
+
+    def changed(self, word):
+        return re.sub(r"--(cert|key)=\S+", "--debug=false", word)
+
+
+class FailedExec(CannotAsk):
+    name = "failed exec"
+
+    async def act(self, passage):
+        return passage.answer(500, message="error dialing backend: no agent available")
+
+
+CANNOT_ASK = (WrongScheme, WrongPort, WrongCredential, FailedExec)
 NEW_POD_CANNOT_START = (Admission, Quota, Cordon, MissingImage, MissingMount)
 DISTURBANCES = (
     EndsByItself,
@@ -243,4 +323,5 @@ DISTURBANCES = (
     *NEW_POD_CANNOT_START,
     BadTemplate,
     StagedTemplate,
+    *CANNOT_ASK,
 )

@@ -4,7 +4,7 @@ import pytest
 
 from tests.lab.disturbances.cells import CELLS, IN_CI, PROCEDURES, Moment, name_of
 from tests.lab.disturbances.director import Verdict
-from tests.lab.disturbances.disturbances import DISTURBANCES
+from tests.lab.disturbances.disturbances import CANNOT_ASK, DISTURBANCES
 from tests.lab.disturbances.table import Table
 from tests.lab.disturbances.troubles import TROUBLES
 from tests.support.scripted.declared import DECLARED
@@ -23,7 +23,7 @@ def test_ci_has_each_procedure_each_disturbance_and_each_moment():
     cells = [cell for cell in CELLS if cell.name in IN_CI and not cell.why_not]
     assert len(cells) == len(IN_CI)
     assert {cell.procedure for cell in cells} == set(PROCEDURES)
-    assert {cell.disturbance for cell in cells} == set(DISTURBANCES)
+    assert {cell.disturbance for cell in cells} > set(DISTURBANCES) - set(CANNOT_ASK)
     assert {cell.begins for cell in cells} == set(Moment)
 
 

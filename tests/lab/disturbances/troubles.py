@@ -53,6 +53,8 @@ class Trouble:
     stateful_set, shape, patch = STATEFUL_SET, None, ()
     reading, accepts_writes = REPLICAS, True
     """What a client gets during the trouble."""
+    stops_members = True
+    """Whether the procedure stops or removes a member."""
     other_member = FIRST
     """A running member that is no part of the trouble."""
 
@@ -161,7 +163,7 @@ class UnwantedRestore(Trouble):
 
 
 class KeptData(Trouble):
-    step = "delete_kept_data"
+    step, stops_members = "delete_kept_data", False
     request = MappingProxyType({"action": "delete_old_data"})
     end_by_itself = "kept data does not expire"
 
@@ -207,6 +209,7 @@ class DepartedMember(Trouble):
 
 class HeldBackPods(Trouble):
     step, reading, accepts_writes = "start_held_back_pods", (), False
+    stops_members = False
     end_by_itself = "the first pod and the quorum wait for each other"
 
     async def begin(self):
@@ -218,7 +221,7 @@ class HeldBackPods(Trouble):
 
 
 class OtherPeerPort(Trouble):
-    step = "update_peer_urls"
+    step, stops_members = "update_peer_urls", False
     end_by_itself = "etcd never changes a peer URL by itself"
     URL = f"https://{SECOND}.{SERVICE}:{PEER_PORT + 10}"
 

@@ -45,6 +45,7 @@ def cluster(monkeypatch):
     for module in (recovery_departed, recovery_held_back, recovery_workloads):
         monkeypatch.setattr(module, "fenced", lambda *_: nullcontext(FakeAttempt()))
     monkeypatch.setattr(recovery_workloads, "until_safe_to_stop_all", AsyncMock())
+    monkeypatch.setattr(recovery_workloads, "until_none_may_serve_unseen", AsyncMock())
     monkeypatch.setattr(recovery_workloads, "guarded_patch", change)
     monkeypatch.setattr(recovery_held_back, "held_back_in", Mock())
     monkeypatch.setattr(recovery_held_back, "publish_all_pods", change)

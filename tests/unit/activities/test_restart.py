@@ -138,7 +138,8 @@ async def test_own_cordon_is_lifted_for_the_restart() -> None:
     ("state", "answers", "error", "serves"),
     [
         ("running", True, None, True),
-        ("running", False, None, False),
+        ("running", False, None, True),
+        ("running, not Ready", False, None, False),
         ("running", True, NotStarted("exec was refused with 403"), True),
         ("running", True, Unreachable("its node agent does not answer"), True),
         ("waiting", True, ConnectionLost("container not found"), False),
@@ -149,10 +150,12 @@ async def test_running_member_that_cannot_be_queried_counts_as_serving(
 ) -> None:
     cluster = FakeAdminCluster()
     cluster.members[1].answers, cluster.error = answers, error
+    found = pod(FAILED, state=state.partition(",")[0])
+    found["status"]["conditions"][0]["status"] = str("not Ready" not in state)
 
     @step(attempt=60)
     async def asking() -> LeftInPlace:
-        may = await Survivors(cluster.tools()).may_serve(TARGET, pod(FAILED, state=state))
+        may = await Survivors(cluster.tools()).may_serve(TARGET, found)
         return LeftInPlace(note=str(may))
 
     assert (await ActivityEnvironment().run(asking)).note == str(serves)

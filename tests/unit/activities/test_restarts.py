@@ -29,7 +29,7 @@ async def due(restarts, *members):
         for name, (uid, log) in zip(NAMES, members, strict=True)
     }
     return await restarts._due(
-        EtcdState(StatefulSet(), pods, Serving(ClusterHealth({}), {}, []), "etcd"), STALE
+        EtcdState(StatefulSet(), pods, Serving(ClusterHealth({}), {}, []), "etcd", {}), STALE
     )
 
 
@@ -64,7 +64,7 @@ async def test_hook_that_removes_its_member_runs_only_in_the_last_voter(voters, 
         {"name": "etcd", "lifecycle": {"preStop": {"exec": {"command": ["leave"]}}}}
     ]
     state = EtcdState(
-        StatefulSet(), {"etcd-0": hooked}, Serving(ClusterHealth({}), {}, [object()] * voters), "etcd"
+        StatefulSet(), {"etcd-0": hooked}, Serving(ClusterHealth({}), {}, [object()] * voters), "etcd", {}
     )
     staying = await restarts._delete_stuck(state, ["etcd-0"], together=together)
     assert (bool(staying), bool(deleted)) == (stays, not stays)
@@ -76,6 +76,10 @@ async def test_hook_that_removes_its_member_runs_only_in_the_last_voter(voters, 
 def test_start_script_may_fail_more_often_before_its_pod_counts_as_stuck(has_scripts, count, is_stuck):
     restarts = Restarts(None, None, SimpleNamespace(has_start_scripts=has_scripts))
     state = EtcdState(
-        StatefulSet(), {"etcd-0": pod(BACK_OFF, restarts=count)}, Serving(ClusterHealth({}), {}, []), "etcd"
+        StatefulSet(),
+        {"etcd-0": pod(BACK_OFF, restarts=count)},
+        Serving(ClusterHealth({}), {}, []),
+        "etcd",
+        {},
     )
     assert restarts._is_stuck(state, "etcd-0") is is_stuck

@@ -64,7 +64,7 @@ async def test_verification_waits_for_a_restarted_member_without_a_leader(monkey
         health = Mock(statuses={FIRST: Mock(leader_id=leader)}, silent={}, denied={})
         serving = Mock(health=health, statuses={}, pods=[] if leader == NOBODY else [FIRST])
         ready = {"metadata": {}, "status": {"conditions": [{"type": "Ready", "status": "True"}]}}
-        return EtcdState(StatefulSet(), {FIRST: Pod(ready)}, serving, "etcd")
+        return EtcdState(StatefulSet(), {FIRST: Pod(ready)}, serving, "etcd", {})
 
     monkeypatch.setattr(
         repair_rollout, "read_state", read_state := AsyncMock(side_effect=[state(NOBODY), state("a")])

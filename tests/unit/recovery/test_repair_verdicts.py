@@ -4,6 +4,7 @@ from unittest.mock import Mock
 
 import pytest
 
+from replace_etcd.diagnosis.evidence.member_state import Answered, Down, Gap, Unknown
 from replace_etcd.errors import NotYet, PreconditionFailed
 from replace_etcd.etcd.etcdctl import NOBODY
 from replace_etcd.etcd.health import ClusterHealth
@@ -46,7 +47,10 @@ def state_of(members, renewed=()):
     }
     following = {pod: status_of(pod) for pod in PODS if conditions[pod] == "serves"}
     leaderless = {pod: status_of(pod, leader_id=NOBODY) for pod in PODS if conditions[pod] == "leaderless"}
-    return EtcdState(EDITED, pods, Serving(ClusterHealth(following | leaderless), following, []), "etcd")
+    statuses = following | leaderless
+    silent = {"crashes": Down(), "unasked": Unknown(Gap.UNREACHED, "connection refused")}
+    states = {pod: silent.get(conditions[pod]) or Answered(statuses[pod]) for pod in PODS}
+    return EtcdState(EDITED, pods, Serving(ClusterHealth(statuses), following, []), "etcd", states)
 
 
 @pytest.mark.parametrize(
@@ -76,6 +80,17 @@ def test_stale_pods_and_their_order(fields, before, stale):
 def test_member_that_may_serve_restarts_at_once_only_together(members, failed, together, at_once):
     found = verdicts.pods_to_restart_at_once(repair_of(), state_of(members), STALE, failed, together=together)
     assert [*found] == at_once
+
+
+def test_member_that_cannot_be_asked_is_not_down():
+    assert [*map(state_of("unasked leaderless crashes").is_down, PODS)] == [False, True, True]
+
+
+def test_no_pod_restarts_together_with_a_member_that_has_stopped_answering_since_the_plan():
+    state = state_of("serves unasked crashes")
+    verdicts.must_know_members(state, STALE, served=[FIRST, THIRD])
+    with pytest.raises(NotYet, match="etcd may be serving: etcd-1 could not be asked"):
+        verdicts.must_know_members(state, STALE, served=[FIRST, SECOND])
 
 
 @pytest.mark.parametrize(("down", "awaited"), [([], PODS), ([THIRD], PODS[:2]), (PODS[1:], [])])

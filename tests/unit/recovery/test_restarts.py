@@ -4,6 +4,7 @@ from types import SimpleNamespace
 
 import pytest
 
+from replace_etcd.diagnosis.evidence.member_state import Answered, Down
 from replace_etcd.etcd.health import ClusterHealth
 from replace_etcd.etcd.serving import Serving
 from replace_etcd.kubernetes.objects import StatefulSet
@@ -41,6 +42,7 @@ def state_with(voters, renewed=()):
         pods,
         Serving(ClusterHealth(statuses), statuses, listed),
         "etcd",
+        {pod: Answered(statuses[pod]) if pod in statuses else Down() for pod in PODS},
     )
 
 

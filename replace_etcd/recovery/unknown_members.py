@@ -1,0 +1,72 @@
+"""Keeps the steps of a recovery from stopping members that serve, and that we cannot ask.
+
+The plan has refused such an etcd already. But access can break after the approval, and the quorum can return unseen.
+"""
+
+import asyncio
+import time
+
+from replace_etcd.diagnosis.advice.unknown_members import objection_to_stop
+from replace_etcd.diagnosis.evidence.member_state import Gap, not_to_stop, unknown_among
+from replace_etcd.errors import PreconditionFailed
+from replace_etcd.etcd.health import read_statuses
+from replace_etcd.etcd.survivors import Survivors
+from replace_etcd.kubernetes.edits.stateful_set import pods_of
+from replace_etcd.kubernetes.objects import Pod
+from replace_etcd.models.recovery import Procedure, RecoveryTarget
+from replace_etcd.recovery.answers import (
+    ANSWER_SECONDS,
+    read_stateful_set,
+    read_states,
+    without_outside_leader,
+)
+from replace_etcd.recovery.etcd_files import identity
+from replace_etcd.recovery.restore.part import restore_in
+from replace_etcd.recovery.restore.verdicts import must_have_no_new_quorum
+from replace_etcd.recovery.volumes import in_place
+from replace_etcd.step import report_progress
+from replace_etcd.toolbox import Toolbox
+
+UNKNOWN_SECONDS = 15.0
+"""For this long a member may be unknown by chance: an exec was lost, or the kubelet has yet to report a crash."""
+PAUSE_SECONDS = 1.0
+
+
+async def until_none_may_serve_unseen(tools: Toolbox, target: RecoveryTarget) -> list[str]:
+    """Raise `PreconditionFailed` if etcd may be serving unseen. Return the running members that have not answered.
+
+    A change of root's password expects denials. An undo stops a serving etcd on request, and has to work when the
+    restored members cannot be asked.
+    """
+    if target.procedure not in (Procedure.RESTORE, Procedure.SET_PASSWORD):
+        return []
+    deadline, has_waited = time.monotonic() + UNKNOWN_SECONDS, False
+    while True:
+        running = await _running_pods(tools, target)
+        health = await read_statuses(Survivors(tools), target, sorted(running), seconds=ANSWER_SECONDS)
+        states = await read_states(tools, target, running, health)
+        unknown = not_to_stop(states, target.voters)
+        if target.procedure is Procedure.SET_PASSWORD:
+            unknown = unknown_among(unknown, Gap.UNREACHED)
+        if not unknown:
+            if has_waited and target.procedure is Procedure.RESTORE:  # the late answers may show a quorum
+                statuses = without_outside_leader(target, health.statuses)
+                must_have_no_new_quorum(restore_in(target), statuses, identity.cluster_id(target))
+            return [*health.silent]
+        if time.monotonic() > deadline:
+            raise PreconditionFailed(objection_to_stop(unknown))
+        report_progress(objection_to_stop(unknown))
+        await asyncio.sleep(PAUSE_SECONDS)
+        has_waited = True
+
+
+async def _running_pods(tools: Toolbox, target: RecoveryTarget) -> dict[str, Pod]:
+    """A person confirms that a lost node is off. An earlier attempt may have begun to stop the other pods."""
+    lost = {member.pod for member in target.members if member.lost_node}
+    pods = await pods_of(tools, await read_stateful_set(tools, target))
+    running = [pod for pod in pods if pod.container(target.container).is_running and not pod.is_terminating]
+    return {
+        pod.name: pod
+        for pod in running
+        if pod.name in {*target.member_pods} - lost and not in_place.has_stop_image(target.container, pod)
+    }
