@@ -8,13 +8,14 @@ from lab.fixture.names import NAMESPACE
 from lab.observe import is_ready
 from lab.real_nodes.models import Reset
 from replace_etcd.cli.exits import Exit
-from tests.nodes.situation import Played, Situation, assert_promises_kept, play, produced
+from tests.nodes.situation import LIMITS, Played, Situation, assert_promises_kept, play, produced
 from tests.support.backends.real_nodes import CONTAINER, ON_REAL_NODES, cli, eventually, setting
 from tests.support.recoveries.recovery import recover
-from tests.support.remedies.commands import carries_out, command_lines, paste
+from tests.support.remedies.commands import carries_out, carry_out, command_lines, paste
 from tests.support.replacements.meddling import into_the_drain, let_it_drain
 
-pytestmark = [*ON_REAL_NODES, pytest.mark.tier("all")]
+pytestmark = ON_REAL_NODES
+weekly = pytest.mark.tier("all")
 
 ON_DELETE = {"type": "OnDelete"}
 OVERWRITE_LOG = (
@@ -66,6 +67,21 @@ async def strategy_of(product):
     return (await product.kube.get("statefulsets", "kube-etcd", NAMESPACE))["spec"]["updateStrategy"]
 
 
+@pytest.mark.tier("ci")
+@carries_out("diagnosis.released_rollout.remedy_to_stop")
+async def test_in_place_the_printed_patch_halts_the_rollout_first(product):
+    """Kubernetes 1.37 deletes each outdated pod of a `Parallel` StatefulSet as soon as that pod is not Ready."""
+    situation = damage_shows_at(2, "Parallel")
+    async with produced(product, situation) as before:
+        refused = await product.result(await product.start(procedure="in-place"))
+        await carry_out(refused.plan, "no rollout", product.lab.kubeconfig, product.directory)
+        assert await strategy_of(product) == ON_DELETE
+        result = await product.result(await product.start(procedure="in-place", limits=LIMITS))
+        assert (result.outcome, result.plan.target.in_place) == ("replaced", True), result.reason
+        await assert_promises_kept(product, situation, Played("", "replaced", "", True), before)
+
+
+@weekly
 @carries_out("kubernetes.edits.halted_rollout.remedy_to_resume")
 @pytest.mark.parametrize("situation", STANDING, ids=lambda each: each.name)
 async def test_the_member_is_replaced_and_the_result_continues_the_rollout(product, situation):
@@ -85,6 +101,7 @@ async def test_the_member_is_replaced_and_the_result_continues_the_rollout(produ
         assert await strategy_of(product) == strategy
 
 
+@weekly
 async def test_the_strategy_is_restored_where_that_restarts_no_pod(product):
     situation = damage_shows_at(1, "Parallel", partition(1))
     async with produced(product, situation) as before:
@@ -95,6 +112,7 @@ async def test_the_strategy_is_restored_where_that_restarts_no_pod(product):
         await assert_promises_kept(product, situation, played, before)
 
 
+@weekly
 async def test_a_rollback_leaves_the_rollout_stopped_and_the_next_run_replaces(product):
     situation = damage_shows_at(1, "Parallel")
     async with produced(product, situation) as before:
@@ -135,6 +153,7 @@ async def template_ends_etcd(product):
     await product.backend.until_waiting("CrashLoopBackOff", "kube-etcd-2")
 
 
+@weekly
 @pytest.mark.parametrize(
     ("situation", "advice"),
     [

@@ -13,6 +13,7 @@ from replace_etcd.diagnosis.evidence.pod import (
     IMAGE_REASONS,
     blocking_taints,
     describe_exit,
+    events_about,
     has_failed_probes,
 )
 from replace_etcd.diagnosis.evidence.quoting import quoted
@@ -39,6 +40,8 @@ OBSTACLES = ("FailedAttachVolume", *OF_MOUNTS, *OF_SANDBOX, *OF_KUBELET)
 Any controller may warn about a pod, and the kubelet continues after its other warnings."""
 ONLY_A_TIMEOUT = re.compile(r"Unable to attach or mount volumes.*(timed out waiting|deadline exceeded)")
 """The kubelet repeats this beside the Event that has the volume's error."""
+ATTACHED_ELSEWHERE = "Multi-Attach|Waiting for detach"
+"""The words up to Kubernetes 1.34, and those of 1.37. Every other failure of an attachment has the same reason."""
 INSUFFICIENT = re.compile(r"Insufficient ([\w/-]+(?:\.[\w/-]+)*)")
 NO_FREE_VOLUME = "didn't find available persistent volumes"
 APART = "anti-affinity rules|topology spread"
@@ -197,7 +200,8 @@ def pull_error(case: Case) -> Evidence | None:
     """During the back-off, kubelets before 1.32 report the registry's error only in an Event."""
     if case.waiting.reason not in IMAGE_REASONS:
         return None
-    errors = [event.message for event in case.member.events if event.message.startswith("Failed to pull")]
+    events = events_about(case.member, case.container.name)
+    errors = [event.message for event in events if event.message.startswith("Failed to pull")]
     return Evidence(errors[-1] if errors else _words_of(case.waiting), names={"image": case.container.image})
 
 

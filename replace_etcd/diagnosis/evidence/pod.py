@@ -8,7 +8,7 @@ from enum import Flag, auto
 from typing import Any, Protocol
 
 from replace_etcd.diagnosis.evidence.etcd_messages import OF_PEERS, LoggedCause
-from replace_etcd.kubernetes.objects import Node, Termination
+from replace_etcd.kubernetes.objects import Event, Node, Termination
 from replace_etcd.kubernetes.placement.scheduling import untolerated_taints
 from replace_etcd.kubernetes.shapes.probes import seconds_until_ready
 from replace_etcd.models.etcd_diagnosis import Cause, Cure
@@ -107,6 +107,12 @@ class Finding:
         return self.parts.said if self.parts else ""
 
 
+def events_about(member: MemberEvidence, container: str) -> list[Event]:
+    """Return the pod's Events without those about another container, such as the proxy of a mesh."""
+    paths = ("", f"spec.containers{{{container}}}", f"spec.initContainers{{{container}}}")
+    return [event for event in member.events if event.subject.field_path in paths]
+
+
 def failed_probe(member: MemberEvidence) -> str:
     """Return "livenessProbe" or "startupProbe" if the kubelet restarts etcd because that probe fails; otherwise ""."""
     kills = [event.message for event in member.events if event.reason == "Killing"]
@@ -117,7 +123,9 @@ def failed_probe(member: MemberEvidence) -> str:
 
 def output_of_probe(member: MemberEvidence, probe: str) -> str:
     """Return the kubelet's last report of a failure of this probe; empty if there is none."""
-    failures = [event.message for event in member.events if event.reason == "Unhealthy"]
+    failures = [
+        event.message for event in events_about(member, member.container) if event.reason == "Unhealthy"
+    ]
     return next(
         (each for each in reversed(failures) if each.lower().startswith(probe.removesuffix("Probe"))), ""
     )

@@ -16,6 +16,7 @@ from typing import Any
 from replace_etcd.kubernetes.client.configuration import ConfigException
 from replace_etcd.kubernetes.client.credentials import Credential, bearer
 from replace_etcd.kubernetes.client.kubeconfig import KubeconfigEntry
+from replace_etcd.kubernetes.client.kuberc import must_be_allowed
 
 PLUGIN_SECONDS = 60.0
 CLUSTER_CONFIG = "client.authentication.k8s.io/exec"
@@ -28,6 +29,7 @@ async def credential_from_plugin(user: KubeconfigEntry, cluster: KubeconfigEntry
     if os.path.dirname(command):  # otherwise it is looked for on PATH
         command = str(user.file.parent / command)
     name = f"the credential plugin {command} of user {user.name}"
+    must_be_allowed(command, name)
     if plugin.get("interactiveMode") == "Always":
         raise ConfigException(
             f"{name} needs a terminal, and replace-etcd gives it none: use a user with a token"

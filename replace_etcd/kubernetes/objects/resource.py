@@ -25,6 +25,8 @@ class Reference(View):
     namespace = text("namespace")
     name = text("name")
     uid = text("uid")
+    field_path = text("fieldPath")
+    """Of an Event about one container, as `spec.containers{etcd}`."""
 
 
 class OwnerReference(View):

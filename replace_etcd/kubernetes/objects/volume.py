@@ -1,6 +1,6 @@
 """A volume in a pod's spec. `storage.py` has claims and PersistentVolumes."""
 
-from replace_etcd.kubernetes.objects.view import View, exists, flag, many, one, text
+from replace_etcd.kubernetes.objects.view import View, exists, flag, many, one, raw, text
 
 
 class KeyToPath(View):
@@ -29,6 +29,18 @@ class Projection(View):
 
     secret = one(MountedKeys, "secret")
     config_map = one(MountedKeys, "configMap")
+    is_trust_bundle = exists("clusterTrustBundle")
+    _pod_certificate = raw("podCertificate")
+
+    @property
+    def issued_files(self) -> list[str]:
+        """The paths at which the kubelet writes the key and the certificate that it requests for the pod."""
+        return [path for field, path in self._pod_certificate.items() if field.endswith("Path")]
+
+    @property
+    def is_same_for_all_pods(self) -> bool:
+        """Whether the files are not made for each pod, as those of a `podCertificate` are."""
+        return bool(self.secret or self.config_map or self.is_trust_bundle)
 
 
 class Volume(View):

@@ -28,6 +28,16 @@ def demands(pod: PodTemplate, field: str = "requests") -> Amounts:
     return total([highest | of_pod, _amounts(pod.overhead)])
 
 
+def limit_of_empty_dir(pod: PodTemplate, name: str) -> int:
+    """Return the bytes in an `emptyDir` above which the kubelet evicts the pod; 0 if there is no limit.
+
+    On disk, the volume also counts against the pod's limit of ephemeral storage.
+    """
+    volume = pod.volume(name)
+    of_pod = 0 if volume.medium == "Memory" else demands(pod, "limits").get("ephemeral-storage", 0)
+    return min(filter(None, [int(quantity(volume.size_limit or 0)), int(of_pod)]), default=0)
+
+
 def total(parts: Iterable[Amounts]) -> Amounts:
     """Return the sum for each resource."""
     sums: Amounts = defaultdict(Decimal)

@@ -16,6 +16,7 @@ from replace_etcd.cluster import CLAIM, NODE, POD, Condition
 from replace_etcd.errors import NotStarted
 from replace_etcd.kubernetes.objects import Container, ContainerStatus, Object, Pod, Termination
 from replace_etcd.kubernetes.pods import lifecycle
+from replace_etcd.kubernetes.pods.copied_fields import container_of_trial, spec_of_trial
 from replace_etcd.kubernetes.pods.lifecycle import NOT_CREATED, NOT_PULLED
 from replace_etcd.kubernetes.pods.utility_pod import mounts_data, pod_manifest, unused_probes, utility_pod
 from replace_etcd.kubernetes.shapes.pod_template import owner_reference
@@ -40,25 +41,8 @@ START_FAILURES = (
     "ImageInspectError",
     "SignatureValidationFailed",
 )
-_COPIED_POD_FIELDS = (
-    "serviceAccountName",
-    "imagePullSecrets",
-    "securityContext",
-    "runtimeClassName",
-    "tolerations",
-    "os",
-    "hostNetwork",
-)
-_COPIED_CONTAINER_FIELDS = (
-    "name",
-    "image",
-    "imagePullPolicy",
-    "env",
-    "envFrom",
-    "securityContext",
-    "resources",
-)
 _WITHOUT_DATA = {"secret", "configMap", "projected", "downwardAPI"}
+"""A kind of volume that we do not know may have the member's data."""
 
 
 def trial_pod_name(settings: Settings) -> str:
@@ -164,7 +148,7 @@ def image_trial(pod: Pod, target: Target, settings: Settings, *, node: str, owne
     kept = {volume.name for volume in volumes}
     containers = [
         {
-            **container.only(*_COPIED_CONTAINER_FIELDS),
+            **container_of_trial(container),
             "command": version_command(container) if container.name == target.container else [NO_PROGRAM],
             "volumeMounts": [mount.json for mount in container.mounts if mount.name in kept],
             "terminationMessagePolicy": "FallbackToLogsOnError",
@@ -173,7 +157,7 @@ def image_trial(pod: Pod, target: Target, settings: Settings, *, node: str, owne
         for container in pod.all_containers
     ]
     trial = {
-        **pod.spec_fields(*_COPIED_POD_FIELDS),
+        **spec_of_trial(pod),
         "nodeName": node,  # another replacement may have cordoned the node
         "containers": containers,
         "volumes": [volume.json for volume in volumes],

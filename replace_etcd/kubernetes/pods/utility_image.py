@@ -20,16 +20,13 @@ from replace_etcd.kubernetes.objects import (
     StatefulSet,
 )
 from replace_etcd.kubernetes.placement.scheduling import matches_labels
+from replace_etcd.kubernetes.pods.copied_fields import spec_of_utility
 from replace_etcd.kubernetes.quantity import QUANTITY, quantity
 from replace_etcd.kubernetes.shapes.known_shapes import KUBECEPTION, recognise
 from replace_etcd.models.remedy import Remedy
 from replace_etcd.settings import PUBLIC_UTILITY_IMAGE, Settings
 
 ROOT = 0
-OF_POD = (
-    *("serviceAccountName", "priorityClassName", "runtimeClassName", "hostUsers"),
-    *("hostNetwork", "dnsPolicy", "dnsConfig"),
-)
 SMALL = {"cpu": "200m", "memory": "256Mi"}
 """Enough for a shell and for `etcdctl`, which writes a snapshot to a file as it arrives."""
 _MINIMUM = re.compile(rf"minimum (cpu|memory) usage per (?:Container|Pod) is ({QUANTITY})")
@@ -40,11 +37,6 @@ NOT_ADMITTED = Remedy.of(
     why="the settings REPLACE_ETCD_POD_LABELS, REPLACE_ETCD_POD_ANNOTATIONS and REPLACE_ETCD_UTILITY_IMAGE"
     " change the Pod",
 ).then_start_again()
-
-
-def pod_fields(template: PodTemplate) -> Object:
-    """Return the fields of the template's spec on which admission, scheduling and the pull of an image depend."""
-    return {name: value for name, value in template.spec_fields(*OF_POD).items() if value not in (None, "")}
 
 
 def pod_labels(stateful_set: StatefulSet, policies: Iterable[Resource]) -> dict[str, str]:
@@ -141,7 +133,7 @@ def utility_image_fields(
     return {
         "utility_image": "" if is_of_vendor else image,
         "security_contexts": contexts if any(contexts.values()) else {},
-        "pod_fields": pod_fields(template),
+        "pod_fields": spec_of_utility(template),
         "image_user": next((user for user in users if user is not None), ROOT),
         "pod_labels": pod_labels(stateful_set, policies),
     }

@@ -44,6 +44,12 @@ def projected_secrets_of(volumes: list[Object]) -> list[str]:
     return [projection.secret.name for projection in projections if projection.secret]
 
 
+def are_same_for_all_pods(volumes: list[Object]) -> bool:
+    """Whether there are volumes, and no pod gets files of its own from them."""
+    projections = [projection for source in _sources(volumes) for projection in source.projections]
+    return bool(volumes) and all(projection.is_same_for_all_pods for projection in projections)
+
+
 def _sources(volumes: list[Object]) -> list[Volume]:
     return [Volume(volume["source"]) for volume in volumes]
 
@@ -68,7 +74,9 @@ def secret_key_of(template: PodTemplate, container: Container, file: str) -> Sec
     projected = [projection.secret for projection in source.projections]
     secrets = [secret for secret in (source.secret, *projected) if secret]
     listed = [(secret, item.key) for secret in secrets for item in secret.files if item.path == path]
-    candidates = listed or [(secret, path) for secret in secrets if not secret.files]
+    unlisted = [(secret, path) for secret in secrets if not secret.files]
+    is_issued = any(path in projection.issued_files for projection in source.projections)
+    candidates = [] if is_issued else listed or unlisted
     if len(candidates) != 1:
         return None
     secret, key = candidates[0]

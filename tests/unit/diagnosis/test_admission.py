@@ -8,6 +8,7 @@ import pytest
 
 from replace_etcd.diagnosis.changes.template_proof import proof_of_template
 from replace_etcd.diagnosis.evidence.hooks import has_hook, may_run_harmful_hook
+from replace_etcd.diagnosis.evidence.pod import output_of_probe
 from replace_etcd.diagnosis.next_action import assess
 from replace_etcd.diagnosis.repair.alarms import killed_for_alarm
 from replace_etcd.kubernetes.objects import Pod
@@ -105,6 +106,19 @@ def test_probe_has_the_request_of_the_revision_and_the_timing_of_the_pod():
     observed.pods["etcd-0"]["spec"]["containers"][0]["livenessProbe"]["timeoutSeconds"] = 9
     probe = observed.stated_container(observed.members[0]).liveness_probe
     assert probe.json == {"grpc": {"port": 2379}, "timeoutSeconds": 9}
+
+
+def test_failed_probe_of_the_proxy_is_not_that_of_etcd():
+    def unhealthy(path, said):
+        event = ex.event("Unhealthy", f"Readiness probe failed: {said}")
+        return event.with_fields({"involvedObject": {"fieldPath": path}})
+
+    events = [
+        unhealthy("spec.containers{etcd}", "own"),
+        unhealthy("spec.initContainers{istio-proxy}", "Envoy"),
+    ]
+    (member,) = Installed().observation(crashes(events=events)).members
+    assert output_of_probe(member, "readinessProbe") == "Readiness probe failed: own"
 
 
 def test_survivors_prove_a_template_although_a_policy_has_changed_their_image_and_variables():

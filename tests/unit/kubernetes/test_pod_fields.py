@@ -6,9 +6,10 @@ import pytest
 
 from replace_etcd.kubernetes.objects import ConfigMap, Container, Pod, PodTemplate
 from replace_etcd.kubernetes.pods.client_pod import client_pod
+from replace_etcd.kubernetes.pods.copied_fields import spec_of_utility
 from replace_etcd.kubernetes.pods.lifecycle import obstacle_of
-from replace_etcd.kubernetes.pods.trial_pod import trial_pod
-from replace_etcd.kubernetes.pods.utility_image import pod_fields, resource_choices
+from replace_etcd.kubernetes.pods.trial_pod import image_trial, trial_pod
+from replace_etcd.kubernetes.pods.utility_image import resource_choices
 from replace_etcd.kubernetes.pods.utility_pod import utility_pod
 from replace_etcd.models.plan import Plan
 from replace_etcd.preflight.plan import with_target
@@ -21,10 +22,11 @@ TAKEN = {
     "runtimeClassName": "kata",
     "hostUsers": False,
     "hostNetwork": True,
+    "ofALaterRelease": True,
 }
 OF_TEMPLATE = TARGET.model_copy(
     update={
-        "pod_fields": pod_fields(PodTemplate({"spec": {**TAKEN, "subdomain": "etcd"}})),
+        "pod_fields": spec_of_utility(PodTemplate({"spec": {**TAKEN, "subdomain": "etcd", "hostPID": True}})),
         "security_contexts": {"pod": {"runAsNonRoot": True}, "container": {"readOnlyRootFilesystem": True}},
         "image_user": 1001,
         "resources": {"requests": {"cpu": "0"}},
@@ -45,10 +47,40 @@ OF_TEMPLATE = TARGET.model_copy(
 def test_every_pod_has_the_fields_of_the_template(manifest):
     spec = manifest["spec"]
     assert TAKEN.items() <= spec.items()
-    assert "subdomain" not in spec
+    assert spec.keys().isdisjoint({"subdomain", "hostPID"})
     assert (spec["securityContext"], spec["automountServiceAccountToken"]) == ({"runAsNonRoot": True}, False)
     assert spec["containers"][0]["securityContext"] == {"readOnlyRootFilesystem": True, "runAsUser": 1001}
     assert spec["containers"][0]["resources"] == {"requests": {"cpu": "0"}}
+
+
+def test_image_trial_is_the_pod_without_its_identity_its_processes_and_its_data():
+    """Pod Security allows root only with `hostUsers`, and a `fileKeyRef` has to name an `emptyDir` of the pod."""
+    from_file = {"name": "A", "valueFrom": {"fileKeyRef": {"volumeName": "env", "path": "env", "key": "A"}}}
+    kept = {"name": "etcd", "image": "etcd", "securityContext": {"runAsUser": 0}, "ofALaterRelease": True}
+    etcd = kept | {
+        "env": [from_file, {"name": "B", "value": "b"}],
+        "ports": [{"hostPort": 2379}],
+        "lifecycle": {"postStart": {"exec": {"command": ["join"]}}},
+        "restartPolicy": "Never",
+        "restartPolicyRules": [{"action": "Restart"}],
+        "resources": {"claims": [{"name": "device"}], "limits": {"cpu": "1"}},
+    }
+    dropped = dict.fromkeys(
+        ("hostname", "hostnameOverride", "resourceClaims", "schedulingGroup", "priority"), "x"
+    )
+    pod = Pod(
+        {"spec": {**TAKEN, **dropped, "containers": [etcd], "volumes": [{"name": "env", "emptyDir": {}}]}}
+    )
+    spec = image_trial(pod, TARGET, Settings(), node="node-1", owner={}).spec
+    assert {*TAKEN} - spec.keys() == {"priorityClassName"}
+    assert spec.keys().isdisjoint(dropped)
+    (container,) = spec["containers"]
+    assert kept.items() <= container.items()
+    assert container.keys().isdisjoint({"ports", "lifecycle", "restartPolicy", "restartPolicyRules"})
+    assert (container["env"], container["resources"]) == (
+        [{"name": "B", "value": "b"}],
+        {"limits": {"cpu": "1"}},
+    )
 
 
 def why_not_ready(pod):

@@ -3,7 +3,6 @@
 HARMLESS = {
     "diagnosis.etcd_start.remedy_to_remove_flags",
     "diagnosis.etcd_start.remedy_to_unforce_config_map",
-    "diagnosis.released_rollout.remedy_to_stop",
     "kubernetes.edits.headless_service.remedy_to_restore",
     "preflight.members.last_start.last_start",
     "preflight.pods.placement.check_other_nodes",
