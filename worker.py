@@ -78,6 +78,7 @@ from replace_etcd.settings import Settings
 from replace_etcd.step import options_of
 from replace_etcd.temporal import replacements, service, upkeep
 from replace_etcd.temporal.task_queues import waits_of
+from replace_etcd.temporal.unexpected_errors import ShortErrors
 from replace_etcd.toolbox import TemporalIdentity, Toolbox
 from replace_etcd.version import __version__
 from workflows.engine.delivery import DeliverAudit
@@ -156,7 +157,7 @@ async def working(
     if isinstance(tools.cluster, admin_cluster.KubernetesCluster):  # another program may pass its own client
         interceptors = [*interceptors, ActingUser(tools.cluster.own_user.name)]
     common: dict[str, Any] = {
-        "interceptors": [*interceptors, logs.StepLogs()],
+        "interceptors": [ShortErrors(), *interceptors, logs.StepLogs()],
         # By default the SDK hashes the code of every imported module, which delays each local command.
         "build_id": __version__,
         # Cancellation reaches an activity through its heartbeats, which by default are throttled for 8 of 10 seconds.

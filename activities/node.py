@@ -204,7 +204,9 @@ class NodeActivities(Activities):
         await gather(*(guard(each.pod) for each in target.survivors))
         return StepResult()
 
-    @step("check that {target.replica} still fails", attempt=120, total=400, interruptible=True)
+    @step(
+        "check that {target.replica} still fails", attempt=120, total=400, interruptible=True, only_reads=True
+    )
     async def watch_failed_member(self, input: WatchInput) -> StepResult:
         """Probe the failed member several times, while the PodDisruptionBudget still exists. Read-only.
 

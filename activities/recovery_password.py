@@ -295,7 +295,12 @@ class RecoveryPasswordActivities(_PasswordActivities):
         )
 
     @step(
-        "verify the logins of the pods", attempt=MONTH, total=3 * START_SECONDS, waits=True, reads_data=True
+        "verify the logins of the pods",
+        attempt=MONTH,
+        total=3 * START_SECONDS,
+        waits=True,
+        reads_data=True,
+        only_reads=True,
     )
     async def verify_password(self, input: RecoveryInput) -> LeftInPlace:
         """Wait until the members that have rejected the password serve again, and try the password of each pod.

@@ -142,7 +142,14 @@ class RepairRestartActivities(RecoveryActivities):
         note = ", ".join(addition.departed) if addition else "every pod has its member"
         return TargetUpdated(target=changed(target, addition=addition, token=token), note=note)
 
-    @step("verify the repair", attempt=MONTH, total=3 * START_SECONDS, waits=True, reads_data=True)
+    @step(
+        "verify the repair",
+        attempt=MONTH,
+        total=3 * START_SECONDS,
+        waits=True,
+        only_reads=True,
+        reads_data=True,
+    )
     async def verify_repair(self, input: RecoveryInput) -> QuorumReached:
         """Wait until the serving members are Ready, diagnose etcd, and say what is not cured. It changes no key."""
         tools, target = self._tools, input.target

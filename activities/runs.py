@@ -101,7 +101,7 @@ class ReplacementRunActivities:
         self._admin_cluster = admin_cluster
         self._needs_verified_approval = needs_verified_approval
 
-    @step(attempt=30, total=120)
+    @step(attempt=30, total=120, only_reads=True)
     async def find_running_replacements(self, question: RunningQuery) -> RunningReplacements:
         """Find the replacements of these user clusters that are running now, whatever their workflow ids are."""
         query = f"WorkflowType = '{kinds.REPLACEMENT.workflow_type}' AND ExecutionStatus = 'Running'"

@@ -136,7 +136,7 @@ class Recovered(PreconditionFailed):
 
 
 class Defect(ReplacementError):
-    """A step that only reads has raised a programming error, which a retry would only repeat."""
+    """A step that only reads has met a defect of ours, which a retry would only repeat."""
 
 
 class LockLost(ReplacementError):

@@ -9,14 +9,12 @@ quickly.
 
 import asyncio
 import functools
-import traceback
 import typing
 from collections.abc import AsyncIterator, Awaitable, Callable, Iterator
 from contextlib import asynccontextmanager, contextmanager, suppress
 from contextvars import ContextVar
 from dataclasses import dataclass
 from datetime import UTC, datetime
-from pathlib import Path
 from typing import Any, ParamSpec, TypeVar
 
 from pydantic import BaseModel
@@ -28,6 +26,7 @@ from replace_etcd.models.failure import Failure
 from replace_etcd.models.shortening import shortened
 from replace_etcd.models.steps import Fence, StepResult
 from replace_etcd.models.transfer import TransferProgress
+from replace_etcd.runtime import defects
 
 HEARTBEAT_SECONDS = 2.0
 HOUR = 3600.0
@@ -36,7 +35,6 @@ FIRST, BEFORE_OTHERS, IN_TURN = 1, 2, 3
 """Priorities, which matter when more steps are due than a worker has slots, as with hundreds of replacements.
 
 First come the steps that restore something, and the steps during which the survivors have no PodDisruptionBudget."""
-PROGRAMMING_ERRORS = (ArithmeticError, AssertionError, AttributeError, LookupError, NameError, TypeError)
 ROOM_WHILE_RETRIED = 3_600
 """Bytes for an error that is retried. Temporal keeps 4 KiB of it, encryption included, and replaces a larger error with
 its own (`limit.mutableStateActivityFailureSize.error`)."""
@@ -108,8 +106,8 @@ def step(
 ) -> Callable[[Callable[P, Awaitable[R]]], Callable[P, Awaitable[R]]]:
     """Declare a method as an activity that heartbeats, and whose result carries its times and attempts.
 
-    A programming error in a step that `only_reads` is not retried. A step that changes something is retried all the
-    same, because it may have to finish its change.
+    A defect of ours in a step that `only_reads` is not retried, so no compensation may be such a step. A step that
+    changes something is retried all the same, because it may have to finish its change.
     """
     from temporalio import activity  # noqa: PLC0415
 
@@ -119,19 +117,15 @@ def step(
             try:
                 _must_not_be_from_before_a_reset(args)
                 async with _heartbeats(function.__name__):
-                    result = await function(*args, **kwargs)
+                    return _with_times(await function(*args, **kwargs))
             except ReplacementError as error:
                 is_last = reads_data and total is not None and _seconds_since_first_attempt() > total
                 raise _for_temporal(error, is_last=is_last) from None
-            except PROGRAMMING_ERRORS as error:
-                if only_reads:
-                    raise _as_defect(error) from error
+            except Exception as error:
+                # A worker that stops closes its clients under the step, and another worker can still succeed.
+                if only_reads and defects.is_defect(error) and not activity.is_worker_shutdown():
+                    raise _for_temporal(Defect(defects.DEFECT, said=defects.evidence_of(error))) from error
                 raise
-            info = activity.info()
-            now = datetime.now(UTC)
-            times = {"started_at": info.scheduled_time, "finished_at": now, "attempts": info.attempt}
-            excerpt = result.typed_excerpt or excerpt_of(result.note)
-            return result.model_copy(update={**times, "typed_excerpt": excerpt if result.note else None})
 
         takes = [kind for name, kind in typing.get_type_hints(function).items() if name != "return"]
         input = takes[0] if takes else BaseModel
@@ -177,10 +171,13 @@ def _seconds_since_first_attempt() -> float:
     return (info.current_attempt_scheduled_time - info.scheduled_time).total_seconds()
 
 
-def _as_defect(error: Exception) -> Defect:
-    frame = traceback.extract_tb(error.__traceback__)[-1]
-    place = f"{frame.name}, {Path(frame.filename).name}:{frame.lineno}"
-    return Defect("this is a defect of replace-etcd, please report it", said=f"{error!r} in {place}")
+def _with_times(result: R) -> R:
+    from temporalio import activity  # noqa: PLC0415
+
+    info = activity.info()
+    times = {"started_at": info.scheduled_time, "finished_at": datetime.now(UTC), "attempts": info.attempt}
+    excerpt = result.typed_excerpt or excerpt_of(result.note)
+    return result.model_copy(update={**times, "typed_excerpt": excerpt if result.note else None})
 
 
 def _for_temporal(error: ReplacementError, *, is_last: bool = False) -> ReplacementError:

@@ -6,14 +6,14 @@ from fastapi import APIRouter, Query
 from pydantic import Field
 
 from replace_etcd.api.authentication import BEARER_TOKEN, Reader
-from replace_etcd.api.problems import documented, unavailable
+from replace_etcd.api.problems import defect, documented, unavailable
 from replace_etcd.api.services import InjectedServices, Services, temporal_errors
 from replace_etcd.models import BUILT_AT_ONCE
 from replace_etcd.models.survey import ID_PREFIX, Survey, SurveyRequest
 from replace_etcd.settings import AdminClusterName
 from replace_etcd.temporal import replacements
 from replace_etcd.temporal.admin_clusters import prefix_of
-from replace_etcd.temporal.worker_queries import NoAnswer, ask_worker
+from replace_etcd.temporal.worker_queries import DefectOfWorker, NoAnswer, ask_worker
 
 router = APIRouter(
     prefix="/v1/etcd-clusters",
@@ -56,5 +56,7 @@ async def survey(services: Services, query: SurveyQuery) -> Survey:
             return await ask_worker(
                 services.client, services.task_queue, request, Survey, summary, shared_prefix=prefix
             )
+        except DefectOfWorker as error:
+            raise defect(str(error)) from None
         except NoAnswer as error:
             raise unavailable(str(error)) from None

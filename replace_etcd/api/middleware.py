@@ -5,7 +5,6 @@ limited while it arrives.
 """
 
 import asyncio
-import logging
 import math
 import time
 from collections import OrderedDict
@@ -25,7 +24,7 @@ from replace_etcd.api.authentication import (
     unauthenticated,
 )
 from replace_etcd.api.metrics import Metrics
-from replace_etcd.api.problems import Problem, unavailable
+from replace_etcd.api.problems import Problem, unavailable, unexpected
 from replace_etcd.api.services import Services
 from replace_etcd.api.sessions import Sessions
 from replace_etcd.api.settings import ApiSettings
@@ -111,11 +110,8 @@ class ApiMiddleware:
             await response.send_problem(timeout, scope, receive)
         except CannotDecrypt as error:
             await response.send_problem(unavailable(str(error)), scope, receive)
-        except Exception:
-            logging.getLogger(__name__).exception("a request failed")
-            detail = "the request failed because of a defect in the API; see the API's log"
-            defect = Problem(500, "defect", detail)
-            await response.send_problem(defect, scope, receive)
+        except Exception as error:
+            await response.send_problem(unexpected(error), scope, receive)
         finally:
             seconds = time.monotonic() - started
             self._metrics.count_request(scope["method"], _route(scope), response.status, seconds)

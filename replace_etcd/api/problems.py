@@ -1,6 +1,7 @@
 """Error responses in the format of RFC 9457, for errors of the API and of its framework."""
 
 import json
+import logging
 from collections.abc import Mapping
 from http import HTTPStatus
 from typing import Any
@@ -9,6 +10,7 @@ from pydantic import BaseModel, Field
 from starlette.responses import Response
 
 from replace_etcd.models.failure import Failure
+from replace_etcd.runtime import defects
 
 MEDIA_TYPE = "application/problem+json"
 
@@ -62,6 +64,21 @@ def not_found(detail: str) -> Problem:
 def unavailable(detail: str | Failure) -> Problem:
     """A 503 problem, which asks the client to retry."""
     return Problem(503, "unavailable", detail, headers={"Retry-After": "5"})
+
+
+def defect(detail: str) -> Problem:
+    """A 500 problem, which no retry cures."""
+    return Problem(500, "defect", detail)
+
+
+def unexpected(error: Exception) -> Problem:
+    """Log an error that no code has expected, and return its problem. Only the log gets the error's message."""
+    logging.getLogger(__name__).error("a request failed", exc_info=error)
+    if defects.is_defect(error):
+        return defect(f"{defects.DEFECT}: {defects.evidence_of(error, with_message=False)}")
+    return unavailable(
+        f"the request failed with {type(defects.main_error(error)).__name__}; see the API's log"
+    )
 
 
 def documented(*statuses: int) -> dict[int | str, dict[str, Any]]:

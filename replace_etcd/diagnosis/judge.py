@@ -38,7 +38,7 @@ from replace_etcd.diagnosis.evidence.doubts import doubts_about, suspicions_abou
 from replace_etcd.diagnosis.evidence.lost_quorum import may_need_recovery, may_regain_quorum
 from replace_etcd.diagnosis.evidence.password import LOGIN_IS_UNTRIED, may_reject_its_clients
 from replace_etcd.diagnosis.evidence.pod import Finding, Mark, seconds_running
-from replace_etcd.diagnosis.evidence.quoting import quoted, without_passwords
+from replace_etcd.diagnosis.evidence.quoting import quoted
 from replace_etcd.diagnosis.evidence.slowness import slow_members
 from replace_etcd.diagnosis.incident import ObservedIncident
 from replace_etcd.diagnosis.repair.never_formed import may_be_empty
@@ -47,6 +47,7 @@ from replace_etcd.models.etcd_diagnosis import Cure, Doubt, EtcdDiagnosis, Membe
 from replace_etcd.models.in_words import number_in_words
 from replace_etcd.models.remedy import Remedy
 from replace_etcd.observation.value import MemberEvidence, Observation
+from replace_etcd.runtime.passwords import without_passwords
 
 FORMING_SECONDS = 60.0
 """For this long after a member's start, its name may be missing from the DNS, so that the members find no leader."""

@@ -1,12 +1,13 @@
 """Logging as JSON lines, or with colours on a terminal.
 
 Every line of a step has the workflow id, run id, activity, attempt, user cluster and replica. Workflows and activities
-use `workflow.logger` and `activity.logger`; structlog formats all lines.
+use `workflow.logger` and `activity.logger`; structlog formats all lines. An error takes one line, too.
 
 A log collector rejects a line that is not JSON. So `start` also routes to the log what would bypass it: warnings,
 uncaught errors and text that a library prints. `SDK_LOGGING` does the same for the native core of Temporal's SDK.
 """
 
+import functools
 import io
 import logging
 import sys
@@ -19,10 +20,12 @@ import structlog
 from pydantic_settings import BaseSettings, SettingsConfigDict
 from structlog.typing import EventDict, Processor
 from temporalio import activity
+from temporalio.exceptions import ApplicationError
 from temporalio.runtime import LogForwardingConfig, LoggingConfig, Runtime, TelemetryConfig
 from temporalio.worker import ActivityInboundInterceptor, ExecuteActivityInput, Interceptor
 
-from replace_etcd.errors import ReplacementError
+from replace_etcd.errors import Defect, ReplacementError
+from replace_etcd.runtime import defects
 from replace_etcd.runtime.control_characters import escaped
 
 FROM_TEMPORAL = {
@@ -83,7 +86,7 @@ def configure(log_format: str, handler: logging.Handler | None = None) -> None:
         _flatten_temporal_fields,
         _unpack_library_fields,
         structlog.processors.TimeStamper(fmt="iso", utc=True),
-        structlog.processors.format_exc_info,
+        _describe_error,
     ]
     rendering: list[Processor] = (
         [structlog.processors.JSONRenderer()]
@@ -93,6 +96,7 @@ def configure(log_format: str, handler: logging.Handler | None = None) -> None:
     handler = handler or logging.StreamHandler(sys.stderr)
     processors = [structlog.stdlib.ProcessorFormatter.remove_processors_meta, *rendering]
     handler.setFormatter(structlog.stdlib.ProcessorFormatter(foreign_pre_chain=shared, processors=processors))
+    handler.handleError = _report_lost_line  # type: ignore[method-assign]
     root = logging.getLogger()
     root.handlers = [handler]
     root.setLevel(logging.INFO)
@@ -106,6 +110,28 @@ def configure(log_format: str, handler: logging.Handler | None = None) -> None:
 
 def _is_json(log_format: str) -> bool:
     return log_format == "json" or (log_format == "auto" and not sys.stderr.isatty())
+
+
+def _describe_error(_logger: Any, _method: str, event: EventDict) -> EventDict:
+    """Replace a traceback with the error's summary and its places, and say how to report a defect."""
+    given = event.pop("exc_info", None)
+    error = sys.exception() if given is True else given[1] if isinstance(given, tuple) else given
+    if isinstance(error, BaseException):
+        event["exception"], event["places"] = defects.summary_of(error), defects.places_of(error)
+        if defects.is_defect(error):
+            event["remedy"] = defects.DEFECT
+    return event
+
+
+def _report_lost_line(record: logging.LogRecord) -> None:  # noqa: ARG001 - as in `logging.Handler`
+    """Python's handlers would print a traceback for each line, as when the disk of the log is full."""
+    if error := sys.exception():
+        _print_once(f"replace-etcd: a line was not logged: {defects.summary_of(error)}")
+
+
+@functools.lru_cache(maxsize=100)
+def _print_once(line: str) -> None:
+    sys.stderr.write(f"{line}\n")
 
 
 def _log_uncaught(
@@ -174,15 +200,18 @@ class _StepLog(ActivityInboundInterceptor):
             result = await super().execute_activity(input)
         except BaseException as error:
             error_type = getattr(error, "type_name", type(error).__name__)
-            log.warning("step failed", error=str(error), error_type=error_type)
+            origin = error.__cause__ if isinstance(error, Defect) else error
+            defect = origin if origin and defects.is_defect(origin) else None
+            said = defects.message_of(defect) if defect else str(error)
+            log.warning("step failed", error=said, error_type=error_type, exc_info=defect)
             raise
         log.info("step done", note=getattr(result, "note", ""))
         return result
 
 
 def _is_not_logged_yet(record: logging.LogRecord) -> bool:
-    """Drop Temporal's own log line for an expected error, which "step failed" has already reported."""
-    return not (record.exc_info and isinstance(record.exc_info[1], ReplacementError))
+    """Drop Temporal's own log line for an error of a step, which "step failed" has already reported."""
+    return not (record.exc_info and isinstance(record.exc_info[1], ReplacementError | ApplicationError))
 
 
 def _subject(input: Any) -> dict[str, str | None]:
@@ -204,6 +233,8 @@ def _flatten_temporal_fields(_logger: Any, _method: str, event: EventDict) -> Ev
 
 def _escape_texts(_logger: Any, _method: str, event: EventDict) -> EventDict:
     """The console's renderer prints a text as it is, and any other value with `repr`."""
+    if "exception" in event:  # which the renderer would print on a line of its own
+        event["error"] = event.pop("exception")
     return {key: escaped(value) if isinstance(value, str) else value for key, value in event.items()}
 
 

@@ -13,7 +13,7 @@ from replace_etcd.diagnosis.advice.outside_template import FIX_ACCESS
 from replace_etcd.diagnosis.advice.whose_data import remedy_to_bring_back
 from replace_etcd.diagnosis.causes.table import incident_of
 from replace_etcd.diagnosis.evidence.password import may_reject_its_clients, remedy_to_try_password
-from replace_etcd.diagnosis.evidence.quoting import quoted, without_passwords
+from replace_etcd.diagnosis.evidence.quoting import quoted
 from replace_etcd.errors import Forbidden, ReplacementError
 from replace_etcd.etcd.etcdctl import NOBODY, MemberStatus
 from replace_etcd.kubernetes.client.admin_cluster import ConfigException, connect
@@ -34,6 +34,7 @@ from replace_etcd.observation.value import Observation
 from replace_etcd.observation.whole_etcd import with_service
 from replace_etcd.runs.situations import remedy_to_diagnose
 from replace_etcd.runtime.gather import gather
+from replace_etcd.runtime.passwords import without_passwords
 from replace_etcd.runtime.token_bucket import TokenBucket
 from replace_etcd.settings import Settings
 from replace_etcd.survey.all_etcds import examine_all, is_thorough

@@ -8,10 +8,11 @@ import re
 from typing import Any
 
 from replace_etcd.diagnosis.evidence.etcd_log import own_lines
-from replace_etcd.diagnosis.evidence.quoting import passwords_in, quoted, without_passwords
+from replace_etcd.diagnosis.evidence.quoting import quoted
 from replace_etcd.kubernetes.objects import Object, View
 from replace_etcd.kubernetes.shapes.pod_template import option
 from replace_etcd.observation.value import MemberEvidence, Observation
+from replace_etcd.runtime.passwords import passwords_in, without_passwords
 
 LOG_LINES = 40
 SHORTEST_SECRET = 4

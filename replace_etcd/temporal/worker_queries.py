@@ -8,8 +8,9 @@ from typing import TypeVar
 
 from temporalio.client import Client, WorkflowFailureError
 from temporalio.common import WorkflowIDConflictPolicy
-from temporalio.exceptions import TimeoutError
+from temporalio.exceptions import ApplicationError, TimeoutError
 
+from replace_etcd.errors import Defect
 from replace_etcd.models import Input, Message, discovery, doctor, survey
 from replace_etcd.runtime.waiting import waiting_for
 from replace_etcd.temporal.replacements import current_step
@@ -26,6 +27,10 @@ M = TypeVar("M", bound=Message)
 
 class NoAnswer(Exception):
     """The worker did not answer in time, or its checks failed; the message says what to do."""
+
+
+class DefectOfWorker(NoAnswer):
+    """A defect of ours has ended the checks, so it is useless to ask again."""
 
 
 async def ask_worker(
@@ -62,5 +67,7 @@ async def ask_worker(
                 " check that the process that makes them runs and has this version, and read its log"
             ) from None
         why = getattr(failure.cause, "cause", None) or failure.cause
+        if isinstance(why, ApplicationError) and why.type == Defect.type_name:
+            raise DefectOfWorker(why.message) from None
         raise NoAnswer(f"the checks failed: {why}") from None
     return answer

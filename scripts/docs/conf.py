@@ -24,7 +24,7 @@ NAVIGATION = {
         quorum-is-lost all-data-is-lost database-is-full etcd-is-slow members-disagree
         bad-template-change no-member-finds-data members-have-left replicas-were-changed pods-are-held-back
         etcd-was-renamed wrong-password
-        run-was-refused run-is-held run-must-stop-or-continue recovery-has-failed temporal-is-lost
+        run-was-refused run-is-held run-must-stop-or-continue recovery-has-failed temporal-is-lost defect
         """,
     ),
     "For a team": pages(

@@ -23,6 +23,7 @@ from replace_etcd.models.commands import ours
 from replace_etcd.models.remedy import Remedy
 from replace_etcd.models.steps import Fence, RunReference, StepInput, StepResult
 from replace_etcd.runs.situations import remedy_to_diagnose
+from replace_etcd.runtime import defects
 from replace_etcd.step import options_of, step
 from replace_etcd.temporal.encryption import Encryption, data_converter
 from replace_etcd.temporal.encryption_keys import KeyFile
@@ -128,23 +129,34 @@ async def test_largest_error_that_is_retried_is_encrypted_and_still_fits(tmp_pat
     assert "…" in said
 
 
-async def test_an_unexpected_error_keeps_its_stack_trace():
-    failure = await failure_of(KeyError("metadata"))
-    assert "raise error" in failure.stack_trace
-    assert failure.HasField("cause")
+async def test_a_defect_in_a_step_that_changes_something_is_retried():
+    assert (await failure_of(KeyError("metadata"))).application_failure_info.type == "KeyError"
 
 
 @pytest.mark.parametrize(
-    "error", [KeyError("spec"), IndexError(), TypeError(), AttributeError(), AssertionError()]
+    "error", [KeyError("spec"), ValueError(), RuntimeError(), ExceptionGroup("two", [OSError(), TypeError()])]
 )
-async def test_a_programming_error_in_a_step_that_only_reads_is_not_retried(error):
+async def test_a_defect_in_a_step_that_only_reads_is_not_retried(error):
     failure = await failure_of(error, only_reads=True)
     assert failure.application_failure_info.type in set(FINAL) & set(ALWAYS_FINAL)
-    assert f"defect of replace-etcd, please report it: {error!r} in failing, test_step.py:" in failure.message
+    assert failure.message == defects.line_about(error)
+    assert (failure.stack_trace, failure.HasField("cause")) == ("", False)
 
 
-async def test_a_timeout_in_a_step_that_only_reads_is_retried():
-    assert (await failure_of(TimeoutError(), only_reads=True)).application_failure_info.type not in FINAL
+@pytest.mark.parametrize("error", [TimeoutError(), ConnectionResetError(), ExceptionGroup("one", [NotYet()])])
+async def test_an_error_of_the_surroundings_in_a_step_that_only_reads_is_retried(error):
+    assert (await failure_of(error, only_reads=True)).application_failure_info.type not in FINAL
+
+
+async def test_a_step_that_fails_while_its_worker_stops_is_left_to_another_worker():
+    @step(attempt=1, only_reads=True)
+    async def reading(input: RunReference) -> StepResult:
+        raise RuntimeError("Session is closed")
+
+    environment = ActivityEnvironment()
+    environment.worker_shutdown()
+    with pytest.raises(RuntimeError, match="is closed"):
+        await environment.run(reading, RUN)
 
 
 @pytest.mark.parametrize("summary", ["cancel {workflow_id}", lambda input: f"cancel {input.workflow_id}"])

@@ -11,7 +11,7 @@ from fastapi import APIRouter, Query, Request, Response
 from replace_etcd.api import idempotent_start
 from replace_etcd.api.authentication import Reader, Starter
 from replace_etcd.api.etcd_cluster_routes import SurveyQuery, survey
-from replace_etcd.api.problems import Problem
+from replace_etcd.api.problems import Problem, unexpected
 from replace_etcd.api.services import InjectedServices, Services, temporal_errors
 from replace_etcd.api.site import open_runs
 from replace_etcd.api.site.forms import SessionForm, validated
@@ -146,4 +146,6 @@ class RecentSurveys:
             found = Health(name, problem=problem.detail)
         except TimeoutError:
             found = Health(name, problem="Temporal does not answer")
+        except Exception as error:  # usually no request waits for this task any more
+            found = Health(name, problem=unexpected(error).detail)
         self._ended[name] = (time.monotonic(), replace(found, after=after))

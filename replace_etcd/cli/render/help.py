@@ -33,6 +33,10 @@ class App(typer.Typer):
         options.setdefault("cls", PlainGroup)
         super().__init__(rich_markup_mode=None, pretty_exceptions_enable=False, **options)
 
+    def __call__(self, *args: Any, **options: Any) -> Any:
+        """Run the command line. Typer's own method would replace `sys.excepthook` with one that prints a traceback."""
+        return typer.main.get_command(self)(*args, **options)
+
     def command(self, name: str | None = None, **options: Any) -> Callable[[Any], Any]:
         """Register a command, as Typer does, but with plain help."""
         return super().command(name, cls=_Command, **options)

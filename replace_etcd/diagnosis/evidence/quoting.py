@@ -2,15 +2,10 @@
 
 import re
 
+from replace_etcd.runtime.passwords import passwords_in, without_passwords
+
 LONGEST_QUOTE = 400
-_PASSWORD = re.compile(
-    r"(?i)((?:passw(?:or)?d|passphrase|secret|token|(?:api|access|private)[_-]?key)\w{0,40}="
-    r"|password\w{0,40}\"?: ?(?=\")"
-    r"|--password |--user[= ]['\"]?[^\s:]+:|ETCDCTL_USER=[^\s:]+:|\b(?:Bearer|Authorization: Basic) )"
-    r"(\"[^\"]*\"|'[^']*'|\S+)"
-)
 _NO_SECRET = re.compile(r"(?i)initial.cluster.token")
-_PASSWORD_IN_URL = re.compile(r"(://[^\s/:@]*:)([^\s/]+)(?=@)")
 
 
 def quoted(text: str) -> str:
@@ -18,17 +13,6 @@ def quoted(text: str) -> str:
     line = without_passwords(" ".join(text.replace("`", "'").split()))
     printable = "".join(character for character in line[:LONGEST_QUOTE] if character.isprintable())
     return f"`{printable}{'...' if len(line) > LONGEST_QUOTE else ''}`"
-
-
-def without_passwords(line: str) -> str:
-    """Hide the passwords and tokens that a start script prints when it traces its commands."""
-    return _PASSWORD_IN_URL.sub(r"\1***", _PASSWORD.sub(r"\1***", line))
-
-
-def passwords_in(line: str) -> list[str]:
-    """Return what `without_passwords` hides."""
-    patterns = (_PASSWORD, _PASSWORD_IN_URL)
-    return [found[2].strip("\"'") for pattern in patterns for found in pattern.finditer(line)]
 
 
 def has_password(value: object) -> bool:

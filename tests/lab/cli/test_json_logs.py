@@ -149,7 +149,9 @@ async def test_warnings_printed_text_and_uncaught_errors_are_logged(name: str) -
     async with running(PYTHON, "-c", NOISE.format(name=name)) as server:
         assert await server.exit_code() == 1
     events = [line["event"] for line in server.lines]
-    assert {"printed in two", "lines", "without a newline", "--- Logging error ---"} <= set(events)
+    assert {"printed in two", "lines", "without a newline"} <= set(events)
+    assert [event for event in events if "a line was not logged: TypeError" in event]
+    assert "Traceback" not in str(server.lines)
     assert [
         line for line in server.lines if "UserWarning: a warning" in line["event"] and "stream" not in line
     ]

@@ -14,6 +14,7 @@ from replace_etcd.errors import NotYet
 from replace_etcd.models.request import ReplacementRequest
 from replace_etcd.models.steps import StepResult
 from replace_etcd.runtime import logs
+from replace_etcd.runtime.defects import DEFECT
 
 
 @pytest.fixture
@@ -77,6 +78,29 @@ async def test_an_expected_error_is_logged_once(lines: io.StringIO) -> None:
     assert json.loads(lines.getvalue().splitlines()[-1])["event"] == "step failed"
 
 
-async def test_an_unexpected_error_is_logged_with_its_stack_trace(lines: io.StringIO) -> None:
+async def test_a_defect_is_logged_with_its_places_and_without_a_traceback(lines: io.StringIO) -> None:
     await fail_with(KeyError("metadata"))
-    assert "raise self._error" in json.loads(lines.getvalue().splitlines()[-1])["exception"]
+    _, _, failed, _ = map(json.loads, lines.getvalue().splitlines())
+    assert (failed["exception"], failed["remedy"]) == ("KeyError: 'metadata'", DEFECT)
+    assert failed["places"][0].endswith(" in execute_activity")
+    assert "Traceback" not in lines.getvalue()
+
+
+def test_a_terminal_gets_one_line_for_an_error(lines: io.StringIO) -> None:
+    logs.configure("console", logging.StreamHandler(lines))
+    try:
+        int("two")
+    except ValueError:
+        logging.getLogger("a.package").exception("it failed")
+    assert ("ValueError: invalid literal" in lines.getvalue(), "File " in lines.getvalue()) == (True, False)
+    assert len(lines.getvalue().splitlines()) == 1
+
+
+def test_a_log_that_cannot_be_written_is_reported_once(
+    lines: io.StringIO, capsys: pytest.CaptureFixture[str]
+) -> None:
+    lines.close()
+    for _ in range(2):
+        logging.getLogger("a.package").warning("lost")
+    (said,) = capsys.readouterr().err.splitlines()
+    assert said.startswith("replace-etcd: a line was not logged: ValueError")

@@ -1,0 +1,22 @@
+"""Finds and hides passwords and tokens in text that we did not write, before that text is shown or stored."""
+
+import re
+
+_PASSWORD = re.compile(
+    r"(?i)((?:passw(?:or)?d|passphrase|secret|token|(?:api|access|private)[_-]?key)\w{0,40}="
+    r"|password\w{0,40}\"?: ?(?=\")"
+    r"|--password |--user[= ]['\"]?[^\s:]+:|ETCDCTL_USER=[^\s:]+:|\b(?:Bearer|Authorization: Basic) )"
+    r"(\"[^\"]*\"|'[^']*'|\S+)"
+)
+_PASSWORD_IN_URL = re.compile(r"(://[^\s/:@]*:)([^\s/]+)(?=@)")
+
+
+def without_passwords(line: str) -> str:
+    """Hide the passwords and tokens that a start script prints when it traces its commands."""
+    return _PASSWORD_IN_URL.sub(r"\1***", _PASSWORD.sub(r"\1***", line))
+
+
+def passwords_in(line: str) -> list[str]:
+    """Return what `without_passwords` hides."""
+    patterns = (_PASSWORD, _PASSWORD_IN_URL)
+    return [found[2].strip("\"'") for pattern in patterns for found in pattern.finditer(line)]
