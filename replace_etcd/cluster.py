@@ -4,7 +4,8 @@ Objects are views (`replace_etcd.kubernetes.objects`) of the JSON exactly as the
 drops fields that its release does not know, and a PodDisruptionBudget must be restored with every field that it had.
 """
 
-from collections.abc import AsyncIterator, Awaitable, Callable
+import math
+from collections.abc import AsyncIterator, Awaitable, Callable, Iterable
 from dataclasses import dataclass, field
 from datetime import datetime
 from typing import Any, Generic, Protocol, TypeVar, cast
@@ -32,6 +33,7 @@ from replace_etcd.kubernetes.objects import (
 )
 
 FIELD_MANAGER = "replace-etcd"  # the manager of our changes in metadata.managedFields
+CUT_OFF = -1
 Patch = list[dict[str, Any]]
 Condition = Callable[[R | None], bool]
 Source = AsyncIterator[bytes]
@@ -48,7 +50,7 @@ class Kind(Generic[R_co]):
     kind: str
     namespaced: bool = True
     is_only_metadata: bool = False
-    """Whether `get` asks the API server for an object's metadata alone."""
+    """Whether the client asks the API server for an object's metadata alone."""
     view: type[R_co] = field(default=cast(Any, Resource), compare=False, repr=False)
     """The class in which the client returns objects of this kind."""
 
@@ -114,6 +116,15 @@ class CommandResult:
     exit_code: int
 
 
+class ReadOnly(list[str]):
+    """The words of a command that changes nothing, and that the client may therefore run again."""
+
+    def __init__(self, words: Iterable[str], *, most_bytes: float = math.inf) -> None:
+        super().__init__(words)
+        self.most_bytes = most_bytes
+        """Once the output is longer, `execute` ends the command, and returns that output with the code `CUT_OFF`."""
+
+
 def gone(uid: str) -> Callable[[Object | Resource | None], bool]:
     """Return the condition that the object with this UID is deleted; its name may belong to another object by then."""
     return lambda found: found is None or Resource(found).uid != uid
@@ -123,7 +134,7 @@ class AdminCluster(Protocol):
     """The operations that the activities perform on the admin cluster.
 
     They raise `ClusterError` or a subclass if the API server rejects a request, and `Unreachable` if it does not
-    respond.
+    respond. A read is repeated a few times after a server error or a broken connection, and ends only after a silence.
     """
 
     async def get(self, kind: Kind[R], name: str, namespace: str | None = None) -> R | None:
@@ -136,8 +147,9 @@ class AdminCluster(Protocol):
         *,
         fields: str | None = None,
         labels: str | None = None,
+        at_most: int | None = None,
     ) -> list[R]:
-        """List the objects of a kind, optionally filtered by a field selector and a label selector."""
+        """List the objects that a field selector and a label selector select, in pages; or only the first `at_most`."""
 
     def pages(
         self, kind: Kind[R], namespace: str | None = None, *, labels: str | None = None
@@ -200,7 +212,7 @@ class AdminCluster(Protocol):
         """Run a command in a container.
 
         Raises `NotStarted` if the exec was rejected before the command started, and `OutcomeUnknown` if no exit code
-        arrived.
+        arrived. For a `ReadOnly` command, `seconds` is the longest silence.
         """
 
     async def stream(
@@ -238,10 +250,12 @@ class AdminCluster(Protocol):
         lines: int | None,
         previous: bool = False,
         since_seconds: int | None = None,
+        silence: float | None = None,
     ) -> str:
         """Return the last lines of a container's log, or of the log of its `previous` run.
 
-        Without `lines`, return the log's beginning. `since_seconds` is measured by the node's clock.
+        Without `lines`, return the log's beginning. `since_seconds` is measured by the node's clock. `silence`
+        replaces the seconds after which the client gives up.
         """
 
     async def permitted(
@@ -263,4 +277,4 @@ class AdminCluster(Protocol):
         """Return the API server's version."""
 
     def now(self) -> datetime | None:
-        """Return the API server's current time, estimated from its last response; None if that had no `Date`."""
+        """Return the API server's current time, estimated from its responses; None if none had a `Date`."""

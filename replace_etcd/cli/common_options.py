@@ -41,7 +41,7 @@ OVERRIDES = {
     "as-uid": ("UID", "UID to impersonate.", "--as-uid"),
     "request-timeout": (
         "DURATION",
-        "Time limit of each read. Default: 15s.",
+        "Longest silence during a read. Default: 15s.",
         "--request-timeout",
     ),
 }

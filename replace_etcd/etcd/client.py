@@ -3,13 +3,13 @@
 import asyncio
 import re
 import shlex
-from collections.abc import AsyncIterator, Iterable, Mapping, Sequence
+from collections.abc import AsyncIterator, Callable, Iterable, Mapping, Sequence
 from contextlib import asynccontextmanager, suppress
 from functools import partial
 from typing import Protocol, runtime_checkable
 from weakref import WeakValueDictionary
 
-from replace_etcd.cluster import CommandResult
+from replace_etcd.cluster import CommandResult, ReadOnly
 from replace_etcd.errors import (
     CommandFailed,
     ConnectionLost,
@@ -60,6 +60,9 @@ QUOTED_CHARACTERS = 380
 """How much of a failed attempt as root is quoted, so that the denial after it fits into an error message."""
 Known = dict[tuple[str, ...], CommandResult | ReplacementError]
 """The prefetched results of one pod, keyed by the arguments of `etcdctl`."""
+Wrap = Callable[[list[str]], list[str]]
+"""Returns the command line that runs a command line of `etcdctl`, for example with a filter."""
+CommandFor = Callable[[EtcdctlAccess], list[str]]
 END = "end of answer"
 RUN_EACH = rf"""
 for question; do
@@ -125,6 +128,7 @@ class EtcdClient:
         *,
         endpoint: str | None = None,
         seconds: float | None = None,
+        wrap: Wrap | None = None,
     ) -> CommandResult:
         """Run `etcdctl` in a pod, against that pod's member unless `endpoint` is given.
 
@@ -136,10 +140,18 @@ class EtcdClient:
         Only one member of an etcd computes a hash at a time, because a member serves no client meanwhile.
         `HashWithheld` if those clients would wait too long.
         """
-        run = partial(self._run, place, pod, arguments, endpoint, seconds)
-        if "hashkv" not in arguments[:2]:
+        is_hash = "hashkv" in arguments[:2]
+        if is_hash:
+            await self._must_allow_hash(place, pod)
+        limit = seconds or self._seconds_for(place, arguments)
+
+        def command(access: EtcdctlAccess) -> list[str]:
+            words = etcdctl(arguments, access, endpoint=endpoint or access.endpoint_in(pod), seconds=limit)
+            return wrap(words) if wrap else words
+
+        run = partial(self._run, place, pod, arguments, command, limit)
+        if not is_hash:
             return await run()
-        await self._must_allow_hash(place, pod)
         return await after_earlier(self.tools.hashing, (place.user_cluster, pod.rpartition("-")[0]), run)
 
     async def _must_allow_hash(self, place: Place, pod: str) -> None:
@@ -151,24 +163,21 @@ class EtcdClient:
             raise HashWithheld(f"a hash of {size_in_words(status.db_size)} would block the clients of {pod}")
 
     async def _run(
-        self, place: Place, pod: str, arguments: list[str], endpoint: str | None, seconds: float | None
+        self, place: Place, pod: str, arguments: list[str], command: CommandFor, limit: float
     ) -> CommandResult:
-        limit = seconds or self._seconds_for(place, arguments)
         if isinstance(place, Target) and needs_client_pod(place, arguments):
-            return await self._run_as_root(place, pod, arguments, endpoint, limit)
-        access = self._access(place)
-        command = etcdctl(arguments, access, endpoint=endpoint or access.endpoint_in(pod), seconds=limit)
+            return await self._run_as_root(place, arguments, command, limit)
         answer = await self.tools.cluster.execute(
             place.user_cluster,
             self._runs_in(pod),
             place.container,
-            command,
+            command(self._access(place)),
             seconds=limit + EXEC_MARGIN_SECONDS,
         )
         if not _needs_root(place, answer):
             return answer
         try:
-            as_root = await self._run_as_root(place, pod, arguments, endpoint, limit)
+            as_root = await self._run_as_root(place, arguments, command, limit)
         except NotSent:
             raise
         except ReplacementError as error:
@@ -180,13 +189,9 @@ class EtcdClient:
         return CommandResult("", both, as_root.exit_code)
 
     async def _run_as_root(
-        self, place: Place, pod: str, arguments: list[str], endpoint: str | None, seconds: float
+        self, place: Place, arguments: list[str], command: CommandFor, seconds: float
     ) -> CommandResult:
         """Run `etcdctl` in the target's client Pod, or in the preflight's."""
-
-        def command(access: EtcdctlAccess) -> list[str]:
-            return etcdctl(arguments, access, endpoint=endpoint or access.endpoint_in(pod), seconds=seconds)
-
         limit = seconds + EXEC_MARGIN_SECONDS
         if trial := _trial_client(place):
             return await self.tools.cluster.execute(
@@ -477,7 +482,8 @@ def in_one_command(commands: Sequence[list[str]]) -> list[str]:
     at once delay etcd's writes. The batch stops at the first failure, because each further command could take its
     whole timeout.
     """
-    return ["sh", "-c", RUN_EACH, "sh", *map(shlex.join, commands)]
+    words = ["sh", "-c", RUN_EACH, "sh", *map(shlex.join, commands)]
+    return ReadOnly(words) if all(isinstance(command, ReadOnly) for command in commands) else words
 
 
 def split_results(result: CommandResult) -> list[CommandResult]:

@@ -12,6 +12,7 @@ from dataclasses import dataclass
 
 from replace_etcd.cluster import CONFIG_MAP, NODE, POD, CommandResult
 from replace_etcd.errors import Conflict, Forbidden, Invalid, NotSent, NotStarted, NotYet, ReplacementError
+from replace_etcd.etcd.etcdctl import only_reads
 from replace_etcd.kubernetes.edits.patches import UNFENCED
 from replace_etcd.kubernetes.objects import Node, Pod
 from replace_etcd.kubernetes.pods import lifecycle
@@ -38,8 +39,6 @@ Together with the handshake of the exec, it is less than the lease that remains 
 """
 TRIED_WITHOUT_ROOT = (["endpoint", "status"], ["member", "list"], ["alarm", "list"])
 """These commands run in the member's own pod first. Whether they need root depends on etcd's patch release."""
-READ_ONLY_COMMANDS = ("endpoint", "get", "user", "watch")
-"""The read-only commands among those that need root."""
 
 
 def needs_client_pod(target: Target, arguments: list[str]) -> bool:
@@ -77,8 +76,7 @@ class ClientPod:
             is_permanent = isinstance(error, NotYet | Forbidden | Invalid)
             failure = error.failure.prefixed(f"etcdctl needs pod {self._name}")
             raise (NotStarted if is_permanent else NotSent)(failure) from error
-        is_read_only = arguments[0] in READ_ONLY_COMMANDS or arguments[:2] in TRIED_WITHOUT_ROOT
-        if not is_read_only and time.monotonic() - began > MAX_WAIT_SECONDS:
+        if not only_reads(arguments) and time.monotonic() - began > MAX_WAIT_SECONDS:
             raise NotSent(f"pod {self._name} had to start first; now the command can be sent")
         return await self._tools.cluster.execute(
             target.user_cluster, self._name, CONTAINER, command, seconds=seconds

@@ -10,6 +10,7 @@ from collections.abc import Collection, Iterable
 from typing import Any
 from urllib.parse import urlsplit
 
+from replace_etcd.cluster import ReadOnly
 from replace_etcd.models import Message
 from replace_etcd.models.hashes import HashKv
 from replace_etcd.models.plan import Member
@@ -20,6 +21,18 @@ ENDPOINT_STATUS = ["endpoint", "status", "-w", "json"]
 MEMBER_LIST = ["member", "list", "-w", "json"]
 ALARM_LIST = ["alarm", "list", "-w", "json"]
 USER_LIST = ["user", "list"]
+READS = (
+    ["endpoint"],
+    ["get"],
+    ["watch"],
+    ["version"],
+    ["auth", "status"],
+    ["user", "get"],
+    USER_LIST,
+    MEMBER_LIST[:2],
+    ALARM_LIST[:2],
+)
+"""The beginnings of the commands that change nothing."""
 LEARNERS_SINCE = (3, 4)
 NEWEST_TESTED = (3, 7)
 # These versions do not persist a promotion, which breaks an upgrade to 3.6: etcd issues 19557 and 20793.
@@ -113,7 +126,13 @@ def etcdctl(arguments: list[str], access: EtcdctlAccess, *, endpoint: str, secon
         "dial-timeout": f"{min(seconds, 3):g}s",
     }
     flags = [f"--{name}={value}" for name, value in options.items() if name not in access.already_set]
-    return [*log_in, *_prefix(access), "etcdctl", *flags, *arguments]
+    words = [*log_in, *_prefix(access), "etcdctl", *flags, *arguments]
+    return ReadOnly(words) if only_reads(arguments) else words
+
+
+def only_reads(arguments: list[str]) -> bool:
+    """Whether `etcdctl` changes nothing with these arguments."""
+    return any(arguments[: len(words)] == words for words in READS)
 
 
 def _prefix(access: EtcdctlAccess) -> list[str]:

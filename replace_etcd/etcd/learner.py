@@ -4,7 +4,7 @@ from contextlib import suppress
 from dataclasses import dataclass
 from functools import partial
 
-from replace_etcd.cluster import POD, CommandResult, Patch, gone
+from replace_etcd.cluster import POD, CommandResult, Patch, ReadOnly, gone
 from replace_etcd.errors import NotStarted, NotYet, OutcomeUnknown, VolumeTaken
 from replace_etcd.etcd.client import EtcdClient, output_of
 from replace_etcd.etcd.command_results import denial_in
@@ -156,7 +156,7 @@ class Learner:
             directory = f"{data_directory_in_container(own, self.target.container)}/member/snap"
             place = (self.target.user_cluster, self.name, self.target.container)
             answer = await self.tools.cluster.execute(
-                *place, ["du", "-sk", directory], seconds=ANSWER_SECONDS
+                *place, ReadOnly(["du", "-sk", directory]), seconds=ANSWER_SECONDS
             )
             return 1024 * int(answer.stdout.partition("\t")[0])
         return None

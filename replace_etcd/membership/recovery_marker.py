@@ -6,7 +6,7 @@ and `ETCD_DISASTER_RECOVERY` is on, every pod that starts deletes its data, howe
 
 from collections.abc import Collection
 
-from replace_etcd.cluster import POD, CommandResult
+from replace_etcd.cluster import POD, CommandResult, ReadOnly
 from replace_etcd.errors import NotYet
 from replace_etcd.kubernetes.shapes.known_shapes import RECOVERY_MARKER
 from replace_etcd.kubernetes.shapes.pod_template import mount_of_file
@@ -19,21 +19,21 @@ from replace_etcd.toolbox import Toolbox
 
 async def has_marker(tools: Toolbox, target: Target, pods: Collection[str]) -> bool:
     """Look for the file in one of these pods."""
-    answer = await _in_a_pod(tools, target, pods, f"test ! -e {RECOVERY_MARKER}")
+    answer = await _in_a_pod(tools, target, pods, ReadOnly(["sh", "-c", f"test ! -e {RECOVERY_MARKER}"]))
     return answer is not None and answer.exit_code != 0
 
 
 async def remove_marker(tools: Toolbox, attempt: Attempt, target: Target) -> None:
     """Remove the file, as the last restored member would. Every member has to serve, so that none needs a restore."""
     await attempt.check_before_change()
-    answer = await _in_a_pod(tools, target, target.member_pods, f"rm -f {RECOVERY_MARKER}")
+    answer = await _in_a_pod(tools, target, target.member_pods, ["sh", "-c", f"rm -f {RECOVERY_MARKER}"])
     attempt.settled()
     if answer and answer.exit_code:
         raise NotYet(Failure(cause=f"{RECOVERY_MARKER} could not be removed", said=answer.stderr.strip()))
 
 
 async def _in_a_pod(
-    tools: Toolbox, target: Target, pods: Collection[str], script: str
+    tools: Toolbox, target: Target, pods: Collection[str], command: list[str]
 ) -> CommandResult | None:
     """Return None if no running pod has start scripts and a volume for the file."""
     for name in sorted(pods) if target.has_start_scripts else ():
@@ -42,6 +42,6 @@ async def _in_a_pod(
             continue
         if mount_of_file(pod.container_spec(target.container), RECOVERY_MARKER):
             return await tools.cluster.execute(
-                target.user_cluster, name, target.container, ["sh", "-c", script], seconds=READ_SECONDS
+                target.user_cluster, name, target.container, command, seconds=READ_SECONDS
             )
     return None

@@ -8,7 +8,7 @@ import re
 from dataclasses import replace
 from functools import partial
 
-from replace_etcd.cluster import AdminCluster
+from replace_etcd.cluster import AdminCluster, ReadOnly
 from replace_etcd.etcd.command_results import answer_of
 from replace_etcd.observation.value import MemberEvidence
 
@@ -36,7 +36,7 @@ async def with_container_files(
             namespace,
             member.runs_in,
             member.container,
-            ["cat", *paths],
+            ReadOnly(["cat", *paths]),
             seconds=READ_SECONDS,
         )
         answer = await answer_of(run)

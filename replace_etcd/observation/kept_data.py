@@ -8,7 +8,7 @@ import posixpath
 from collections.abc import Awaitable, Callable
 from dataclasses import dataclass, field
 
-from replace_etcd.cluster import CommandResult
+from replace_etcd.cluster import CommandResult, ReadOnly
 from replace_etcd.errors import OutcomeUnknown, ReplacementError
 from replace_etcd.etcd.etcdctl import belongs_to
 from replace_etcd.etcd.first_ids import DEFAULT_TOKEN, first_member_id
@@ -53,7 +53,7 @@ async def find_kept_data(tools: Toolbox, observed: Observation, member: MemberEv
     async def execute(*command: str) -> CommandResult | None:
         try:
             return await tools.cluster.execute(
-                observed.namespace, member.runs_in, member.container, list(command), seconds=READ_SECONDS
+                observed.namespace, member.runs_in, member.container, ReadOnly(command), seconds=READ_SECONDS
             )
         except OutcomeUnknown as error:
             if NO_PROGRAM not in str(error):

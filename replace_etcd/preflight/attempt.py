@@ -3,7 +3,6 @@
 from dataclasses import dataclass
 
 from replace_etcd.errors import (
-    ClusterError,
     Conflict,
     ConnectionLost,
     NotSent,
@@ -12,8 +11,8 @@ from replace_etcd.errors import (
     Unreachable,
 )
 from replace_etcd.models.plan import Check
-from replace_etcd.models.remedy import Remedy
 from replace_etcd.models.request import ReplacementRequest
+from replace_etcd.preflight.failed_check import is_busy, remedy_for_failed_check
 from replace_etcd.settings import Settings
 from replace_etcd.toolbox import Toolbox
 
@@ -46,14 +45,11 @@ class PreflightAttempt:
         That applies to an API server that is restarting or overloaded, to this worker's own rate limit (status 0), and
         to an object that was re-created between two reads.
         """
-        is_busy = isinstance(error, ClusterError) and (error.status in (0, 429) or error.status >= 500)
         temporary = (Conflict, ConnectionLost, NotSent, Unreachable, Unauthenticated)
-        if self.may_be_retried and (is_busy or isinstance(error, temporary)):
+        if self.may_be_retried and (is_busy(error) or isinstance(error, temporary)):
             raise error
 
     def refusal_for(self, name: str, error: ReplacementError) -> Check:
         """Return the refusal of a check whose observation has failed. A transient error is raised instead."""
         self.raise_if_transient(error)
-        return Check.refuse(
-            name, f"could not be checked: {error}", Remedy.of("fix this error").then_start_again()
-        )
+        return Check.refuse(name, f"could not be checked: {error}", remedy_for_failed_check(error))

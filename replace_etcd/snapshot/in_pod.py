@@ -8,7 +8,7 @@ kills the commands of earlier attempts and removes their files (docs/contributor
 from contextlib import suppress
 from functools import partial
 
-from replace_etcd.cluster import POD, CommandResult, Sink
+from replace_etcd.cluster import POD, CommandResult, ReadOnly, Sink
 from replace_etcd.errors import (
     CommandFailed,
     NotStarted,
@@ -224,9 +224,9 @@ class SnapshotInPod:
         what = f"etcdctl snapshot save from {origin}"
 
         async def progress() -> int:
-            return int(await self._shell("stat", PROGRESS, self.path))
+            return int(await self._read("stat", PROGRESS))
 
-        waiting = self._shell(what, FINISH, self.path, seconds=UNLIMITED_SECONDS)
+        waiting = self._read(what, FINISH, seconds=UNLIMITED_SECONDS)
         size, *sums = (await while_it_grows(waiting, progress, Meter(what, db_size))).split()
         has_both = len(sums) > 1
         if has_both and sums[0] != sums[-1]:
@@ -235,7 +235,7 @@ class SnapshotInPod:
 
     async def size(self) -> int:
         """Return the size of the file."""
-        return int(await self._shell("stat", SIZE, self.path))
+        return int(await self._read("stat", SIZE))
 
     async def read(self, offset: int, size: int) -> bytes:
         """Return whole pages of the file; fewer bytes at its end."""
@@ -244,7 +244,7 @@ class SnapshotInPod:
         async def keep(chunk: bytes) -> None:
             content.extend(chunk)
 
-        command = ["/bin/sh", "-c", BLOCKS, "sh", self.path, str(offset // 4096), str(size // 4096)]
+        command = ReadOnly(["/bin/sh", "-c", BLOCKS, "sh", self.path, str(offset // 4096), str(size // 4096)])
         answer = await self._tools.cluster.stream(
             *self._container(), command, keep, seconds=UNLIMITED_SECONDS, silence=SILENCE_SECONDS
         )
@@ -261,6 +261,10 @@ class SnapshotInPod:
 
     async def _shell(self, what: str, script: str, *arguments: str, seconds: float = PREPARE_SECONDS) -> str:
         return output_of(what, await self._execute(["/bin/sh", "-c", script, "sh", *arguments], seconds))
+
+    async def _read(self, what: str, script: str, *, seconds: float = PREPARE_SECONDS) -> str:
+        command = ReadOnly(["/bin/sh", "-c", script, "sh", self.path])
+        return output_of(what, await self._execute(command, seconds))
 
     def _container(self) -> tuple[str, str, str]:
         target = self._input.target

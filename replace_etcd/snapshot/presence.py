@@ -4,7 +4,7 @@ import asyncio
 from pathlib import Path
 from typing import NamedTuple
 
-from replace_etcd.cluster import POD
+from replace_etcd.cluster import POD, ReadOnly
 from replace_etcd.etcd.client import output_of
 from replace_etcd.kubernetes.pods.utility_pod import CONTAINER
 from replace_etcd.models.result import Snapshot
@@ -39,7 +39,7 @@ async def why_not_in_pod(tools: Toolbox, source: SnapshotToCopy | None) -> str:
     pod = await tools.cluster.get(POD, source.pod, source.user_cluster)
     if pod is None or pod.uid != source.pod_uid or pod.is_terminating:
         return f"pod {source.pod} was deleted, and the snapshot with that Pod"
-    command = ["/bin/sh", "-c", SIZE, "sh", source.path_in_pod]
+    command = ReadOnly(["/bin/sh", "-c", SIZE, "sh", source.path_in_pod])
     answer = await tools.cluster.execute(
         source.user_cluster, source.pod, CONTAINER, command, seconds=PREPARE_SECONDS
     )

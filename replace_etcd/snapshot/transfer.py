@@ -12,7 +12,7 @@ from collections.abc import Awaitable, Callable, Coroutine, Iterator
 from contextlib import suppress
 from typing import Any, NoReturn, TypeVar
 
-from replace_etcd.cluster import CommandResult, Sink
+from replace_etcd.cluster import CommandResult, ReadOnly, Sink
 from replace_etcd.errors import CommandFailed, OutcomeUnknown, ReplacementError, SnapshotDamaged
 from replace_etcd.models.transfer import TransferProgress
 from replace_etcd.runtime.gather import first_of
@@ -106,7 +106,7 @@ async def download(stream: Stream, path: str, sink: Sink, meter: Meter) -> None:
                 await sink(wanted)
                 meter.done += len(wanted)
 
-        answer = await stream(["/bin/sh", "-c", SEND, "sh", path, str(offset)], take)
+        answer = await stream(ReadOnly(["/bin/sh", "-c", SEND, "sh", path, str(offset)]), take)
         if meter.done == meter.total:
             return
         # The container has ended, or a kubelet has lost the end of a long output.

@@ -2,15 +2,18 @@
 
 import asyncio
 import json
+import math
 import os
-from collections.abc import AsyncIterator
+from collections.abc import AsyncGenerator, AsyncIterator
 from contextlib import aclosing
 from dataclasses import replace
 from datetime import datetime
+from functools import partial
 from typing import Any
 from urllib.parse import urlencode
 
 from replace_etcd.cluster import (
+    CUT_OFF,
     FIELD_MANAGER,
     POD,
     CommandResult,
@@ -18,17 +21,19 @@ from replace_etcd.cluster import (
     Eviction,
     Kind,
     Patch,
+    ReadOnly,
     Sink,
     Source,
 )
 from replace_etcd.errors import ClusterError, ConnectionLost, Forbidden, NotYet, Unauthenticated
 from replace_etcd.kubernetes.client.admin_access import from_kubeconfig, from_pod
-from replace_etcd.kubernetes.client.api_server import JSON, ONLY_METADATA, ApiServer
+from replace_etcd.kubernetes.client.api_server import JSON, LIST_OF_METADATA, ONLY_METADATA, ApiServer
 from replace_etcd.kubernetes.client.configuration import ConfigException, Configuration, Overrides
 from replace_etcd.kubernetes.client.connection import Connection
 from replace_etcd.kubernetes.client.credentials import Credentials
 from replace_etcd.kubernetes.client.kubeconfig import default_kubeconfig
 from replace_etcd.kubernetes.client.own_user import OwnUser
+from replace_etcd.kubernetes.client.repeated_reads import repeated
 from replace_etcd.kubernetes.client.responses import (
     command_result,
     is_undecided,
@@ -86,21 +91,31 @@ class KubernetesCluster:
         *,
         fields: str | None = None,
         labels: str | None = None,
+        at_most: int | None = None,
     ) -> list[R]:
-        query = {"fieldSelector": fields, "labelSelector": labels}
-        answer = await self._server.request(
-            "GET", kind.path(namespace), {k: v for k, v in query.items() if v}
-        )
-        return [kind.view(item) for item in answer["items"]]
+        found: list[R] = []
+        async with aclosing(self._pages(kind, namespace, fields, labels, at_most or PAGE_SIZE)) as pages:
+            async for page in pages:
+                found += page
+                if at_most and len(found) >= at_most:
+                    break
+        return found[:at_most]
 
-    async def pages(
+    def pages(
         self, kind: Kind[R], namespace: str | None = None, *, labels: str | None = None
     ) -> AsyncIterator[list[R]]:
-        query = {"limit": str(PAGE_SIZE)} | ({"labelSelector": labels} if labels else {})
+        return self._pages(kind, namespace, None, labels, PAGE_SIZE)
+
+    async def _pages(
+        self, kind: Kind[R], namespace: str | None, fields: str | None, labels: str | None, size: int
+    ) -> AsyncGenerator[list[R], None]:
+        wanted = {"fieldSelector": fields, "labelSelector": labels, "limit": str(size)}
+        query = {name: value for name, value in wanted.items() if value}
+        accept = LIST_OF_METADATA if kind.is_only_metadata else JSON
         while True:
-            answer = await self._server.request("GET", kind.path(namespace), query)
-            yield [kind.view(item) for item in answer["items"]]
-            if not (following := answer["metadata"].get("continue")):
+            answer = await self._server.request("GET", kind.path(namespace), query, accept=accept)
+            yield [kind.view(item) for item in answer["items"] or []]
+            if not (following := answer.get("metadata", {}).get("continue")):
                 return
             query["continue"] = following
 
@@ -185,14 +200,22 @@ class KubernetesCluster:
         if known is not None and condition(known):
             return known
         since = known.resource_version if known else "" if exists else None
+
+        async def watch() -> list[R | None]:
+            """Return the object that meets the condition; nothing if the server has closed the watch."""
+            nonlocal since
+            start, since = since, None
+            async for change in self._server.watch(kind, name, namespace, start):
+                found = None if change is None else kind.view(change)
+                if condition(found):
+                    return [found]
+            return []
+
         try:
             async with asyncio.timeout(seconds):
                 while True:
-                    async for change in self._server.watch(kind, name, namespace, since):
-                        found = None if change is None else kind.view(change)
-                        if condition(found):
-                            return found
-                    since = None
+                    if met := await repeated(watch):
+                        return met[0]
         except TimeoutError:
             raise NotYet(
                 f"{kind.kind} {name}: the expected change did not come within {seconds:.0f} s"
@@ -205,11 +228,47 @@ class KubernetesCluster:
 
         async def keep(chunk: bytes) -> None:
             output.extend(chunk)
+            if isinstance(command, ReadOnly) and len(output) > command.most_bytes:
+                raise _TooLong
 
-        ended = await self.stream(namespace, pod, container, command, keep, seconds=seconds, silence=seconds)
+        async def run(limit: float) -> CommandResult:
+            output.clear()
+            return await self._stream(
+                namespace, pod, container, command, keep, seconds=limit, silence=seconds
+            )
+
+        try:
+            ended = await (
+                repeated(partial(run, math.inf)) if isinstance(command, ReadOnly) else run(seconds)
+            )
+        except _TooLong:
+            ended = CommandResult("", "", CUT_OFF)
         return replace(ended, stdout=output.decode(errors="replace"))
 
     async def stream(
+        self,
+        namespace: str,
+        pod: str,
+        container: str,
+        command: list[str],
+        sink: Sink,
+        *,
+        seconds: float,
+        silence: float,
+        source: Source | None = None,
+    ) -> CommandResult:
+        is_repeatable = isinstance(command, ReadOnly)
+
+        async def pass_on(chunk: bytes) -> None:
+            nonlocal is_repeatable
+            is_repeatable = False  # the sink would get the beginning twice
+            await sink(chunk)
+
+        place = namespace, pod, container
+        run = partial(self._stream, *place, command, pass_on, seconds=seconds, silence=silence, source=source)
+        return await repeated(run, only_if=lambda: is_repeatable)
+
+    async def _stream(
         self,
         namespace: str,
         pod: str,
@@ -259,12 +318,13 @@ class KubernetesCluster:
         lines: int | None,
         previous: bool = False,
         since_seconds: int | None = None,
+        silence: float | None = None,
     ) -> str:
         query = {"container": container, "limitBytes": str(LOG_BYTES if lines else FIRST_LOG_BYTES)}
         query |= {"tailLines": str(lines)} if lines else {}
         query |= {"previous": "true"} if previous else {}
         query |= {"sinceSeconds": str(since_seconds)} if since_seconds else {}
-        log = await self._server.request_bytes("GET", POD.path(namespace, pod, "log"), query)
+        log = await self._server.request_bytes("GET", POD.path(namespace, pod, "log"), query, silence=silence)
         return log.decode(errors="replace")
 
     async def permitted(
@@ -318,6 +378,10 @@ class KubernetesCluster:
 
     def now(self) -> datetime | None:
         return self._server.now()
+
+
+class _TooLong(Exception):
+    """A command has printed more than its caller wants."""
 
 
 def _delete_options(preconditions: dict[str, str], grace: int | None) -> Object:

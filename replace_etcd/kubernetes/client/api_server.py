@@ -1,4 +1,4 @@
-"""Sends requests to the API server: rate-limited, retried while the server is busy, with errors as exceptions.
+"""Sends requests to the API server: rate-limited, repeated while that is safe, with errors as exceptions.
 
 `Connection` adds the worker's credentials. Bodies stay plain JSON.
 """
@@ -6,7 +6,7 @@
 import asyncio
 import json
 from collections.abc import AsyncIterator
-from contextlib import asynccontextmanager
+from contextlib import asynccontextmanager, suppress
 from datetime import UTC, datetime, timedelta
 from email.utils import parsedate_to_datetime
 from typing import cast
@@ -17,17 +17,22 @@ import aiohttp
 from replace_etcd.cluster import Kind, Patch
 from replace_etcd.errors import ClusterError, Unreachable
 from replace_etcd.kubernetes.client.connection import Connection
-from replace_etcd.kubernetes.client.responses import cluster_error, retry_after
+from replace_etcd.kubernetes.client.repeated_reads import repeated
+from replace_etcd.kubernetes.client.responses import cluster_error, is_about_budget, is_busy, retry_after
 from replace_etcd.kubernetes.objects import Object, Resource
 from replace_etcd.runtime.token_bucket import TokenBucket
 
 REQUEST_SECONDS = 15.0
+"""The time limit of a change, and the longest silence during a read."""
 ANSWER_SECONDS = 2.0
 """A rejected request is retried only if this much time is left: a timeout would hide the reason for the rejection."""
 WATCH_SECONDS = 60
+NO_LIMIT = aiohttp.ClientTimeout(total=None)
+REVIEWS = "/apis/authorization.k8s.io/"
 RATE_LIMIT = "client-side rate limit (REPLACE_ETCD_API_QPS, REPLACE_ETCD_API_BURST) would delay it too long"
 JSON = "application/json"
 ONLY_METADATA = f"{JSON};as=PartialObjectMetadata;g=meta.k8s.io;v=v1"
+LIST_OF_METADATA = f"{JSON};as=PartialObjectMetadataList;g=meta.k8s.io;v=v1,{JSON}"
 
 
 class ApiServer:
@@ -40,14 +45,20 @@ class ApiServer:
         """How far the server's clock is ahead of the worker's."""
 
     def now(self) -> datetime | None:
-        """Return the server's time, estimated from the `Date` header of its last response; None without that header."""
+        """Return the server's time, estimated from the `Date` header of its responses; None before the first."""
         return None if self._clock_offset is None else datetime.now(UTC) + self._clock_offset
 
     async def request(
-        self, method: str, path: str, query: dict[str, str] | None = None, body: Object | Patch | None = None
+        self,
+        method: str,
+        path: str,
+        query: dict[str, str] | None = None,
+        body: Object | Patch | None = None,
+        *,
+        accept: str = JSON,
     ) -> Object:
         """Send a request and return the response body, parsed as JSON."""
-        return cast(Object, json.loads(await self.request_bytes(method, path, query, body)))
+        return cast(Object, json.loads(await self.request_bytes(method, path, query, body, accept=accept)))
 
     async def request_bytes(
         self,
@@ -57,28 +68,53 @@ class ApiServer:
         body: Object | Patch | None = None,
         *,
         accept: str = JSON,
+        silence: float | None = None,
     ) -> bytes:
-        """Send a request and return the response body; retry within the time limit while the server is busy."""
-        clock = asyncio.get_running_loop().time
+        """Send a request and return the response body; retry within the time limit while the server is busy.
+
+        A read is also repeated after a failure, and its time limit begins again whenever a part of the body arrives.
+        """
+        clock, request = asyncio.get_running_loop().time, f"{method} {path}"
+        is_read = method == "GET" or path.startswith(REVIEWS) or "dryRun" in (query or {})
         # A change keeps its limit: if a person could shorten it, more outcomes would be unknown.
         chosen = self._connection.configuration.read_seconds if method == "GET" else 0
-        end = clock() + (chosen or REQUEST_SECONDS)
-        while True:
-            await self._wait_for_rate_limit(f"{method} {path}", end - clock())
-            # The time limit includes a renewal of the credentials.
-            async with _as_unreachable(f"{method} {path}"), asyncio.timeout_at(end):
-                response = await self._send(
-                    method, path, query, body, aiohttp.ClientTimeout(total=None), accept=accept
-                )
-                text = await response.read()
-            self._clock_offset = _clock_offset_from(response.headers.get("Date", ""))
-            pause = retry_after(response.status, response.headers, text)
-            if pause is None or pause + ANSWER_SECONDS >= end - clock():
-                break
-            await asyncio.sleep(pause)
-        if response.status >= 400:
-            raise self._error(response.status, text)
-        return text
+        seconds = chosen or silence or REQUEST_SECONDS
+        end = clock() + seconds
+        may_be_repeated = is_read
+
+        async def send() -> bytes:
+            nonlocal end, may_be_repeated
+            while True:
+                await self._wait_for_rate_limit(request, end - clock())
+                sent, text = datetime.now(UTC), bytearray()
+                # The time limit includes a renewal of the credentials.
+                async with (
+                    _as_unreachable(request),
+                    asyncio.timeout_at(end) as limit,
+                    await self._send(method, path, query, body, NO_LIMIT, accept=accept) as response,
+                ):
+                    self._set_clock(response.headers.get("Date", ""), sent)
+                    async for part in response.content.iter_any():
+                        text += part
+                        if is_read and response.ok:
+                            limit.reschedule(end := clock() + seconds)
+                if response.ok:
+                    return bytes(text)
+                pause = retry_after(response.status, response.headers, bytes(text))
+                if pause is None or pause + ANSWER_SECONDS >= end - clock():
+                    is_answer = pause is not None or is_about_budget(bytes(text))
+                    may_be_repeated = is_read and not is_answer
+                    raise self._error(request, response.status, bytes(text))
+                await asyncio.sleep(pause)
+
+        return await repeated(send, only_if=lambda: may_be_repeated and end - clock() > ANSWER_SECONDS)
+
+    def _set_clock(self, date: str, sent: datetime) -> None:
+        """`Date` has whole seconds, and was written during the request. An offset that explains it stays as it is."""
+        with suppress(TypeError, ValueError):
+            written = parsedate_to_datetime(date)
+            least, most = written - datetime.now(UTC), written + timedelta(seconds=1) - sent
+            self._clock_offset = min(max(least, self._clock_offset or timedelta()), most)
 
     async def watch(
         self, kind: Kind[Resource], name: str, namespace: str | None, since: str | None = None
@@ -91,7 +127,7 @@ class ApiServer:
         """
         fields = f"metadata.name={name}"
         if since is None:
-            answer = await self.request("GET", kind.path(namespace), {"fieldSelector": fields})
+            answer = await self.request("GET", kind.path(namespace), {"fieldSelector": fields, "limit": "2"})
             since = answer["metadata"]["resourceVersion"]
             yield next(iter(answer["items"]), None)
         query = {
@@ -107,15 +143,15 @@ class ApiServer:
                 total=None, sock_connect=REQUEST_SECONDS, sock_read=WATCH_SECONDS + REQUEST_SECONDS
             )
             async with await self._send("GET", kind.path(namespace), query, None, limit) as response:
-                async for changed in self._events(response):
+                async for changed in self._events(request, response):
                     yield changed
 
-    async def _events(self, response: aiohttp.ClientResponse) -> AsyncIterator[Object | None]:
+    async def _events(self, request: str, response: aiohttp.ClientResponse) -> AsyncIterator[Object | None]:
         """Yield each change; an expired resourceVersion ends the watch, and the caller lists again."""
         if response.status == 410:
             return
         if response.status >= 400:
-            raise self._error(response.status, await response.read())
+            raise self._error(request, response.status, await response.read())
         async for line in response.content:
             event = json.loads(line)
             if event["type"] == "ERROR":  # 410 Gone and the like
@@ -127,8 +163,13 @@ class ApiServer:
         if await self._limit.take(within) is None:
             raise ClusterError(0, "RateLimit", f"{request} was not sent: the {RATE_LIMIT}")
 
-    def _error(self, status: int, text: bytes) -> ClusterError:
-        return cluster_error(status, text, self._connection.identity_problem if status == 401 else "")
+    def _error(self, request: str, status: int, text: bytes) -> ClusterError:
+        """Other errors name their object; that of a busy or failing server does not."""
+        error = cluster_error(status, text, self._connection.identity_problem if status == 401 else "")
+        if is_busy(status):
+            error.failure = error.failure.prefixed(request)
+            error.args = (str(error.failure),)
+        return error
 
     async def _send(
         self,
@@ -147,17 +188,11 @@ class ApiServer:
         return await self._connection.request(method, target, headers, text, timeout)
 
 
-def _clock_offset_from(date: str) -> timedelta | None:
-    try:
-        return parsedate_to_datetime(date) - datetime.now(UTC)
-    except (TypeError, ValueError):
-        return None
-
-
 @asynccontextmanager
 async def _as_unreachable(request: str) -> AsyncIterator[None]:
     """Convert connection errors and timeouts to `Unreachable`."""
     try:
         yield
     except (aiohttp.ClientError, TimeoutError, OSError) as error:
-        raise Unreachable(f"{request}: no answer ({type(error).__name__}: {error})") from error
+        said = ": ".join(filter(None, [type(error).__name__, str(error)]))
+        raise Unreachable(f"{request}: no answer ({said})") from error

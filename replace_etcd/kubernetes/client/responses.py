@@ -46,6 +46,16 @@ def cluster_error(status: int, text: bytes, identity: str = "") -> ClusterError:
     return ClusterError(status, reason, message, causes)
 
 
+def is_busy(status: int) -> bool:
+    """Whether a response with this status describes the server or a proxy, and not the request."""
+    return status == 429 or status >= 500
+
+
+def is_about_budget(text: bytes) -> bool:
+    """Whether a PodDisruptionBudget has refused an eviction, which has the status of a busy server."""
+    return BUDGET.encode() in text
+
+
 def retry_after(status: int, headers: Mapping[str, str], text: bytes) -> float | None:
     """Return the seconds to wait before a retry if the server is busy (API Priority and Fairness); otherwise None.
 
@@ -53,7 +63,7 @@ def retry_after(status: int, headers: Mapping[str, str], text: bytes) -> float |
     result, and is not retried here.
     """
     seconds = headers.get("Retry-After", "")
-    if status != 429 or not seconds.isdecimal() or BUDGET.encode() in text:
+    if status != 429 or not seconds.isdecimal() or is_about_budget(text):
         return None
     return max(LEAST_PAUSE_SECONDS, float(seconds))
 

@@ -16,6 +16,8 @@ from replace_etcd.kubernetes.client.connection import Connection, ExecRefused
 from replace_etcd.runtime.token_bucket import TokenBucket
 
 HANDSHAKE_SECONDS = 10.0
+CLOSE_SECONDS = 0.5
+"""A WebSocket closes only after all output that is under way, which may be what the caller does not want."""
 PING_SECONDS = 5.0
 """As often as kubectl, so that no proxy closes the connection of a silent command as idle."""
 ENDS = (aiohttp.WSMsgType.CLOSE, aiohttp.WSMsgType.CLOSING, aiohttp.WSMsgType.CLOSED)
@@ -39,7 +41,7 @@ class WebSockets:
         end = asyncio.get_running_loop().time() + seconds
         try:
             async with (
-                self._open(path, min(seconds, HANDSHAKE_SECONDS), source) as socket,
+                self._open(path, min(seconds, silence, HANDSHAKE_SECONDS), source) as socket,
                 _sending(socket, source),
             ):
                 while message := await _next_message(socket, silence, end):
@@ -66,8 +68,12 @@ class WebSockets:
             if error.status in (400, 403, 404, 422):  # 422: an admission policy denies the exec
                 raise NotStarted(str(error)) from error
             raise
-        async with socket:
+        try:
             yield socket
+        finally:
+            with suppress(TimeoutError):
+                async with asyncio.timeout(CLOSE_SECONDS):
+                    await socket.close()
 
 
 class ConnectionBroken(Exception):

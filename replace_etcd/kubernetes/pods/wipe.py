@@ -9,7 +9,7 @@ from a starting etcd before any of its files is deleted (docs/contributors/fenci
 import posixpath
 from enum import StrEnum
 
-from replace_etcd.cluster import CommandResult
+from replace_etcd.cluster import CommandResult, ReadOnly
 from replace_etcd.kubernetes.pods.kept_data import (
     ANY_KEPT,
     DEFAULT_LOG,
@@ -187,7 +187,8 @@ def wipe_command(
     old = old_data_directory(target) + HISTORY if keeps_history else old
     arguments = [data_directory(target), uid, run, inode, token, log_directory(target), mode.value, old]
     marker = [posixpath.join(DATA, target.removal_marker)] if target.removal_marker else []
-    return ["/bin/sh", "-c", WIPE, "sh", *arguments, *marker]
+    words = ["/bin/sh", "-c", WIPE, "sh", *arguments, *marker]
+    return ReadOnly(words) if mode is Mode.TRY else words
 
 
 def old_data_directory(target: ReplacementTarget, directory: str = "") -> str:

@@ -2,7 +2,7 @@
 
 import re
 
-from replace_etcd.cluster import CommandResult
+from replace_etcd.cluster import CommandResult, ReadOnly
 from replace_etcd.errors import NotYet
 from replace_etcd.etcd.client import EXEC_MARGIN_SECONDS
 from replace_etcd.etcd.command_results import denial_in
@@ -81,4 +81,4 @@ async def must_reach_survivors(tools: Toolbox, target: ReplacementTarget, pod: P
 
 async def _execute(tools: Toolbox, pod: Pod, command: list[str]) -> CommandResult:
     seconds = PROBE_SECONDS + EXEC_MARGIN_SECONDS
-    return await tools.cluster.execute(pod.namespace, pod.name, CONTAINER, command, seconds=seconds)
+    return await tools.cluster.execute(pod.namespace, pod.name, CONTAINER, ReadOnly(command), seconds=seconds)

@@ -1,6 +1,6 @@
 """Tries the utility Pod's image and the failed member's volume in a short-lived trial Pod."""
 
-from replace_etcd.cluster import CommandResult
+from replace_etcd.cluster import CommandResult, ReadOnly
 from replace_etcd.errors import ReplacementError
 from replace_etcd.kubernetes.objects import NotFound, Pod
 from replace_etcd.kubernetes.pods import lifecycle, trial_pod
@@ -96,4 +96,6 @@ async def list_in_trial_pod(tools: Toolbox, target: ReplacementTarget) -> Volume
 
 
 async def _execute(tools: Toolbox, pod: Pod, container: str, command: list[str]) -> CommandResult:
-    return await tools.cluster.execute(pod.namespace, pod.name, container, command, seconds=EXEC_SECONDS)
+    return await tools.cluster.execute(
+        pod.namespace, pod.name, container, ReadOnly(command), seconds=EXEC_SECONDS
+    )

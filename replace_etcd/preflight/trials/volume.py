@@ -3,7 +3,7 @@
 import uuid
 from functools import partial
 
-from replace_etcd.cluster import AdminCluster, CommandResult
+from replace_etcd.cluster import AdminCluster, CommandResult, ReadOnly
 from replace_etcd.errors import CommandFailed, NotSent, NotStarted, PreconditionFailed
 from replace_etcd.kubernetes.objects import Pod
 from replace_etcd.kubernetes.pods.gated_pod import pod_with_utility_container
@@ -45,7 +45,7 @@ async def try_volume(cluster: AdminCluster, target: ReplacementTarget, pod: Pod,
 
     trial, listing = await gather(
         execute(wipe_command(target, Mode.TRY, uid=pod.uid, run=run, token=uuid.uuid4().hex)),
-        execute(contents_command(DATA, data_directory(target), log_directory(target))),
+        execute(ReadOnly(contents_command(DATA, data_directory(target), log_directory(target)))),
     )
     if trial.exit_code not in EXIT_CODES:
         raise CommandFailed("the trial of the wipe", trial.exit_code, trial.stderr)
@@ -67,7 +67,9 @@ async def must_be_wipeable(tools: Toolbox, input: RemovalInput) -> None:
     run, token = input.fence.first_run_id, uuid.uuid4().hex
     try:
         trial = await execute(wipe_command(target, Mode.TRY, uid=input.utility_uid, run=run, token=token))
-        lock = await execute(["/bin/sh", "-c", TRY_LOCK, "sh", f"{data_directory(target)}/member/snap/db"])
+        lock = await execute(
+            ReadOnly(["/bin/sh", "-c", TRY_LOCK, "sh", f"{data_directory(target)}/member/snap/db"])
+        )
     except NotSent:
         raise
     except NotStarted:  # the recheck says what has become of the Pod

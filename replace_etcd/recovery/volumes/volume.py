@@ -23,7 +23,7 @@ from functools import partial
 from pathlib import Path
 from typing import IO, Self
 
-from replace_etcd.cluster import CommandResult, Sink
+from replace_etcd.cluster import CommandResult, ReadOnly, Sink
 from replace_etcd.diagnosis.evidence.etcd_log import last_error, last_lines
 from replace_etcd.diagnosis.evidence.quoting import quoted
 from replace_etcd.errors import CommandFailed, NotStarted, OutcomeUnknown, PreconditionFailed
@@ -272,6 +272,12 @@ class MemberVolume:
             answer = await self.run(SHELL, self._script(script, *arguments), seconds)
         return output_of(f"{what} for {self.member.pod}", answer)
 
+    async def ask(self, what: str, script: str, *arguments: str) -> str:
+        """Run a script that changes nothing, like `shell`."""
+        with reporting(f"{what} for {self.member.pod}"):
+            answer = await self.run(SHELL, ReadOnly(self._script(script, *arguments)))
+        return output_of(f"{what} for {self.member.pod}", answer)
+
     async def fetch(self, what: str, script: str, *arguments: str, limit: int) -> bytes:
         """Run a script, and return at most `limit` bytes of its output."""
         content = bytearray()
@@ -280,7 +286,9 @@ class MemberVolume:
             content.extend(chunk[: limit - len(content)])
 
         with reporting(f"{what} of {self.member.pod}"):
-            answer = await self.stream(SHELL, self._script(script, *arguments), keep, silence=SILENCE_SECONDS)
+            answer = await self.stream(
+                SHELL, ReadOnly(self._script(script, *arguments)), keep, silence=SILENCE_SECONDS
+            )
         output_of(f"{what} of {self.member.pod}", answer)
         return bytes(content)
 
@@ -373,11 +381,11 @@ class MemberVolume:
 
     async def size_of(self, path: str) -> int:
         """Return the size of a file; 0 if it does not exist."""
-        return int(await self.shell("stat", 'if [ -e "$1" ]; then stat -c %s "$1"; else echo 0; fi', path))
+        return int(await self.ask("stat", 'if [ -e "$1" ]; then stat -c %s "$1"; else echo 0; fi', path))
 
     async def inspect(self) -> tuple[int, int, str]:
         """Return the sizes of the database and of the write-ahead log, and the log's fingerprint; 0 if missing."""
-        database, log, fingerprint = (await self.shell("reading the volume", INSPECT)).split("\n")[:3]
+        database, log, fingerprint = (await self.ask("reading the volume", INSPECT)).split("\n")[:3]
         self._note_size(int(database))
         return int(database), int(log) * 1024, fingerprint.partition(" ")[0]
 
@@ -394,10 +402,10 @@ class MemberVolume:
 
         A size limit counts too, because the kubelet evicts a pod that exceeds its limit.
         """
-        free = free_bytes(await self.shell("df", 'df -Pk "$1"', directory))
+        free = free_bytes(await self.ask("df", 'df -Pk "$1"', directory))
         limit = self.member.size_limit if directory == DATA else self._scratch_limit
         if limit:
-            used = int((await self.shell("du", 'du -sk "$1"', directory)).split()[0]) * 1024
+            used = int((await self.ask("du", 'du -sk "$1"', directory)).split()[0]) * 1024
             free = min(free, max(0, limit - used))
         return free
 
@@ -468,11 +476,11 @@ class MemberVolume:
 
     async def is_prepared(self) -> bool:
         """Whether the restored data lies beside the old data, or is in use already."""
-        return bool(await self.shell("test", '[ ! -d "$work/new" ] || echo yes'))
+        return bool(await self.ask("test", '[ ! -d "$work/new" ] || echo yes'))
 
     async def has_begun_to_switch(self) -> bool:
         """Whether the switch to the restored data has moved anything."""
-        return bool(await self.shell("test", '[ ! -d "$work/old" ] || echo yes'))
+        return bool(await self.ask("test", '[ ! -d "$work/old" ] || echo yes'))
 
     async def receive_restored(self, other: "MemberVolume") -> int:
         """Copy the restored database of another volume into this Pod, and return its size."""
@@ -558,7 +566,7 @@ class MemberVolume:
         is_inside = self.log.startswith(f"{self.data}/")
         log = posixpath.relpath(self.log, self.data) if is_inside else kept_data.DEFAULT_LOG
         arguments = kept_data.list_arguments(self._beside, self.member.pod, self.member.volume, log)
-        output = await self.shell("listing the kept data", kept_data.LIST, *arguments)
+        output = await self.ask("listing the kept data", kept_data.LIST, *arguments)
         return kept_data.parse_listing(output, self.member.pod)
 
     async def kept_in(self, aside: str) -> list[KeptDirectory]:

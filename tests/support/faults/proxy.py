@@ -31,7 +31,7 @@ PASSED_ON = ("Accept", "Content-Type")
 STATUS_CHANNEL = 3
 PROTOCOL = "v4.channel.k8s.io"
 NO_LIMIT = aiohttp.ClientTimeout(total=None)
-REASONS = {403: "Forbidden", 409: "Conflict", 429: "TooManyRequests", 500: "InternalError"}
+REASONS = {403: "Forbidden", 404: "NotFound", 409: "Conflict", 429: "TooManyRequests", 500: "InternalError"}
 
 
 class NotRunning(Exception):
@@ -87,7 +87,7 @@ class Passage:
         if self._is_for_missing_kubelet:
             if log := self._proxy.logs.get(self.call.path.partition("/log?")[0].rpartition("/")[2]):
                 return web.Response(text=log)
-            return self.answer(500, message="the modelled nodes keep no logs")
+            return self.answer(404, message="the modelled nodes keep no logs")
         async with self._proxy.send(self._request, self.call) as answer:
             headers = {name: answer.headers[name] for name in ("Content-Type",) if name in answer.headers}
             return web.Response(status=answer.status, body=await answer.read(), headers=headers)
