@@ -35,8 +35,6 @@ LIMIT_FOR_A_WATCH = 2**30
 ANSWER_BYTES = 2**20
 """With large values, an answer has fewer keys, to stay near this size."""
 FURTHER_RANGES = 3
-BUDGET_BYTES = 4 * 2**20
-"""No further range is read once a member has sent this much."""
 MOST_DELETIONS = 1000
 """One revision can delete any number of keys, and a watch would load an event for each of them."""
 COUNT_TRIES = 5
@@ -100,7 +98,7 @@ class _Sample:
                 yield await self._compare_newest_writes(watched - 1)
 
         for start in self._further_starts():
-            if self._readers.received_bytes < BUDGET_BYTES:
+            if self._readers.room_for_values > self._readers.largest_value:
                 yield await self._compare_from(start)
 
         yield await self._compare_logged_hashes()
@@ -114,6 +112,8 @@ class _Sample:
             keys += (
                 f" (with the last {revisions} revisions)" if revisions > 1 else " (with the last revision)"
             )
+        if self._readers.has_left_out_values:
+            keys += " (some without their values, which were too large to fetch)"
         parts = ["the revision", "the number of keys", keys]
         if self._hashed_until:
             parts.append(f"the hash logged at the compaction of revision {self._hashed_until}")
@@ -125,7 +125,10 @@ class _Sample:
         """The number of keys, or of revisions, for one answer."""
         size = max(status.db_size_in_use or status.db_size for status in self._statuses.values())
         by_average_size = ANSWER_BYTES * self._count / max(size, 1)
-        return max(1, int(min(MOST_KEYS, by_average_size, self._memory / LIMIT_FOR_EACH_VALUE)))
+        by_largest_value = ANSWER_BYTES / max(self._readers.largest_value, 1)
+        return max(
+            1, int(min(MOST_KEYS, by_average_size, by_largest_value, self._memory / LIMIT_FOR_EACH_VALUE))
+        )
 
     async def _count_keys(self) -> tuple[int, dict[str, KeyPage]]:
         for _ in range(COUNT_TRIES):

@@ -5,6 +5,8 @@ A member's history is written as one word for each revision from 2 on: `KEY`, `K
 
 import base64
 import json
+import os
+import subprocess
 from contextlib import nullcontext
 from dataclasses import dataclass, field, replace
 from types import SimpleNamespace
@@ -15,7 +17,7 @@ from replace_etcd.cluster import POD, CommandResult
 from replace_etcd.errors import NotSent, NotStarted
 from replace_etcd.etcd.etcdctl import MemberStatus
 from replace_etcd.etcd.sample import comparison
-from replace_etcd.etcd.sample.reads import ABSENT_KEY, Compacted
+from replace_etcd.etcd.sample.reads import ABSENT_KEY, BUDGET_BYTES, HASH_VALUES, Compacted, Readers
 from replace_etcd.kubernetes.objects import Pod
 
 PLACE = SimpleNamespace(user_cluster="shop", container="etcd")
@@ -63,9 +65,9 @@ class Etcd:
 
     def __init__(self, first, second):
         self.members = {"a": first, "b": second}
-        self.tools = SimpleNamespace(cluster=self)
+        self.tools = SimpleNamespace(cluster=self, without_shell=set())
         self.reads = []
-        self.answer_sizes = []
+        self.received = dict.fromkeys(self.members, 0)
         self._ranges = dict.fromkeys(self.members, 0)
 
     async def compare(self):
@@ -90,10 +92,11 @@ class Etcd:
             raise NotStarted("the log may not be read")
         return self.members[pod].log
 
-    async def run(self, place, pod, question, *, seconds):
+    async def run(self, place, pod, question, *, seconds, wrap):
         assert place is PLACE
         answer = self._answer(pod, question)
-        self.answer_sizes.append(len(answer.stdout))
+        answer = replace(answer, stdout=answer.stdout[: wrap([]).most_bytes + 1])
+        self.received[pod] += len(answer.stdout)
         return answer
 
     def _answer(self, pod, question):
@@ -109,13 +112,14 @@ class Etcd:
             events, _ = replayed(f"{member.history} {member.later}".split())
             found = [{"kv": event} for event in events if event["mod_revision"] >= revision]
             return CommandResult(json.dumps({"Header": header, "Events": found}), "", 0)
+        has_values = "--keys-only" not in question
         limit, start = int(question[4].removeprefix("--limit=")), question[-1]
-        self.reads += [f"{start}[{limit}]@{revision}"] if pod == "a" else []
+        self.reads += [f"{start}[{limit}]@{revision}{'' if has_values else ':keys'}"] if pod == "a" else []
         self._ranges[pod] += 1
         if revision < member.compacted or self._ranges[pod] in member.refused:
             return COMPACTED
         _, keys = replayed(member.history.split()[: revision - 1])
-        found = [keys[key] for key in sorted(keys) if key >= start]
+        found = [keys[key] | ({} if has_values else {"value": ""}) for key in sorted(keys) if key >= start]
         return CommandResult(json.dumps({"header": header, "kvs": found[:limit], "count": len(found)}), "", 0)
 
 
@@ -227,14 +231,43 @@ async def test_reads_stay_within_the_members_memory_and_history(member, reads):
     assert " ".join(etcd.reads) == reads
 
 
-@pytest.mark.parametrize(("spare_bytes", "last_read"), [(1, "/c/[8]@5"), (0, "events@4")])
-async def test_no_further_range_is_read_once_the_budget_is_spent(monkeypatch, spare_bytes, last_read):
-    unlimited, limited = Etcd(USUAL, USUAL), Etcd(USUAL, USUAL)
-    await unlimited.compare()
-    before_last_range = sum(size // 2 for size in unlimited.answer_sizes[:-2])
-    monkeypatch.setattr(comparison, "BUDGET_BYTES", before_last_range + spare_bytes)
-    await limited.compare()
-    assert limited.reads[-1] == last_read
+def with_values(*sizes):
+    """The average value is small, because the database has many small keys as well."""
+    large = [f"/a/{number}={'x' * size}" for number, size in enumerate(sizes)]
+    return Member(" ".join([*large, *(f"/b/{number}" for number in range(20))]))
+
+
+@pytest.mark.parametrize(
+    "sizes",
+    [[3 * MIB // 2] * 8, [1, *[3 * MIB // 2] * 7], [5 * MIB]],
+    ids=["all are large", "the first is small", "one exceeds the budget"],
+)
+async def test_no_member_sends_more_than_the_budget(sizes):
+    etcd = Etcd(with_values(*sizes), with_values(*sizes))
+    assert (await etcd.compare()).difference is None
+    assert max(etcd.received.values()) <= BUDGET_BYTES
+
+
+async def test_keys_are_compared_without_values_that_are_too_large_and_the_agreement_says_so():
+    member = with_values(1, 5 * MIB)
+    etcd = Etcd(member, member)
+    assert "some without their values" in (await etcd.compare()).agreement
+    assert etcd.reads[1:] == ["[8]@14", "[8]@14:keys"]
+    difference = (await Etcd(member, other(member, "/a/1=", "/a/2=")).compare()).difference
+    assert difference.measure == "the key '/a/1'"
+
+
+@pytest.mark.parametrize("has_tools", [True, False])
+def test_pod_replaces_long_values_with_their_hashes_and_keeps_the_exit_code(has_tools, tmp_path):
+    long = base64.b64encode(bytes(range(256)) * 9).decode()
+    items = [{"key": "dmFsdWU=", "value": long}, {"key": "Yg==", "value": "c2hvcnQ="}, {"value": long * 2}]
+    printing = ["/bin/sh", "-c", 'printf "%s\\n" "$1"; exit 3', "sh", json.dumps(items, separators=",:")]
+    path = os.environ["PATH"] if has_tools else str(tmp_path)
+    command = ["/bin/sh", "-c", HASH_VALUES, "sh", *printing]
+    ended = subprocess.run(command, env={"PATH": path}, capture_output=True, check=False)
+    printed, readers = json.loads(ended.stdout), Readers(None, PLACE, [])
+    assert [*map(readers._version_of, printed)] == [*map(readers._version_of, items)]
+    assert (ended.returncode, long.encode() in ended.stdout) == (3, not has_tools)
 
 
 async def test_progress_names_the_members(monkeypatch):
