@@ -11,7 +11,7 @@ all of which have one `first_run_id`. A *sweep* is a search in all namespaces.
 """
 
 from contextlib import suppress
-from datetime import UTC, datetime, timedelta
+from datetime import timedelta
 
 from pydantic import ValidationError
 from temporalio import activity
@@ -43,6 +43,7 @@ from replace_etcd.models.result import Outcome
 from replace_etcd.models.steps import StepResult
 from replace_etcd.models.target import UNSEEN, ReplacementTarget
 from replace_etcd.observation.reading import if_permitted
+from replace_etcd.observation.replica import now_of
 from replace_etcd.preflight.credentials.rights import GRANT_LIST
 from replace_etcd.record.config_map import record_data
 from replace_etcd.record.letting_go import find_deleted
@@ -255,7 +256,7 @@ class JanitorActivities(Activities):
             return _found(user_cluster, record, JanitorAction.CONCLUDED, record.quoted_reason)
         chain = await self._run_state(record)
         held = f"held by {record.held_by} in local mode" if record.held_by else ""
-        idle = datetime.now(UTC) - record.updated_at
+        idle = now_of(self._tools.cluster) - record.updated_at
         if chain is not Chain.CLOSED and record.kind.can_be_stuck and idle > self._longest_idle(record):
             why = (
                 f"{record.workflow_id} has made no progress in phase {record.phase.value}"
@@ -303,7 +304,7 @@ class JanitorActivities(Activities):
 
     def _assign_to_this_run(self, record: Record, input: TakeOverInput) -> Record:
         """Return the record with this run as its holder. The progress, the target and the backup are kept."""
-        now = datetime.now(UTC)
+        now = now_of(self._tools.cluster)
         identity = self._tools.temporal
         fence = input.fence
         taken = f"taken over by hand: {input.by_hand}" if input.by_hand else ""

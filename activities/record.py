@@ -10,7 +10,6 @@ lease. A step's `input.fence` identifies its run and its phase, and lists the ea
 contradict that health.
 """
 
-from datetime import UTC, datetime
 from functools import partial
 
 from activities import Activities, RecoveryActivities
@@ -33,6 +32,7 @@ from replace_etcd.models.recovery import Action
 from replace_etcd.models.recovery_steps import FencedInput, ReasonInput, RecoveryInput
 from replace_etcd.models.result import EtcdNow, Outcome
 from replace_etcd.models.steps import ClosingInput, StepInput, StepResult
+from replace_etcd.observation.replica import now_of
 from replace_etcd.record import ownership
 from replace_etcd.record.config_map import new_record, record_data
 from replace_etcd.record.events import send_event
@@ -158,12 +158,14 @@ async def _close(tools: Toolbox, input: ClosingInput | ReasonInput, outcome: Out
     async with fenced(tools, input) as attempt:
         await attempt.check_before_change()
         config_map, record = await _read(tools, input)
+        now = now_of(tools.cluster)
         closed = changed(
             record,
             outcome=outcome,
             reason=input.reason,
             typed_excerpt=input.typed_excerpt,
-            until=datetime.now(UTC),
+            until=now,
+            updated_at=now,
         )
         await tools.cluster.replace(CONFIG_MAP, config_map.with_fields({"data": record_data(tools, closed)}))
         send_event(tools, closed, outcome)

@@ -5,7 +5,7 @@ for a person if Temporal is lost.
 """
 
 import json
-from datetime import datetime
+from datetime import datetime, timedelta
 from typing import Self
 
 from pydantic import Field, ValidationError
@@ -54,7 +54,8 @@ class Record(Successor):
     attempt_number: int = 1
     """Temporal's number of that attempt within its step."""
     until: datetime
-    """The end of the lease: until then, that attempt may send changes."""
+    """The end of the lease: until then, that attempt may send changes. Like the other times, it is by the API
+    server's clock; releases up to 0.8.0 have used the clock of the writer. A successor therefore relies on `lease`."""
     started_at: datetime
     updated_at: datetime
     replica: str
@@ -91,6 +92,11 @@ class Record(Successor):
     def chain(self) -> tuple[str, str, str, str]:
         """The identity of the workflow across resets: Temporal cluster, namespace, workflow id and first run id."""
         return (self.temporal_cluster_id, self.temporal_namespace, self.workflow_id, self.first_run_id)
+
+    @property
+    def lease(self) -> timedelta:
+        """How long after its last write the holder may send changes. Both times are from the same clock."""
+        return max(timedelta(), self.until - self.updated_at)
 
     @property
     def any_target(self) -> Target | None:

@@ -1,6 +1,5 @@
 """The record as a ConfigMap, with its instructions for a person."""
 
-from datetime import UTC, datetime
 from typing import Any
 
 from replace_etcd.kubernetes.objects import ConfigMap
@@ -8,13 +7,14 @@ from replace_etcd.models.phase import further
 from replace_etcd.models.record import Record
 from replace_etcd.models.recovery import Target
 from replace_etcd.models.recovery_steps import FencedInput
+from replace_etcd.observation.replica import now_of
 from replace_etcd.record.by_hand import instructions
 from replace_etcd.toolbox import Toolbox
 
 
 def new_record(tools: Toolbox, input: FencedInput) -> ConfigMap:
     """Return the ConfigMap manifest of a new record for the run and step in `input`."""
-    now = datetime.now(UTC)
+    now = now_of(tools.cluster)
     fence = input.fence
     target = input.target
     record = Record(

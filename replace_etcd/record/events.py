@@ -5,7 +5,6 @@ create one is ignored.
 """
 
 import asyncio
-from datetime import UTC, datetime
 from uuid import uuid4
 
 from temporalio import activity
@@ -18,6 +17,7 @@ from replace_etcd.models.phase import Phase
 from replace_etcd.models.phase_tables import WITHOUT_RESTORE
 from replace_etcd.models.record import Record
 from replace_etcd.models.result import Outcome, one_line
+from replace_etcd.observation.replica import now_of
 from replace_etcd.toolbox import Toolbox
 
 COMPONENT = "replace-etcd"
@@ -78,6 +78,8 @@ def _send_later(tools: Toolbox, event: Event) -> None:
 
 async def _send(tools: Toolbox, event: Event) -> None:
     try:
+        stamp = now_of(tools.cluster).strftime("%Y-%m-%dT%H:%M:%SZ")
+        event = event.with_fields({"firstTimestamp": stamp, "lastTimestamp": stamp})
         async with asyncio.timeout(ANSWER_WITHIN):
             await tools.cluster.create(EVENT, event, event.namespace)
     except Exception as error:
@@ -85,7 +87,6 @@ async def _send(tools: Toolbox, event: Event) -> None:
 
 
 def _event(about: Kind[Resource], subject: Resource, kind: str, reason: str, message: str) -> Event:
-    stamp = datetime.now(UTC).strftime("%Y-%m-%dT%H:%M:%SZ")
     manifest = {
         "apiVersion": EVENT.api_version,
         "kind": EVENT.kind,
@@ -101,8 +102,6 @@ def _event(about: Kind[Resource], subject: Resource, kind: str, reason: str, mes
         "reason": reason,
         "message": message[:LONGEST_MESSAGE],
         "source": {"component": COMPONENT},
-        "firstTimestamp": stamp,
-        "lastTimestamp": stamp,
         "count": 1,
     }
     return Event(manifest)

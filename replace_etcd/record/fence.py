@@ -6,8 +6,8 @@ run, its step (`generation`) and the end of its lease (`until`). The rules (docs
 
 - An attempt takes the record by compare-and-swap. It is stale, and fails with `LockLost`, if the record names a later
   attempt, a later step or a newer run.
-- Before taking the record, it waits until the previous holder's lease has expired, unless the workflow has received the
-  result of the holder's step.
+- Before taking the record, it waits for the whole length of the previous holder's lease, unless the workflow has
+  received the result of the holder's step. Holder and successor each count on their own clock.
 - Right before each change, it checks that it still holds the record, and renews a lease that is running out.
 - If no earlier attempt can be alive, it may defer taking the record until its first change. The compare-and-swap then
   serves as the check for that change, and a worker that dies earlier leaves no lease to wait for.
@@ -39,9 +39,11 @@ from replace_etcd.kubernetes.objects import ConfigMap
 from replace_etcd.models.phase import IRREVERSIBLE, REVERSIBLE, Phase, further
 from replace_etcd.models.record import Record
 from replace_etcd.models.recovery_steps import FencedInput
+from replace_etcd.observation.replica import now_of
 from replace_etcd.record.config_map import new_record, record_data, target_fields
 from replace_etcd.record.events import deserves_event, send_event
 from replace_etcd.record.ownership import (
+    LONGEST_LEASE,
     must_know_earlier_changes,
     must_not_be_taken_by_hand,
     wait_for_lease_end,
@@ -49,7 +51,7 @@ from replace_etcd.record.ownership import (
 from replace_etcd.temporal.runs import Chain
 from replace_etcd.toolbox import Toolbox
 
-LEASE = timedelta(seconds=30)
+LEASE = LONGEST_LEASE
 # A change is sent only if this much of the lease remains, which is more than the timeout of any request.
 LEFT_FOR_A_CHANGE = timedelta(seconds=18)
 GONE = "somebody deleted the record (ConfigMap {namespace}/{name})"
@@ -66,6 +68,7 @@ class Attempt:
         self.token = uuid.uuid4().hex
         """Identifies this attempt in the record."""
         self._until = datetime.now(UTC)
+        """The end of the lease on this machine's wall clock, which also counts while the machine is suspended."""
         self.namespace_is_gone = False
         self._written: tuple[ConfigMap, Record] | None = None
         self._lock = asyncio.Lock()
@@ -89,10 +92,14 @@ class Attempt:
                 await self._update({"phase": phase, "furthest": phase})
             elif self.is_deferred:
                 await self.begin()
-            elif self._lease and self._until - datetime.now(UTC) < LEFT_FOR_A_CHANGE:
-                await self._update({})
-            else:
+            elif not self._is_running_out:
                 self._must_be_ours((await self.read())[1])
+            if self._is_running_out and not self.namespace_is_gone:  # also after a slow response
+                await self._update({})
+
+    @property
+    def _is_running_out(self) -> bool:
+        return bool(self._lease) and self._until - datetime.now(UTC) < LEFT_FOR_A_CHANGE
 
     async def write_down(self, **fields: object) -> None:
         """Write fields into the record that a later run needs to resume or to roll back."""
@@ -186,7 +193,7 @@ class Attempt:
         if self._written is None:
             return
         with suppress(ClusterError, Unreachable, LockLost, PreconditionFailed):
-            await self._update({"attempt": ""}, until=datetime.now(UTC))
+            await self._update({"attempt": ""}, lease=timedelta())
             self._tools.records[self._input.target.user_cluster] = self._written
 
     async def end_with_result(self) -> None:
@@ -202,7 +209,7 @@ class Attempt:
             self._tools.records[self._input.target.user_cluster] = self._written
             self.token, self._until = "", datetime.now(UTC)
 
-    async def _update(self, fields: Mapping[str, object], until: datetime | None = None) -> None:
+    async def _update(self, fields: Mapping[str, object], lease: timedelta | None = None) -> None:
         """Write fields and renew the lease. After a conflict, read the record again and check that it is still ours."""
         if self.is_deferred:
             await self.begin(fields=fields)
@@ -212,7 +219,7 @@ class Attempt:
             config_map, record = written
             self._must_be_ours(record)
             try:
-                await self._write(config_map, record.model_copy(update=fields), until)
+                await self._write(config_map, record.model_copy(update=fields), lease)
             except Conflict:
                 written = await self.read()
             else:
@@ -271,7 +278,11 @@ class Attempt:
             is_stale = (record.generation, record.attempt_number) > (fence.generation, info.attempt)
         else:  # the workflow was reset, and only the newest run may act
             newest = await self._tools.runs.is_newest(fence.workflow_id, fence.run_id)
-            is_stale = info.scheduled_time < record.updated_at if newest is None else not newest
+            if newest is None:
+                raise NotYet(
+                    "the workflow was reset, and Temporal does not say which of its runs is the newest"
+                )
+            is_stale = not newest
         if is_stale:
             raise LockLost(
                 f"stale attempt: it belongs to step {fence.generation},"
@@ -327,11 +338,11 @@ class Attempt:
         if chain is not Chain.RUNNING:
             raise LockLost("this run has ended, and its record was deleted")
 
-    async def _write(self, config_map: ConfigMap, record: Record, until: datetime | None = None) -> None:
+    async def _write(self, config_map: ConfigMap, record: Record, lease: timedelta | None = None) -> None:
         """Compare-and-swap: `Conflict` if the record has changed since `config_map` was read."""
-        now = datetime.now(UTC)
-        until = until or now + self._lease
-        written = record.model_copy(update={"until": until, "updated_at": now})
+        lease = self._lease if lease is None else lease
+        until, now = datetime.now(UTC) + lease, now_of(self._tools.cluster)
+        written = record.model_copy(update={"until": now + lease, "updated_at": now})
         manifest = config_map.with_fields({"data": record_data(self._tools, written)})
         try:
             replaced = await self._tools.cluster.replace(CONFIG_MAP, manifest)

@@ -1,13 +1,17 @@
 """Checks that a run makes before it takes the record or rolls back."""
 
 import asyncio
-from datetime import UTC, datetime
+import time
+from datetime import timedelta
 
 from replace_etcd.errors import EarlierChangesUnknown, LockLost
 from replace_etcd.models.phase import Phase
 from replace_etcd.models.record import Record
 from replace_etcd.models.recovery_steps import FencedInput
 from replace_etcd.step import report_progress
+
+LONGEST_LEASE = timedelta(seconds=30)
+"""No release gives an attempt a longer lease."""
 
 
 def must_know_earlier_changes(input: FencedInput) -> None:
@@ -24,7 +28,11 @@ def must_not_be_taken_by_hand(record: Record) -> None:
 
 
 async def wait_for_lease_end(record: Record) -> None:
-    """Sleep until the lease in the record has expired, so that its holder can no longer change anything."""
-    while (left := (record.until - datetime.now(UTC)).total_seconds()) > 0:
+    """Sleep for the whole lease of a record that was read before, so that its holder can no longer change anything.
+
+    The lease began before the record was read. How long before is not known without comparing two machines' clocks.
+    """
+    end = time.monotonic() + min(record.lease, LONGEST_LEASE).total_seconds()
+    while (left := end - time.monotonic()) > 0:
         report_progress(f"waiting {left:.0f} s until the lease of the previous attempt ends")
         await asyncio.sleep(min(left, 1.0))

@@ -91,7 +91,7 @@ class ScriptedRuns:
         return "temporal-cli:ann@host"
 
     async def is_newest(self, workflow_id: str, run_id: str) -> bool | None:
-        return self.newest.get(run_id)
+        return self.newest.get(run_id, True)
 
 
 class ActivityHarness:

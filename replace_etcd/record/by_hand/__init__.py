@@ -93,7 +93,7 @@ def _without_target(record: Record, settings: Settings) -> list[Step]:
         explanation="After you have released the record, a new run of replace-etcd continues from the state that it"
         " finds.",
     )
-    return [names, take_over(record, namespace, settings), inspect]
+    return [names, take_over(namespace, settings), inspect]
 
 
 def _namespace(record: Record) -> str:

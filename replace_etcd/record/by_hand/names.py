@@ -32,8 +32,11 @@ def basics(record: Record, namespace: str, settings: Settings) -> list[str]:
         f'field() {{ kubectl -n {quote(namespace)} get "$1" "$2" --ignore-not-found -o "jsonpath=$3"; }}',
         f"record() {{ field configmap {name} '{{.data.record\\.json}}'; }}",
         f'record_is_unchanged() {{ [ "$(record | grep -c {patterns})" = 3 ]; }}',
-        """lease() { record | sed -n 's/^ "until": "\\([^"]*\\)".*/\\1/p' | tr -dc 0-9 | cut -c1-14; }""",
-        'lease_has_ended() { [ "$(date -u +%Y%m%d%H%M%S)" -gt "$(lease)" ]; }',
+        """second() { printf '%s\\n' "$1" | sed -n "s/^ \\"$2\\": .*T..:..:\\(..\\).*/1\\1/p" | grep .; }""",
+        # The lease is shorter than a minute. Its length is known, but not how much is left by this machine's clock.
+        'lease() ( r=$(record) && a=$(second "$r" updated_at) && b=$(second "$r" until) &&'
+        " echo $(((b - a + 60) % 60)) )",
+        'lease_has_ended() ( seconds=$(lease) && sleep "$seconds" )',
     ]
 
 

@@ -27,7 +27,7 @@ from replace_etcd.settings import Settings
 RECORD_UID = "UID-OF-THE-RECORD"
 
 
-def take_over(record: Record, namespace: str, settings: Settings) -> Step:
+def take_over(namespace: str, settings: Settings) -> Step:
     """Return the step that locks out all workers: every activity attempt reads the record before any change."""
     patch = f"kubectl -n {quote(namespace)} patch configmap {quote(settings.record)} --type=merge"
     taken = f"""'{{"data":{{"{TAKEN_BY_HAND}":"'"${{USER:-somebody}}"'"}}}}'"""
@@ -38,8 +38,8 @@ def take_over(record: Record, namespace: str, settings: Settings) -> Step:
             "wait_until lease_has_ended",
             "record_is_unchanged || stop 'the record has changed: read these instructions again, and start anew'",
         ],
-        explanation=f"This takes half a minute at most (the last attempt may act until {record.until:%H:%M:%S} UTC). To"
-        " release the record later, so that a new run continues where you stopped:",
+        explanation="This takes half a minute at most."
+        " To release the record later, so that a new run continues where you stopped:",
         aside=f"{patch} -p {as_json({'data': {TAKEN_BY_HAND: None}})}",
     )
 
@@ -68,7 +68,7 @@ class Steps:
         )
         return [
             names(self.record, target, self.settings),
-            take_over(self.record, target.user_cluster, self.settings),
+            take_over(target.user_cluster, self.settings),
             *self.client_pod(),
             members,
         ]

@@ -1,7 +1,7 @@
 """The record's manual instructions: for any record, a valid shell script that acts only when that is safe."""
 
 import subprocess
-from datetime import UTC, datetime
+from datetime import datetime, timedelta
 from pathlib import Path
 from typing import Any
 
@@ -306,13 +306,15 @@ def test_instructions_detect_that_the_record_has_changed(
     assert terminal.succeeds("record_is_unchanged") is current
 
 
-@pytest.mark.parametrize(("until", "over"), [(NOW, True), (datetime(2999, 1, 1, tzinfo=UTC), False)])
-def test_the_lease_of_the_last_attempt_is_waited_out(
-    terminal: Terminal, tmp_path: Path, until: datetime, over: bool
+@pytest.mark.parametrize("seconds", [0, 30])
+@pytest.mark.parametrize("written", [NOW, NOW + timedelta(minutes=10, seconds=9)])
+def test_the_lease_of_the_last_attempt_is_waited_out_whatever_the_clocks_say(
+    terminal: Terminal, tmp_path: Path, written: datetime, seconds: int
 ) -> None:
-    (tmp_path / "record.json").write_text(record(until=until).to_data()["record.json"])
+    held = record(updated_at=written, until=written + timedelta(seconds=seconds))
+    (tmp_path / "record.json").write_text(held.to_data()["record.json"])
     terminal.kubectl(f"cat {tmp_path}/record.json")
-    assert terminal.succeeds("date() { echo 20260701120031; }; lease_has_ended") is over
+    assert terminal.succeeds(f'sleep() {{ [ "$1" = {seconds} ]; }}; lease_has_ended')
 
 
 def test_unreadable_lease_does_not_count_as_expired(terminal: Terminal) -> None:
