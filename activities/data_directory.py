@@ -56,6 +56,7 @@ from replace_etcd.models.failure import Failure
 from replace_etcd.models.kept_data import KeptDirectory
 from replace_etcd.models.steps import LeftInPlace, StepInput, UtilityPodInput
 from replace_etcd.models.target import ReplacementTarget
+from replace_etcd.observation.replica_pods import pods_of_replacement
 from replace_etcd.record.fence import fenced
 from replace_etcd.record.template_guard import guarded_edit
 from replace_etcd.step import MONTH, reporting, step
@@ -163,7 +164,7 @@ class DataDirectoryActivities(Activities):
         if isinstance(target.data_volume, HostPath):  # a pod of any namespace can mount it
             pods = await pods_on(self._tools, target.node)
         else:
-            pods = await self._tools.cluster.find(POD, target.user_cluster)
+            pods = await pods_of_replacement(self._tools, target)
         for pod in pods:
             if uses_data(pod, target) and pod.node_name and pod.uid != input.utility_uid and not is_held(pod):
                 error = PreconditionFailed if pod.is_terminating else VolumeTaken

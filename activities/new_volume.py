@@ -32,6 +32,7 @@ from replace_etcd.models.plan import Verdict
 from replace_etcd.models.remedy import Remedy
 from replace_etcd.models.steps import StepInput, StepResult
 from replace_etcd.models.target import ReplacementTarget
+from replace_etcd.observation.replica_pods import pods_of_replacement
 from replace_etcd.preflight.storage.new_volume import IN_PLACE_INSTEAD
 from replace_etcd.preflight.trials.pods import try_images
 from replace_etcd.preflight.trials.volume import try_volume
@@ -69,7 +70,7 @@ class NewVolumeActivities(Activities):
             stateful_set = await read_stateful_set(self._tools, target)
             planned = new_pod(stateful_set, target.replica)
             admitted, nodes, pods = await gather(
-                as_admitted(cluster, planned), cluster.find(NODE), cluster.find(POD, target.user_cluster)
+                as_admitted(cluster, planned), cluster.find(NODE), pods_of_replacement(self._tools, target)
             )
             places = places_for(admitted, nodes, pods)
             own_claim = claim_from_template(stateful_set, target.replica, target.claim)

@@ -22,7 +22,8 @@ from replace_etcd.errors import NoProgress, PreconditionFailed
 from replace_etcd.etcd.client import output_of
 from replace_etcd.etcd.command_results import denial_in
 from replace_etcd.etcd.health import ClusterHealth, read_statuses, with_comparison
-from replace_etcd.kubernetes.objects import Node
+from replace_etcd.kubernetes.nearby import nodes_around, nodes_to_place
+from replace_etcd.kubernetes.objects import Node, PodTemplate
 from replace_etcd.kubernetes.placement.scheduling import volume_fits
 from replace_etcd.kubernetes.pods.new_pod import new_pod
 from replace_etcd.membership.refusals import Refusals
@@ -42,7 +43,7 @@ from replace_etcd.models.remedy import Remedy
 from replace_etcd.observation.access import try_other_accesses
 from replace_etcd.observation.observe import observe, read_objects
 from replace_etcd.observation.reading import if_permitted
-from replace_etcd.observation.replica import TAIL_LINES, visible_nodes
+from replace_etcd.observation.replica import TAIL_LINES
 from replace_etcd.record.fence import Attempt, fenced
 from replace_etcd.recovery.answers import ANSWER_SECONDS, ask_running_members, read_stateful_set
 from replace_etcd.recovery.etcd_files import identity
@@ -73,9 +74,7 @@ class RecoveryMemberActivities(RecoveryActivities):
         Idempotent: it only reads.
         """
         target = changed(input.target, stateful_set_uid=await self._uid_of_etcd(input.target))
-        nodes = await visible_nodes(self._tools.cluster)
-        ready = None if nodes is None else {node.name: node for node in nodes if node.is_ready}
-        moved = await gather(*(self._member_if_changed(target, member, ready) for member in target.members))
+        moved = await gather(*(self._member_if_changed(target, member) for member in target.members))
         found = MembersObserved(stateful_set_uid=target.stateful_set_uid, members=[*filter(None, moved)])
         if target.action is Action.RESTORE and input.fence.phase is not Phase.SWITCHING:
             verdicts.must_have_volumes_for_quorum(target.voters, found.lost, self._tools.settings.record)
@@ -105,16 +104,15 @@ class RecoveryMemberActivities(RecoveryActivities):
         return found.uid
 
     async def _member_if_changed(
-        self, target: RecoveryTarget, member: RecoveryMember, ready: dict[str, Node] | None
+        self, target: RecoveryTarget, member: RecoveryMember
     ) -> RecoveryMember | None:
-        """Return the member as it is now; None if its volume can be used as the target says.
-
-        `ready` has the Ready nodes by name, and is None if this identity may not list nodes.
-        """
+        """Return the member as it is now; None if its volume can be used as the target says."""
         cluster, namespace = self._tools.cluster, target.user_cluster
         pod = await cluster.get(POD, member.pod, namespace)
         mounting = await cluster.get(POD, recovery_pod_name(member, self._tools.settings), namespace)
         nodes = [member.node, *(user.node_name for user in (pod, mounting) if user)]
+        found = await nodes_to_place(cluster, PodTemplate(), nodes)
+        ready = None if found is None else {node.name: node for node in found if node.is_ready}
         lost = next(
             (LostNode(name=name) for name in nodes if name and ready is not None and name not in ready), None
         )
@@ -137,6 +135,8 @@ class RecoveryMemberActivities(RecoveryActivities):
             return None
         name = claim.volume_name
         volume = await cluster.get(VOLUME, name) if name else None
+        if volume and not any(volume_fits(volume, node) for node in ready.values()):
+            ready = {node.name: node for node in await nodes_around(cluster, [], [volume]) if node.is_ready}
         places = [node for node in ready if volume and volume_fits(volume, ready[node])]
         if volume and not places:
             lost = lost or lost_node_of(volume, claim)

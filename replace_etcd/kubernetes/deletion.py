@@ -9,6 +9,7 @@ import re
 from replace_etcd.cluster import CONFIG_MAP, NAMESPACE, POD, STATEFUL_SET
 from replace_etcd.errors import ClusterError, Forbidden
 from replace_etcd.kubernetes.edits.held_pod import has_finalizer
+from replace_etcd.kubernetes.nearby import OF_STATEFUL_SETS
 from replace_etcd.kubernetes.objects import Pod, StatefulSet
 from replace_etcd.toolbox import Toolbox
 
@@ -22,7 +23,7 @@ async def why_deleted(tools: Toolbox, namespace: str, stateful_set: str, uid: st
     successor = None if found and found.is_terminating else found
     if (successor and successor.uid == uid) or (found and "orphan" in found.finalizers):
         return ""
-    pods = pods_named_after(stateful_set, await tools.cluster.find(POD, namespace))
+    pods = pods_named_after(stateful_set, await tools.cluster.find(POD, namespace, labels=OF_STATEFUL_SETS))
     return f"StatefulSet {namespace}/{stateful_set} is being deleted" if _are_deleted(pods, successor) else ""
 
 

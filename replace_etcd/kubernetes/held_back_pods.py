@@ -13,6 +13,7 @@ from dataclasses import dataclass, field
 from replace_etcd.cluster import CLAIM, POD, STATEFUL_SET, Kind
 from replace_etcd.errors import Conflict, Forbidden, Invalid, PreconditionFailed
 from replace_etcd.kubernetes.edits.patches import ChangePermit, guarded_delete
+from replace_etcd.kubernetes.nearby import OF_STATEFUL_SETS, named_pods
 from replace_etcd.kubernetes.objects import ControllerRevision, Pod, StatefulSet
 from replace_etcd.kubernetes.ordinals import is_below_partition, ordinal_of
 from replace_etcd.kubernetes.pods import lifecycle
@@ -70,7 +71,8 @@ async def create_held_back_pods(
     it does not own frees a name, and may retry only after minutes.
     """
     # The pods are read first: a scale-down or a deletion that has removed a pod then shows in the StatefulSet.
-    pods = {pod.name: pod for pod in await tools.cluster.find(POD, namespace)}
+    pods = {pod.name: pod for pod in await tools.cluster.find(POD, namespace, labels=OF_STATEFUL_SETS)}
+    pods |= await named_pods(tools.cluster, namespace, [name for name in among if name not in pods])
     if all(name in pods and not _needs_successor(pods[name]) for name in among):
         return Creation()
     found = await tools.cluster.get(STATEFUL_SET, stateful_set, namespace)

@@ -3,12 +3,13 @@
 from collections.abc import Sequence
 
 from replace_etcd.diagnosis.repair.decision import as_changed
+from replace_etcd.kubernetes.nearby import nodes_around
 from replace_etcd.membership.planned_stops import check_memory
 from replace_etcd.membership.successors import why_successors_are_refused, why_successors_cannot_start
 from replace_etcd.models.plan import Check, Judged
 from replace_etcd.models.recovery import RecoveryTarget
 from replace_etcd.models.repair import Edit, Repair
-from replace_etcd.observation.replica import visible_nodes
+from replace_etcd.observation.reading import if_permitted
 from replace_etcd.observation.value import Observation
 from replace_etcd.recovery.planned_template import with_planned_template
 from replace_etcd.recovery.repair.memory import with_limit_that_fits
@@ -30,7 +31,10 @@ async def with_planned_repair(
         failure = await why_successors_cannot_start(tools, target, pods, edits=edits, starts_containers=False)
         return failure.statements[0] if failure else ""
 
-    nodes = await visible_nodes(tools.cluster) or []
+    nodes = (
+        await if_permitted(nodes_around(tools.cluster, [pod.node_name for pod in observed.pods.values()]))
+        or []
+    )
     repair, of_memory = await with_limit_that_fits(observed, repair, nodes, why_refused)
     target, of_template = with_planned_template(with_repair(target, repair), observed)
     return Judged(target, [*of_memory, *await check_memory(tools, observed, target), *of_template])

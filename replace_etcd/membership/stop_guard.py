@@ -11,7 +11,7 @@ from collections.abc import Awaitable, Callable, Collection
 from dataclasses import replace
 from functools import partial
 
-from replace_etcd.cluster import POD, STATEFUL_SET
+from replace_etcd.cluster import STATEFUL_SET
 from replace_etcd.diagnosis.waiting import EtcdWatch
 from replace_etcd.errors import CannotStart, NotYet, PreconditionFailed
 from replace_etcd.etcd.administration import administer
@@ -20,6 +20,7 @@ from replace_etcd.etcd.command_results import answer_of, error_message
 from replace_etcd.etcd.serving import Serving, learner_pods_of, read_serving
 from replace_etcd.kubernetes.deletion import why_deleted
 from replace_etcd.kubernetes.edits.patches import ChangePermit
+from replace_etcd.kubernetes.nearby import named_pods
 from replace_etcd.membership import stop_rules
 from replace_etcd.membership.planned_stops import why_not_all_can_stop
 from replace_etcd.membership.recovery_marker import has_marker
@@ -155,8 +156,7 @@ async def _read_facts(
     tools: Toolbox, target: Target, replica: str, stop: Stop, serving: Serving
 ) -> StopFacts:
     cluster, namespace = tools.cluster, target.user_cluster
-    listed = {pod.name: pod for pod in await cluster.find(POD, namespace)}
-    pods = {name: listed[name] for name in target.member_pods if name in listed}
+    pods = await named_pods(cluster, namespace, target.member_pods)
     logs = {}
     for name in stop_rules.pods_in_start_script(target, serving, pods):
         member = MemberEvidence(name, target.container, pods[name])

@@ -6,11 +6,13 @@ What the identity may read is read, and the rest is tried. `OrderedReady` is no 
 from collections.abc import Collection, Iterable, Sequence
 from dataclasses import replace
 from enum import Enum, auto
+from functools import partial
 
 from replace_etcd.cluster import POD, STATEFUL_SET
 from replace_etcd.errors import Forbidden, PreconditionFailed
 from replace_etcd.kubernetes.held_back_pods import next_pod
 from replace_etcd.kubernetes.objects import Pod, StatefulSet
+from replace_etcd.kubernetes.pods import trial_pod
 from replace_etcd.kubernetes.pods.new_pod import new_pod
 from replace_etcd.kubernetes.pods.trial_pod import is_trial
 from replace_etcd.kubernetes.shapes.template_edits import edited_template, is_applied
@@ -55,7 +57,7 @@ async def why_successors_cannot_start(
         return error.failure
     if start is not Start.IN_SAME_POD:
         admitted, failure = await _try_creation(tools, successions, _passing_pods(successions))
-        if failure := failure or await _why_not_placed(tools, _without_passing(successions), admitted):
+        if failure := failure or await _why_not_placed(tools, successions, admitted, without_passing=True):
             return failure
     failure = _of_pods(successions, map(own_pod.why_references_fail, successions))
     if failure or not starts_containers:
@@ -106,7 +108,15 @@ async def _observe(
             template = edited_template(template, [edit])
     changed = found.with_template(template)
     pods = await gather(*(_successor(tools, target, changed, replica, start) for replica in replicas))
-    return [*await gather(*(observe_succession(tools, target, changed, pod) for pod in pods))]
+    return await _observe_pods(tools, target, changed, pods)
+
+
+async def _observe_pods(
+    tools: Toolbox, target: Target, stateful_set: StatefulSet, pods: Iterable[Pod], *, may_move: bool = False
+) -> list[Succession]:
+    passing = [trial_pod.LABEL, f"{LABEL}={target.stateful_set}"]
+    observe = partial(observe_succession, tools, target, stateful_set, selectors=passing, may_move=may_move)
+    return [*await gather(*map(observe, pods))]
 
 
 async def _successor(
@@ -146,10 +156,21 @@ async def _try_creation(
 
 
 async def _why_not_placed(
-    tools: Toolbox, successions: Sequence[Succession], admitted: Sequence[Pod]
+    tools: Toolbox,
+    successions: Sequence[Succession],
+    admitted: Sequence[Pod],
+    *,
+    without_passing: bool = False,
 ) -> Failure | None:
+    """Other nodes are read only if a pod does not fit on its member's node."""
+    successions = _without_passing(successions) if without_passing else successions
     if all(seen.nodes is not None for seen in successions):
-        return _of_pods(successions, own_pod.why_not_scheduled(successions, admitted))
+        if not any(own_pod.why_not_scheduled(successions, admitted)):
+            return None
+        first, pods = successions[0], [seen.own for seen in successions]
+        wider = await _observe_pods(tools, first.target, first.stateful_set, pods, may_move=True)
+        wider = _without_passing(wider) if without_passing else wider
+        return _of_pods(wider, own_pod.why_not_scheduled(wider, admitted))
     pairs = zip(successions, admitted, strict=True)
     verdicts = await gather(*(try_scheduler(tools, seen, pod) for seen, pod in pairs))
     return _of_pods(successions, map(own_pod.why_trial_not_scheduled, successions, verdicts))

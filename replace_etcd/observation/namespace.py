@@ -1,12 +1,22 @@
 """Observes the objects that a replacement depends on, apart from the members: owner, record, budget and options."""
 
 from collections.abc import Iterable
+from dataclasses import replace
+from datetime import datetime
 
 from replace_etcd.cluster import CONFIG_MAP, PDB, POD, SECRET, USER_CLUSTER
 from replace_etcd.errors import Forbidden
 from replace_etcd.kubernetes.edits.flag_copy import copy_of
-from replace_etcd.kubernetes.edits.stateful_set import owned_pods
-from replace_etcd.kubernetes.objects import ConfigMap, DisruptionBudget, Pod, StatefulSet, UserCluster
+from replace_etcd.kubernetes.edits.stateful_set import owned_pods, pods_of
+from replace_etcd.kubernetes.nearby import FEW, selector_text
+from replace_etcd.kubernetes.objects import (
+    ConfigMap,
+    DisruptionBudget,
+    LabelSelector,
+    Pod,
+    StatefulSet,
+    UserCluster,
+)
 from replace_etcd.kubernetes.placement.scheduling import matches_labels
 from replace_etcd.kubernetes.pods.new_pod import required_keys
 from replace_etcd.kubernetes.shapes.config_maps import ConfigMaps, read_config_maps
@@ -15,8 +25,8 @@ from replace_etcd.models.flag import FlagPlace
 from replace_etcd.models.record import Record
 from replace_etcd.models.target import ReplacementTarget
 from replace_etcd.observation.reading import if_permitted, or_unread
+from replace_etcd.observation.replica import now_of
 from replace_etcd.observation.value import Unread
-from replace_etcd.runtime.gather import gather
 from replace_etcd.temporal.runs import Chain
 from replace_etcd.toolbox import Toolbox
 
@@ -27,6 +37,11 @@ References = dict[tuple[str, str], ConfigMap | Unread | None]
 async def read_version(tools: Toolbox) -> str:
     """Return the admin cluster's version of Kubernetes."""
     return await tools.cluster.version()
+
+
+def read_time(tools: Toolbox) -> datetime:
+    """Return the API server's time."""
+    return now_of(tools.cluster)
 
 
 async def read_owner(tools: Toolbox, name: str) -> UserCluster | Unread | None:
@@ -56,9 +71,8 @@ async def observe_record(tools: Toolbox, namespace: str, workflow_id: str) -> tu
 
 
 async def read_pods(tools: Toolbox, stateful_set: StatefulSet) -> dict[str, Pod]:
-    """Return the StatefulSet's pods by name, from the list of the whole namespace, which later observations need."""
-    pods = await tools.cluster.find(POD, stateful_set.namespace)
-    return {pod.name: pod for pod in owned_pods(pods, stateful_set)}
+    """Return the StatefulSet's pods by name."""
+    return {pod.name: pod for pod in await pods_of(tools, stateful_set)}
 
 
 async def read_options(
@@ -107,12 +121,16 @@ async def read_budget(
 async def find_budget(tools: Toolbox, stateful_set: StatefulSet) -> DisruptionBudget | None:
     """Return the PDB that selects the StatefulSet's pods and no others; None unless exactly one PDB does."""
     namespace = stateful_set.namespace
-    both = gather(tools.cluster.find(PDB, namespace), tools.cluster.find(POD, namespace))
-    budgets, pods = await if_permitted(both) or ([], [])
+    budgets = await if_permitted(tools.cluster.find(PDB, namespace)) or []
     labels = stateful_set.template.labels
-    others = [pod for pod in pods if not owned_pods([pod], stateful_set)]
+
+    async def selects_others(budget: DisruptionBudget) -> bool:
+        selector, at_most = selector_text(budget.selector or LabelSelector()), stateful_set.replicas + FEW
+        pods = await tools.cluster.find(POD, namespace, labels=selector, at_most=at_most)
+        return any(_selects(budget, pod.labels) and not owned_pods([pod], stateful_set) for pod in pods)
+
     of_etcd = [budget for budget in budgets if _selects(budget, labels)]
-    found = [budget for budget in of_etcd if not any(_selects(budget, pod.labels) for pod in others)]
+    found = [budget for budget in of_etcd if await if_permitted(selects_others(budget)) is False]
     return found[0] if len(found) == 1 else None
 
 
@@ -126,7 +144,9 @@ async def secrets_with_prefix(tools: Toolbox, namespace: str, pod: Pod, prefix: 
     mounted = [volume.secret.name for volume in pod.volumes if volume.secret]
     if names := [name for name in mounted if name.startswith(prefix)]:
         return names
-    if (secrets := await if_permitted(tools.cluster.find(SECRET, namespace))) is None:
+    if (
+        secrets := await if_permitted(tools.cluster.find(replace(SECRET, is_only_metadata=True), namespace))
+    ) is None:
         return None
     return [secret.name for secret in secrets if secret.name.startswith(prefix)]
 

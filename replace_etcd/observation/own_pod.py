@@ -1,12 +1,21 @@
 """Observes what a member's next pod depends on, before that pod takes the place of the present pod."""
 
+from collections.abc import Collection
 from contextlib import suppress
 from dataclasses import dataclass
 
-from replace_etcd.cluster import CLAIM, NODE, POD, VOLUME, Kind
+from replace_etcd.cluster import CLAIM, POD, VOLUME, Kind
 from replace_etcd.errors import ClusterError
 from replace_etcd.etcd.serving import learner_pod_of
 from replace_etcd.kubernetes.edits.held_pod import is_held
+from replace_etcd.kubernetes.nearby import (
+    hosts_that_matter,
+    merged,
+    nodes_of_volume,
+    nodes_to_place,
+    pods_around,
+    selectors_in,
+)
 from replace_etcd.kubernetes.objects import Claim, Node, PersistentVolume, Pod, ResourceQuota, StatefulSet
 from replace_etcd.kubernetes.placement.resources import growth
 from replace_etcd.kubernetes.shapes.config_maps import ConfigMaps
@@ -39,7 +48,7 @@ class Succession:
     nodes: list[Node] | None
     """None if nodes may not be read."""
     volumes: list[PersistentVolume]
-    """The PersistentVolumes of all claims, if the data is on a claim; empty if one of them is not known."""
+    """The PersistentVolumes of all claims, if the pod may move with them; empty if one of them is not known."""
 
     @property
     def replica(self) -> str:
@@ -86,23 +95,41 @@ async def read_present_pods(tools: Toolbox, target: Target, replica: str) -> tup
 
 
 async def observe_succession(
-    tools: Toolbox, target: Target, stateful_set: StatefulSet, own: Pod
+    tools: Toolbox,
+    target: Target,
+    stateful_set: StatefulSet,
+    own: Pod,
+    *,
+    selectors: Collection[str] = (),
+    may_move: bool = False,
 ) -> Succession:
-    """Read what the pod `own` needs. The pods of other namespaces matter only if it needs more of its node."""
+    """Read what the pod `own` needs on the member's node; if it `may_move` or has no node, also on other nodes.
+
+    The pods of other namespaces matter only if it needs more of its node. `selectors` select further pods.
+    """
     cluster, namespace = tools.cluster, target.user_cluster
     held, learner = await read_present_pods(tools, target, own.name)
     present = learner or held
-    pods = await cluster.find(POD, namespace)
-    if present and growth(own, present) and (node := present.node_name):
+    node = present.node_name if present else ""
+    may_move = may_move or not node
+    selectors = [*selectors_in(own), *selectors]
+    pods = await pods_around(
+        cluster, namespace, node, names=target.member_pods, selectors=selectors, everywhere=may_move
+    )
+    if present and node and growth(own, present):
         pods += await if_permitted(cluster.find(POD, fields=f"spec.nodeName={node}")) or []
     leaving = [pod.uid for pod in (held, learner) if pod]
     others = {pod.uid: pod for pod in pods if pod.uid not in leaving}
     claims = {name: await cluster.get(CLAIM, name, namespace) for name in own.claim_names}
     is_unseen = isinstance(target, ReplacementTarget) and target.node_uid == UNSEEN
-    nodes = None if is_unseen else await if_permitted(cluster.find(NODE))
+    nodes = (
+        None if is_unseen else await nodes_to_place(cluster, own, [node, *hosts_that_matter(own, pods, ())])
+    )
     bound = [claim.volume_name if claim else "" for claim in claims.values()]
-    is_known = nodes and all(bound) and _is_on_claim(target)
+    is_known = may_move and nodes is not None and all(bound) and _is_on_claim(target)
     volumes = [await if_permitted(cluster.get(VOLUME, name)) for name in bound] if is_known else []
+    if nodes is not None and may_move and (not node or (volumes and all(volumes))):
+        nodes = merged(nodes, await nodes_of_volume(cluster, next(filter(None, volumes), None)))
     return Succession(
         target,
         held,

@@ -3,7 +3,7 @@
 from dataclasses import dataclass, field
 from typing import TypeAlias
 
-from replace_etcd.cluster import CLAIM, NODE, PDB, POD, VOLUME, Kind
+from replace_etcd.cluster import CLAIM, NODE, PDB, VOLUME, Kind
 from replace_etcd.kubernetes.edits.stateful_set import read_stateful_set
 from replace_etcd.kubernetes.fleet_stop import stop_reason
 from replace_etcd.kubernetes.objects import Claim, DisruptionBudget, Node, NotFound, PersistentVolume, Pod, R
@@ -13,6 +13,7 @@ from replace_etcd.models.data_volume import ClaimedVolume
 from replace_etcd.models.target import UNSEEN, ReplacementTarget
 from replace_etcd.observation.observe import read_objects
 from replace_etcd.observation.reading import or_unread
+from replace_etcd.observation.replica_pods import pods_of_replacement
 from replace_etcd.observation.value import FailedRead
 from replace_etcd.runtime.gather import gather
 from replace_etcd.toolbox import Toolbox
@@ -99,6 +100,6 @@ async def observe_planned(
             get(NODE, "" if target.node_uid == UNSEEN else target.node),
             get(PDB, target.pdb if with_budget else "", target.user_cluster),
         ),
-        gather(or_unread("the pods", tools.cluster.find(POD, target.user_cluster)), stop()),
+        gather(or_unread("the pods", pods_of_replacement(tools, target)), stop()),
     )
     return PlannedObjects(claim, node, budget, pods, reason, volume, name)

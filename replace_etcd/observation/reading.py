@@ -5,7 +5,7 @@ from typing import Any, cast
 
 from replace_etcd.cluster import NODE, AdminCluster, Kind
 from replace_etcd.errors import Forbidden, ReplacementError
-from replace_etcd.kubernetes.objects import R, Resource
+from replace_etcd.kubernetes.objects import R
 from replace_etcd.observation.value import FailedRead, T
 from replace_etcd.runtime.node_list import NodeList
 
@@ -36,7 +36,7 @@ class _ReadOnce:
     def __init__(self, cluster: AdminCluster, nodes: NodeList) -> None:
         self._cluster = cluster
         self._nodes = nodes
-        self._found: dict[tuple[Kind[Resource], str | None, str | None, str | None], list[Any]] = {}
+        self._found: dict[tuple[object, ...], list[Any]] = {}
 
     def __getattr__(self, name: str) -> Any:
         return getattr(self._cluster, name)
@@ -48,12 +48,13 @@ class _ReadOnce:
         *,
         fields: str | None = None,
         labels: str | None = None,
+        at_most: int | None = None,
     ) -> list[R]:
-        asked = (kind, namespace, fields, labels)
+        asked = (kind, namespace, fields, labels, at_most)
         if asked not in self._found:
             self._found[asked] = await (
                 self._nodes.read(self._cluster)
-                if asked == (NODE, None, None, None)
-                else self._cluster.find(kind, namespace, fields=fields, labels=labels)
+                if asked == (NODE, None, None, None, None)
+                else self._cluster.find(kind, namespace, fields=fields, labels=labels, at_most=at_most)
             )
         return self._found[asked]

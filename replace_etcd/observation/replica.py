@@ -3,7 +3,6 @@
 A diagnosis is possible with partial evidence, so an object that may not be read is noted as `Unread`.
 """
 
-import asyncio
 import re
 from collections.abc import Awaitable, Callable, Sequence
 from dataclasses import replace
@@ -11,9 +10,10 @@ from datetime import UTC, datetime, timedelta
 from functools import partial
 from itertools import count
 
-from replace_etcd.cluster import CLAIM, EVENT, NODE, STORAGE_CLASS, VOLUME, AdminCluster
+from replace_etcd.cluster import CLAIM, EVENT, NODE, STORAGE_CLASS, VOLUME, AdminCluster, ReadOnly
 from replace_etcd.errors import ClusterError, Forbidden, Unreachable
 from replace_etcd.etcd.command_results import CommandOutcome, answer_of
+from replace_etcd.kubernetes.nearby import nodes_around
 from replace_etcd.kubernetes.objects import Event, Node, Pod, PodTemplate, StatefulSet
 from replace_etcd.kubernetes.placement.nodes import node_of_volume
 from replace_etcd.kubernetes.placement.scheduling import unmet_selectors, volume_fits
@@ -27,7 +27,7 @@ BACK_OFF = "CrashLoopBackOff"
 TAIL_LINES = 3000
 """How many log lines to read. After a crash, Go prints the stack of every goroutine below the line with the error."""
 LOG_SECONDS = 5.0
-"""The timeout for reading a log. Without it, a kubelet that hangs would use up the whole timeout of a request."""
+"""The longest silence while a log is read. A kubelet that hangs must not use up the whole timeout of a request."""
 RECENT_SECONDS = 8
 """How far back the recent log goes. A member that cannot reach its peers logs a warning at least every 5 s."""
 RECENTLY = timedelta(minutes=5)
@@ -105,7 +105,7 @@ async def with_storage(
 
 
 async def visible_nodes(cluster: AdminCluster) -> list[Node] | None:
-    """Return all nodes; None for an identity that may not list them, such as the admin of one namespace."""
+    """Return all nodes, for a decision that may choose any; None for an identity that may not list them."""
     return await if_permitted(cluster.find(NODE))
 
 
@@ -114,13 +114,16 @@ async def with_node(
 ) -> MemberEvidence:
     """Add the pod's node. For an unscheduled pod, add the node to which its volume is bound, if any."""
     try:
-        nodes = await cluster.find(NODE) if nodes is None else nodes
+        if nodes is None:
+            nodes = await nodes_around(cluster, [(member.pod or Pod()).node_name], member.volumes.values())
+        if (name := node_name_of(member, nodes)) and all(node.name != name for node in nodes):
+            nodes = [*nodes, *await nodes_around(cluster, [name])]
     except Forbidden as error:
         return replace(member, unread=(*member.unread, Unread("nodes", str(error))))
     ready = [node for node in nodes if node.is_ready] if member.volumes else []
     is_lost = any(not any(volume_fits(volume, node) for node in ready) for volume in member.volumes.values())
     member = replace(member, is_volume_lost=is_lost)
-    if not (name := node_name_of(member, nodes)):
+    if not name:
         return member
     node = next((node for node in nodes if node.name == name), None)
     if node is None:
@@ -227,7 +230,7 @@ async def _logs(cluster: AdminCluster, namespace: str, member: MemberEvidence) -
     if not (is_hidden and status.is_running):
         return logs
     newest = f'$(stat -c "%Y %n" {HIDDEN_LOGS} | sort -n | tail -n 1 | cut -d " " -f 2-)'
-    command = ["sh", "-c", f'tail -n {TAIL_LINES} "{newest}"']
+    command = ReadOnly(["sh", "-c", f'tail -n {TAIL_LINES} "{newest}"'])
     run = partial(cluster.execute, namespace, member.runs_in, status.name, command, seconds=LOG_SECONDS)
     answer = await answer_of(run)
     if answer.value is None or answer.value.exit_code:
@@ -242,17 +245,15 @@ def _written_elsewhere(member: MemberEvidence) -> str:
     return f"etcd writes its log to {outputs}" if is_elsewhere else ""
 
 
-async def _log(read: Callable[[], Awaitable[str]], *, wanted: bool = True) -> CommandOutcome[str]:
+async def _log(read: Callable[..., Awaitable[str]], *, wanted: bool = True) -> CommandOutcome[str]:
     if not wanted:
         return CommandOutcome()
     try:
-        async with asyncio.timeout(LOG_SECONDS):
-            text = await read()
-    except TimeoutError:
-        return CommandOutcome(
-            error=Unreachable(f"the kubelet has not sent the log within {LOG_SECONDS:.0f} s")
-        )
+        text = await read(silence=LOG_SECONDS)
     except (ClusterError, Unreachable) as error:
+        if isinstance(error.__cause__, TimeoutError):
+            silent = f"the kubelet has not sent the log within {LOG_SECONDS:.0f} s"
+            return CommandOutcome(error=Unreachable(silent))
         return CommandOutcome(error=error)
     if text.startswith(LOG_IS_GONE):
         return CommandOutcome(error=Unreachable(text))

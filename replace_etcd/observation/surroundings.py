@@ -6,6 +6,16 @@ from datetime import datetime
 from replace_etcd.cluster import CLAIM, LEASE, NODE, POD, STORAGE_CLASS, VOLUME
 from replace_etcd.errors import Forbidden, ReplacementError
 from replace_etcd.kubernetes.edits.drain import pods_on
+from replace_etcd.kubernetes.nearby import (
+    OF_STATEFUL_SETS,
+    hosts_that_matter,
+    merged,
+    nodes_around,
+    nodes_of_volume,
+    nodes_to_place,
+    pods_around,
+    selectors_in,
+)
 from replace_etcd.kubernetes.objects import (
     Claim,
     Lease,
@@ -19,12 +29,14 @@ from replace_etcd.kubernetes.objects import (
 from replace_etcd.kubernetes.placement.binding import Binding, matching_volumes, predict_binding
 from replace_etcd.kubernetes.placement.nodes import NODE_LEASES
 from replace_etcd.kubernetes.placement.scheduling import volume_fits
+from replace_etcd.kubernetes.pods.learner_pod import learner_pod_name
+from replace_etcd.kubernetes.pods.utility_pod import utility_name
 from replace_etcd.kubernetes.shapes.hosted_etcd import is_etcd_pod
 from replace_etcd.models.free_volumes import VolumeDemand
 from replace_etcd.models.phase import PAST_THE_REMOVAL
 from replace_etcd.observation.namespace import record_in
 from replace_etcd.observation.reading import if_permitted, or_unread
-from replace_etcd.observation.replica import STORAGE, VOLUMES, node_name_of, visible_nodes
+from replace_etcd.observation.replica import STORAGE, VOLUMES, node_name_of
 from replace_etcd.observation.value import MemberEvidence, Unread
 from replace_etcd.runtime.gather import gather
 from replace_etcd.toolbox import Toolbox
@@ -35,8 +47,9 @@ class Surroundings:
     """The nodes, pods and storage around one replica."""
 
     nodes: list[Node] = field(default_factory=list)
+    """The nodes that decide whether the pod can stay on its node; see `with_other_nodes`."""
     pods: list[Pod] = field(default_factory=list)
-    """All pods of the namespace."""
+    """The pods of the namespace that matter to the replica."""
     claims: dict[str, Claim] = field(default_factory=dict)
     """By name, the existing claims of the replica's pod and of its next pod."""
     volumes: dict[str, PersistentVolume] = field(default_factory=dict)
@@ -60,12 +73,32 @@ async def observe_surroundings(
     cluster, namespace = tools.cluster, stateful_set.namespace
     if why := next((fact.why for fact in member.unread if fact.what == STORAGE), ""):
         raise ReplacementError(why)
-    nodes, pods = await gather(visible_nodes(cluster), cluster.find(POD, namespace))
+    template, own_node = stateful_set.template, (member.pod or Pod()).node_name or last_node
+    pods = await pods_around(
+        cluster,
+        namespace,
+        own_node,
+        names=[
+            *stateful_set.pod_names,
+            learner_pod_name(member.name),
+            utility_name(tools.settings, member.name),
+        ],
+        claims=[claim.name for claim in member.claims],
+        selectors=selectors_in(template),
+    )
+    hosts = [own_node, *hosts_that_matter(template, pods, stateful_set.pod_names)]
+    nodes = await nodes_to_place(cluster, template, hosts, member.volumes.values())
     claims = {claim.name: claim for claim in member.claims}
     for name in set(stateful_set.template.claim_names) - set(claims):
         claims |= {name: claim} if (claim := await cluster.get(CLAIM, name, namespace)) else {}
     volumes = {volume.name: volume for volume in member.volumes.values()}
+    if (
+        nodes is not None and not own_node
+    ):  # the nodes of the survivors do not show whether the volume has others
+        nodes = merged(nodes, await nodes_around(cluster, [], volumes.values()))
     node = node_name_of(member, nodes or [], last_node)
+    if nodes is not None and node not in hosts:
+        nodes = merged(nodes, await nodes_around(cluster, [node]))
     seen = Surroundings(nodes or [], pods, claims, volumes, node, sees_nodes=nodes is not None)
     seen = replace(seen, sees_volumes=all(fact.what != VOLUMES for fact in member.unread), now=cluster.now())
     if nodes is None or not node:
@@ -77,9 +110,26 @@ async def observe_surroundings(
     )
     etcds = [] if isinstance(on_node, Unread) else _etcd_pods(tools, on_node)
     others = sorted({pod.namespace for pod in etcds} - {namespace})
-    listed = await gather(*(cluster.find(POD, each) for each in others))
+    listed = await gather(*(cluster.find(POD, each, labels=OF_STATEFUL_SETS) for each in others))
     neighbours = {each: _etcd_pods(tools, found) for each, found in zip(others, listed, strict=True)}
     return replace(seen, lease=lease, on_node=on_node, neighbours=neighbours)
+
+
+async def with_nodes_of_volume(tools: Toolbox, around: Surroundings, claim: Claim) -> Surroundings:
+    """Add the other nodes to which the pod could move with its volume."""
+    if not (around.sees_nodes and around.sees_volumes):
+        return around
+    others = await nodes_of_volume(tools.cluster, around.volumes.get(claim.volume_name))
+    return replace(around, nodes=merged(others, around.nodes))
+
+
+async def with_other_nodes(tools: Toolbox, around: Surroundings, namespace: str) -> Surroundings:
+    """Add all nodes and the namespace's pods on them, for a pod that may move to any node with a new volume."""
+    if not around.sees_nodes:
+        return around
+    nodes, pods = await gather(read_nodes(tools), pods_around(tools.cluster, namespace, "", names=()))
+    by_name = {pod.name: pod for pod in (*pods, *around.pods)}
+    return replace(around, nodes=merged(nodes, around.nodes), pods=[*by_name.values()])
 
 
 def _etcd_pods(tools: Toolbox, pods: list[Pod]) -> list[Pod]:

@@ -8,6 +8,7 @@ from replace_etcd.cluster import CONFIG_MAP, SECRET, SERVICE, AdminCluster, Kind
 from replace_etcd.errors import Forbidden
 from replace_etcd.kubernetes.edits.stateful_set import has_other_revision
 from replace_etcd.kubernetes.held_back_pods import REVISION
+from replace_etcd.kubernetes.nearby import selector_text
 from replace_etcd.kubernetes.objects import ControllerRevision, Pod, Resource, StatefulSet
 from replace_etcd.kubernetes.shapes.admission import template_of
 from replace_etcd.observation.reading import or_unread
@@ -48,7 +49,9 @@ async def read_revisions(cluster: AdminCluster, stateful_set: StatefulSet) -> li
     # Check the permission first, so that no forbidden request appears in the API server's audit log.
     if not await cluster.permitted("list", "apps", REVISION.plural, stateful_set.namespace):
         return None
-    revisions = await cluster.find(REVISION, stateful_set.namespace)
+    revisions = await cluster.find(
+        REVISION, stateful_set.namespace, labels=selector_text(stateful_set.selector)
+    )
     own = [
         revision for revision in revisions if any(owner.uid == stateful_set.uid for owner in revision.owners)
     ]

@@ -2,6 +2,7 @@
 
 from collections.abc import Collection, Iterable
 from dataclasses import dataclass, field, replace
+from datetime import datetime
 from typing import Any, Self
 
 from replace_etcd.diagnosis.evidence.pod_deletion import in_pod
@@ -29,9 +30,11 @@ from replace_etcd.models.plan import Check, DrainedPod, Evidence, Member, Resume
 from replace_etcd.models.plan import Judged as Judged  # noqa: PLC0414 - the checks take all their values from here
 from replace_etcd.models.record import Record
 from replace_etcd.models.remedy import Remedy
+from replace_etcd.models.steps import LONG_AGO
 from replace_etcd.models.target import OtherMember, ReplacementTarget, Survivor
 from replace_etcd.observation.files import NO_PROGRAM
 from replace_etcd.observation.value import Observation, of_objects
+from replace_etcd.preflight.failed_check import remedy_for_failed_check
 from replace_etcd.settings import Settings
 
 
@@ -71,6 +74,8 @@ class Manifest:
     pods: dict[str, Pod] = field(default_factory=dict)
     is_vendors: bool = False
     """Whether the vendor's runbook is written for this etcd."""
+    read_at: datetime = field(default=LONG_AGO, compare=False)
+    """When the pods were read, by the API server's clock."""
 
     @classmethod
     def of(cls, stateful_set: StatefulSet, settings: Settings) -> Self:
@@ -265,7 +270,7 @@ class Resumption:
 
     def could_not_check(self, name: str, error: Exception) -> Check:
         """Return the verdict of a check of the successor that has ended with an error."""
-        remedy = Remedy.of("fix this error").then_start_again()
+        remedy = remedy_for_failed_check(error)
         return self.refuse_unless_removed(name, f"could not be checked: {error}", remedy)
 
 

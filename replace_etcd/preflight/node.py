@@ -28,7 +28,6 @@ from replace_etcd.preflight.facts import (
 from replace_etcd.preflight.procedure import PlannedProcedure
 from replace_etcd.preflight.storage.claims import remedy_with_new_claim
 from replace_etcd.preflight.storage.new_volume import or_move
-from replace_etcd.settings import Settings
 
 
 def find_volume(manifest: Manifest, replica: str, claims: dict[str, Claim]) -> Judged[ReplicaVolume | None]:
@@ -144,11 +143,6 @@ def check_cordon(node: Node, *, may_be_ours: bool) -> Judged[ReplicaNode]:
         )
         checks.insert(0, Check.warn("no cordon", evidence))
     return Judged(ReplicaNode(node, cordon_is_ours=is_cordoned), checks)
-
-
-def utility_name(settings: Settings, replica: str) -> str:
-    """Return the name of the replica's utility Pod."""
-    return f"{settings.utility_name_prefix}-{replica.rpartition('-')[2]}"
 
 
 def check_utility_pod(

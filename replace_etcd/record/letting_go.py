@@ -10,6 +10,7 @@ from replace_etcd.kubernetes.deletion import pods_named_after, why_deleted
 from replace_etcd.kubernetes.edits import held_pod
 from replace_etcd.kubernetes.edits.headless_service import restore_headless_service
 from replace_etcd.kubernetes.edits.patches import UNFENCED
+from replace_etcd.kubernetes.nearby import OF_STATEFUL_SETS
 from replace_etcd.kubernetes.pods.learner_pod import learner_pod_name
 from replace_etcd.kubernetes.pods.next_volume import NextVolume
 from replace_etcd.kubernetes.pods.utility_pod import utility_pod_name
@@ -32,7 +33,11 @@ async def find_deleted(tools: Toolbox, namespace: str) -> list[DeletedEtcd]:
     """Return each etcd of the namespace that is being deleted, and has a held pod or a replacement in place."""
     record = await readable_record(tools, namespace)
     target = record.target if record and record.target and record.target.procedure.holds_pod else None
-    held = [pod for pod in await tools.cluster.find(POD, namespace) if held_pod.has_finalizer(pod)]
+    held = [
+        pod
+        for pod in await tools.cluster.find(POD, namespace, labels=OF_STATEFUL_SETS)
+        if held_pod.has_finalizer(pod)
+    ]
     names = {pod.name.rpartition("-")[0] for pod in held} | ({target.stateful_set} if target else set())
     found = []
     for name in sorted(names):

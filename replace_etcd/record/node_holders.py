@@ -7,22 +7,24 @@ cordon keeps a pod from starting on data that must not serve, so every doubt lea
 
 import logging
 from dataclasses import dataclass
-from datetime import UTC, datetime
+from datetime import datetime, timedelta
 from enum import Enum
 
 from pydantic import ValidationError
 
-from replace_etcd.cluster import CONFIG_MAP, NAMESPACE, NODE, POD
+from replace_etcd.cluster import CONFIG_MAP, NAMESPACE, NODE
 from replace_etcd.errors import Forbidden, Invalid, UnknownRecord
 from replace_etcd.kubernetes.edits import cordon
 from replace_etcd.kubernetes.edits.out_of_service import taint_holders
 from replace_etcd.kubernetes.edits.patches import tested
-from replace_etcd.kubernetes.objects import Node
+from replace_etcd.kubernetes.nearby import unscheduled_pods
+from replace_etcd.kubernetes.objects import ConfigMap, Node
 from replace_etcd.models import Message
 from replace_etcd.models.failure import as_line
 from replace_etcd.models.phase import Phase
 from replace_etcd.models.record import Record
 from replace_etcd.models.steps import LONG_AGO, Fence
+from replace_etcd.observation.replica import now_of
 from replace_etcd.temporal.runs import Chain
 from replace_etcd.toolbox import Toolbox
 
@@ -126,14 +128,14 @@ async def release_from_gone_holders(tools: Toolbox, node: Node, *, but: str = ""
 async def _state_of(tools: Toolbox, node: Node, user_cluster: str) -> tuple[HolderState, str]:
     deleted = HolderState.GONE, f"namespace {user_cluster} was deleted"
     try:
-        record = await read_record(tools, user_cluster)
+        stored = await tools.cluster.get(CONFIG_MAP, tools.settings.record, user_cluster)
     except Forbidden:  # the worker's RoleBinding is deleted with its namespace
         if await _is_deleted(tools, user_cluster):
             return deleted
         raise
     has_cordon = cordon.HOLDER_PREFIX + user_cluster in cordon.cordon_holders(node)
-    if record is not None:
-        return await _state_by_record(tools, record, has_cordon=has_cordon)
+    if stored is not None:
+        return await _state_by_record(tools, stored, has_cordon=has_cordon)
     if await _is_deleted(tools, user_cluster):
         return deleted
     return await _state_by_annotation(tools, node, user_cluster, has_cordon=has_cordon)
@@ -150,26 +152,34 @@ async def _state_by_annotation(
     if is_open := _unless_closed(await tools.runs.state_of(run.as_record()), run.workflow_id):
         return is_open
     why = f"{run.workflow_id} has ended, and its record was deleted"
-    pods = await tools.cluster.find(POD, user_cluster) if has_cordon else []
+    pods = await unscheduled_pods(tools.cluster, user_cluster) if has_cordon else []
     if waiting := [pod.name for pod in pods if not pod.node_name]:
         return HolderState.UNFINISHED, f"{why}; without the cordon, {', '.join(waiting)} could start"
     return HolderState.GONE, why
 
 
-async def _state_by_record(tools: Toolbox, record: Record, *, has_cordon: bool) -> tuple[HolderState, str]:
+async def _state_by_record(tools: Toolbox, stored: ConfigMap, *, has_cordon: bool) -> tuple[HolderState, str]:
+    record = Record.from_data(stored.data)
     if record.taken_by_hand:
         return HolderState.ACTIVE, f"{record.taken_by_hand} continues {record.workflow_id} by hand"
     chain = Chain.CLOSED if record.outcome else await tools.runs.state_of(record)
     if is_open := _unless_closed(chain, f"{record.workflow_id} (phase {record.phase.value})"):
         return is_open
     why = f"{record.workflow_id} has ended in phase {record.phase.value}"
-    if record.until > datetime.now(UTC):  # its last attempt may still send a change
+    if _is_leased(stored, record, now_of(tools.cluster)):  # its last attempt may still send a change
         return HolderState.INTERRUPTED, why
     if not has_cordon:
         return HolderState.GONE, why
     if record.outcome or not tools.settings.janitor_interval_seconds:
         return HolderState.UNFINISHED, as_line(why, record.reason)
     return HolderState.INTERRUPTED, why
+
+
+def _is_leased(stored: ConfigMap, record: Record, now: datetime) -> bool:
+    """The lease counts from the API server's own time of the last write, which has whole seconds."""
+    times = [write.written_at for write in stored.managed_fields if write.written_at]
+    written = max(times) + timedelta(seconds=1) if times else record.updated_at
+    return bool(record.lease) and now < written + record.lease
 
 
 def _unless_closed(chain: Chain, run: str) -> tuple[HolderState, str] | None:

@@ -7,7 +7,7 @@ from replace_etcd.kubernetes.edits.stateful_set import (
     flag_in_pod,
     flag_of,
     has_other_revision,
-    owned_pods,
+    pods_of,
     read_stateful_set,
 )
 from replace_etcd.kubernetes.objects import Pod
@@ -53,20 +53,19 @@ class RunbookTraces:
         flag = flag_of(stateful_set, target)
         if flag != target.flag.original:
             problems.append(f"the flag of the template is {flag!r}")
-        pods = await tools.cluster.find(POD, target.user_cluster)
         # A pod keeps `existing` where a restart could cost its data, or would give it somebody else's template.
         # A pod that was not restarted beside a failed survivor is labelled with the template's revision.
         is_planned = template_digest(stateful_set, target.flag) == target.template_digest
         is_restarted = target.data_volume.follows_replica and is_planned
         outdated = [
             pod
-            for pod in owned_pods(pods, stateful_set)
+            for pod in await pods_of(tools, stateful_set)
             if is_restarted and flag_in_pod(pod, target) != flag and has_other_revision(pod, stateful_set)
         ]
         for pod in await pods_of_this_run(tools, target, outdated):
             problems.append(f"pod {pod.name} still has the flag {flag_in_pod(pod, target)!r}")
         utility = utility_pod_name(target, tools.settings)
-        if any(pod.name == utility for pod in pods):
+        if await tools.cluster.get(POD, utility, target.user_cluster):
             problems.append("the utility Pod is still there")
         node = await tools.cluster.get(NODE, target.node)
         if node is not None and HOLDER_PREFIX + target.user_cluster in cordon_holders(node):

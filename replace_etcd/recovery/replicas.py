@@ -10,7 +10,8 @@ carries the reason why a replica cannot be recovered, and the caller turns that 
 
 from replace_etcd.cluster import CLAIM, LEASE, STORAGE_CLASS, VOLUME, AdminCluster
 from replace_etcd.etcd.etcdctl import belongs_to, reachable_urls
-from replace_etcd.kubernetes.objects import Claim, Node, NotFound, PersistentVolume, StatefulSet
+from replace_etcd.kubernetes.nearby import nodes_to_place
+from replace_etcd.kubernetes.objects import Claim, Node, NotFound, PersistentVolume, PodTemplate, StatefulSet
 from replace_etcd.kubernetes.placement.binding import predict_binding
 from replace_etcd.kubernetes.placement.nodes import NODE_LEASES, node_of_volume
 from replace_etcd.kubernetes.placement.resources import demands
@@ -34,12 +35,13 @@ WITH_SELINUX = ("Bottlerocket", "Red Hat Enterprise Linux CoreOS", "Fedora CoreO
 
 async def describe_members(cluster: AdminCluster, observed: Observation) -> list[RecoveryMember]:
     """Return every replica; `NotFound` with the reason if a replica has no place for the restored data."""
-    nodes = await visible_nodes(cluster)
-    ready = None if nodes is None else [node for node in nodes if node.is_ready]
-    pods = observed.stateful_set.pod_names
-    members = [
-        await _with_volume_access(cluster, observed, _from_template(observed, pod), ready) for pod in pods
-    ]
+    planned = [_from_template(observed, pod) for pod in observed.stateful_set.pod_names]
+    members = []
+    for member in planned:
+        volumes = observed.member(member.pod).volumes.values()
+        nodes = await nodes_to_place(cluster, PodTemplate(), [member.node], volumes)
+        ready = None if nodes is None else [node for node in nodes if node.is_ready]
+        members.append(await _with_volume_access(cluster, observed, member, ready))
     await must_have_new_volumes(cluster, observed.stateful_set, members)
     return members
 

@@ -10,8 +10,8 @@ from functools import partial
 
 from replace_etcd.cluster import NODE, POD
 from replace_etcd.etcd.client import EtcdClient
-from replace_etcd.kubernetes.objects import StatefulSet
-from replace_etcd.kubernetes.pods.member_pods import find_lost_nodes, read_member_pods, read_ready_nodes
+from replace_etcd.kubernetes.nearby import selector_text
+from replace_etcd.kubernetes.pods.member_pods import read_member_pods, read_nodes_of_members
 from replace_etcd.observation.value import STATUS
 from replace_etcd.runtime.gather import gather
 from replace_etcd.survey.hosted_etcds import Describe, find_etcds, some_of
@@ -60,16 +60,14 @@ async def examine_all(
     found, not_seen = await find_etcds(tools, namespace, describe)
     members = [(etcd, stateful_set, pod) for etcd, stateful_set in found for pod in stateful_set.pod_names]
     containers = {(etcd.namespace, pod): etcd.container for etcd, _, pod in members}
-    selectors = {_selector(stateful_set) for _, stateful_set in found}
+    selectors = {selector_text(stateful_set.selector) for _, stateful_set in found}
     thoroughly = is_thorough(namespace, len(found), trusts_ready=trusts_ready)
-    pods, nodes = await gather(
-        read_member_pods(tools, containers, selectors, whole=thoroughly), read_ready_nodes(tools)
-    )
+    pods = await read_member_pods(tools, containers, selectors, whole=thoroughly)
+    claims = {(etcd.namespace, pod): stateful_set.claim_names(pod) for etcd, stateful_set, pod in members}
+    pods, nodes = await read_nodes_of_members(tools, pods, claims)
     if pods.forbidden and POD.plural not in failed:
         not_seen.append(f"no pod may be read in {some_of(pods.forbidden)}: {GRANT_PODS}")
     not_read = [NO_NODES] if nodes is None and NODE.plural not in failed else []
-    claims = {(etcd.namespace, pod): stateful_set.claim_names(pod) for etcd, stateful_set, pod in members}
-    pods = await find_lost_nodes(tools, pods, claims, nodes or {})
     seconds = None if trusts_ready else DIAGNOSE_SECONDS + SECONDS_FOR_EACH * len(found)
     survey = EtcdSurvey(
         tools.settings,
@@ -95,8 +93,3 @@ async def examine_all(
             f"{what} could not be read in {some_of(unread[what])}, so the diagnosis is less exact"
         )
     return AllEtcds(list(etcds), not_seen, not_read)
-
-
-def _selector(stateful_set: StatefulSet) -> str:
-    labels = stateful_set.selector.labels
-    return ",".join(f"{name}={value}" for name, value in sorted(labels.items()))

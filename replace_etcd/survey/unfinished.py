@@ -12,6 +12,7 @@ from replace_etcd.diagnosis.evidence.unfinished_run import (
 )
 from replace_etcd.errors import Forbidden
 from replace_etcd.kubernetes.edits.held_pod import FINALIZER, has_finalizer
+from replace_etcd.kubernetes.nearby import OF_STATEFUL_SETS
 from replace_etcd.kubernetes.objects import StatefulSet
 from replace_etcd.models import kinds
 from replace_etcd.models.commands import ours
@@ -51,7 +52,7 @@ async def find_unfinished(tools: Toolbox, namespace: str) -> Unfinished | None:
     """
     records = (await records_in(tools, [namespace], are_few=True))[namespace]
     record = max(records, key=lambda record: record.recovery is not None, default=None)
-    pods = await tools.cluster.find(POD, namespace)
+    pods = await tools.cluster.find(POD, namespace, labels=OF_STATEFUL_SETS)
     held = ", ".join(pod.name for pod in pods if has_finalizer(pod))
     if not (record or held):
         return None

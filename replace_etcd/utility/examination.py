@@ -25,6 +25,7 @@ from replace_etcd.models.plan import Check, Verdict
 from replace_etcd.models.steps import UtilityPodReady
 from replace_etcd.models.target import ReplacementTarget
 from replace_etcd.observation.planned import with_own_volume
+from replace_etcd.observation.replica import now_of
 from replace_etcd.observation.value import Compared
 from replace_etcd.preflight import history
 from replace_etcd.preflight.members.last_start import last_start
@@ -92,7 +93,11 @@ class ContainerTrials:
             return []
         names = pods_of_survivors(target)
         pods = await gather(*(self._tools.cluster.get(POD, name, target.user_cluster) for name in names))
-        return [last_start([pod for pod in pods if pod], target.container, target.replica)]
+        return [
+            last_start(
+                [pod for pod in pods if pod], target.container, target.replica, now_of(self._tools.cluster)
+            )
+        ]
 
     async def _look_ahead(self, other: ReplacementTarget) -> list[Check]:
         """Examine a further member's volume in a trial Pod, because its own turn comes only after the removal.

@@ -13,6 +13,7 @@ from replace_etcd.kubernetes import kubectl_commands
 from replace_etcd.kubernetes.edits.halted_rollout import FORMER, noting, remedy_to_resume
 from replace_etcd.kubernetes.edits.held_pod import has_finalizer
 from replace_etcd.kubernetes.edits.patches import added, replaced, tested
+from replace_etcd.kubernetes.nearby import selector_text
 from replace_etcd.kubernetes.objects import Object, Pod, StatefulSet, UpdateStrategy
 from replace_etcd.kubernetes.ordinals import is_below_partition
 from replace_etcd.kubernetes.shapes.flag_in_config_map import flag_in_config_map_of, is_in_config_map
@@ -203,8 +204,7 @@ def must_have_edit(found: StatefulSet, target: ReplacementTarget) -> None:
 
 async def pods_of(tools: Toolbox, stateful_set: StatefulSet) -> list[Pod]:
     """Read the pods that the StatefulSet owns, sorted by name."""
-    labels = stateful_set.selector.labels
-    selector = ",".join(f"{k}={v}" for k, v in labels.items())
+    selector = selector_text(stateful_set.selector)
     pods = await tools.cluster.find(POD, stateful_set.namespace, labels=selector)
     return owned_pods(pods, stateful_set)
 

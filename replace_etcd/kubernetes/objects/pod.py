@@ -65,6 +65,11 @@ class PodTemplate(Resource):
     preemption_policy = text("spec.preemptionPolicy")
 
     @property
+    def hard_spread_constraints(self) -> list[SpreadConstraint]:
+        """The constraints that the scheduler enforces."""
+        return [each for each in self.spread_constraints if each.when_unsatisfiable == "DoNotSchedule"]
+
+    @property
     def all_containers(self) -> list[Container]:
         """The init containers, and then the containers."""
         return [*self.init_containers, *self.containers]

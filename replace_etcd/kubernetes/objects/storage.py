@@ -40,6 +40,7 @@ class PersistentVolume(Storage):
     reclaim_policy = text("spec.persistentVolumeReclaimPolicy")
     required_nodes = optional(NodeSelector, "spec.nodeAffinity.required")
     is_csi = exists("spec.csi")
+    file_system = text("spec.csi.fsType")
     is_local = exists("spec.local")
     is_host_path = exists("spec.hostPath")
     message = text("status.message")

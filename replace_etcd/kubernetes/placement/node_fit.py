@@ -194,11 +194,7 @@ def _affinity(pod: PodTemplate, node: Node, others: list[Pod], nodes: list[Node]
 
 
 def _spread(pod: PodTemplate, node: Node, others: list[Pod], nodes: list[Node]) -> Iterator[str]:
-    hard = [
-        constraint
-        for constraint in pod.spread_constraints
-        if constraint.when_unsatisfiable == "DoNotSchedule"
-    ]
+    hard = pod.hard_spread_constraints
     keys = {constraint.topology_key for constraint in hard}
     if lacking := sorted(keys - node.labels.keys()):
         yield f"{node.name} lacks the label {', '.join(lacking)} of the pod's topology spread"

@@ -4,14 +4,15 @@ Only the fields that a survey needs are kept: the pods and nodes of a large admi
 """
 
 import asyncio
-from collections.abc import Mapping
+from collections.abc import Collection, Mapping
 from contextlib import suppress
 from dataclasses import dataclass, replace
 from datetime import datetime
 
 from replace_etcd.cluster import CLAIM, NODE, POD, VOLUME
 from replace_etcd.errors import Forbidden
-from replace_etcd.kubernetes.objects import ContainerStatus, Object, Pod
+from replace_etcd.kubernetes.nearby import FEW, nodes_around
+from replace_etcd.kubernetes.objects import ContainerStatus, Node, Object, Pod
 from replace_etcd.kubernetes.placement.nodes import node_of_volume
 from replace_etcd.kubernetes.placement.scheduling import HOSTNAME
 from replace_etcd.runtime.gather import gather
@@ -21,6 +22,7 @@ FEW_SELECTORS = 5
 """With more label selectors than this, one list of all pods is cheaper for the API server than one list each."""
 NAMESPACES_AT_ONCE = 16
 LONGEST_REASON = 200
+LONGEST_LABEL = 63
 VOLUMES_SECONDS = 10.0
 PodName = tuple[str, str]
 """Namespace and name."""
@@ -91,42 +93,64 @@ async def read_member_pods(
     return MemberPods(pods, frozenset(forbidden))
 
 
-async def read_ready_nodes(tools: Toolbox) -> dict[str, bool] | None:
-    """Return whether each node is Ready, keyed by node name and by host name; None if listing nodes is forbidden."""
+async def read_ready_nodes(tools: Toolbox, names: Collection[str] = ()) -> dict[str, bool] | None:
+    """Return whether each node is Ready, keyed by node name and by host name; None if reading nodes is forbidden.
+
+    With a few `names` of nodes or hosts, only those are read. A survey of many etcd clusters lists all nodes.
+    """
     nodes: dict[str, bool] = {}
+
+    def note(page: list[Node]) -> None:
+        for node in page:
+            nodes.update(dict.fromkeys([node.name, node.labels.get(HOSTNAME, node.name)], node.is_ready))
+
     try:
-        async for page in tools.cluster.pages(NODE):
-            for node in page:
-                nodes |= dict.fromkeys([node.name, node.labels.get(HOSTNAME, node.name)], node.is_ready)
+        if 0 < len(names) <= FEW:
+            note(await nodes_around(tools.cluster, names))
+            if hosts := [name for name in sorted(names) if name not in nodes and len(name) <= LONGEST_LABEL]:
+                note(await tools.cluster.find(NODE, labels=f"{HOSTNAME} in ({','.join(hosts)})"))
+        else:
+            async for page in tools.cluster.pages(NODE):
+                note(page)
     except Forbidden:
         return None
     return nodes
 
 
-async def find_lost_nodes(
-    tools: Toolbox, pods: MemberPods, claims: Mapping[PodName, list[str]], nodes: Mapping[str, bool]
-) -> MemberPods:
-    """Fill in the node of each missing or unscheduled pod whose volume is on a lost node.
+async def read_nodes_of_members(
+    tools: Toolbox, pods: MemberPods, claims: Mapping[PodName, list[str]]
+) -> tuple[MemberPods, dict[str, bool] | None]:
+    """Return whether the members' nodes are Ready, and the pods with the lost node of each pod that has no node.
 
     A lost node is deleted or not Ready; operators often force-delete the pods of such a node.
     """
+    of_volumes = await _nodes_of_volumes(tools, pods, claims)
+    names = {pod.node for pod in pods.pods.values()}.union(*of_volumes.values()) - {""}
+    nodes = await read_ready_nodes(tools, names) if names else {}
+    lost = {
+        name: replace(pods.pods.get(name, MISSING), node=node)
+        for name, own in of_volumes.items()
+        for node in own
+        if node and nodes is not None and not nodes.get(node)
+    }
+    return replace(pods, pods=pods.pods | lost), nodes
+
+
+async def _nodes_of_volumes(
+    tools: Toolbox, pods: MemberPods, claims: Mapping[PodName, list[str]]
+) -> dict[PodName, list[str]]:
+    """Return the nodes to which the volumes of each missing or unscheduled pod are bound."""
     readable = {name: own for name, own in claims.items() if name[0] not in pods.forbidden}
     waiting = {name: own for name, own in readable.items() if not pods.pods.get(name, MISSING).node}
-    if not waiting or not nodes:
-        return pods
-    found: dict[PodName, str] = {}
+    found: dict[PodName, list[str]] = {}
 
     async def find(name: PodName, own: list[str]) -> None:
-        for claim in own:
-            node = await _only_node_of(tools, name[0], claim)
-            if node and not nodes.get(node):
-                found[name] = node
+        found[name] = [await _only_node_of(tools, name[0], claim) for claim in own]
 
     with suppress(Forbidden, TimeoutError):  # the pods are then reported without a node
         async with asyncio.timeout(VOLUMES_SECONDS):
             await gather(*(find(name, own) for name, own in waiting.items()))
-    placed = {name: replace(pods.pods.get(name, MISSING), node=node) for name, node in found.items()}
-    return replace(pods, pods=pods.pods | placed)
+    return found
 
 
 async def _only_node_of(tools: Toolbox, namespace: str, name: str) -> str:

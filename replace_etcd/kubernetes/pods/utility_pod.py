@@ -47,7 +47,12 @@ SHELL_ANSWERS = {"exec": {"command": ["/bin/sh", "-c", ":"]}, "timeoutSeconds": 
 
 def utility_pod_name(target: ReplacementTarget, settings: Settings) -> str:
     """Return the utility Pod's name as in the vendor's runbook: a prefix and the replica's ordinal."""
-    return f"{settings.utility_name_prefix}-{target.ordinal}"
+    return utility_name(settings, target.replica)
+
+
+def utility_name(settings: Settings, replica: str) -> str:
+    """Return the name of the replica's utility Pod."""
+    return f"{settings.utility_name_prefix}-{replica.rpartition('-')[2]}"
 
 
 def data_directory(target: ReplacementTarget) -> str:

@@ -4,7 +4,7 @@ Members with expired certificates appear to have failed. If etcd's image has no 
 certificates before the member is removed.
 """
 
-from datetime import UTC, datetime, timedelta
+from datetime import datetime, timedelta
 
 from replace_etcd.kubernetes.shapes.certificate_volumes import (
     certificate_volumes,
@@ -33,7 +33,7 @@ def check_certificates(members: Members, needed: timedelta) -> list[Check]:
     """Refuse if a certificate could expire before the replacement ends, including the longest permitted hold."""
     certificates = members.observed.certificates_in_pods
     paths = ", ".join(certificates.paths)
-    checks = [_check_expiry(certificates.found, needed)] if certificates.found else []
+    checks = [_check_expiry(certificates.found, needed, members.observed.now)] if certificates.found else []
     if not paths:
         access = members.observed.etcdctl
         why = "etcd signs its own" if access and access.skips_verification else "etcd serves without TLS"
@@ -53,8 +53,7 @@ def check_certificates(members: Members, needed: timedelta) -> list[Check]:
     return checks
 
 
-def _check_expiry(found: list[Certificate], needed: timedelta) -> Check:
-    now = datetime.now(UTC)
+def _check_expiry(found: list[Certificate], needed: timedelta, now: datetime) -> Check:
     listed = ", ".join(f"{one.subject} {time_left(one, now)}" for one in found)
     if any(one.not_after <= now for one in found):
         evidence = [listed, "members with expired certificates reject each other and appear to have failed"]

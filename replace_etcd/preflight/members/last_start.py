@@ -5,7 +5,7 @@ survivor and the failed member had acknowledged may then be missing from the clu
 """
 
 from collections.abc import Collection
-from datetime import UTC, datetime, timedelta
+from datetime import datetime, timedelta
 
 from replace_etcd.kubernetes.kubectl_commands import kubectl
 from replace_etcd.kubernetes.objects import Pod
@@ -17,9 +17,8 @@ RECENTLY = timedelta(minutes=15)
 LAST_START = "survivors' last start"
 
 
-def last_start(survivors: Collection[Pod], container: str, replica: str) -> Check:
+def last_start(survivors: Collection[Pod], container: str, replica: str, now: datetime) -> Check:
     """Warn of each survivor's pod that started recently, with the command that shows whether it was only restarted."""
-    now = datetime.now(UTC)
     recent = [
         pod
         for pod in survivors

@@ -99,7 +99,8 @@ def check_uncompared_data(
     is_lost = members.cause_of(replaced.replica) is Cause.LOST_DATA
     if not is_lost and (is_compared or not is_unread):
         return []
-    checks = [last_start(manifest.pods_of(replaced.survivors).values(), manifest.container, replaced.replica)]
+    survivors = manifest.pods_of(replaced.survivors).values()
+    checks = [last_start(survivors, manifest.container, replaced.replica, members.observed.now)]
     if not volume.ends_with_pod or is_lost:
         return checks
     if compared and not is_hashed_quickly(members.observed.health.database_size):

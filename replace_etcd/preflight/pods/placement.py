@@ -7,7 +7,7 @@ deleted, unless the utility Pod keeps the volume on its node.
 
 import re
 from dataclasses import replace
-from datetime import UTC, datetime
+from datetime import datetime
 
 from replace_etcd.errors import ReplacementError
 from replace_etcd.kubernetes.edits.stateful_set import has_other_revision
@@ -28,7 +28,7 @@ NODES_SHOWN = 5
 MAY_STILL_RUN = "the etcd member could still be running on that machine"
 
 
-def check_readiness(node: ReplicaNode, lease: Lease | Unread | None) -> Judged[ReplicaNode]:
+def check_readiness(node: ReplicaNode, lease: Lease | Unread | None, now: datetime) -> Judged[ReplicaNode]:
     """Report whether the node is Ready, its taints, and when its kubelet last renewed the Lease."""
     failed = replace(node, is_ready=False)
     if is_deleted(node.found):
@@ -41,7 +41,7 @@ def check_readiness(node: ReplicaNode, lease: Lease | Unread | None) -> Judged[R
     ready = node.found.condition("Ready")
     is_ready = node.found.is_ready
     since = ready.last_transition_time or "an unknown time"
-    renewed = describe_lease(None if isinstance(lease, Unread) else lease)
+    renewed = describe_lease(None if isinstance(lease, Unread) else lease, now)
     evidence = f"{node.name} is {'Ready' if is_ready else 'not Ready'} since {since}, {renewed}"
     if taints := ", ".join(f"{taint.key}:{taint.effect}" for taint in node.found.taints):
         evidence += f", taints: {taints}"
@@ -66,11 +66,11 @@ def check_unseen_node(node: str, logs: Logs) -> list[Check]:
     return [Check.refuse("node", evidence, "bring the node back, or let somebody who may read nodes start")]
 
 
-def describe_lease(lease: Lease | None) -> str:
+def describe_lease(lease: Lease | None, now: datetime) -> str:
     """Format how long ago the node's kubelet renewed its Lease."""
     if lease is None or not lease.renew_time:
         return "without a lease"
-    age = datetime.now(UTC) - datetime.fromisoformat(lease.renew_time)
+    age = now - datetime.fromisoformat(lease.renew_time)
     return f"lease renewed {age.total_seconds():.0f} s ago"
 
 

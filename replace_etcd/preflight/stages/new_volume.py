@@ -1,5 +1,7 @@
 """Part of the sixth stage: whether a replica leaves its volume, and whether it can get a new one."""
 
+from dataclasses import replace
+
 from replace_etcd.diagnosis.move import is_cured_by_move
 from replace_etcd.errors import ReplacementError
 from replace_etcd.kubernetes.placement.scheduling import volume_fits
@@ -7,7 +9,7 @@ from replace_etcd.kubernetes.pods.places import places_for
 from replace_etcd.models.etcd_diagnosis import Cause
 from replace_etcd.models.plan import Check, any_refusal
 from replace_etcd.observation.permissions import missing_rights
-from replace_etcd.observation.surroundings import observe_storage
+from replace_etcd.observation.surroundings import observe_storage, with_other_nodes
 from replace_etcd.preflight.attempt import PreflightAttempt
 from replace_etcd.preflight.credentials.rights import GRANT, volume_trial_rights
 from replace_etcd.preflight.facts import Judged, Manifest, Placement, Resumption
@@ -35,6 +37,7 @@ async def examine_move(
     if not must_move and (attempt.request.only_if_failed or has_begun_to_stay):
         return Judged(Placement(), [])
     try:
+        site = replace(site, around=await with_other_nodes(attempt.tools, site.around, attempt.namespace))
         placement, checks = await examine_new_volume(attempt, etcd.manifest, replica, resumption, site)
     except ReplacementError as error:
         placement = Placement()
@@ -79,10 +82,10 @@ async def examine_new_volume(
 ) -> Judged[Placement]:
     """Check that the replica can get a new volume on a node that takes its pod, and that the run may try that."""
     claim = site.volume.claim
-    around = site.around
     is_requested = attempt.request.new_volume
     if lacking := new_volume.check_consent(replica, claim, site.node, resumption, is_requested=is_requested):
         return Judged(Placement(), lacking)
+    around = await with_other_nodes(attempt.tools, site.around, attempt.namespace)
     places = places_for(next_pod(manifest, replica), around.nodes, around.pods)
     next_claim, refusals = new_volume.claim_to_bind(manifest, replica, claim, site.node, places)
     if next_claim is None:

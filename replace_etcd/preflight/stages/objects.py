@@ -163,7 +163,8 @@ async def examine_manifest(
         if unusable := await _refuse_unusable(tools, manifest, with_pods=with_pods):
             return replace(unusable, checks=[*checks, *unusable.checks])
         if with_pods:
-            manifest = replace(manifest, pods=await namespace.read_pods(tools, manifest.stateful_set))
+            pods = await namespace.read_pods(tools, manifest.stateful_set)
+            manifest = replace(manifest, pods=pods, read_at=namespace.read_time(tools))
         checks.append(objects.report_size(manifest))
         manifest = replace(
             manifest, container=container_name(manifest.stateful_set, tools.settings.container)

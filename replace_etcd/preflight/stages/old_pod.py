@@ -5,9 +5,11 @@ from dataclasses import replace
 from replace_etcd.errors import ReplacementError
 from replace_etcd.kubernetes.edits.drain import drain_verdicts
 from replace_etcd.kubernetes.objects import Pod
+from replace_etcd.kubernetes.pods.utility_pod import utility_name
 from replace_etcd.models.data_volume import HostPath
 from replace_etcd.models.plan import Check, DrainedPod
 from replace_etcd.observation.permissions import missing_rights
+from replace_etcd.observation.surroundings import with_nodes_of_volume
 from replace_etcd.observation.value import Unread
 from replace_etcd.preflight.attempt import PreflightAttempt
 from replace_etcd.preflight.credentials.rights import pod_volume_rights
@@ -17,7 +19,7 @@ from replace_etcd.preflight.members.old_data import (
     chosen_source,
     warn_of_chosen_source,
 )
-from replace_etcd.preflight.node import check_utility_pod, utility_name
+from replace_etcd.preflight.node import check_utility_pod
 from replace_etcd.preflight.pods import drain
 from replace_etcd.preflight.pods.placement import check_other_nodes, next_pod
 from replace_etcd.preflight.procedure import PlannedProcedure
@@ -127,7 +129,8 @@ async def look_elsewhere(
     pod = next_pod(manifest, replica)
     checks: list[Check] = []
     try:
-        can_move, checks = check_other_nodes(pod, site.volume, site.node, site.around, resumption)
+        around = await with_nodes_of_volume(attempt.tools, site.around, site.volume.claim)
+        can_move, checks = check_other_nodes(pod, site.volume, site.node, around, resumption)
         if can_move or site.node.is_ready:
             return Judged(Placement(volume_can_move=can_move), checks)
         placement, verdicts = await examine_new_volume(attempt, manifest, replica, resumption, site)

@@ -4,6 +4,7 @@ from dataclasses import dataclass
 
 from replace_etcd.errors import ReplacementError
 from replace_etcd.kubernetes.objects import Node
+from replace_etcd.kubernetes.pods.utility_pod import utility_name
 from replace_etcd.observation.surroundings import Surroundings, observe_surroundings
 from replace_etcd.observation.value import Observation
 from replace_etcd.preflight.attempt import PreflightAttempt
@@ -13,7 +14,6 @@ from replace_etcd.preflight.node import (
     find_node,
     find_volume,
     refuse_missing_claim,
-    utility_name,
 )
 from replace_etcd.preflight.node_holders import check_node_holders
 from replace_etcd.preflight.pods.placement import check_readiness, check_unseen_node
@@ -103,7 +103,7 @@ async def _examine_node(
         return Judged(
             node, [*checks, *check_unseen_node(node.name, etcd.members.observed.member(replica).logs)]
         )
-    node, verdicts = check_readiness(node, around.lease)
+    node, verdicts = check_readiness(node, around.lease, etcd.members.observed.now)
     checks += verdicts
     try:
         checks += check_node_holders(

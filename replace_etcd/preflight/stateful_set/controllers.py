@@ -4,7 +4,7 @@ Two parties must never change the membership at the same time. The first check s
 (`replace_etcd.models.variants`).
 """
 
-from datetime import UTC, datetime, timedelta
+from datetime import timedelta
 
 from replace_etcd.cluster import FIELD_MANAGER
 from replace_etcd.kubernetes import kubectl_commands
@@ -91,7 +91,7 @@ def _check_field_owners(manifest: Manifest, found: list[FieldOwner]) -> Check:
             why=f"{tools} would overwrite the run's edit",
         )
         return Check.warn(MANAGER, _listed(applying), remedy)
-    if recent := _recent(manifest.stateful_set, others):
+    if recent := _recent(manifest, others):
         remedy = Remedy.of(
             "pause that manager, if it is a controller",
             why="a controller could revert the edit, and the run would roll back",
@@ -113,11 +113,11 @@ def _listed(applying: list[FieldOwner]) -> list[str]:
     return [f"{owner.manager} applies {', '.join(owner.fields)}" for owner in applying]
 
 
-def _recent(stateful_set: StatefulSet, others: list[FieldOwner]) -> list[str]:
+def _recent(manifest: Manifest, others: list[FieldOwner]) -> list[str]:
     """Return the field managers that edited the fields within the last minute, other than by creating the object."""
-    made = stateful_set.created_at
+    made = manifest.stateful_set.created_at
     return [
         f"{owner.manager} at {owner.time:%H:%M:%S}"
         for owner in others
-        if owner.time and made and owner.time > made and datetime.now(UTC) - owner.time < SOON
+        if owner.time and made and owner.time > made and manifest.read_at - owner.time < SOON
     ]

@@ -1,11 +1,11 @@
 """Reads in the utility Pod the certificates that could not be read in etcd's own image."""
 
-from datetime import UTC, datetime
-
+from replace_etcd.cluster import ReadOnly
 from replace_etcd.errors import PreconditionFailed
 from replace_etcd.kubernetes.pods.utility_pod import CLIENT_DIRECTORY, CONTAINER
 from replace_etcd.models.target import ReplacementTarget
 from replace_etcd.observation.files import READ_SECONDS
+from replace_etcd.observation.replica import now_of
 from replace_etcd.runtime.certificates import expire_too_soon, parse_certificates
 from replace_etcd.toolbox import Toolbox
 
@@ -18,7 +18,7 @@ async def check_in_utility_pod(tools: Toolbox, target: ReplacementTarget, pod: s
     """
     has_certificate = target.client_secret and not target.client_password_key
     files = [*target.unread_certificates, *([f"{CLIENT_DIRECTORY}/tls.crt"] if has_certificate else [])]
-    command = ["/bin/sh", "-c", 'cat "$@"', "sh", *files]
+    command = ReadOnly(["/bin/sh", "-c", 'cat "$@"', "sh", *files])
     answer = await tools.cluster.execute(target.user_cluster, pod, CONTAINER, command, seconds=READ_SECONDS)
     missing = ""
     try:
@@ -26,7 +26,7 @@ async def check_in_utility_pod(tools: Toolbox, target: ReplacementTarget, pod: s
     except ValueError:
         found = []
         missing = f"there is no certificate in {', '.join(files)}"
-    if why := expire_too_soon(found, target.certificates_needed_for, datetime.now(UTC)):
+    if why := expire_too_soon(found, target.certificates_needed_for, now_of(tools.cluster)):
         raise PreconditionFailed(why)
     said = answer.stderr.strip()[-300:] or missing
     return f"; some certificates could not be read, so check their expiry yourself: {said}" if said else ""

@@ -67,6 +67,10 @@ class FakeAdminCluster:
     async def get(self, kind: Kind, name: str, *_: str) -> Object | None:
         if name.endswith("-3"):
             return None
+        if kind is NODE:
+            if NODE in self._forbidden:
+                raise Forbidden(403, "Forbidden", kind.plural)
+            return next((node for node in self.nodes if node["metadata"]["name"] == name), None)
         if kind is POD:
             return self.last if name == "kube-etcd-2" else pod(int(name[-1]), "True")
         on = {"key": "kubernetes.io/hostname", "operator": "In", "values": ["gone"]}
@@ -246,10 +250,10 @@ async def test_a_member_is_found_by_its_lost_node_after_its_pod_was_deleted(
 
 
 async def test_missing_permissions_are_reported() -> None:
-    found = await surveyed(FakeAdminCluster(forbidden=(POD, NODE)))
+    found = await surveyed(FakeAdminCluster(forbidden=(POD,)))
     assert found.etcds[0].replacement is Replacement.UNCLEAR
     assert found.not_seen[0] == "no pod may be read in tenant: grant list on pods"
-    assert "nodes may not be listed" in found.not_seen[1]
+    assert "nodes may not be listed" in (await surveyed(FakeAdminCluster(forbidden=(NODE,)))).not_seen[0]
 
 
 async def test_truncated_result_is_reported(monkeypatch: pytest.MonkeyPatch) -> None:
@@ -262,7 +266,7 @@ async def test_truncated_result_is_reported(monkeypatch: pytest.MonkeyPatch) -> 
 async def test_a_large_collection_is_read_in_pages() -> None:
     asked: list[dict[str, str]] = []
 
-    async def request(_: str, __: str, query: dict[str, str]) -> Any:
+    async def request(_: str, __: str, query: dict[str, str], **___: str) -> Any:
         asked.append(dict(query))
         following = {"continue": "next"} if len(asked) == 1 else {}
         return {"metadata": following, "items": [{"page": len(asked)}]}

@@ -32,7 +32,7 @@ SUCCESSOR = pod("kube-etcd-1")
 
 
 async def check_volume_is_free(*pods: Pod) -> None:
-    async def find(*_: str) -> list[Pod]:
+    async def find(*_: str, **__: object) -> list[Pod]:
         return list(pods)
 
     tools: Any = SimpleNamespace(cluster=SimpleNamespace(find=find), settings=Settings())

@@ -250,7 +250,7 @@ async def test_limit_beside_a_healer_gets_no_request_and_has_to_be_schedulable(
         )
 
     monkeypatch.setattr(planned_repair, "why_successors_cannot_start", why_not_placed)
-    for name in ("visible_nodes", "why_successors_are_refused"):
+    for name in ("nodes_around", "why_successors_are_refused"):
         monkeypatch.setattr(planned_repair, name, AsyncMock(return_value=None))
     planned, _ = await planned_repair.with_planned_repair(
         Mock(), observed, recovery_target(), repair_for(observed)

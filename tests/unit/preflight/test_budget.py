@@ -44,7 +44,7 @@ async def preflight_result(
     async def get(_: Kind, name: str, __: str) -> Object | None:
         return next((one for one in budgets if one["metadata"]["name"] == name), None)
 
-    async def find(kind: Kind, _: str) -> list[Object]:
+    async def find(kind: Kind, _: str, **__: object) -> list[Object]:
         if not may_list:
             raise Forbidden(403, "Forbidden", "poddisruptionbudgets")
         return list(budgets) if kind is PDB else [member, WEB]

@@ -69,6 +69,9 @@ class UtilityPod:
     async def execute(self, *_: Any, **__: Any) -> CommandResult:
         return self.answer
 
+    def now(self) -> None:
+        return None
+
     async def check(self) -> str:
         tools = Toolbox(cast(AdminCluster, self), Settings(), cast(Any, None), cast(Any, None))
         day = {"unread_certificates": ["/c/etcd.crt"], "certificates_needed_for": timedelta(days=1)}

@@ -29,6 +29,7 @@ class Evictions(ScriptedEtcd):
     def __init__(self, *answers: Eviction) -> None:
         super().__init__()
         self.answers = list(answers)
+        self.objects.clear()
 
     async def evict(self, namespace: str, pod: str, *, uid: str, dry_run: bool) -> Eviction:
         assert dry_run

@@ -36,12 +36,14 @@ def started(name, minutes_ago=0, restarts=0):
 
 
 def test_survivors_that_started_long_ago_are_no_warning():
-    check = last_start([started("etcd-0", minutes_ago=120)], "etcd", "etcd-1")
+    check = last_start([started("etcd-0", minutes_ago=120)], "etcd", "etcd-1", datetime.now(UTC))
     assert (check.verdict, check.evidence) == (Verdict.OK, "etcd-0 started 120 min ago, restart count 0")
 
 
 def test_only_a_container_that_was_restarted_has_a_previous_log():
-    check = last_start([started("etcd-0"), started("etcd-2", restarts=1)], "etcd", "etcd-1")
+    check = last_start(
+        [started("etcd-0"), started("etcd-2", restarts=1)], "etcd", "etcd-1", datetime.now(UTC)
+    )
     assert check.verdict is Verdict.WARN
     assert check.commands == [
         "kubectl -n tenant logs etcd-0 -c etcd",

@@ -87,7 +87,7 @@ def other_nodes(site):
 
 async def elsewhere(site, *, new_volume):
     cluster = ScriptedEtcd()
-    cluster.objects[STORAGE_CLASS.plural, "disks"] = {"provisioner": "disks.example"}
+    cluster.objects = {(STORAGE_CLASS.plural, "disks"): {"provisioner": "disks.example"}}
     manifest = Manifest(STATEFUL_SET, pods={"kube-etcd-1": POD})
     return await look_elsewhere(
         attempt_on(cluster, new_volume=new_volume), manifest, "kube-etcd-1", Resumption(), site
@@ -106,7 +106,7 @@ async def around_unscheduled(replica, host, nodes, found=None):
 
 
 def test_unready_node_is_a_warning_with_its_lease_taints_and_condition():
-    found, (check,) = check_readiness(ReplicaNode(node("node-2", ready=False)), LEASE)
+    found, (check,) = check_readiness(ReplicaNode(node("node-2", ready=False)), LEASE, datetime.now(UTC))
     assert check.verdict is Verdict.WARN
     for words in ("not Ready", "lease renewed", "unreachable:NoExecute", "Kubelet stopped posting"):
         assert words in check.evidence
@@ -116,13 +116,13 @@ def test_unready_node_is_a_warning_with_its_lease_taints_and_condition():
 
 def test_lease_of_a_ready_node_is_not_stored_in_the_target():
     """The Lease changes every ten seconds, so an approved plan would never match the current plan."""
-    found, (check,) = check_readiness(ReplicaNode(node("node-2")), LEASE)
+    found, (check,) = check_readiness(ReplicaNode(node("node-2")), LEASE, datetime.now(UTC))
     assert check.verdict is Verdict.OK
     assert (found.is_ready, found.lease) == (True, "")
 
 
 def test_missing_lease_is_reported():
-    _, (check,) = check_readiness(ReplicaNode(node("node-2", ready=False)), None)
+    _, (check,) = check_readiness(ReplicaNode(node("node-2", ready=False)), None, datetime.now(UTC))
     assert "without a lease" in check.evidence
 
 
@@ -178,7 +178,7 @@ async def test_deleted_node_is_refused_unless_a_new_volume_is_requested(consent)
     """The node's pod is gone as well, so only the volume's affinity identifies the node."""
     around = await around_unscheduled("kube-etcd-1", "node-2", [node("node-1")])
     own, of_search = find_node(POD, PlannedRunbook(), around, Resumption(), None)
-    own, of_readiness = check_readiness(own, around.lease)
+    own, of_readiness = check_readiness(own, around.lease, datetime.now(UTC))
     placement, checks = await elsewhere(
         Site(around, ReplicaVolume(claim=CLAIM), CertificateMounts(), own), new_volume=consent
     )
