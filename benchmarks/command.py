@@ -55,11 +55,12 @@ async def timed(
     *,
     script: Path | None = None,
     is_far: bool = False,
+    kubeconfig: Path | None = None,
 ) -> Run:
     """Run the product's command, or a script, to its end. The link has no limit once the goal is reached."""
     async with AsyncExitStack() as stack:
         directory = Path(stack.enter_context(tempfile.TemporaryDirectory(prefix="bench-")))
-        kubeconfig = backend.lab.kubeconfig
+        kubeconfig = kubeconfig or backend.lab.kubeconfig
         link = await stack.enter_async_context(link_to(kubeconfig, directory, **VPN)) if is_far else None
         somebody = person(directory, link.kubeconfig if link else kubeconfig, program=script and [script])
         user = await stack.enter_async_context(somebody)
@@ -68,7 +69,7 @@ async def timed(
 
         began = time.time()
         command = await user.begins(*words, *([] if script else ["--output", "json"]))
-        memory = asyncio.create_task(_peak_of(command))
+        memory = asyncio.create_task(peak_of(command))
         async with asyncio.timeout(LONGEST_SECONDS):
             while not await goal():
                 if command.code:
@@ -86,12 +87,13 @@ async def timed(
     return run
 
 
-async def _peak_of(command: Command) -> float:
+async def peak_of(command: Command, seconds: float = POLL_SECONDS) -> float:
+    """Return the most memory of the command, in MiB, once the command has ended."""
     peak = 0.0
     while command.code is None:
         with suppress(OSError, StopIteration):  # the process has just ended
             peak = memory_mib(command.process.pid, "VmHWM")
-        await asyncio.sleep(POLL_SECONDS)
+        await asyncio.sleep(seconds)
     return peak
 
 

@@ -13,7 +13,8 @@ from pathlib import Path
 
 from pydantic import BaseModel, ConfigDict
 
-from lab.binaries import temporal_version
+from lab.binaries import etcd_folder, temporal_version
+from replace_etcd.etcd.etcdctl import joins_as_learner
 
 RESULTS = Path(__file__).parent / "results"
 DIRTY = "-dirty"
@@ -60,6 +61,8 @@ class Machine(Model):
     """The one-minute load average before the first run. Figures from a busy machine are less reliable."""
     commit: str = ""
     """The commit that was measured."""
+    etcd: str = ""
+    """The release of the lab's etcd; empty in a result that has not recorded it."""
 
 
 def machine() -> Machine:
@@ -75,7 +78,22 @@ def machine() -> Machine:
         measured_at=datetime.now(UTC),
         load=round(os.getloadavg()[0], 2),
         commit=current_commit(Path(__file__).parents[1]),
+        etcd=etcd_release(etcd_folder()),
     )
+
+
+def etcd_release(folder: Path) -> str:
+    """Return the release of this etcd. Exit if it takes no learner: a new member then votes before it has its data."""
+    printed = subprocess.run(
+        [folder / "etcd", "--version"], capture_output=True, text=True, check=True
+    ).stdout
+    release = printed.splitlines()[0].split()[-1]
+    if not joins_as_learner(release, "auto"):
+        raise SystemExit(
+            f"etcd {release} takes no learner, so the time would end before the new member has its data.\n"
+            "Set ETCD_ASSETS to a folder with etcd 3.6 or newer; docs/contributors/lab.md says how."
+        )
+    return release
 
 
 def current_commit(checkout: Path) -> str:
@@ -124,6 +142,31 @@ class Comparison(Model):
     script: Timing | None
     command: Timing | None
     through_link: Timing | None
+
+
+class Cost(Model):
+    """What one command has cost."""
+
+    received_bytes: int
+    peak_mib: float
+
+
+class Crowded(Model):
+    """The cost of each command, in the small lab and among many other nodes and pods."""
+
+    machine: Machine
+    crowd: str
+    small: dict[str, Cost]
+    large: dict[str, Cost]
+
+
+class WithErrors(Model):
+    """Replacements through a proxy, which answers a share of the requests with 500 in every second run."""
+
+    machine: Machine
+    share: float
+    without_errors: Timing | None
+    with_errors: Timing | None
 
 
 def save(name: str, result: Model) -> Path:

@@ -24,7 +24,7 @@ RESTARTS = 2
 SURVIVORS = [each for each in REPLICAS if each != FAILED]
 
 
-async def _replaced(backend: RealNodesBackend, size: str, *words: str, **how: Any) -> Run:
+async def replaced(backend: RealNodesBackend, size: str, *words: str, **how: Any) -> Run:
     """With data, the goal is the third voter; without, it is that voter in its own Ready pod."""
     await eventually(lambda: _are_healthy(backend), "three healthy members")
     old_member = await backend.member_id()
@@ -72,10 +72,10 @@ async def _compare(runs: int, size: str, *, with_link: bool) -> Comparison:
         async with real_nodes_backend(Path(name), database_size=size, on_disk=needs_disk(size)) as backend:
             for _ in range(runs):
                 words = (NAMESPACE, *(["snapshot"] if size != "0" else []))
-                script.append(await _replaced(backend, size, *words, script=SCRIPT))
-                near.append(await _replaced(backend, size, *START))
+                script.append(await replaced(backend, size, *words, script=SCRIPT))
+                near.append(await replaced(backend, size, *START))
                 if with_link:
-                    far.append(await _replaced(backend, size, *START, is_far=True))
+                    far.append(await replaced(backend, size, *START, is_far=True))
     return Comparison(
         machine=here,
         size=size,

@@ -9,7 +9,7 @@ import pytest
 
 from benchmarks import report, tables
 from benchmarks.command import Run, timing_of
-from benchmarks.models import RESULTS, Comparison, Machine, current_commit
+from benchmarks.models import RESULTS, Comparison, Machine, current_commit, etcd_release
 
 HERE = Machine(
     processor="one",
@@ -50,6 +50,17 @@ def test_writes_show_the_lost_leases_of_all_runs() -> None:
     script, command = (timing_of([Run(1, {}, 1, [1], lost)] * 2) for lost in (0, 2))
     measured = Comparison(machine=HERE, size="4GB", script=script, command=command, through_link=None)
     assert tables.writes([measured]).endswith("| 1.00, 1.00; leases lost: 0 | 1.00, 1.00; leases lost: 4 |")
+
+
+@pytest.mark.parametrize("release", ["3.5.1", "3.6.16"])
+def test_a_benchmark_refuses_an_etcd_that_takes_no_learner(tmp_path: Path, release: str) -> None:
+    (tmp_path / "etcd").write_text(f"#!/bin/sh\necho 'etcd Version: {release}'\necho 'Git SHA: 1'\n")
+    (tmp_path / "etcd").chmod(0o755)
+    if release == "3.5.1":
+        with pytest.raises(SystemExit, match="takes no learner"):
+            etcd_release(tmp_path)
+    else:
+        assert etcd_release(tmp_path) == release
 
 
 def test_the_documents_show_every_stored_result() -> None:
