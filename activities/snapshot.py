@@ -152,7 +152,8 @@ class SnapshotActivities(Activities):
 
     def _turn(self, directory: Path, attempt: Attempt) -> AbstractAsyncContextManager[Transfer]:
         """Wait for one of the worker's transfer slots, because many snapshots at once would overload the API server."""
-        report_progress("waiting until other snapshots have been copied")
+        if self._transfers.is_full:
+            report_progress("waiting until other snapshots have been copied")
         return self._transfers.turn(directory, partial(_touch_record, attempt))
 
     async def _take(self, input: SnapshotInput, attempt: Attempt, transfer: Transfer) -> SnapshotTaken:

@@ -25,7 +25,9 @@ def changes_of(plan: Plan) -> list[str]:
         return plan.actions if kinds.of_plan(plan).actions_are_overview else []
     begins_at = plan.resume.step if plan.resume else Phase.PROTECTING
     snapshot = "take a snapshot, then " if has_passed(plan.checks, SNAPSHOT) else ""
-    removal = [] if target.is_removed else [f"{snapshot}remove member {target.member_id} (no rollback)"]
+    copy = [each for check in plan.checks if check.name == SNAPSHOT for each in check.statements[1:]]
+    removal = [f"{snapshot}remove member {target.member_id} (no rollback)", *(copy if snapshot else [])]
+    removal = [] if target.is_removed else removal
     add = f"add {target.replica} as a new member"
     if target.leaves_ready_node:
         changes = [

@@ -13,6 +13,7 @@ from replace_etcd.observation.healers import read_healers
 from replace_etcd.preflight.actions import actions_of
 from replace_etcd.preflight.attempt import PreflightAttempt
 from replace_etcd.preflight.facts import Placement
+from replace_etcd.preflight.members import snapshot_copy
 from replace_etcd.preflight.members.cause import diagnosis_for_move
 from replace_etcd.preflight.members.isolated_start import diagnosis_after_trial
 from replace_etcd.preflight.stages.full_volume import name_files_of_full_volume
@@ -75,7 +76,25 @@ async def _plan_for(attempt: PreflightAttempt, objects: ExaminedObjects) -> Plan
             checks += await try_isolated_starts(attempt, etcd.members, target)
         if any_refusal(checks):
             return await _refused(attempt, objects, etcd, checks, site=site, placement=placement)
+    checks = _with_copy(attempt, etcd, target, checks)
     return with_target(_plan(etcd, checks, placement), target, _actions(attempt, objects, target))
+
+
+def _with_copy(
+    attempt: PreflightAttempt, etcd: ConfirmedEtcd, target: ReplacementTarget, checks: list[Check]
+) -> list[Check]:
+    tools, directory = attempt.tools, attempt.settings.snapshot_dir
+    if directory is None or target.is_removed:
+        return checks
+    survivors = etcd.manifest.pods_of(etcd.replaced.survivors).values()
+    is_optional = tools.has_default_snapshot_dir and not attempt.request.require_snapshot
+    clause = snapshot_copy.describe_copy(
+        etcd.members.observed.health.database_size,
+        directory,
+        is_local=bool(tools.temporal.owner),
+        may_be_later=is_optional and snapshot_copy.may_stay_in_pod(target, survivors),
+    )
+    return snapshot_copy.with_copy(checks, clause)
 
 
 async def _refused(

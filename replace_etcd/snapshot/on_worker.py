@@ -116,6 +116,11 @@ class Transfers:
         self._turns = asyncio.Semaphore(settings.snapshots_at_once)
         self._current: list[Transfer] = []
 
+    @property
+    def is_full(self) -> bool:
+        """Whether a further transfer would have to wait."""
+        return self._turns.locked()
+
     @asynccontextmanager
     async def turn(
         self, directory: Path, while_waiting: Callable[[], Awaitable[None]] | None = None

@@ -44,8 +44,10 @@ async def delete_replacement_record(steps: Steps) -> None:
 @saga.compensation(undoes=[Node.take_node, Node.cordon_node, DeadNode.taint_dead_node])
 async def uncordon_node(steps: Steps) -> None:
     """Remove our lock, cordon and taint. A run in place sets at most a taint, and none if it may not read nodes."""
-    if steps.target.procedure.cordons_node or steps.target.node_uid != UNSEEN:
+    if steps.target.procedure.cordons_node:
         await steps.run_compensation(Node.uncordon_node)
+    elif steps.target.node_uid != UNSEEN:
+        await steps.run_compensation(Node.uncordon_node, "checking that the node has no taint of ours")
 
 
 @saga.compensation(undoes=[NewVolume.try_new_volume])
