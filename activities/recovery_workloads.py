@@ -25,6 +25,7 @@ from replace_etcd.kubernetes.edits.kept_volume import keep_volume
 from replace_etcd.kubernetes.edits.patches import added, guarded_delete, guarded_patch
 from replace_etcd.kubernetes.edits.scale import is_stopped_by_recovery, scaled_back, scaled_to_zero
 from replace_etcd.kubernetes.edits.stateful_set import owned_pods, pods_of
+from replace_etcd.kubernetes.nearby import OF_STATEFUL_SETS, named_pods, selector_text
 from replace_etcd.kubernetes.objects import Lease, Node, Pod, StatefulSet
 from replace_etcd.kubernetes.placement.nodes import NODE_LEASES
 from replace_etcd.kubernetes.placement.scheduling import matches_labels
@@ -134,7 +135,9 @@ class RecoveryWorkloadActivities(RecoveryActivities):
             # Under OrderedReady the controller would wait for pods that are not Ready.
             # A member's pod may also belong to the record, or to a StatefulSet that was deleted.
             names = {each.pod for each in target.members}
-            pods = await tools.cluster.find(POD, target.user_cluster)
+            pods = await tools.cluster.find(POD, target.user_cluster, labels=OF_STATEFUL_SETS)
+            unlisted = names - {pod.name for pod in pods}
+            pods += (await named_pods(tools.cluster, target.user_cluster, sorted(unlisted))).values()
             pods = [pod for pod in pods if pod.name in names or owned_pods([pod], found)]
 
             async def stop(pod: Pod) -> None:
@@ -258,7 +261,7 @@ class RecoveryWorkloadActivities(RecoveryActivities):
 
         report_progress(f"waiting until the pods of {client} have ended")
         with suppress(Forbidden):  # the controller stops them without us
-            listed = await cluster.find(POD, client.namespace)
+            listed = await cluster.find(POD, client.namespace, labels=selector_text(selector))
             selected = [pod for pod in listed if matches_labels(selector, pod.labels)]
             pods = [pod for pod in selected if pod.node_name not in off]
             await gather(*(stop(pod) for pod in pods if _belongs_to(pod, client)))

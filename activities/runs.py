@@ -10,7 +10,7 @@ objects that the plan has fixed.
 """
 
 import asyncio
-from datetime import UTC, datetime
+import time
 
 from temporalio import activity
 from temporalio.client import Client, WorkflowExecution
@@ -72,7 +72,7 @@ class RunActivities(Activities):
         """
         info = activity.info()
         name = self._tools.settings.record + kinds.BY_TYPE[info.workflow_type or ""].record_suffix
-        deadline = datetime.now(UTC) + LEASE
+        began = time.monotonic()
         while record := await read_record(self._tools, question.user_cluster, name):
             is_own = record.workflow_id == info.workflow_id and question.first_run_id in (
                 "",
@@ -80,7 +80,7 @@ class RunActivities(Activities):
             )
             if not is_own:
                 break
-            if datetime.now(UTC) > min(record.until, deadline):
+            if time.monotonic() - began >= min(record.lease, LEASE).total_seconds():
                 return record
             report_progress("waiting until the earlier run's last step has ended")
             await asyncio.sleep(RECORD_SECONDS)

@@ -207,11 +207,9 @@ def _diagnose_with_majority(
     about_data = ""
     if (sample := observed.majority.sample) and not sample.difference and healthy_count > 1:
         about_data = f" Their data is {sample.agreement}."
+    why_no_hashes = observed.majority.why_no_hashes
+    caveat = f" Their data could not be compared ({quoted(why_no_hashes)})." if why_no_hashes else about_data
     if not failed:
-        why_no_hashes = observed.majority.why_no_hashes
-        caveat = (
-            f" Their data could not be compared ({quoted(why_no_hashes)})." if why_no_hashes else about_data
-        )
         if doubts or slow:
             no_cure = "" if observed.learner_pods else ", and a replacement does not cure this"
             account = _account_fields(observed, {}, f"Every member answers{no_cure}.{caveat}")
@@ -234,7 +232,7 @@ def _diagnose_with_majority(
     others = f"The other {count} {'is' if is_one else 'are'} healthy."
     if doubts or slow:
         others = f"{count.capitalize()} of the members still {'answers' if is_one else 'answer'}."
-    account = _account_fields(observed, findings, others + about_data, conclusion)
+    account = _account_fields(observed, findings, others + (caveat if healthy_count > 1 else ""), conclusion)
     return EtcdDiagnosis(cure=cure, failed=failed, remedy=worst.remedy, doubts=doubts, slow=slow, **account)
 
 

@@ -16,7 +16,7 @@ from tests.support.doubles.records import record
 from tests.support.scripted.script import TARGET
 
 NOW = datetime.now(UTC)
-RELEASED = record(Phase.CLEANING, target=TARGET).model_copy(update={"until": NOW})
+RELEASED = record(Phase.CLEANING, target=TARGET).model_copy(update={"until": NOW, "updated_at": NOW})
 HELD = record(Phase.DRAINING, target=TARGET).model_copy(update={"until": NOW + timedelta(days=1)})
 
 

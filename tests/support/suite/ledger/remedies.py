@@ -20,8 +20,9 @@ ONLY_READ = (
     "diagnosis.next_action._",
     "diagnosis.next_action.next_action",
     "diagnosis.advice.outside_template.dns_pods",
+    "preflight.failed_check.",
 )
-"""These add a command that shows a pod, a log, a plan or a new diagnosis."""
+"""These add a command that shows a pod, a log, a plan, a new diagnosis or whether the API server is ready."""
 NEEDS_CSI = ("diagnosis.advice.outside_template.expansion",)
 """No lab has a driver that expands a volume."""
 WORD = re.compile(r"[\w.:/=<>@-]+")
