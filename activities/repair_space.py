@@ -42,6 +42,7 @@ from replace_etcd.etcd.progress import Progress, wait_until
 from replace_etcd.etcd.serving import read_serving
 from replace_etcd.kubernetes.edits.headless_service import publish_all_pods
 from replace_etcd.kubernetes.shapes import probes
+from replace_etcd.kubernetes.shapes.admission import as_stated, template_of
 from replace_etcd.membership.restart import OTHERS_SECONDS
 from replace_etcd.membership.stop_guard import prepare_stop
 from replace_etcd.membership.stop_rules import Stop
@@ -52,7 +53,9 @@ from replace_etcd.models.recovery_steps import RecoveryInput, TargetUpdated
 from replace_etcd.models.remedy import Remedy
 from replace_etcd.models.repair_steps import CompactionDone, Defragmented, MemberInput
 from replace_etcd.models.steps import StepResult
+from replace_etcd.observation.whole_etcd import revisions_of
 from replace_etcd.record.fence import Attempt, fenced
+from replace_etcd.recovery.answers import read_stateful_set
 from replace_etcd.recovery.repair import verdicts
 from replace_etcd.recovery.repair.plan import repair_in, space_in
 from replace_etcd.recovery.volumes.fetching import fetch_snapshot
@@ -152,7 +155,9 @@ class RepairSpaceActivities(RecoveryActivities):
             disk = await self._disk_of(attempt, target, pod)
             if why_not := await disk.why_no_room(size):
                 return skipped(why_not=why_not, note=f"skipped: {why_not}")
-            if danger := await _danger_on(disk, size) or await self._prepare_stop(attempt, target, pod, size):
+            if danger := await self._danger_on(target, disk, size) or await self._prepare_stop(
+                attempt, target, pod, size
+            ):
                 return skipped(why_not=danger, is_dangerous=True, note=f"skipped: {danger}")
             await self._leader_last(target)  # an alarm or a learner may have appeared meanwhile
             output_of("etcdctl defrag", await self._send(attempt, target, pod, "defrag"))
@@ -194,7 +199,7 @@ class RepairSpaceActivities(RecoveryActivities):
         disk = await self._disk_of(attempt, target, pod)
         if why_not := await disk.why_no_room(0):
             remedy = Remedy.of("make room on the volume, or expand it")
-        elif why_not := await _danger_on(disk, bytes_to_copy(*members)):
+        elif why_not := await self._danger_on(target, disk, bytes_to_copy(*members)):
             remedy = remedy_for_danger(space_in(target), _command_in(pod, target, compaction(*members)))
         else:
             return
@@ -210,6 +215,21 @@ class RepairSpaceActivities(RecoveryActivities):
             self._tools, attempt, target, pod, Stop.DEFRAGMENTATION, seconds=OTHERS_SECONDS
         )
         return why_leader if seconds_to_read(size) >= SHORTEST_LEASE_SECONDS else ""
+
+    async def _danger_on(self, target: RecoveryTarget, disk: ServingDisk, size: int) -> str:
+        """Return why copying `size` bytes is dangerous, or nothing. The disk is measured only if its speed decides."""
+        pod = disk.pod
+        if pod.container_spec(
+            disk.container
+        ).liveness_probe.is_http:  # a mesh makes that of every other request
+            stateful_set = await read_stateful_set(self._tools, target)
+            revisions = await revisions_of(self._tools.cluster, stateful_set, [pod])
+            pod = as_stated(pod, template_of(pod.revision, stateful_set, revisions), disk.container)
+        container = pod.container_spec(disk.container)
+        danger = danger_to(container, size)
+        if danger or math.isinf(probes.seconds_until_killed(container)):
+            return danger
+        return danger_to(container, size, await disk.write_rate())
 
     async def _disk_of(self, attempt: Attempt, target: RecoveryTarget, pod: str) -> ServingDisk:
         """Start the recovery Pod beside a running member, and return the access to that member's disk."""
@@ -229,15 +249,6 @@ class RepairSpaceActivities(RecoveryActivities):
                 f"etcd denies `{words[0]}`", said=denial, remedies=[Remedy.of(ASK_FOR_SECRET)]
             )
         return answer
-
-
-async def _danger_on(disk: ServingDisk, size: int) -> str:
-    """Return why copying `size` bytes is dangerous, or nothing. The disk is measured only if its speed decides."""
-    container = disk.pod.container_spec(disk.container)
-    danger = danger_to(container, size)
-    if danger or math.isinf(probes.seconds_until_killed(container)):
-        return danger
-    return danger_to(container, size, await disk.write_rate())
 
 
 def _command_in(pod: str, target: RecoveryTarget, words: list[str]) -> EtcdctlInPod | None:

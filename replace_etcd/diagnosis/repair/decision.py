@@ -60,6 +60,7 @@ from replace_etcd.diagnosis.repair.defragmentation import (
     bytes_to_copy,
     compaction,
     danger_to,
+    has_corrupt_alarm,
     is_only_cure,
     remedy_for_danger,
 )
@@ -541,6 +542,9 @@ def _dangers_of_defragmentation(observed: Observation, repair: Repair) -> Iterat
     """
     if not (space := repair.space):
         return
+    if has_corrupt_alarm(observed.following.values()):
+        why = "a repair of the full database would disarm the alarm CORRUPT, too"
+        yield Remedy.of("first find out why the alarm CORRUPT was raised", why=why)
     with_suspensions = repair.model_copy(update={"edits": [*repair.edits, *repair.suspended]})
     restarts_first = repair.begins_with_restarts and repair.rolls_out
     for pod, status in observed.following.items():

@@ -5,8 +5,10 @@ is. So a repair discards the history only if a higher quota can take the place o
 could copy all that is in use before the compaction.
 """
 
+from collections.abc import Iterable
+
 from replace_etcd.diagnosis.changes.quota import FULL, in_mebibytes
-from replace_etcd.etcd.etcdctl import MemberStatus
+from replace_etcd.etcd.etcdctl import CORRUPT, MemberStatus, alarms_in
 from replace_etcd.kubernetes.objects import Container
 from replace_etcd.kubernetes.shapes import probes
 from replace_etcd.kubernetes.shapes.pod_template import memory_limit
@@ -46,6 +48,11 @@ def is_only_cure(status: MemberStatus, space: Space) -> bool:
     if space.why_not_raised:
         return status.db_size >= FULL * space.quota
     return status.db_size >= max(space.quota, space.higher_quota)
+
+
+def has_corrupt_alarm(members: Iterable[MemberStatus]) -> bool:
+    """Whether a repair must free no space: its `alarm disarm` would end the alarm CORRUPT, too."""
+    return any(alarm.alarm == CORRUPT for status in members for alarm in alarms_in(status))
 
 
 def danger_to(container: Container, size: int, write_rate: float | None = None) -> str:

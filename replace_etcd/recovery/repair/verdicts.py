@@ -22,9 +22,10 @@ from replace_etcd.diagnosis.advice.unknown_members import objection_to_stop
 from replace_etcd.diagnosis.changes.quota import FULL
 from replace_etcd.diagnosis.evidence.member_state import unasked
 from replace_etcd.diagnosis.repair.decision import has_spare_voter
+from replace_etcd.diagnosis.repair.defragmentation import has_corrupt_alarm
 from replace_etcd.errors import NotYet, PreconditionFailed
 from replace_etcd.etcd.command_results import denial_in, error_message
-from replace_etcd.etcd.etcdctl import CORRUPT, MemberStatus, alarms_in
+from replace_etcd.etcd.etcdctl import MemberStatus
 from replace_etcd.etcd.quorum import quorum
 from replace_etcd.etcd.serving import Serving
 from replace_etcd.kubernetes.edits.stateful_set import has_other_revision
@@ -198,7 +199,7 @@ def members_to_defragment(
     Raises `PreconditionFailed` beside the alarm CORRUPT or a learner, and `NotYet` while a member is absent.
     """
     members = serving.statuses
-    if any(alarm.alarm == CORRUPT for status in members.values() for alarm in alarms_in(status)):
+    if has_corrupt_alarm(members.values()):
         raise PreconditionFailed("etcd has the alarm CORRUPT, which `alarm disarm` would end, too")
     # Before 3.5.23 and 3.6.5, a defragmentation can corrupt a member that applies a snapshot.
     if joining := [pod for pod, status in serving.health.statuses.items() if status.learner]:

@@ -8,18 +8,22 @@ from unittest.mock import AsyncMock, Mock
 import pytest
 
 from activities import repair_space
-from replace_etcd.cluster import POD, CommandResult
+from replace_etcd.cluster import POD, STATEFUL_SET, CommandResult
+from replace_etcd.diagnosis.next_action import assess
 from replace_etcd.errors import NotYet, PreconditionFailed
 from replace_etcd.membership import restart, stop_guard
 from replace_etcd.models.data_volume import ClaimedVolume, EmptyDir
-from replace_etcd.models.recovery import RecoveryMember, RecoveryTarget
+from replace_etcd.models.recovery import RecoveryMember, RecoveryRequest, RecoveryTarget
 from replace_etcd.models.repair import Edit, Repair, Space
 from replace_etcd.models.repair_steps import Defragmented
 from replace_etcd.models.transfer import MEBIBYTE
+from replace_etcd.recovery.repair.plan import advised_repair
 from replace_etcd.recovery.volumes.serving_disk import TIMED_WRITE, ServingDisk
 from tests.support.doubles.recheck import TARGET
 from tests.support.doubles.three_pods import FakeAdminCluster, FakeAttempt
 from tests.support.etcd.scripted_etcd import NAMES
+from tests.support.kubernetes.webhooks import istio
+from tests.unit.diagnosis.installed import Installed, full, serves
 from workflows.engine.errors import StepFailed
 from workflows.recovery import repair as workflow
 
@@ -139,6 +143,15 @@ async def test_dangerous_defragmentation_is_skipped_or_refused_before_the_compac
         await etcd.run("keep_history", space=FIXED)
 
 
+async def test_probe_that_only_connects_endangers_no_member_behind_a_proxy(etcd):
+    probe, stateful_set = {"livenessProbe": {"tcpSocket": {"port": 2379}}}, etcd.of(STATEFUL_SET, "kube-etcd")
+    for pod in (stateful_set["spec"]["template"], etcd.of(POD, LEADER)):
+        pod["spec"]["containers"][0].update(probe)
+    istio(etcd.of(POD, LEADER))
+    await etcd.run("defragment_member")
+    assert "defrag" in etcd.changes
+
+
 async def test_history_is_kept_if_the_only_cure_has_no_room(etcd):
     etcd.free = MEBIBYTE
     with pytest.raises(PreconditionFailed, match="the history is kept"):
@@ -199,3 +212,12 @@ async def test_member_that_has_got_the_higher_quota_does_not_restart_again(monke
     monkeypatch.setattr(workflow, "_roll_out", roll_out := AsyncMock())
     await workflow._raise_quota(run, space)
     roll_out.assert_awaited_once_with(run, edits, restarted, together=False)
+
+
+def test_no_repair_is_planned_whose_disarming_would_end_the_alarm_corrupt():
+    errors = ["memberID:160 alarm:NOSPACE ", "memberID:161 alarm:CORRUPT "]
+    member = serves(db_size=2**24, db_size_in_use=2**24, db_size_quota=2**24, errors=errors)
+    observed = Installed().observation(member, member, member, majority=full(Installed()).majority)
+    diagnosis = assess(observed)
+    assert advised_repair(observed, diagnosis, RecoveryRequest(user_cluster="tenant")) is None
+    assert "why the alarm CORRUPT was raised" in diagnosis.next.remedy.sentence

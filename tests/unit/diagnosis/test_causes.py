@@ -155,6 +155,7 @@ CASES = [
         "securityContext.runAsUser",
     ),
     ("attached elsewhere", creating("FailedAttachVolume", "Multi-Attach error for volume"), "out-of-service"),
+    ("attached elsewhere", creating("FailedAttachVolume", "Waiting for detach for volume"), "out-of-service"),
     (
         "port in use",
         fatal("listen tcp 0.0.0.0:2380: bind: address already in use"),
