@@ -118,6 +118,7 @@ METHODS = {
     "replace_etcd.kubernetes.pods.member_pods": ["MemberPod.__init__"],
     "replace_etcd.kubernetes.shapes.config_maps": ["ConfigMaps.__init__", "ConfigMaps.read"],
     "replace_etcd.kubernetes.shapes.data_directory": ["DataLocation.__init__"],
+    "replace_etcd.kubernetes.shapes.starts": ["Start.__init__"],
     "replace_etcd.observation.access": ["AccessSearch.__init__"],
     "replace_etcd.observation.lookup": ["FoundEtcd.__init__"],
     "replace_etcd.observation.permissions": ["Right.is_granted_by"],

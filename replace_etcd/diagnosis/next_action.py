@@ -134,7 +134,7 @@ def _edit_before(
     stateful_set = observed.stateful_set
     shape, _ = recognise(stateful_set, observed.container)
     if kind is ActionKind.RESTORE:
-        pods = observed.pods.values()
+        pods = map(observed.as_started, observed.pods.values())
         if shape.is_reconciled or any(data_ends_with_pod(pod, observed.container.name) for pod in pods):
             return None  # the members keep their pods
     if not shape.is_reconciled and (why := _why_to_halt(kind, incident, procedure)):

@@ -11,6 +11,7 @@ from replace_etcd.errors import ClusterError, NotSent, NotStarted, OutcomeUnknow
 from replace_etcd.kubernetes.objects import Container, Resource
 from replace_etcd.kubernetes.pods.wipe import TOOLS
 from replace_etcd.kubernetes.shapes.config_maps import in_template
+from replace_etcd.kubernetes.shapes.container_options import etcd_options
 from replace_etcd.kubernetes.shapes.disaster_recovery import may_be_on
 from replace_etcd.kubernetes.shapes.hosted_etcd import is_of_runbook
 from replace_etcd.kubernetes.shapes.known_shapes import ENTRYPOINT, RECOVERY_MARKER, expects_entrypoint
@@ -18,7 +19,6 @@ from replace_etcd.kubernetes.shapes.pod_template import (
     SHELLS,
     containers_with_hook,
     expand,
-    option,
     without_comments,
 )
 from replace_etcd.models.advice_text import printable
@@ -210,7 +210,10 @@ async def read_certificates(cluster: AdminCluster, observed: Observation) -> Obs
     container, access = observed.container, observed.etcdctl
     if access is None or not (paths := certificate_files(container, access)):
         return observed
-    authorities = {access.cacert, *(option(container, name) for name in OPTIONS if name.endswith("ca-file"))}
+    authorities = {
+        access.cacert,
+        *(etcd_options(container).stated(name) for name in OPTIONS if name.endswith("ca-file")),
+    }
 
     texts: dict[str, str] = {}
 
@@ -247,5 +250,5 @@ async def read_certificates(cluster: AdminCluster, observed: Observation) -> Obs
 
 def certificate_files(container: Container, access: EtcdctlAccess) -> list[str]:
     """Return the paths of the certificates that etcd and `etcdctl` use, without duplicates."""
-    named = [path for name in OPTIONS if (path := option(container, name)) is not None]
+    named = filter(None, map(etcd_options(container).stated, OPTIONS))
     return list(dict.fromkeys([*named, *(file for file in (access.cert, access.cacert) if file)]))

@@ -7,11 +7,15 @@ settings; the only StatefulSet in the namespace that runs etcd.
 from dataclasses import dataclass, field
 
 from replace_etcd.cluster import STATEFUL_SET
+from replace_etcd.kubernetes.edits.stateful_set import pods_of
 from replace_etcd.kubernetes.objects import StatefulSet
-from replace_etcd.kubernetes.shapes.hosted_etcd import read_etcd
+from replace_etcd.kubernetes.shapes.hosted_etcd import container_name, is_evident, read_etcd
+from replace_etcd.kubernetes.shapes.pod_template import FlagNotSet
+from replace_etcd.models.discovery import HostedEtcd
 from replace_etcd.models.invalid import did_you_mean
 from replace_etcd.models.request import ReplacementRequest
 from replace_etcd.observation.reading import if_permitted
+from replace_etcd.observation.starts import container_with_etcd, runs_no_etcd
 from replace_etcd.toolbox import Toolbox
 
 CHECK_NAMESPACE = "check the namespace, and the cluster: kubectl config current-context"
@@ -41,7 +45,8 @@ async def find_stateful_set(
     if found := await tools.cluster.get(STATEFUL_SET, name, namespace):
         return FoundEtcd(found)
     listed = await if_permitted(tools.cluster.find(STATEFUL_SET, namespace)) or []
-    etcds = [(etcd, one) for one in listed if (etcd := read_etcd(one))]
+    etcds = [(etcd, one) for one in listed if (etcd := await confirmed_etcd(tools, one))]
+    etcds = etcds or [(etcd, one) for one in listed if (etcd := await hidden_etcd(tools, one))]
     if len(etcds) == 1 and named is None:
         return FoundEtcd(etcds[0][1])
     names = ", ".join(
@@ -75,4 +80,30 @@ async def _of_replica(tools: Toolbox, namespace: str, replica: str) -> StatefulS
     if name == tools.settings.stateful_set:
         return None
     found = await if_permitted(tools.cluster.get(STATEFUL_SET, name, namespace))
-    return found if found and read_etcd(found) else None
+    return found if found and (read_etcd(found) or await hidden_etcd(tools, found)) else None
+
+
+async def confirmed_etcd(tools: Toolbox, stateful_set: StatefulSet) -> HostedEtcd | None:
+    """Describe the etcd that a manifest shows. If only an image or a port suggests etcd, one pod is asked."""
+    etcd = read_etcd(stateful_set)
+    if etcd is None or is_evident(stateful_set):
+        return etcd
+    pods = await if_permitted(pods_of(tools, stateful_set)) or []
+    return None if await runs_no_etcd(tools.cluster, pods, etcd.container) else etcd
+
+
+async def hidden_etcd(tools: Toolbox, stateful_set: StatefulSet) -> HostedEtcd | None:
+    """Describe an etcd of which the manifest shows nothing. That takes an exec, so it is the last resort."""
+    pods = await if_permitted(pods_of(tools, stateful_set)) or []
+    name = await container_with_etcd(tools.cluster, stateful_set.template, pods)
+    return read_etcd(stateful_set, seen_in=name) if name else None
+
+
+async def find_container(tools: Toolbox, stateful_set: StatefulSet) -> str:
+    """Return the name of etcd's container; `NotFound` if neither the manifest nor a pod shows it."""
+    try:
+        return container_name(stateful_set, tools.settings.container)
+    except FlagNotSet:
+        if etcd := await hidden_etcd(tools, stateful_set):
+            return etcd.container
+        raise

@@ -26,6 +26,7 @@ from replace_etcd.models.record import Record
 from replace_etcd.models.target import ReplacementTarget
 from replace_etcd.observation.reading import if_permitted, or_unread
 from replace_etcd.observation.replica import now_of
+from replace_etcd.observation.starts import with_starts
 from replace_etcd.observation.value import Unread
 from replace_etcd.temporal.runs import Chain
 from replace_etcd.toolbox import Toolbox
@@ -86,9 +87,11 @@ async def read_options(
 ) -> ConfigMaps:
     """Read the ConfigMaps of the template and of the pods, which differ while the replacement `begun` is unfinished.
 
+    If the manifest does not show etcd's options, these pods are asked.
     If somebody has deleted the edited copy, the next step re-creates it; here it is derived from the original.
     """
     namespace, first = stateful_set.namespace, stateful_set.first_pod
+    pods = list(pods)
     templates = [stateful_set.template, *pods]
     read = await read_config_maps(
         tools.cluster, namespace, templates, container, first_pod=first, known=known
@@ -101,7 +104,7 @@ async def read_options(
     ):
         del read.unread[begun.flag.existing]
         read.found[begun.flag.existing] = copy_of(read.found[begun.flag.original], begun)
-    return read
+    return await with_starts(tools, stateful_set, container, read, pods) if pods else read
 
 
 async def read_copy(tools: Toolbox, namespace: str, flag: FlagPlace) -> ConfigMap | None:

@@ -23,7 +23,6 @@ from replace_etcd.etcd.keyspace import compare_data
 from replace_etcd.kubernetes.edits.stateful_set import pods_of
 from replace_etcd.kubernetes.objects import Pod, StatefulSet
 from replace_etcd.kubernetes.shapes.etcdctl_access import accesses
-from replace_etcd.kubernetes.shapes.hosted_etcd import container_name
 from replace_etcd.models.hashes import DataComparison
 from replace_etcd.models.plan import Check
 from replace_etcd.observation import replica
@@ -31,11 +30,13 @@ from replace_etcd.observation.access import ReachedBy, client_secrets, try_other
 from replace_etcd.observation.container import with_container_files
 from replace_etcd.observation.files import read_certificates, with_hooks
 from replace_etcd.observation.learner_pods import with_learner_pods
+from replace_etcd.observation.lookup import find_container
 from replace_etcd.observation.namespace import read_options
 from replace_etcd.observation.opening import is_opening_its_data
 from replace_etcd.observation.originals import with_originals
 from replace_etcd.observation.outsiders import with_comparisons
 from replace_etcd.observation.peers import try_peers
+from replace_etcd.observation.starts import needs_starts, with_starts
 from replace_etcd.observation.value import MajorityView, MemberEvidence, Observation, of_objects
 from replace_etcd.observation.whole_etcd import with_service_and_templates
 from replace_etcd.runtime.gather import gather
@@ -82,11 +83,13 @@ def while_quorum_is_uncertain(observed: Observation, limits: WaitLimits) -> floa
 async def read_objects(
     tools: Toolbox, stateful_set: StatefulSet, pods: Iterable[Pod] | None = None
 ) -> Observation:
-    """Return what Kubernetes has of an etcd, before any member is asked. The pods are listed unless they are given."""
-    name = container_name(stateful_set, tools.settings.container)
+    """Return what Kubernetes has of an etcd, and the members' options. The pods are listed unless they are given."""
+    name = await find_container(tools, stateful_set)
     config_maps = await read_options(tools, stateful_set, name)
-    if pods is None:
-        pods = await pods_of(tools, stateful_set)
+    pods = await pods_of(tools, stateful_set) if pods is None else list(pods)
+    if needs_starts(stateful_set, name, config_maps):
+        asked = pods or await pods_of(tools, stateful_set)
+        config_maps = await with_starts(tools, stateful_set, name, config_maps, asked)
     return of_objects(stateful_set, name, config_maps, {pod.name: pod for pod in pods})
 
 

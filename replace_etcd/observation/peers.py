@@ -12,7 +12,7 @@ from replace_etcd.errors import CommandFailed
 from replace_etcd.etcd.client import EtcdClient
 from replace_etcd.etcd.command_results import answer_of
 from replace_etcd.etcd.etcdctl import NOBODY
-from replace_etcd.kubernetes.shapes.pod_template import is_switched_on
+from replace_etcd.kubernetes.shapes.container_options import etcd_options
 from replace_etcd.models.target import EtcdctlAccess
 from replace_etcd.observation.access import ReachedBy
 from replace_etcd.observation.replica import RECENT_SECONDS, recent_log
@@ -93,7 +93,7 @@ def reach_of(said: str) -> Reach | None:
 def _as_peer(access: EtcdctlAccess, asked: Observation, pod: str) -> EtcdctlAccess:
     option = partial(asked.option_of, pod)
     # etcd ignores the switch if it is given a certificate.
-    has_auto_tls = is_switched_on(asked.container, "peer-auto-tls") and not option("peer-cert-file")
+    has_auto_tls = etcd_options(asked.container).is_on("peer-auto-tls") and not option("peer-cert-file")
     update = {
         "cacert": option("peer-trusted-ca-file"),
         "cert": option("peer-client-cert-file") or option("peer-cert-file"),

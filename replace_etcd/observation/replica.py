@@ -17,8 +17,8 @@ from replace_etcd.kubernetes.nearby import nodes_around
 from replace_etcd.kubernetes.objects import Event, Node, Pod, PodTemplate, StatefulSet
 from replace_etcd.kubernetes.placement.nodes import node_of_volume
 from replace_etcd.kubernetes.placement.scheduling import unmet_selectors, volume_fits
+from replace_etcd.kubernetes.shapes.container_options import etcd_options
 from replace_etcd.kubernetes.shapes.known_shapes import BEFORE_HIDDEN_START, HIDDEN_LOGS
-from replace_etcd.kubernetes.shapes.pod_template import option
 from replace_etcd.observation.reading import if_permitted
 from replace_etcd.observation.value import Logs, MemberEvidence, NodeEvidence, Observation, Unread
 from replace_etcd.runtime.gather import gather
@@ -240,7 +240,7 @@ async def _logs(cluster: AdminCluster, namespace: str, member: MemberEvidence) -
 
 def _written_elsewhere(member: MemberEvidence) -> str:
     """Return a message that names etcd's `--log-outputs` if the kubelet does not receive the log; otherwise ""."""
-    outputs = option(member.own_container, "log-outputs")
+    outputs = etcd_options(member.own_container).stated("log-outputs")
     is_elsewhere = outputs and TO_KUBELET.isdisjoint(outputs.split(","))
     return f"etcd writes its log to {outputs}" if is_elsewhere else ""
 

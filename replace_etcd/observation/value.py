@@ -36,7 +36,9 @@ from replace_etcd.kubernetes.objects import (
 )
 from replace_etcd.kubernetes.shapes.admission import as_stated, template_of
 from replace_etcd.kubernetes.shapes.config_maps import ConfigMaps, spec_as_started
-from replace_etcd.kubernetes.shapes.pod_template import expand, option
+from replace_etcd.kubernetes.shapes.container_options import etcd_options
+from replace_etcd.kubernetes.shapes.etcd_options import EtcdOptions
+from replace_etcd.kubernetes.shapes.pod_template import expand
 from replace_etcd.models.hashes import DataComparison, HashKv
 from replace_etcd.models.plan import Check, Member
 from replace_etcd.models.record import Record
@@ -351,7 +353,7 @@ class Observation:
     """According to the API server."""
     majority: MajorityView = MajorityView()
     container: Container = field(default_factory=Container)
-    """The etcd container of the pod template, with the options from its ConfigMaps."""
+    """The etcd container of the pod template, with the options from its ConfigMaps and from the members."""
     etcdctl: EtcdctlAccess | None = None
     """The options with which `etcdctl` has reached the members."""
     certificates: list[CertificateFile] = field(default_factory=list)
@@ -490,7 +492,7 @@ class Observation:
 
         An upgrade to fewer replicas also shortens that flag. A member without a leader then still looks for the pod.
         """
-        entries = (option(self.container, "initial-cluster") or "").split(",") if self.former else []
+        entries = etcd_options(self.container).stated("initial-cluster").split(",") if self.former else []
         is_computed = not all("=" in entry and "$" not in entry.partition("=")[0] for entry in entries)
         stated = {word for entry in entries for word in re.findall(r"^[^=]+|(?<=//)[^.:]+", entry)}
         if not self.following:
@@ -526,9 +528,21 @@ class Observation:
         """Return the member's `own_container` with the probes of its revision."""
         return self.as_stated(member.pod or Pod()).find_container(member.container)
 
+    def options_of(self, pod: str) -> EtcdOptions:
+        """Return the options with which the pod template starts the etcd of a pod."""
+        if not self.config_maps.starts:
+            return etcd_options(self.container)
+        template = spec_as_started(self.stateful_set.template, self.container.name, self.config_maps, pod)
+        return etcd_options(template.container_spec(self.container.name))
+
     def option_of(self, pod: str, name: str) -> str:
-        """Return an etcd option as the pod template sets it for a pod; empty if the option is not set."""
-        return expand(option(self.container, name) or "", self.container, pod, self.namespace)
+        """Return one of those options with its variables expanded; empty if the option is not set or not known."""
+        return expand(self.options_of(pod).stated(name), self.container, pod, self.namespace)
+
+    def as_started(self, pod: Pod) -> Pod:
+        """Return the pod with the options of its etcd; a pod of which a survey keeps no spec stays as it is."""
+        has_spec = self.container.name in pod.container_names
+        return spec_as_started(pod, self.container.name, self.config_maps, pod.name) if has_spec else pod
 
     def advertised_peer_url(self, pod: str) -> str:
         """Return the first peer URL that the template gives a pod, with the pod's address; empty if it is computed."""

@@ -10,7 +10,11 @@ from replace_etcd.kubernetes.pods.learner_pod import learner_pod_name
 from replace_etcd.kubernetes.pods.places import has_foreign_cordon
 from replace_etcd.kubernetes.pods.trial_pod import is_trial
 from replace_etcd.kubernetes.pods.utility_pod import RUN_LABEL
-from replace_etcd.kubernetes.shapes.data_directory import locate_data, must_be_of_one_replica
+from replace_etcd.kubernetes.shapes.data_directory import (
+    DirectoryUnknown,
+    locate_data,
+    must_be_of_one_replica,
+)
 from replace_etcd.models.data_volume import ClaimedVolume
 from replace_etcd.models.plan import Check
 from replace_etcd.models.remedy import Remedy
@@ -38,6 +42,15 @@ def find_volume(manifest: Manifest, replica: str, claims: dict[str, Claim]) -> J
     try:
         location = locate_data(manifest.as_started(replica), manifest.container)
         must_be_of_one_replica(manifest.stateful_set, location)
+    except DirectoryUnknown as error:
+        remedy = (
+            Remedy.of("allow the exec into etcd's pods and the reading of their logs, and plan again")
+            .because(
+                "a script starts etcd, so only a running etcd or the beginning of its log shows the options"
+            )
+            .otherwise("replace this member by hand")
+        )
+        return Judged(None, [Check.refuse("volume", str(error), remedy)])
     except NotFound as error:
         remedy = Remedy.of("replace this member by hand").because(
             "replace-etcd needs the data directory and the write-ahead log on one volume",

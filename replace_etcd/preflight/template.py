@@ -18,6 +18,7 @@ from replace_etcd.models.discovery import HostedEtcd
 from replace_etcd.models.failure import as_line
 from replace_etcd.models.plan import Check, Verdict, any_refusal
 from replace_etcd.models.request import Procedure, ReplacementRequest
+from replace_etcd.observation.lookup import confirmed_etcd, hidden_etcd
 from replace_etcd.observation.namespace import read_options
 from replace_etcd.preflight.attempt import PreflightAttempt
 from replace_etcd.preflight.facts import Manifest, ReplacedMember, ReplicaVolume, Resumption, Unfinished
@@ -38,22 +39,31 @@ class Judgement:
     objects: ExaminedObjects
 
 
-async def describe(tools: Toolbox, stateful_set: StatefulSet) -> HostedEtcd | None:
+async def describe(
+    tools: Toolbox, stateful_set: StatefulSet, may_be_hidden: bool = False
+) -> HostedEtcd | None:
     """Describe the etcd of a StatefulSet, with the reason why no member can be replaced; None if it runs no etcd."""
-    judged = await judge(tools, stateful_set)
+    judged = await judge(tools, stateful_set, may_be_hidden=may_be_hidden)
     return judged.etcd if judged else None
 
 
-async def judge(tools: Toolbox, stateful_set: StatefulSet, *, with_remedy: bool = False) -> Judgement | None:
+async def judge(
+    tools: Toolbox, stateful_set: StatefulSet, *, with_remedy: bool = False, may_be_hidden: bool = False
+) -> Judgement | None:
     """Judge a StatefulSet with the preflight's checks of the manifest and the template; None if it does not run etcd.
 
     A search of hundreds of StatefulSets cannot read all their pods. So the pods are read only to confirm a refusal, and
-    the checks are skipped if the description has a reason to refuse already, unless `with_remedy`.
+    the checks are skipped if the description has a reason to refuse already, unless `with_remedy`. With
+    `may_be_hidden`, a pod is asked whether it runs etcd, whatever the manifest shows.
     """
-    if (etcd := read_etcd(stateful_set)) is None:
+    if (etcd := await (hidden_etcd if may_be_hidden else confirmed_etcd)(tools, stateful_set)) is None:
         return None
     config_maps = await read_options(tools, stateful_set, etcd.container)
-    etcd = (read_etcd(stateful_set, config_maps) if config_maps.found or config_maps.unread else None) or etcd
+    etcd = (
+        read_etcd(stateful_set, config_maps, etcd.container)
+        if config_maps.found or config_maps.unread
+        else None
+    ) or etcd
     manifest = replace(
         Manifest.of(stateful_set, tools.settings), container=etcd.container, config_maps=config_maps
     )

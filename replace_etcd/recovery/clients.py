@@ -23,7 +23,7 @@ from replace_etcd.errors import ClusterError, Forbidden
 from replace_etcd.kubernetes.edits.scale import size_of
 from replace_etcd.kubernetes.objects import ConfigMap, Container, PodTemplate, StatefulSet, Workload
 from replace_etcd.kubernetes.pods.new_pod import required_keys
-from replace_etcd.kubernetes.shapes.hosted_etcd import read_etcd
+from replace_etcd.kubernetes.shapes.hosted_etcd import is_evident
 from replace_etcd.kubernetes.shapes.known_shapes import recognise
 from replace_etcd.models.recovery import Client
 
@@ -64,7 +64,8 @@ async def find_clients(
             if is_inside:
                 text += await _text_of_config_maps(cluster, namespace, workload.template, config_maps)
             uses_etcd = re.search(from_inside if is_inside else from_anywhere, text)
-            is_etcd = kind is STATEFUL_SET and read_etcd(StatefulSet(workload)) is not None
+            is_own = is_inside and workload.name == stateful_set.name
+            is_etcd = kind is STATEFUL_SET and (is_own or is_evident(StatefulSet(workload)))
             if not is_etcd and (uses_etcd or (is_inside and workload.name in known_clients)):
                 await _add_client(cluster, kind, workload, clients)
     return clients

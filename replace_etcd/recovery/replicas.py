@@ -20,8 +20,9 @@ from replace_etcd.kubernetes.placement.storage import claim_problem
 from replace_etcd.kubernetes.pods.new_pod import new_pod
 from replace_etcd.kubernetes.quantity import quantity
 from replace_etcd.kubernetes.shapes.config_maps import spec_as_started
-from replace_etcd.kubernetes.shapes.data_directory import locate_data, must_be_of_one_replica
-from replace_etcd.kubernetes.shapes.pod_template import expand, option
+from replace_etcd.kubernetes.shapes.container_options import etcd_options
+from replace_etcd.kubernetes.shapes.data_directory import locate_data, locate_volume, must_be_of_one_replica
+from replace_etcd.kubernetes.shapes.pod_template import expand
 from replace_etcd.models import changed
 from replace_etcd.models.data_volume import ClaimedVolume, EmptyDir
 from replace_etcd.models.plan import Member
@@ -33,9 +34,11 @@ from replace_etcd.recovery.volumes.pod import is_over
 WITH_SELINUX = ("Bottlerocket", "Red Hat Enterprise Linux CoreOS", "Fedora CoreOS")
 
 
-async def describe_members(cluster: AdminCluster, observed: Observation) -> list[RecoveryMember]:
+async def describe_members(
+    cluster: AdminCluster, observed: Observation, *, is_repair: bool = False
+) -> list[RecoveryMember]:
     """Return every replica; `NotFound` with the reason if a replica has no place for the restored data."""
-    planned = [_from_template(observed, pod) for pod in observed.stateful_set.pod_names]
+    planned = [_from_template(observed, pod, is_repair=is_repair) for pod in observed.stateful_set.pod_names]
     members = []
     for member in planned:
         volumes = observed.member(member.pod).volumes.values()
@@ -67,16 +70,16 @@ def new_claim(stateful_set: StatefulSet, member: RecoveryMember) -> Claim:
     return Claim({"apiVersion": "v1", "kind": CLAIM.kind, "metadata": metadata, "spec": template.spec})
 
 
-def _from_template(observed: Observation, name: str) -> RecoveryMember:
+def _from_template(observed: Observation, name: str, *, is_repair: bool = False) -> RecoveryMember:
     """Return the member of the pod `name`, with the etcd name, the URLs and the paths from the pod template."""
     pod = new_pod(observed.stateful_set, name)
     pod = spec_as_started(pod, observed.container.name, observed.config_maps, name)
     container = pod.container_spec(observed.container.name)
-    location = locate_data(pod, observed.container.name)
+    location = (locate_volume if is_repair else locate_data)(pod, observed.container.name)
     must_be_of_one_replica(observed.stateful_set, location)
 
     def values(flag: str) -> list[str]:
-        text = expand(option(container, flag) or "", container, name, observed.namespace)
+        text = expand(etcd_options(container).stated(flag), container, name, observed.namespace)
         return [value for value in text.split(",") if value and "$" not in value]
 
     entries = [entry.partition("=")[::2] for entry in values("initial-cluster")]

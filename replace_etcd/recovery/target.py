@@ -36,10 +36,11 @@ from replace_etcd.kubernetes.pods.utility_image import (
     utility_image_fields,
 )
 from replace_etcd.kubernetes.shapes.certificate_volumes import certificate_volumes
+from replace_etcd.kubernetes.shapes.container_options import etcd_options
+from replace_etcd.kubernetes.shapes.data_directory import DirectoryUnknown
 from replace_etcd.kubernetes.shapes.disaster_recovery import DELETES
 from replace_etcd.kubernetes.shapes.etcdctl_access import credentials_of, password_file
-from replace_etcd.kubernetes.shapes.known_shapes import has_start_scripts, is_on, recognise
-from replace_etcd.kubernetes.shapes.pod_template import option
+from replace_etcd.kubernetes.shapes.known_shapes import has_start_scripts, recognise
 from replace_etcd.models import changed
 from replace_etcd.models.commands import ours
 from replace_etcd.models.plan import Check, Impact, Judged, any_refusal
@@ -77,7 +78,12 @@ async def plan_target(
 ) -> Judged[RecoveryTarget | None]:
     """Return the target with its checks; no target if the members cannot be described or permissions are missing."""
     try:
-        members = await describe_members(tools.cluster, observed)
+        members = await describe_members(tools.cluster, observed, is_repair=is_repair)
+    except DirectoryUnknown as error:
+        remedy = Remedy.of(
+            "let one pod start with the present template", why="etcd logs its options even if it crashes"
+        )
+        return Judged(None, [Check.refuse("volumes", str(error), remedy.then_start_again())])
     except NotFound as error:
         return Judged(
             None, [Check.refuse("volumes", str(error), Remedy.of("fix this problem").then_start_again())]
@@ -266,7 +272,7 @@ def _check_start(observed: Observation, target: RecoveryTarget) -> list[Check]:
     if not target.members[0].volume.outlives_pod:
         checks += check_empty_dirs(observed, target)
     if target.action is Action.RESTORE:
-        with_v2 = ["with --enable-v2, etcd"] if is_on(observed.container, "enable-v2") else []
+        with_v2 = ["with --enable-v2, etcd"] if etcd_options(observed.container).is_on("enable-v2") else []
         checks += starts.concerns(check_force_new_cluster(observed))
         checks += Impact.RESTORES.concerns(*check_advertised(target, stateful_set), *check_v2_keys(with_v2))
     return checks
@@ -309,8 +315,8 @@ async def with_admitted_stop(
 
 
 def _quota_of(container: Container) -> int:
-    """Return `--quota-backend-bytes`; 0 if the template has no number, since a script or a file may set the quota."""
-    quota = option(container, "quota-backend-bytes") or ""
+    """Return `--quota-backend-bytes`; 0 if it is not set or not known."""
+    quota = etcd_options(container).stated("quota-backend-bytes")
     return int(quota) if quota.isdecimal() else 0
 
 

@@ -14,8 +14,11 @@ from replace_etcd.toolbox import Toolbox
 NAMESPACES_AT_ONCE = 16
 NAMED = 10
 GRANT = "grant list on statefulsets"
-Describe = Callable[[Toolbox, StatefulSet], Awaitable[HostedEtcd | None]]
-"""Describes the etcd of a StatefulSet, with any reason why a replacement would be refused."""
+Describe = Callable[[Toolbox, StatefulSet, bool], Awaitable[HostedEtcd | None]]
+"""Describes the etcd of a StatefulSet, with any reason why a replacement would be refused.
+
+The last argument says whether to ask a pod although the manifest shows no etcd.
+"""
 
 
 @dataclass
@@ -35,7 +38,9 @@ async def find_etcds(
     Without `namespace`, the whole cluster is searched, or the namespaces in the settings if that is forbidden.
     """
     stateful_sets, not_seen = await _stateful_sets(tools, namespace)
-    found = [(etcd, one) for one in stateful_sets if (etcd := await describe(tools, one))]
+    found = [(etcd, one) for one in stateful_sets if (etcd := await describe(tools, one, False))]
+    if namespace and not found:
+        found = [(etcd, one) for one in stateful_sets if (etcd := await describe(tools, one, True))]
     return sorted(found, key=lambda each: (each[0].namespace, each[0].name)), not_seen
 
 

@@ -10,7 +10,7 @@ from typing import Any
 from replace_etcd.diagnosis.evidence.etcd_log import own_lines
 from replace_etcd.diagnosis.evidence.quoting import quoted
 from replace_etcd.kubernetes.objects import Object, View
-from replace_etcd.kubernetes.shapes.pod_template import option
+from replace_etcd.kubernetes.shapes.container_options import etcd_options
 from replace_etcd.observation.value import MemberEvidence, Observation
 from replace_etcd.runtime.passwords import passwords_in, without_passwords
 
@@ -38,7 +38,9 @@ def evidence_for_ticket(diagnosed: Object, observed: Observation | None) -> Obje
             "replicas", "podManagementPolicy", "updateStrategy", "serviceName"
         ),
         **({"image": None, "resources": None} | observed.container.only("image", "resources")),
-        "options": {name: value for name in OPTIONS if (value := option(observed.container, name))},
+        "options": {
+            name: value for name in OPTIONS if (value := etcd_options(observed.container).stated(name))
+        },
         "member_list": None if majority.members is None else [each.model_dump() for each in majority.members],
         "alarms": None if majority.alarms is None else [each.model_dump() for each in majority.alarms],
         "hashes": {pod: each.model_dump() for pod, each in (majority.hashes or {}).items()},

@@ -60,7 +60,7 @@ def _losses_by_restart(observed: Observation) -> Iterator[str]:
 
 def _has_data_in_pods(observed: Observation) -> bool:
     pod = new_pod(observed.stateful_set, observed.members[0].name)
-    return data_ends_with_pod(pod, observed.container.name)
+    return data_ends_with_pod(observed.as_started(pod), observed.container.name)
 
 
 def _harm_of_scripts(observed: Observation) -> str:

@@ -26,8 +26,9 @@ from replace_etcd.etcd.etcdctl import NOBODY, MemberStatus, belongs_to
 from replace_etcd.etcd.first_ids import DEFAULT_TOKEN, first_cluster_id, first_member_id
 from replace_etcd.etcd.health import largest_group_with_leader
 from replace_etcd.etcd.histories import EMPTY_REVISION
+from replace_etcd.kubernetes.shapes.config_maps import spec_as_started
+from replace_etcd.kubernetes.shapes.container_options import etcd_options
 from replace_etcd.kubernetes.shapes.hosted_etcd import read_etcd
-from replace_etcd.kubernetes.shapes.pod_template import option
 from replace_etcd.models.commands import ours
 from replace_etcd.models.discovery import JoinMethod
 from replace_etcd.models.etcd_diagnosis import Cause, ClusterCause, Cure, EtcdDiagnosis, MemberDiagnosis
@@ -221,8 +222,11 @@ def _are_the_founders(observed: Observation, listed: list[Member]) -> bool:
 def _has_started_without(observed: Observation, new: list[MemberEvidence]) -> bool:
     """Whether a member runs with an `--initial-cluster` that names its own pod, and none of the new pods."""
     for name in observed.following:
-        etcd = observed.pods[name].container_spec(observed.member(name).container)
-        stated = {*re.split(r"[,=/.:]", option(etcd, "initial-cluster") or "")}
+        container = observed.member(name).container
+        etcd = spec_as_started(observed.pods[name], container, observed.config_maps, name).container_spec(
+            container
+        )
+        stated = {*re.split(r"[,=/.:]", etcd_options(etcd).stated("initial-cluster"))}
         if name in stated and stated.isdisjoint(each.name for each in new):
             return True
     return False

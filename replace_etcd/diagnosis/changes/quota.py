@@ -10,6 +10,8 @@ from replace_etcd.etcd.etcdctl import MemberStatus
 from replace_etcd.kubernetes.objects import Container
 from replace_etcd.kubernetes.quantity import quantity
 from replace_etcd.kubernetes.shapes.config_maps import config_file_in, spec_as_started
+from replace_etcd.kubernetes.shapes.container_options import etcd_options
+from replace_etcd.kubernetes.shapes.etcd_options import UNKNOWN
 from replace_etcd.kubernetes.shapes.hosted_etcd import has_config_file
 from replace_etcd.kubernetes.shapes.pod_template import expand, without_comments
 from replace_etcd.kubernetes.shapes.template_edits import differences, edited_template
@@ -53,14 +55,20 @@ def quota_of(observed: Observation, members: Mapping[str, MemberStatus]) -> int 
         for member in observed.members
         if member.pod and member.own_container and (member.name in members or not members)
     ] or [observed.container]
-    written = [_written_in(container, observed) for container in containers]
+    written = [_started_with(container) for container in containers]
     if None in written:
         return None
     quota = min(value or DEFAULT_QUOTA for value in written)
     size = max((status.db_size for status in members.values()), default=0)
-    has_unread = any(container.env_from or config_file_in(container) for container in containers)
+    has_unread = any(etcd_options(container).get(OPTION) is UNKNOWN for container in containers)
     agrees = (FULL * quota if has_unread else 0) <= size <= quota / FULL
     return quota if quota in written or agrees else None
+
+
+def _started_with(container: Container) -> int | None:
+    """Return the option's value; 0 if it is not set or not known, and None if it is no decimal number."""
+    value = expand(etcd_options(container).stated(OPTION), container, "", "") or "0"
+    return int(value) if re.fullmatch(r"0|[1-9]\d*", value) else None
 
 
 def higher_quota(observed: Observation, quota: int) -> int:
@@ -87,7 +95,7 @@ def is_lowered_below_size(observed: Observation) -> bool:
 
 
 def _written_in(container: Container, observed: Observation) -> int | None:
-    """Return the option's value; 0 if nothing that was read sets it, and None if it is computed or ambiguous."""
+    """Return the number that an edit would rewrite; 0 if there is none, and None if it is computed or ambiguous."""
     words = [without_comments(word) for word in container.command_line]
     variables = {name: "$" if value is None else value for name, value in container.env_values.items()}
     files = [

@@ -13,8 +13,8 @@ from replace_etcd.kubernetes.edits.halted_rollout import halting, suspended_in
 from replace_etcd.kubernetes.edits.patches import as_patch
 from replace_etcd.kubernetes.objects import Container, PodTemplate, StatefulSet
 from replace_etcd.kubernetes.shapes.config_maps import spec_as_started
+from replace_etcd.kubernetes.shapes.container_options import etcd_options
 from replace_etcd.kubernetes.shapes.disaster_recovery import DELETES, VARIABLE, may_be_on
-from replace_etcd.kubernetes.shapes.pod_template import option
 from replace_etcd.models.remedy import Remedy
 from replace_etcd.models.repair import Edit
 from replace_etcd.observation.value import MemberEvidence, Observation
@@ -34,7 +34,7 @@ def has_option(observed: Observation) -> bool:
     """Whether the template or a pod may have the option. The scripts ignore it in a cluster of one member."""
     if not (may_be_on(observed.container) or pods_with_option(observed)):
         return False
-    named = option(observed.container, "initial-cluster") or ""
+    named = etcd_options(observed.container).stated("initial-cluster")
     return len(observed.members) + len(observed.former) > 1 or "," in named
 
 

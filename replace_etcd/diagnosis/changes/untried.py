@@ -23,7 +23,7 @@ from replace_etcd.kubernetes.kubectl_commands import kubectl
 from replace_etcd.kubernetes.objects import Container, PodTemplate
 from replace_etcd.kubernetes.shapes import probes
 from replace_etcd.kubernetes.shapes.config_maps import spec_as_started
-from replace_etcd.kubernetes.shapes.known_shapes import data_directory
+from replace_etcd.kubernetes.shapes.container_options import data_directory
 from replace_etcd.kubernetes.shapes.pod_template import mount_of_file
 from replace_etcd.kubernetes.shapes.template_edits import applied
 from replace_etcd.models.remedy import Remedy

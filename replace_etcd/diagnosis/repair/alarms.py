@@ -18,7 +18,7 @@ from replace_etcd.diagnosis.evidence.pod import SIGNALS, failed_probe, seconds_s
 from replace_etcd.diagnosis.evidence.pod_deletion import in_pod, why_not_deleted
 from replace_etcd.etcd.etcdctl import NOSPACE, MemberStatus, alarms_in
 from replace_etcd.kubernetes.shapes import probes
-from replace_etcd.kubernetes.shapes.pod_template import option
+from replace_etcd.kubernetes.shapes.container_options import etcd_options
 from replace_etcd.models.in_words import enumerated
 from replace_etcd.models.remedy import Remedy
 from replace_etcd.models.repair import Repair, Space
@@ -102,7 +102,7 @@ def _space(observed: Observation, quota: int | None) -> Space:
         higher_quota=0 if why_not else higher,
         edits=[] if why_not else [*change.edits],
         why_not_raised=why_not,
-        compacts_by_itself=bool(option(observed.container, "auto-compaction-retention")),
+        compacts_by_itself=bool(etcd_options(observed.container).stated("auto-compaction-retention")),
     )
 
 

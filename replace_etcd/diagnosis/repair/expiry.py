@@ -14,7 +14,8 @@ from replace_etcd.diagnosis.incident import ObservedIncident
 from replace_etcd.etcd.etcdctl import NOBODY
 from replace_etcd.kubernetes.kubectl_commands import kubectl
 from replace_etcd.kubernetes.shapes.certificate_volumes import secret_key_of
-from replace_etcd.kubernetes.shapes.pod_template import expand, option
+from replace_etcd.kubernetes.shapes.container_options import etcd_options
+from replace_etcd.kubernetes.shapes.pod_template import expand
 from replace_etcd.models.commands import ShellLine
 from replace_etcd.models.etcd_diagnosis import Cause
 from replace_etcd.models.in_words import enumerated
@@ -118,7 +119,10 @@ def remedy_to_renew(observed: Observation, expired: list[CertificateFile]) -> Re
 def _with_key(observed: Observation, file: CertificateFile) -> list[str]:
     """Return the path of a certificate and, if it has a private key in the pod, the path of that key."""
     container, access = observed.container, observed.etcdctl
-    pairs = [(option(container, cert), option(container, key)) for cert, key in KEY_OPTIONS.items()]
+    pairs = [
+        (etcd_options(container).stated(cert), etcd_options(container).stated(key))
+        for cert, key in KEY_OPTIONS.items()
+    ]
     pairs += [(access.cert, access.key)] if access else []
     in_pod = partial(expand, container=container, pod=file.pod, namespace=observed.namespace)
     keys = {in_pod(cert): in_pod(key) for cert, key in pairs if cert and key}

@@ -18,9 +18,10 @@ from replace_etcd.kubernetes.objects import Container, StatefulSet
 from replace_etcd.kubernetes.ordinals import ordinal_of
 from replace_etcd.kubernetes.shapes import probes
 from replace_etcd.kubernetes.shapes.config_maps import spec_as_started
+from replace_etcd.kubernetes.shapes.container_options import etcd_options
+from replace_etcd.kubernetes.shapes.etcd_options import UNKNOWN
 from replace_etcd.kubernetes.shapes.etcdctl_access import LOOPBACK
 from replace_etcd.kubernetes.shapes.known_shapes import accepts_learners
-from replace_etcd.kubernetes.shapes.pod_template import option
 from replace_etcd.models.commands import ours
 from replace_etcd.models.plan import Member
 from replace_etcd.models.remedy import Remedy
@@ -165,14 +166,16 @@ def repair_of_listener(observed: Observation) -> Repair | None:
         if pod in observed.following and is_outdated(running, observed.stateful_set):
             name = observed.container.name
             etcd = spec_as_started(running, name, observed.config_maps, pod).container_spec(name)
-            if _listens_on_loopback(etcd) and not _listens_on_loopback(observed.container):
+            if _listens_on_loopback(etcd) and _listens_on_loopback(observed.container) is False:
                 remedy = Remedy.of(f"restart {pod}, so that it listens for peers where other pods reach it")
                 return Repair.of(remedy, restarted=[pod], together=True)
     return None
 
 
-def _listens_on_loopback(container: Container) -> bool:
-    return all(map(_is_loopback, (option(container, "listen-peer-urls") or DEFAULT_PEER_URL).split(",")))
+def _listens_on_loopback(container: Container) -> bool | None:
+    """None if that is not known."""
+    urls = etcd_options(container).get("listen-peer-urls") or DEFAULT_PEER_URL
+    return None if urls is UNKNOWN else all(map(_is_loopback, urls.split(",")))
 
 
 def _is_loopback(url: str) -> bool:

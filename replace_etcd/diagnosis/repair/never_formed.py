@@ -14,8 +14,9 @@ from replace_etcd.diagnosis.evidence.etcd_messages import NOBODY_TO_JOIN
 from replace_etcd.diagnosis.evidence.pod import has_failed_probes
 from replace_etcd.kubernetes.objects import NotFound, StatefulSet
 from replace_etcd.kubernetes.shapes import probes
+from replace_etcd.kubernetes.shapes.container_options import etcd_options
 from replace_etcd.kubernetes.shapes.data_directory import data_ends_with_pod
-from replace_etcd.kubernetes.shapes.pod_template import FLAG, find_flag, option, write_pointer
+from replace_etcd.kubernetes.shapes.pod_template import FLAG, find_flag, write_pointer
 from replace_etcd.kubernetes.shapes.template_edits import differences
 from replace_etcd.models.remedy import Remedy, joined
 from replace_etcd.models.repair import Edit, Repair
@@ -70,7 +71,11 @@ def may_be_empty(observed: Observation) -> bool:
         log = member.logs.previous + member.logs.current
         has_shown_data = has_history(log) or _HAS_SERVED.search(log) or "true" in _AT_START.findall(log)
         has_answered = member.status or member.denies_status
-        if has_answered or has_shown_data or data_ends_with_pod(member.pod, member.container):
+        if (
+            has_answered
+            or has_shown_data
+            or data_ends_with_pod(member.pod and observed.as_started(member.pod), member.container)
+        ):
             return False
     return True
 
@@ -130,7 +135,7 @@ def _probes_that_hold_back(observed: Observation) -> list[Edit]:
 def change_to_form(observed: Observation) -> Change | None:
     """Return the change of the flag with which the members wait for a cluster that does not exist."""
     has_started = any(each.logs.current or each.logs.previous for each in observed.members)
-    if not has_started or option(observed.container, FLAG.lstrip("-")) != "existing":
+    if not has_started or etcd_options(observed.container).stated(FLAG.lstrip("-")) != "existing":
         return None
     action, why = f"set {FLAG} to new", "the members wait for a cluster that does not exist"
     template = observed.stateful_set.template

@@ -136,6 +136,7 @@ class Container(View):
     image_pull_policy = text("imagePullPolicy")
     command = texts("command")
     args = texts("args")
+    working_directory = text("workingDir")
     env = many(EnvVar, "env")
     env_from = many(EnvSource, "envFrom")
     mounts = many(VolumeMount, "volumeMounts")

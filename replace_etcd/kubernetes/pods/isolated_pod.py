@@ -11,12 +11,12 @@ import shlex
 from replace_etcd.kubernetes.objects import Container, EnvVar, NotFound, Pod
 from replace_etcd.kubernetes.pods.trial_pod import image_trial, owner_of_trial
 from replace_etcd.kubernetes.shapes.config_maps import ORIGIN, config_file_in
+from replace_etcd.kubernetes.shapes.container_options import etcd_options
 from replace_etcd.kubernetes.shapes.etcdctl_access import ROOT_PASSWORD
 from replace_etcd.kubernetes.shapes.known_shapes import has_start_scripts
 from replace_etcd.kubernetes.shapes.pod_template import (
     ETCD_IN_SCRIPT,
     expand,
-    option,
     script_with_etcd,
     without_comments,
 )
@@ -85,7 +85,7 @@ def _isolating_options(container: Container, name: str) -> dict[str, str]:
     """The URLs keep their scheme, so that etcd loads its certificates. etcd ignores an empty variable."""
 
     def on_loopback(urls: str, port: int) -> str:
-        scheme = "https" if "https:" in (option(container, urls) or "") else "http"
+        scheme = "https" if "https:" in etcd_options(container).stated(urls) else "http"
         return f"{scheme}://127.0.0.1:{port}"
 
     client, peer = on_loopback("listen-client-urls", 2379), on_loopback("listen-peer-urls", 2380)

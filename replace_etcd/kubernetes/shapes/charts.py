@@ -9,8 +9,8 @@ from itertools import takewhile
 from typing import NamedTuple
 
 from replace_etcd.kubernetes.objects import Container, EnvVar, Object, PodTemplate, StatefulSet
+from replace_etcd.kubernetes.shapes.container_options import etcd_options
 from replace_etcd.kubernetes.shapes.known_shapes import BITNAMI, recognise
-from replace_etcd.kubernetes.shapes.pod_template import option
 from replace_etcd.kubernetes.shapes.template_edits import applied, edited_template
 from replace_etcd.models.repair import Edit
 
@@ -91,7 +91,7 @@ def _of_kamaji(template: PodTemplate, container: Container, edit: Edit) -> Objec
             return {"image.repository": f"{registry}/{repository}".lstrip("/"), "image.tag": tag}
         case ["containers", _, "command" | "args", word] if word.startswith("--quota-backend-bytes="):
             return {
-                "quotaBackendBytes": option(container, "quota-backend-bytes")
+                "quotaBackendBytes": etcd_options(container).stated("quota-backend-bytes")
             }  # Helm reads a number as a float
         case ["containers", _, "livenessProbe", *_]:
             return {"livenessProbe": container.liveness_probe.json or None}

@@ -1,22 +1,21 @@
 """Reads the ConfigMaps that configure etcd's container, and resolves the options that the container starts with.
 
 The container takes variables through `envFrom` and `configMapKeyRef`. It may also take all options from a file in a
-volume, named by `--config-file`, or from a file that a script of the pod renders; etcd then ignores every other flag
-and variable. `as_started` returns a copy of the template with all of these options in `env`. That copy is only for
-reading: its indices differ from the template's.
+volume, named by `--config-file`; etcd then ignores every other flag and variable. `as_started` returns a copy of the
+template with all of these options in `env`, and with those that the members were seen to start with. That copy is only
+for reading, with `etcd_options`: its indices differ from the template's.
 """
 
 import posixpath
 import re
-from collections.abc import Iterable, Iterator, Mapping
+from collections.abc import Iterable, Mapping
 from dataclasses import dataclass, field, replace
-from typing import Any
-
-import yaml
 
 from replace_etcd.cluster import CONFIG_MAP, AdminCluster
 from replace_etcd.errors import Forbidden
 from replace_etcd.kubernetes.objects import ConfigMap, Container, EnvVar, Object, P, Pod, PodTemplate
+from replace_etcd.kubernetes.shapes.container_options import OBSERVED, etcd_options
+from replace_etcd.kubernetes.shapes.etcd_options import CONFIG_FILE, options_in_file, variable_of
 from replace_etcd.kubernetes.shapes.etcdctl_access import ROOT_PASSWORD
 from replace_etcd.kubernetes.shapes.known_shapes import (
     CONFIG_FILE_OF_SCRIPTS,
@@ -28,32 +27,24 @@ from replace_etcd.kubernetes.shapes.pod_template import (
     SHELLS,
     expand,
     mount_of_file,
-    option,
-    script_with_etcd,
 )
-from replace_etcd.kubernetes.shapes.rendering import Script
+from replace_etcd.kubernetes.shapes.starts import Start, options_from
 
-CONFIG_FILE = "config-file"
 CONFIG_FILE_VARIABLE = "ETCD_CONFIG_FILE"
 ORIGIN = "origin"
 _OPTIONS = re.compile(r"(?<!\S)--?[a-z][\w-]*(?:=\S*|\s+(?!-)\S+)?")
-_SECURITY = {"client-transport-security": "", "peer-transport-security": "peer-"}
 _OF_METADATA = re.compile(r"metadata\.(annotations|labels)\['(.+)'\]")
 _POD_NAME_LABEL = "statefulset.kubernetes.io/pod-name"
 _ANY_POD = "any-pod-0"
 _NAMES_OF_ALL = "ETCD_INITIAL_CLUSTER"
-_OF_ETCD = re.compile(r"ETCD_(NAME|DATA_DIR|WAL_DIR|(INITIAL|LISTEN|ADVERTISE)_\w+|\w*CERT_FILE)")
-_PLACEHOLDER = re.compile(r"[A-Z]{3}|__|[{%@<]")
 _EXPORTED = re.compile(rf"\b{CONFIG_FILE_VARIABLE}=[\"']?([^\s;&]+)")
+_MENTION = re.compile(rf"(?:(?<![\w-])--?{CONFIG_FILE}[=\s]+|\b{CONFIG_FILE_VARIABLE}=)[\"']?([^\s;&\"']+)")
 _INTERPRETER = re.compile(r"#!\s*(?:/usr/bin/env\s+)?(\S+)")
 
 
 @dataclass(frozen=True)
 class Origin:
-    """The source of a variable: the JSON pointer to the ConfigMap's name in the template, that name, and the key.
-
-    A config file whose text is in a script of the template has no ConfigMap, and `key` is the container's name.
-    """
+    """The source of a variable: the JSON pointer to the ConfigMap's name in the template, that name, and the key."""
 
     pointer: str
     config_map: str
@@ -61,8 +52,6 @@ class Origin:
     is_file: bool = False
 
     def __str__(self) -> str:
-        if not self.config_map:
-            return f"the config file that container {self.key} writes"
         return f"key {self.key} of ConfigMap {self.config_map}"
 
 
@@ -84,6 +73,8 @@ class ConfigMaps:
     forbidden: set[str] = field(default_factory=set)
     first_pod: str = ""
     namespace: str = ""
+    starts: list[Start] = field(default_factory=list)
+    """What the members were seen to start with. They are asked only if the manifest does not show that."""
 
     def data(self, name: str) -> Mapping[str, str] | None:
         """Return the data of a ConfigMap; None if the ConfigMap was not read."""
@@ -124,12 +115,9 @@ async def read_config_maps(
         await config_maps.read(cluster, namespace, names_in(template, container, volumes=False))
         if script := _script_file(template, template.container_spec(container)):
             await config_maps.read(cluster, namespace, [script.config_map])
-        etcd = _with_variables(
-            _with_script(template, template.container_spec(container), config_maps), 0, config_maps
-        )
-        if path := _path_of_config_file(etcd):
-            for reader in [etcd, *_init_containers_beside(template, etcd, path)]:
-                await config_maps.read(cluster, namespace, _names_of(template, reader, volumes=True))
+        etcd = with_variables(template.container_spec(container), 0, config_maps)
+        if _path_of_config_file(_with_observed(etcd, config_maps, "")):
+            await config_maps.read(cluster, namespace, _names_of(template, etcd, volumes=True))
     return config_maps
 
 
@@ -149,20 +137,26 @@ def _names_of(template: PodTemplate, part: Container, *, volumes: bool) -> list[
 
 def as_started(template: P, name: str, config_maps: ConfigMaps, pod: str = "") -> P:
     """Return a copy of a template, or of a `pod`, with all known options in the container's `env`."""
-    container = _with_variables(template.container_spec(name), template.container_index(name), config_maps)
+    container = with_variables(template.container_spec(name), template.container_index(name), config_maps)
+    container = _with_observed(container, config_maps, pod)
     return template.with_container(_with_config_file(template, container, config_maps, pod))
+
+
+def _with_observed(container: Container, config_maps: ConfigMaps, pod: str) -> Container:
+    observed = options_from(config_maps.starts, container, pod)
+    return container.with_fields({OBSERVED: observed}) if observed else container
 
 
 def with_visible_config_file(pod: Pod, name: str, config_maps: ConfigMaps) -> Pod:
     """Return a pod that does the same, and whose spec alone shows whether and how etcd gets a config file."""
     etcd = _with_script(pod, pod.container_spec(name), config_maps)
-    resolved = _with_variables(etcd, pod.container_index(name), config_maps)
+    resolved = with_variables(etcd, pod.container_index(name), config_maps)
     if not (config_file_in(resolved) or _config_file(pod, resolved, config_maps, pod.name)):
         return pod
     if not config_file_in(etcd):
         others = [variable for variable in etcd.env if variable.name != CONFIG_FILE_VARIABLE]
-        path = EnvVar({"name": CONFIG_FILE_VARIABLE, "value": _path_of_config_file(resolved)})
-        etcd = etcd.with_env([*others, path])
+        path = config_file_in(resolved) or _path_of_config_file(resolved)
+        etcd = etcd.with_env([*others, EnvVar({"name": CONFIG_FILE_VARIABLE, "value": path})])
     return pod.with_container(etcd)
 
 
@@ -185,7 +179,7 @@ def _from_metadata(variable: EnvVar, owner: PodTemplate) -> EnvVar:
     return variable if value is None else EnvVar({"name": variable.name, "value": value})
 
 
-def _with_variables(container: Container, index: int, config_maps: ConfigMaps) -> Container:
+def with_variables(container: Container, index: int, config_maps: ConfigMaps) -> Container:
     """Return the container with the variables from ConfigMaps resolved into `env`.
 
     `env` overrides `envFrom`, and a later `envFrom` source overrides an earlier source. A source that was not read
@@ -222,7 +216,7 @@ def _with_config_file(
 ) -> Container:
     """Replace all options with those of the config file, unless there is none, or its text is not known."""
     of_pod = pod or config_maps.first_pod or _ANY_POD
-    found = _config_file(template, _with_script(template, container, config_maps), config_maps, of_pod)
+    found = _config_file(template, container, config_maps, of_pod)
     if found is None:
         return container
     origin, in_file = found
@@ -249,76 +243,24 @@ def _with_config_file(
 
 
 def config_file_in(container: Container) -> str:
-    """Return the path of the config file that the container's command line or variables name; empty if none."""
-    exported = _EXPORTED.search(" ".join(container.command_line))
-    return (option(container, CONFIG_FILE) or (exported[1] if exported else "")).rstrip(";&\"'")
+    """Return the path of a config file that the command line or a variable mentions, for an edit; empty if none."""
+    mention = _MENTION.search(" ".join(container.command_line))
+    return mention[1] if mention else container.env_values.get(CONFIG_FILE_VARIABLE) or ""
 
 
 def _path_of_config_file(container: Container) -> str:
     has_default = has_start_scripts(container) and mount_of_file(container, CONFIG_FILE_OF_SCRIPTS)
-    return config_file_in(container) or (CONFIG_FILE_OF_SCRIPTS if has_default else "")
+    return etcd_options(container).stated(CONFIG_FILE) or (CONFIG_FILE_OF_SCRIPTS if has_default else "")
 
 
 def _config_file(
     template: PodTemplate, etcd: Container, config_maps: ConfigMaps, pod: str
 ) -> tuple[Origin, dict[str, str]] | None:
-    """Return the origin and the options of etcd's config file, from a ConfigMap or else as a script renders it."""
-    if not (path := _path_of_config_file(etcd)):
-        return None
-    origin = _file(template, etcd, expand(path, etcd, pod, ""), pod)
-    if origin and (text := _text_of(origin, config_maps)) is not None:
-        return origin, options_of(text)
-    scripts = [
-        _with_variables(_with_script(template, container, config_maps), 0, config_maps)
-        for container in _init_containers_beside(template, etcd, path)
-    ]
-    scripts += [etcd] if script_with_etcd(etcd) else []
-    return _rendered(
-        template,
-        [Script.of(container, pod, config_maps.namespace) for container in scripts],
-        config_maps,
-        pod,
-    )
-
-
-def _init_containers_beside(template: PodTemplate, etcd: Container, path: str) -> list[Container]:
-    """Return the init containers that mount the volume on which etcd has this file."""
-    mount = mount_of_file(etcd, path)
-    return [
-        container
-        for container in template.init_containers
-        if mount and any(own.name == mount.name for own in container.mounts)
-    ]
-
-
-def _rendered(
-    template: PodTemplate, scripts: list[Script], config_maps: ConfigMaps, pod: str
-) -> tuple[Origin, dict[str, str]] | None:
-    """Return the options that the scripts write, one after the other; None unless the result is plausible."""
-    texts: list[tuple[Origin, str]] = []
-    for script in scripts:
-        files = filter(None, (_file(template, script.container, path, pod) for path in script.paths))
-        texts += [(each, _text_of(each, config_maps) or "") for each in files]
-        in_script = Origin("", "", script.container.name, is_file=True)
-        texts += [(in_script, text) for text in script.own_texts]
-        texts = [(origin, script.rendered(text)) for origin, text in texts]
-    parts = [(origin, options_of(text)) for origin, text in texts]
-    parts = [(origin, part) for origin, part in parts if any(map(_OF_ETCD.fullmatch, part))]
-    options: dict[str, str] = {}
-    for name, value in (each for _, part in parts for each in part.items()):
-        # Two values are the branches of a condition, or a default and its replacement.
-        options[name] = value if options.get(name, value) == value else f"${name}"
-    return (parts[0][0], options) if _is_plausible(options, pod) else None
-
-
-def _is_plausible(options: Mapping[str, str], pod: str) -> bool:
-    """A placeholder that is left shows a tool whose work is not understood. The data directory must not be a guess."""
-    directories = [options.get(name, "").replace(pod, "") for name in ("ETCD_DATA_DIR", "ETCD_WAL_DIR")]
-    own = options.get("ETCD_NAME", "") + options.get("ETCD_INITIAL_ADVERTISE_PEER_URLS", "")
-    is_known = directories[0].startswith("/") and not any(
-        "$" in each or _PLACEHOLDER.search(each) for each in directories
-    )
-    return is_known and (pod in own or "$" in own)
+    """Return the origin and the options of etcd's config file; None unless a ConfigMap has that file."""
+    path = _path_of_config_file(etcd)
+    origin = _file(template, etcd, expand(path, etcd, pod, ""), pod) if path else None
+    text = _text_of(origin, config_maps) if origin else None
+    return None if origin is None or text is None else (origin, options_of(text))
 
 
 def _script_file(template: PodTemplate, container: Container) -> Origin | None:
@@ -366,20 +308,7 @@ def _file(template: PodTemplate, container: Container, path: str, pod: str) -> O
 
 def options_of(text: str) -> dict[str, str]:
     """Return the options of a config file as `ETCD_*` variables; empty if the file is not valid YAML."""
-    try:
-        found = yaml.safe_load(text)
-    except yaml.YAMLError:
-        return {}
-    return dict(_options(found, "")) if isinstance(found, dict) else {}
-
-
-def _options(found: Mapping[str, Any], prefix: str) -> Iterator[tuple[str, str]]:
-    for name, value in found.items():
-        if name in _SECURITY and isinstance(value, dict):
-            yield from _options(value, _SECURITY[name])
-        elif value is not None:
-            variable = "ETCD_" + f"{prefix}{name}".upper().replace("-", "_")
-            yield variable, str(value).lower() if isinstance(value, bool) else str(value)
+    return {variable_of(name): value for name, value in (options_in_file(text) or {}).items()}
 
 
 @dataclass(frozen=True)

@@ -4,13 +4,20 @@ import posixpath
 from dataclasses import dataclass
 
 from replace_etcd.kubernetes.objects import Container, NotFound, PodTemplate, StatefulSet, VolumeMount
-from replace_etcd.kubernetes.shapes.known_shapes import data_directory
-from replace_etcd.kubernetes.shapes.pod_template import expand, is_outside, option
+from replace_etcd.kubernetes.shapes.container_options import data_directory, etcd_options
+from replace_etcd.kubernetes.shapes.etcd_options import UNKNOWN
+from replace_etcd.kubernetes.shapes.pod_template import expand, is_outside
 from replace_etcd.models.data_volume import ClaimedVolume, DataVolume, EmptyDir, HostPath
+
+_WITHOUT_DATA = ("configMap", "secret", "projected", "downwardAPI")
 
 
 class LogElsewhere(NotFound):
     """The WAL directory is not on the same volume as the data directory."""
+
+
+class DirectoryUnknown(NotFound):
+    """Only etcd could tell its data directory, and has not."""
 
 
 @dataclass(frozen=True)
@@ -51,6 +58,21 @@ def locate_data(pod: PodTemplate, container_name: str) -> DataLocation:
     return DataLocation(volume, mount, data_path, "", "" if is_default else log_path)
 
 
+def locate_volume(pod: PodTemplate, container_name: str) -> DataLocation:
+    """Like `locate_data`, for a run that changes no data: an unknown directory is the whole of the only claim."""
+    try:
+        return locate_data(pod, container_name)
+    except DirectoryUnknown:
+        mounts = [(mount, pod.volume(mount.name)) for mount in pod.container_spec(container_name).mounts]
+        writable = [
+            each for each in mounts if each[1].source_type not in _WITHOUT_DATA and not each[0].is_read_only
+        ]
+        if len(writable) != 1 or not writable[0][1].claim_name:
+            raise
+        ((mount, volume),) = writable
+        return DataLocation(ClaimedVolume(name=volume.claim_name), mount, ".", "")
+
+
 def must_be_of_one_replica(stateful_set: StatefulSet, location: DataLocation) -> None:
     """Raise `NotFound` if the data is on a claim that the pod template names, which all replicas then share."""
     has_template = any(template.name == location.mount.name for template in stateful_set.claim_templates)
@@ -67,16 +89,34 @@ def must_be_of_one_replica(stateful_set: StatefulSet, location: DataLocation) ->
 
 def data_ends_with_pod(pod: PodTemplate | None, container_name: str) -> bool:
     """Whether the data is known to be deleted with the pod, so that a replacement cannot keep it."""
+    if pod is None:
+        return False
     try:
-        return pod is not None and not locate_data(pod, container_name).volume.outlives_pod
+        return not locate_data(pod, container_name).volume.outlives_pod
+    except DirectoryUnknown:  # no directory of the container would outlive the pod
+        volumes = [pod.volume(mount.name) for mount in pod.container_spec(container_name).mounts]
+        may_last = any(
+            volume.claim_name or volume.is_host_path or not volume.source_type for volume in volumes
+        )
+        return not may_last and any(volume.is_empty_dir for volume in volumes)
     except NotFound:
         return False
 
 
 def data_directory_in_container(pod: PodTemplate, container_name: str) -> str:
-    """Return the data directory's path in the etcd container; raise `NotFound` if the spec does not determine it."""
+    """Return the data directory's path in the etcd container; raise `NotFound` if it is not known."""
     container = pod.container_spec(container_name)
-    return _absolute(pod, container, data_directory(container), "--data-dir")
+    options = etcd_options(container)
+    if directory := data_directory(container) or options.stated("data-dir"):
+        return _absolute(pod, container, directory, "--data-dir")
+    if options.is_unset("data-dir") and container.command:
+        raise NotFound(
+            f"container {container.name} sets no --data-dir, so its data is wherever the image starts etcd"
+        )
+    raise DirectoryUnknown(
+        f"the data directory of container {container.name} is not known:"
+        " its manifest, a running etcd and etcd's log do not show it"
+    )
 
 
 def reaches_data(pod: PodTemplate, volume: DataVolume, paths: list[str], *, node: str) -> bool:
@@ -104,7 +144,7 @@ def _directories_of_node(pod: PodTemplate) -> tuple[list[str], list[str]]:
     roots = {volume.name: volume.host_path for volume in pod.volumes if volume.is_host_path}
     mounted, of_etcd = [], []
     for container in pod.all_containers if roots else ():
-        named = filter(None, (data_directory(container), option(container, "wal-dir")))
+        named = filter(None, (data_directory(container), _wal_directory(container)))
         directories = [posixpath.normpath(_expanded(pod, container, each)) for each in named]
         for mount in container.mounts:
             if mount.name in roots:
@@ -152,8 +192,14 @@ def _volume_of(pod: PodTemplate, mount: VolumeMount, directory: str) -> DataVolu
     )
 
 
+def _wal_directory(container: Container) -> str:
+    options = etcd_options(container)
+    given, absolute = options.stated("wal-dir"), options.wal_directory
+    return given if absolute is UNKNOWN or given.startswith("$") else absolute
+
+
 def _log_path(pod: PodTemplate, container: Container, of_data: VolumeMount, volume: DataVolume) -> str:
-    value = option(container, "wal-dir")
+    value = _wal_directory(container)
     if not value:
         return ""
     try:
@@ -173,9 +219,9 @@ def _path_on_volume(pod: PodTemplate, container: Container, mount: VolumeMount, 
     return posixpath.normpath(posixpath.join(path, posixpath.relpath(directory, mount.path)))
 
 
-def _absolute(pod: PodTemplate, container: Container, value: str | None, name: str) -> str:
+def _absolute(pod: PodTemplate, container: Container, value: str, name: str) -> str:
     """Return the directory with its variables expanded; raise `NotFound` if it is relative or has unknown variables."""
-    path = _expanded(pod, container, value or "")
+    path = _expanded(pod, container, value)
     if not path.startswith("/") or "$" in path:
         raise NotFound(f"{name} of container {container.name} is {value!r}, which is not an absolute path")
     return posixpath.normpath(path)

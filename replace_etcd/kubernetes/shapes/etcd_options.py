@@ -18,7 +18,7 @@ _TLS_FILES = ("cert-file", "key-file", "client-cert-file", "client-key-file", "t
 SWITCHES = frozenset(
     {
         *("auto-tls", "client-cert-auth", "peer-auto-tls", "peer-client-cert-auth", "force-new-cluster"),
-        *("peer-skip-client-san-verification", "experimental-peer-skip-client-san-verification"),
+        *("peer-skip-client-san-verification", "experimental-peer-skip-client-san-verification", "enable-v2"),
     }
 )
 """The boolean options. As flags they take no value from the next argument."""
@@ -170,14 +170,14 @@ def flags_in(arguments: Sequence[str]) -> dict[str, str]:
 
 
 def options_in_file(text: str) -> dict[str, str] | None:
-    """Return the options in `KEPT` that a config file sets; None if etcd could not read the file."""
+    """Return all that a config file sets, by the names of the flags; None if etcd could not read the file."""
     try:
         found = yaml.safe_load(text) or {}
     except yaml.YAMLError:
         return None
     if not isinstance(found, dict):
         return None
-    return {name: value for name, value in _entries(found, "") if name in KEPT}
+    return dict(_entries(found, ""))
 
 
 def _entries(found: Mapping[str, Any], prefix: str) -> Iterator[tuple[str, str]]:

@@ -1,7 +1,7 @@
 """Determines the endpoint and the TLS files with which `etcdctl` reaches etcd inside its container; no I/O.
 
 The worker's settings take precedence. Values that they do not set come from the container: from its `ETCDCTL_*`
-variables, from a probe that runs `etcdctl`, and from etcd's own flags.
+variables, from a probe that runs `etcdctl`, and from etcd's own options.
 """
 
 import re
@@ -9,8 +9,9 @@ from collections.abc import Collection, Iterator
 from urllib.parse import urlsplit
 
 from replace_etcd.kubernetes.objects import Container, EnvVar, Object
+from replace_etcd.kubernetes.shapes.container_options import etcd_options
 from replace_etcd.kubernetes.shapes.known_shapes import has_start_scripts
-from replace_etcd.kubernetes.shapes.pod_template import expand, is_switched_on, option
+from replace_etcd.kubernetes.shapes.pod_template import expand
 from replace_etcd.models.target import EtcdctlAccess
 from replace_etcd.settings import Settings
 
@@ -35,6 +36,10 @@ LONGEST_TIMEOUT_SECONDS = 10
 SECONDS_OF = {"ns": 1e-9, "us": 1e-6, "µs": 1e-6, "ms": 1e-3, "s": 1, "m": 60, "h": 3600}
 UNSPECIFIED = ("0.0.0.0", "::")  # noqa: S104 - addresses on which etcd listens
 LOOPBACK = ("127.0.0.1", "localhost", "::1")
+_URL = re.compile(r"https?://(\[[\da-fA-F:]+\]|[\w.{}-]+)(:(\d{1,4}|[1-5]\d{4}|6[0-4]\d{3}))?/?")
+_SCHEME_AND_PORT = re.compile(r"(https?)://.*:(\d{1,5})")
+_FILE_OF_PROBE = re.compile(rf"--({'|'.join(DOCUMENTED)})[=\s]+[\"']?([^\s\"';\\]+)")
+"""A probe's TLS files are only candidates, which the first request tests."""
 
 
 def documented_access(settings: Settings) -> EtcdctlAccess:
@@ -64,7 +69,7 @@ def accesses(container: Container, settings: Settings, namespace: str) -> list[E
         files = [own, *_files_of_peers(container, own, namespace)]
         if not own and _serves_without_tls(container, namespace):
             files = [WITHOUT_TLS]
-        elif not own and is_switched_on(container, "auto-tls"):
+        elif not own and etcd_options(container).is_on("auto-tls"):
             files, update["skips_verification"] = [WITHOUT_TLS], True
             update["clear"] = _variables(container, (*TYPED, *SKIP_VERIFY))
     endpoints = list(dict.fromkeys(_endpoints(container, namespace)))
@@ -115,8 +120,8 @@ def password_file(container: Container) -> str:
 
 
 def option_in_any_pod(container: Container, name: str, namespace: str) -> str:
-    """Return an option of etcd with its variables expanded, and `POD` for the pod's name; empty if it is not set."""
-    return expand(option(container, name) or "", container, POD, namespace)
+    """Return an option of etcd with its variables expanded, and `POD` for the pod's name; empty if it is not stated."""
+    return expand(etcd_options(container).stated(name), container, POD, namespace)
 
 
 def _files_of_peers(container: Container, own: dict[str, str], namespace: str) -> list[dict[str, str]]:
@@ -150,39 +155,40 @@ def _files(container: Container, settings: Settings, namespace: str) -> dict[str
 def _sources(container: Container) -> Iterator[dict[str, str | None]]:
     values = container.env_values
     yield {name: values.get(VARIABLE + name.upper()) for name in DOCUMENTED}
-    for probe in _probes(container):
-        yield {name: option(probe, name) for name in DOCUMENTED}
-    yield {name: option(container, flag) for name, flag in OF_ETCD.items()}
-
-
-def _probes(container: Container) -> list[Container]:
-    """Return the probes that run `etcdctl`, as containers with a command."""
-    probes = (container.readiness_probe, container.liveness_probe, container.startup_probe)
-    return [Container({"command": probe.command}) for probe in probes if "etcdctl" in " ".join(probe.command)]
+    for probe in (container.readiness_probe, container.liveness_probe, container.startup_probe):
+        if "etcdctl" in (command := " ".join(probe.command)):
+            yield dict(reversed(_FILE_OF_PROBE.findall(command)))
+    yield {name: etcd_options(container).stated(flag) for name, flag in OF_ETCD.items()}
 
 
 def _endpoints(container: Container, namespace: str) -> Iterator[str]:
     """Yield the client URLs of the container's member: first the listen URLs, then the advertised URLs."""
-    listens = _urls(container, "listen-client-urls", namespace)
+    listens = [*map(urlsplit, _urls(container, "listen-client-urls", namespace))]
+    local = [url for url in listens if url.hostname in (*UNSPECIFIED, *LOOPBACK)]
     for host in LOOPBACK[:2]:
-        for url in listens:
-            parts = urlsplit(url)
-            if parts.hostname in (*UNSPECIFIED, *LOOPBACK):
-                yield f"{parts.scheme}://{host}:{parts.port or 2379}"
-    if option(container, "listen-client-urls"):
+        yield from (f"{url.scheme}://{host}:{url.port or 2379}" for url in local)
+    if stated := etcd_options(container).listed("listen-client-urls"):
         # A URL without the pod's name may be a Service for all members.
-        yield from (url for url in _urls(container, "advertise-client-urls", namespace) if POD in url)
+        advertised = [url for url in _urls(container, "advertise-client-urls", namespace) if POD in url]
+        yield from advertised
+        if not (local or advertised) and (found := _SCHEME_AND_PORT.fullmatch(stated[0])):
+            yield f"{found[1]}://{POD}:{found[2]}"  # in a pod, its name resolves to its address
 
 
 def _serves_without_tls(container: Container, namespace: str) -> bool:
-    urls = _urls(container, "listen-client-urls", namespace)
-    urls += _urls(container, "advertise-client-urls", namespace)
+    names = ("listen-client-urls", "advertise-client-urls")
+    urls = [
+        url
+        for name in names
+        for url in option_in_any_pod(container, name, namespace).split(",")
+        if url.startswith("http")
+    ]
     return bool(urls) and all(url.startswith("http://") for url in urls)
 
 
 def _urls(container: Container, name: str, namespace: str) -> list[str]:
     urls = option_in_any_pod(container, name, namespace).split(",")
-    return [url for url in urls if url.startswith("http") and "$" not in url]
+    return [url for url in urls if _URL.fullmatch(url)]
 
 
 def _variables(container: Container, passed: Collection[str]) -> list[str]:

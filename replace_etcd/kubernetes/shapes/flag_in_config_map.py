@@ -63,8 +63,6 @@ def find_flag_anywhere(
     part = started.container_spec(container)
     entry = next((variable for variable in part.env if variable.name == VARIABLE), EnvVar())
     origins = [*filter(None, map(origin_of, part.env))]
-    if in_script := next((origin for origin in origins if not origin.config_map), None):
-        raise NotFound(f"the state is in {in_script}, which cannot be edited")
     if (origin := origin_of(entry)) and entry.value not in STATES:
         wrong = f"{origin} has {entry.value!r} as the initial cluster state"
         raise WrongConfigMap(wrong, origin.config_map)

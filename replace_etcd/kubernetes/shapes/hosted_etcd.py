@@ -9,26 +9,33 @@ from collections.abc import Callable
 from dataclasses import replace
 
 from replace_etcd.kubernetes.objects import Container, NotFound, Pod, StatefulSet
-from replace_etcd.kubernetes.shapes.config_maps import ConfigMaps, config_file_in, origin_of, spec_as_started
-from replace_etcd.kubernetes.shapes.data_directory import locate_data, must_be_of_one_replica
+from replace_etcd.kubernetes.shapes.config_maps import ConfigMaps, origin_of, spec_as_started
+from replace_etcd.kubernetes.shapes.container_options import (
+    data_directory,
+    etcd_options,
+    in_manifest,
+    must_be_asked,
+)
+from replace_etcd.kubernetes.shapes.data_directory import (
+    DirectoryUnknown,
+    locate_data,
+    must_be_of_one_replica,
+)
+from replace_etcd.kubernetes.shapes.etcd_options import variable_of
 from replace_etcd.kubernetes.shapes.etcdctl_access import option_in_any_pod
 from replace_etcd.kubernetes.shapes.flag_in_config_map import find_flag_anywhere
 from replace_etcd.kubernetes.shapes.known_shapes import (
     KUBECEPTION,
     KnownShape,
-    accepts_learners,
-    data_directory,
     expects_entrypoint,
-    has_start_scripts,
     recognise,
     why_not_adding,
 )
 from replace_etcd.kubernetes.shapes.pod_template import (
+    SHELLS,
     FlagNotSet,
     etcd_container,
     expand,
-    option,
-    without_comments,
 )
 from replace_etcd.models.discovery import POD, Certificates, DataDirectory, HostedEtcd, JoinMethod
 from replace_etcd.models.remedy import Remedy
@@ -37,15 +44,23 @@ ONLY_ETCD_HAS = ("initial-cluster-state", "initial-advertise-peer-urls", "listen
 NAMES = ("etcd", "kube-etcd")
 FEWEST = 3
 HAS_SCRIPTS = "the image has the start scripts that add a member, which only `plan` reads"
+HAS_DATA_ON_VOLUME = "etcd keeps its data on a volume, which only `plan` asks etcd"
+PEER_PORT = 2380
+LAUNCHERS = (*SHELLS, "env", "tini", "dumb-init", "gosu", "su-exec")
+_ETCD_IMAGE = re.compile(r"(?:[\w.-]+-)?etcd(?:-(?:amd64|arm64|v?\d.*))?(?:@sha256)?")
 _FLAG = re.compile(r"(?:^|\s)--?(?:name|data-dir|cert-file|(?:initial|listen|advertise)-[a-z-]+)(?=[=\s]|$)")
 
 
-def read_etcd(stateful_set: StatefulSet, config_maps: ConfigMaps | None = None) -> HostedEtcd | None:
+def read_etcd(
+    stateful_set: StatefulSet, config_maps: ConfigMaps | None = None, seen_in: str = ""
+) -> HostedEtcd | None:
     """Describe the etcd that a StatefulSet runs; None if none of its containers runs etcd.
 
-    Options that come from ConfigMaps are known only if `config_maps` is given.
+    Options that come from ConfigMaps are known only if `config_maps` is given. `seen_in` is the container in which the
+    pods have shown etcd.
     """
-    in_template = _etcd_container(stateful_set.template.containers)
+    template = stateful_set.template
+    in_template = template.container_spec(seen_in) if seen_in else _etcd_container(template.containers)
     if in_template is None:
         return None
     config_maps = config_maps or ConfigMaps(namespace=stateful_set.namespace)
@@ -63,6 +78,10 @@ def read_etcd(stateful_set: StatefulSet, config_maps: ConfigMaps | None = None) 
     is_in_place = shape.name != KUBECEPTION and not why_not_in_place(
         as_written, in_template.name, config_maps
     )
+    conditions = {
+        HAS_SCRIPTS: not is_in_place and _relies_on_scripts(stateful_set, container, shape),
+        HAS_DATA_ON_VOLUME: not (data or no_data or managed),
+    }
     return HostedEtcd(
         namespace=namespace,
         name=stateful_set.name,
@@ -80,9 +99,7 @@ def read_etcd(stateful_set: StatefulSet, config_maps: ConfigMaps | None = None) 
         own_remedy=str(shape.own_remedy or ""),
         typed_own_remedy=shape.own_remedy,
         is_reconciled=shape.is_reconciled,
-        provided_that=HAS_SCRIPTS
-        if not is_in_place and _relies_on_scripts(stateful_set, container, shape)
-        else "",
+        provided_that=", and ".join(condition for condition, applies in conditions.items() if applies),
         why_not=managed
         or too_few(replicas)
         or ("" if is_in_place else _why_flag_is_missing(as_written, in_template.name, shape, config_maps))
@@ -93,38 +110,22 @@ def read_etcd(stateful_set: StatefulSet, config_maps: ConfigMaps | None = None) 
 def why_not_in_place(stateful_set: StatefulSet, name: str, config_maps: ConfigMaps) -> str:
     """Return why the manifest rules out a replacement in place; empty if it does not."""
     started = spec_as_started(stateful_set.template, name, config_maps)
-    container = started.container_spec(name)
-    data, _ = _data(stateful_set.with_template(started), container)
+    data, _ = _data(stateful_set.with_template(started), started.container_spec(name))
     if data and data.volume.startswith("emptyDir"):
         return f"the data is in {data.volume}, which no other Pod can mount"
-    if not accepts_learners(stateful_set, container) or has_start_scripts(container):
-        return ""
-    if has_config_file(container):
-        path = config_file_in(container)
-        return (
-            f"the text of the config file {path} is neither in a ConfigMap nor in a script of the pod"
-            if path
-            else ""
-        )
-    try:
-        find_flag_anywhere(stateful_set.template, name, config_maps, "")
-    except NotFound as error:
-        words = " ".join(map(without_comments, container.command_line)).split()
-        runs_etcd = not words or words[0].startswith("-") or "etcd" in map(posixpath.basename, words)
-        if not runs_etcd:
-            return f"a Pod of ours could not set the state to existing: {error}"
     return ""
 
 
 def has_config_file(container: Container) -> bool:
     """Whether etcd takes its options from a file, and so ignores its flags and variables."""
     origins = map(origin_of, container.env)
-    return bool(option(container, "config-file")) or any(origin and origin.is_file for origin in origins)
+    is_named = bool(etcd_options(container).stated("config-file"))
+    return is_named or any(origin and origin.is_file for origin in origins)
 
 
 def _relies_on_scripts(stateful_set: StatefulSet, container: Container, shape: KnownShape) -> bool:
     """Whether only the image could add the member, because the template has no flag for replace-etcd to edit."""
-    has_flag = option(container, "initial-cluster-state")
+    has_flag = in_manifest(container).stated("initial-cluster-state")
     return (
         shape.join_method is JoinMethod.IMAGE and expects_entrypoint(stateful_set, container) and not has_flag
     )
@@ -145,16 +146,35 @@ def _without_adding(shape: KnownShape) -> KnownShape:
 
 
 def _etcd_container(containers: list[Container]) -> Container | None:
-    """Return the container with flags that only etcd has; otherwise the container whose program or name is etcd.
+    """Return the container that the manifest shows to run etcd; otherwise one whose script is likely to start etcd."""
+    likely = (container for container in containers if _may_start_etcd(container))
+    return _evident_container(containers) or next(likely, None)
 
-    The name is the last resort, for an entrypoint or a launcher that starts etcd with flags that the template lacks.
-    """
+
+def _evident_container(containers: list[Container]) -> Container | None:
+    """The name is the last resort, for a script or a launcher that starts etcd."""
     signs: list[Callable[[Container], bool]] = [
-        lambda container: any(option(container, name) for name in ONLY_ETCD_HAS),
+        lambda container: any(map(in_manifest(container).stated, ONLY_ETCD_HAS)),
         lambda container: posixpath.basename((container.command_line or [""])[0]) == "etcd",
+        lambda container: any(variable_of(name) in container.env_values for name in ONLY_ETCD_HAS),
         lambda container: container.name in NAMES,
     ]
     return next((container for sign in signs for container in containers if sign(container)), None)
+
+
+def _may_start_etcd(container: Container) -> bool:
+    image = posixpath.basename(container.image).partition(":")[0]
+    has_sign = _ETCD_IMAGE.fullmatch(image) or any(
+        port.container_port == PEER_PORT for port in container.ports
+    )
+    program = (container.command or ["/entrypoint"])[0]
+    is_launcher = program in LAUNCHERS or "/" in program or program.endswith(".sh")
+    return bool(has_sign) and is_launcher and must_be_asked(container)
+
+
+def is_evident(stateful_set: StatefulSet) -> bool:
+    """Whether the manifest alone shows that the StatefulSet runs etcd. Of any other, only its pods can tell."""
+    return _evident_container(stateful_set.template.containers) is not None
 
 
 def container_name(stateful_set: StatefulSet, preferred: str) -> str:
@@ -198,7 +218,7 @@ def _flags_from(container: Container) -> list[str]:
     if any(variable.name.startswith("ETCD_") for variable in container.env):
         found.append("variables")
     found += [source.description for source in container.env_from]
-    if file := option(container, "config-file"):
+    if file := in_manifest(container).stated("config-file"):
         found.append(f"config file {file}")
     return found
 
@@ -228,11 +248,13 @@ def _host(url: str) -> str:
 
 
 def _data(stateful_set: StatefulSet, container: Container) -> tuple[DataDirectory | None, str]:
-    """Return etcd's data directory, or else the reason why no member can be replaced on its volume."""
+    """Return etcd's data directory, or else the reason why no member can be replaced on its volume, if any is known."""
     templates = [template.name for template in stateful_set.claim_templates]
     try:
         found = locate_data(_pod(stateful_set, templates), container.name)
         must_be_of_one_replica(stateful_set, found)
+    except DirectoryUnknown:
+        return None, ""
     except NotFound as error:
         return None, str(error)
     is_claim = found.volume.follows_replica

@@ -23,7 +23,8 @@ from collections.abc import Iterator
 from dataclasses import dataclass
 
 from replace_etcd.kubernetes.objects import Container, StatefulSet
-from replace_etcd.kubernetes.shapes.pod_template import VARIABLE, option, without_comments
+from replace_etcd.kubernetes.shapes.etcd_options import variable_of
+from replace_etcd.kubernetes.shapes.pod_template import VARIABLE, without_comments
 from replace_etcd.models.discovery import JoinMethod
 from replace_etcd.models.remedy import Remedy
 
@@ -221,7 +222,7 @@ def usual_start(container: Container) -> list[str]:
 
 def is_on(container: Container, name: str) -> bool:
     """Whether the scripts take one of their options for true; `start-from-snapshot` is ETCD_START_FROM_SNAPSHOT."""
-    return (option(container, name) or "").lower() in ("yes", "true", "1")
+    return (container.env_values.get(variable_of(name)) or "").lower() in ("yes", "true", "1")
 
 
 def _keeps_entrypoint(container: Container) -> bool:
@@ -240,10 +241,10 @@ def _why_bitnami_does_not_add(container: Container) -> str:
     return ""
 
 
-def data_directory(container: Container) -> str | None:
-    """Return the etcd container's data directory: from `--data-dir`, or the fixed path of a known launcher."""
+def directory_of_launcher(container: Container) -> str | None:
+    """Return the fixed data directory of a known launcher; None if the container runs none."""
     launchers = [shape for shape in SHAPES if shape.data_directory and _command(shape, container)]
-    return option(container, "data-dir") or next((shape.data_directory for shape in launchers), None)
+    return next((shape.data_directory for shape in launchers), None)
 
 
 def _signs(shape: KnownShape, stateful_set: StatefulSet, container: Container) -> Iterator[str]:

@@ -1,4 +1,4 @@
-"""Finds the flag `--initial-cluster-state`, and other options of etcd, in a pod template; no I/O.
+"""Finds the flag `--initial-cluster-state` in a pod template, so that the runbook can edit its value; no I/O.
 
 The flag may be in `args` or `command`, as one token or two, inside a shell script, in the variable
 `ETCD_INITIAL_CLUSTER_STATE` of the container or the script, or in a variable that the command line refers to. etcd does
@@ -37,6 +37,7 @@ _MENTION = re.compile(rf"(?<![\w-])--?initial-cluster-state(?![\w-])|(?<![\w$]){
 _GIVES = rf"(?:--?initial-cluster-state(?:=|\s+)|{VARIABLE}=)[\"']?"
 _LITERAL = re.compile(rf"(?P<head>{_GIVES})(?P<value>new|existing)(?![\w-])")
 _BY_NAME = re.compile(rf"{_GIVES}\$[({{]?(?P<name>\w+)")
+_CONFIG_FILE = re.compile(r"(?<![\w-])--?config-file[=\s]+[\"']?([^\s\"';]+)")
 _COMMENT = re.compile(r"(?:^|(?<=\s))#.*", re.MULTILINE)
 _REFERENCE = re.compile(r"\$(?:\((\w+)\)|\{(\w+)\}|(\w+))")
 _PROGRAM = r"(?:[\w./-]*/)?etcd"
@@ -95,7 +96,8 @@ def find_flag(template: PodTemplate, container: str) -> FlagPlace:
     """Locate `--initial-cluster-state`: its JSON pointer in the StatefulSet, its text, and the edited text."""
     index = template.container_index(container)
     part = template.containers[index]
-    if file := option(part, "config-file"):
+    mention = _CONFIG_FILE.search(" ".join(map(without_comments, part.command_line)))
+    if file := mention[1] if mention else part.env_values.get("ETCD_CONFIG_FILE"):
         raise NotFound(
             f"container {container} has --config-file {file}, with which etcd ignores flags and variables"
         )

@@ -11,7 +11,7 @@ import re
 from urllib.parse import urlsplit
 
 from replace_etcd.kubernetes.objects import Container, Object, Probe
-from replace_etcd.kubernetes.shapes.pod_template import option
+from replace_etcd.kubernetes.shapes.container_options import etcd_options
 
 LIVENESS, READINESS, STARTUP = "livenessProbe", "readinessProbe", "startupProbe"
 BLOCKING = (READINESS, STARTUP)
@@ -97,7 +97,7 @@ def can_pass(proved: Container, container: Container, name: str) -> bool:
 
 def client_port(container: Container) -> int:
     """Return the first port on which etcd listens for clients."""
-    found = _PORT.search((option(container, "listen-client-urls") or "").split(",")[0])
+    found = _PORT.search((etcd_options(container).stated("listen-client-urls")).split(",")[0])
     return int(found[1]) if found else CLIENT_PORT
 
 

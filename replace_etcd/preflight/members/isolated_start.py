@@ -9,7 +9,7 @@ from dataclasses import dataclass
 from replace_etcd.diagnosis.advice.missing_evidence import changed_inputs
 from replace_etcd.diagnosis.evidence.case import Case
 from replace_etcd.diagnosis.evidence.quoting import quoted
-from replace_etcd.kubernetes.shapes.pod_template import option
+from replace_etcd.kubernetes.shapes.container_options import etcd_options
 from replace_etcd.models.commands import ours
 from replace_etcd.models.etcd_diagnosis import ActionKind, Cause, Cure, EtcdDiagnosis, NextAction
 from replace_etcd.models.in_words import enumerated
@@ -45,7 +45,7 @@ def pods_to_try(observed: Observation, diagnosis: EtcdDiagnosis) -> list[str]:
     for failed in diagnosis.failed:
         if failed.is_symptom and failed.cause in (Cause.UNKNOWN_ERROR, Cause.UNEXPLAINED):
             logs = observed.member(failed.pod).logs
-            if not logs.unread or logs.is_forbidden or option(observed.container, "log-outputs"):
+            if not logs.unread or logs.is_forbidden or etcd_options(observed.container).stated("log-outputs"):
                 pods.append(failed.pod)
     return pods
 

@@ -7,7 +7,7 @@ from replace_etcd.etcd.etcdctl import belongs_to
 from replace_etcd.kubernetes import kubectl_commands
 from replace_etcd.kubernetes.edits.patches import replaced, tested
 from replace_etcd.kubernetes.shapes.config_maps import origin_of
-from replace_etcd.kubernetes.shapes.pod_template import option
+from replace_etcd.kubernetes.shapes.container_options import etcd_options
 from replace_etcd.models.plan import Check, Member
 from replace_etcd.models.remedy import Remedy
 from replace_etcd.preflight.facts import Manifest, ReplacedMember
@@ -69,7 +69,7 @@ def remedy_to_set_initial_cluster(manifest: Manifest, value: str) -> Remedy:
     """Return the remedy that corrects `--initial-cluster` where it is set. Members with data ignore the option."""
     found = manifest.stateful_set
     index = found.template.container_index(manifest.container)
-    old = option(manifest.etcd_container, "initial-cluster") or ""
+    old = etcd_options(manifest.etcd_container).stated("initial-cluster")
     in_command_line = [
         [tested(path, word), replaced(path, word.replace(old, value))]
         for field in ("command", "args")

@@ -35,7 +35,8 @@ def with_decision(
     begun = unfinished.target
     if begun is None or not unfinished.is_past_the_removal:
         return observed
-    can_keep = not data_ends_with_pod(observed.pods.get(begun.replica), container)
+    pod = observed.pods.get(begun.replica)
+    can_keep = not data_ends_with_pod(pod and observed.as_started(pod), container)
     return replace(observed, given_up=frozenset(begun.replicas if can_keep or begun.source else ()))
 
 

@@ -12,13 +12,13 @@ from replace_etcd.kubernetes.edits.scale import is_stopped_by_recovery
 from replace_etcd.kubernetes.fleet_stop import stop_reason
 from replace_etcd.kubernetes.objects import NotFound, StatefulSet
 from replace_etcd.kubernetes.shapes.flag_in_config_map import copy_name
-from replace_etcd.kubernetes.shapes.hosted_etcd import container_name, too_few
+from replace_etcd.kubernetes.shapes.hosted_etcd import too_few
 from replace_etcd.models.flag import FlagPlace
 from replace_etcd.models.plan import Check, any_refusal
 from replace_etcd.observation import namespace
 from replace_etcd.observation.files import read_pod_needs
 from replace_etcd.observation.healers import read_healers
-from replace_etcd.observation.lookup import find_requested
+from replace_etcd.observation.lookup import find_container, find_requested
 from replace_etcd.observation.observe import observe, read_objects
 from replace_etcd.observation.permissions import missing_rights, observe_limits
 from replace_etcd.preflight import objects, user_cluster
@@ -166,9 +166,7 @@ async def examine_manifest(
             pods = await namespace.read_pods(tools, manifest.stateful_set)
             manifest = replace(manifest, pods=pods, read_at=namespace.read_time(tools))
         checks.append(objects.report_size(manifest))
-        manifest = replace(
-            manifest, container=container_name(manifest.stateful_set, tools.settings.container)
-        )
+        manifest = replace(manifest, container=await find_container(tools, manifest.stateful_set))
         manifest = await _with_options(tools, manifest, unfinished)
         procedure, verdicts = await _choose_procedure(attempt, manifest, product, unfinished)
     except NotFound as error:

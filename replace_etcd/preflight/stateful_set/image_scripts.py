@@ -16,6 +16,7 @@ from replace_etcd.errors import ReplacementError
 from replace_etcd.kubernetes import kubectl_commands
 from replace_etcd.kubernetes.objects import Container, NotFound
 from replace_etcd.kubernetes.shapes import known_shapes
+from replace_etcd.kubernetes.shapes.container_options import data_directory
 from replace_etcd.kubernetes.shapes.disaster_recovery import DELETES, may_be_on
 from replace_etcd.kubernetes.shapes.flag_in_config_map import find_flag_anywhere
 from replace_etcd.kubernetes.shapes.pod_template import VARIABLE, containers_with_hook, flag_text_in
@@ -151,7 +152,7 @@ def _with_files_of_scripts(
     if may_have_marker and volume.data_path not in ("", "."):
         marker = posixpath.join(posixpath.dirname(volume.data_path), known_shapes.REMOVAL_MARKER)
         start = replace(start, removal_marker=marker)
-    directory = known_shapes.data_directory(manifest.etcd_container)
+    directory = data_directory(manifest.etcd_container)
     if directory and known_shapes.MEMBER_ID_FILE in entrypoint.text:
         start = replace(start, member_id_file=directory + known_shapes.MEMBER_ID_FILE)
     return start

@@ -4,7 +4,7 @@ from replace_etcd.etcd.etcdctl import MemberStatus
 from replace_etcd.etcd.health import ClusterHealth
 from replace_etcd.kubernetes import kubectl_commands
 from replace_etcd.kubernetes.objects import Container, Probe
-from replace_etcd.kubernetes.shapes.pod_template import option
+from replace_etcd.kubernetes.shapes.container_options import etcd_options
 from replace_etcd.models.in_words import size_in_words
 from replace_etcd.models.plan import Check, Verdict
 from replace_etcd.models.remedy import Remedy
@@ -70,7 +70,7 @@ def _verifies_peers(container: Container) -> bool:
 
     A new member that they reject exits at once, usually before the kubelet reports its pod Ready.
     """
-    return bool(option(container, "peer-trusted-ca-file"))
+    return bool(etcd_options(container).stated("peer-trusted-ca-file"))
 
 
 def service_of(pod: str, peer_urls: list[str]) -> str | None:

@@ -25,7 +25,8 @@ from replace_etcd.kubernetes.pods import lifecycle
 from replace_etcd.kubernetes.pods.new_pod import new_pod
 from replace_etcd.kubernetes.pods.utility_pod import DATA
 from replace_etcd.kubernetes.shapes.config_maps import spec_as_started
-from replace_etcd.kubernetes.shapes.pod_template import expand, is_switched_on, mount_of_file, option
+from replace_etcd.kubernetes.shapes.container_options import in_manifest
+from replace_etcd.kubernetes.shapes.pod_template import expand, mount_of_file
 from replace_etcd.models.recovery import RecoveryMember, RecoveryTarget
 from replace_etcd.observation.value import Observation
 from replace_etcd.record.fence import Attempt
@@ -59,10 +60,11 @@ QUORUM_SECONDS = 120.0
 def options_of_member(objects: Observation, member: RecoveryMember) -> dict[str, str]:
     """Return the options with which the member reaches its peers; `NotFound` if the template does not show them."""
     container = _container_of(objects, member)
-    values = {name: option(container, name) or "" for name in (*KEPT_OPTIONS, "listen-peer-urls")}
+    written = in_manifest(container)  # when the maintenance begins, no member is left to ask
+    values = {name: written.stated(name) for name in (*KEPT_OPTIONS, "listen-peer-urls")}
     expanded = {name: expand(text, container, member.pod, objects.namespace) for name, text in values.items()}
     options = {name: text for name, text in expanded.items() if text and "$" not in text}
-    options |= {name: "true" for name in KEPT_SWITCHES if is_switched_on(container, name)}
+    options |= {name: "true" for name in KEPT_SWITCHES if written.is_on(name)}
     listen_urls = expanded["listen-peer-urls"] or member.peer_url
     if not listen_urls and len(objects.members) > 1:
         raise NotFound("the pod template does not show the members' peer URLs")

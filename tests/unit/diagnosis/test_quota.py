@@ -46,7 +46,8 @@ def space_of(etcd, size, reported=0):
     ],
 )
 def test_quota_is_raised_in_its_one_place(container, size, field, higher):
-    space = space_of(Installed(**container), size * GIB)
+    is_script = "command" in container  # then only the members know their quota
+    space = space_of(Installed(**container), size * GIB, reported=size * GIB * is_script)
     (change,) = diff_of(space.edits)
     assert (change.partition(":")[0], space.higher_quota) == (f"containers.etcd.{field}", higher * GIB)
     assert str(higher * GIB) in change

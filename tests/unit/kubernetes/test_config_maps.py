@@ -5,6 +5,7 @@ import pytest
 from replace_etcd.cluster import Object
 from replace_etcd.kubernetes.objects import Pod, PodTemplate, StatefulSet
 from replace_etcd.kubernetes.shapes.config_maps import ConfigMaps, as_started, names_in, options_of
+from replace_etcd.kubernetes.shapes.container_options import etcd_options
 from replace_etcd.kubernetes.shapes.flag_in_config_map import (
     COPY_OF,
     WrongConfigMap,
@@ -12,7 +13,7 @@ from replace_etcd.kubernetes.shapes.flag_in_config_map import (
     flag_in_config_map_of,
     with_existing,
 )
-from replace_etcd.kubernetes.shapes.pod_template import FlagNotSet, NotFound, expand, option
+from replace_etcd.kubernetes.shapes.pod_template import FlagNotSet, NotFound, expand
 from replace_etcd.models.flag import FlagPlace
 from replace_etcd.preflight.facts import Manifest, Unfinished
 from replace_etcd.preflight.members.resume import is_half_done
@@ -169,11 +170,11 @@ def test_the_copy_differs_in_the_flag_alone() -> None:
 def test_with_a_config_file_etcd_ignores_everything_else() -> None:
     config_maps = maps(files={"kube-etcd-0.yaml": FILE})
     (_, container) = as_started(with_file(), "etcd", config_maps).containers
-    assert expand(option(container, "name") or "", container, "kube-etcd-2", "") == "kube-etcd-2"
-    assert option(container, "cert-file") == "/certs/etcd.crt"
-    assert option(container, "client-cert-auth") == "true"
-    assert option(container, "peer-cert-file") == "/certs/peer.crt"
-    assert "kube-etcd-0=https://kube-etcd-0:2380" in str(option(container, "initial-cluster"))
+    assert expand(etcd_options(container).stated("name"), container, "kube-etcd-2", "") == "kube-etcd-2"
+    assert etcd_options(container).stated("cert-file") == "/certs/etcd.crt"
+    assert etcd_options(container).stated("client-cert-auth") == "true"
+    assert etcd_options(container).stated("peer-cert-file") == "/certs/peer.crt"
+    assert "kube-etcd-0=https://kube-etcd-0:2380" in str(etcd_options(container).stated("initial-cluster"))
     assert options_of("{") == {}
 
 

@@ -40,7 +40,7 @@ def test_a_url_shared_by_all_members_is_not_used_as_an_endpoint():
     shared = container(
         "--listen-client-urls=https://$(POD_IP):2379", "--advertise-client-urls=https://etcd:2379"
     )
-    assert [each.endpoint for each in accesses(shared, Settings(), "space")] == ["https://127.0.0.1:2379"]
+    assert [each.endpoint for each in accesses(shared, Settings(), "space")] == ["https://{pod}:2379"]
 
 
 PROBE = {

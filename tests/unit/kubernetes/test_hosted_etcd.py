@@ -67,10 +67,10 @@ def test_description_is_derived_from_the_etcd_flags() -> None:
         "--peer-cert-file=/c/peer.crt --advertise-client-urls=https://$(POD).db.$(SPACE):2379,https://db:2379",
     ]
     space = {"name": "SPACE", "valueFrom": {"fieldRef": {"fieldPath": "metadata.namespace"}}}
-    script = " ".join(["exec etcd", *FLAGS, *flags, "--initial-cluster=$(PEERS)"])
+    args = [*FLAGS, *" ".join(flags).split(), "--initial-cluster=$(PEERS)"]
     peers = {"name": "PEERS", "value": "db-0=http://db-0.db:2380,db-1=http://db-1.db:2380"}
-    etcd = read(stateful_set("db", command=["sh", "-c"], args=[script], env=[POD_NAME, space, peers]))
-    assert etcd.flags_from == ["a script in args"]
+    etcd = read(stateful_set("db", command=["etcd"], args=args, env=[POD_NAME, space, peers]))
+    assert etcd.flags_from == ["args"]
     assert etcd.client_certificates == Certificates(
         certificate="/c/server.crt", key="/c/server.key", ca="/c/ca.crt"
     )

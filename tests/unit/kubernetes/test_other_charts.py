@@ -7,10 +7,10 @@ import pytest
 from replace_etcd.cluster import Object
 from replace_etcd.etcd.etcdctl import etcdctl
 from replace_etcd.kubernetes.objects import Container
+from replace_etcd.kubernetes.shapes.container_options import etcd_options
 from replace_etcd.kubernetes.shapes.etcdctl_access import accesses
 from replace_etcd.kubernetes.shapes.hosted_etcd import read_etcd
 from replace_etcd.kubernetes.shapes.known_shapes import client_secret
-from replace_etcd.kubernetes.shapes.pod_template import option
 from replace_etcd.settings import Settings
 from tests.support.doubles.stateful_sets import KAMAJI, stateful_set
 
@@ -31,12 +31,6 @@ def test_variables_from_annotations_and_labels_are_resolved() -> None:
     etcd = read_etcd(made)
     assert etcd is not None
     assert etcd.client_urls == ["http://{pod}.peers.db"]
-
-
-@pytest.mark.parametrize("flag", ['"--data-dir=/data"', "'--data-dir' '/data'", '--data-dir="/data"'])
-def test_quoted_flags_of_a_shell_command_are_read(flag: str) -> None:
-    """Pachyderm quotes every word."""
-    assert option(Container({"command": ["sh", "-c", f'"etcd" {flag} "--name=a"']}), "data-dir") == "/data"
 
 
 @pytest.mark.parametrize(
@@ -84,4 +78,4 @@ def test_kamaji_with_cert_manager_has_another_name_for_root_s_secret(
     ],
 )
 def test_the_last_of_a_repeated_option_counts(container):
-    assert option(Container(container), "quota-backend-bytes") == "2"
+    assert etcd_options(Container(container)).stated("quota-backend-bytes") == "2"

@@ -222,7 +222,6 @@ def pod(data_dir: str, mount: dict[str, str], *more: str) -> Pod:
         ("/data/etcd", {"mountPath": "/data", "subPath": "member-1"}, "member-1/etcd"),
         ("/data/$(POD_NAME).etcd", {"mountPath": "/data/"}, "kube-etcd-1.etcd"),
         ("/data/${HOSTNAME}", {"mountPath": "/data"}, "kube-etcd-1"),
-        ("'/data/$(hostname)'", {"mountPath": "/data"}, "kube-etcd-1"),
         (
             "$(ROOT)/etcd",
             {"mountPath": "/root-of-user-cluster-1", "subPathExpr": "a/$(POD_NAME)"},

@@ -1,4 +1,4 @@
-"""A config file that the pod renders: its options are known without a pod, and the learner Pod can join."""
+"""A config file that the pod renders: the learner Pod can join with it."""
 
 import json
 import os
@@ -12,9 +12,8 @@ from replace_etcd.kubernetes.pods.joining_config_file import MERGED_FILE, has_fi
 from replace_etcd.kubernetes.pods.learner_pod import initial_cluster, learner_pod
 from replace_etcd.kubernetes.pods.new_pod import new_pod
 from replace_etcd.kubernetes.shapes.config_maps import ConfigMaps, as_started, with_visible_config_file
-from replace_etcd.kubernetes.shapes.hosted_etcd import read_etcd, why_not_in_place
+from replace_etcd.kubernetes.shapes.hosted_etcd import why_not_in_place
 from replace_etcd.kubernetes.shapes.known_shapes import has_start_scripts
-from replace_etcd.kubernetes.shapes.pod_template import option
 from replace_etcd.settings import Settings
 from tests.support.doubles.stateful_sets import POD_NAME, stateful_set
 from tests.support.scripted.script import TARGET, VOTERS
@@ -87,36 +86,14 @@ RENDERED["bitnami"][0]["spec"]["template"]["spec"]["containers"][0].pop("command
 
 
 @pytest.mark.parametrize("how", RENDERED)
-def test_the_options_are_known_and_the_member_is_replaced_in_place(how):
+def test_the_member_is_replaced_in_place(how):
     made, config_maps = RENDERED[how]
     (container,) = as_started(made.template, "etcd", config_maps, POD).containers
-    found = [option(container, name) for name in ("name", "data-dir", "initial-advertise-peer-urls")]
-    assert found == [POD, f"/data/{POD}", f"http://{POD}.tenant:2380"]
     assert has_start_scripts(container) == (how == "bitnami")
     assert why_not_in_place(made, "etcd", config_maps) == ""
     pod = learner_of(made, config_maps)
     assert has_fixed_members(pod) == how.startswith("init container")
     assert MERGED_FILE in json.dumps(pod["spec"]["containers"])
-
-
-@pytest.mark.parametrize(
-    ("script", "template"),
-    [
-        ("awk '{gsub(/MEMBER/, ENVIRON[\"POD\"])} 1' /files/t >/tmp/etcd.yml", text("MEMBER")),
-        ("gomplate -f /files/t -o /tmp/etcd.yml", text("{{ .Env.POD }}")),
-        ("sed s/N/${POD##*-}/ /files/t >/tmp/etcd.yml", "name: etcd-N\ndata-dir: /data/N"),
-        ('cp /files/t /tmp/etcd.yml; [ -d /old ] && echo "data-dir: /old" >>/tmp/etcd.yml', text("$POD")),
-        ("cp /in-the-image /tmp/etcd.yml", ""),
-    ],
-)
-def test_a_data_directory_that_would_be_a_guess_is_not_used(script, template):
-    made, config_maps = by_shell(f"{script}; {START}", t=template)
-    assert "etcd.yml is neither" in why_not_in_place(made, "etcd", config_maps)
-
-
-def test_a_manifest_alone_shows_the_data_directory_of_a_here_document():
-    made, _ = RENDERED["init container"]
-    assert read_etcd(made).data.path == "/data/{pod}"
 
 
 def learner_of(made, config_maps):

@@ -9,7 +9,8 @@ from replace_etcd.diagnosis.next_action import assess
 from replace_etcd.kubernetes.objects import Container
 from replace_etcd.kubernetes.pods.isolated_pod import exports_options, isolated_pod, lacks_inputs
 from replace_etcd.kubernetes.pods.new_pod import new_pod
-from replace_etcd.kubernetes.shapes.pod_template import NotFound, option
+from replace_etcd.kubernetes.shapes.container_options import etcd_options
+from replace_etcd.kubernetes.shapes.pod_template import NotFound
 from replace_etcd.observation.value import Logs
 from replace_etcd.preflight.members.isolated_start import (
     IsolatedStart,
@@ -98,8 +99,8 @@ def test_trial_has_the_secrets_and_nothing_that_reaches_the_cluster():
     assert [volume["name"] for volume in spec["volumes"]] == ["key", "replace-etcd-trial"]
     assert not any(map((spec | container).get, ("hostNetwork", "subdomain", "initContainers", "lifecycle")))
     assert "app" not in trial["metadata"]["labels"]
-    assert option(container, "initial-cluster") == "etcd-2=https://127.0.0.1:2380"
-    assert option(container, "listen-client-urls") == "http://127.0.0.1:2379"
+    assert etcd_options(container).stated("initial-cluster") == "etcd-2=https://127.0.0.1:2380"
+    assert etcd_options(container).stated("listen-client-urls") == "http://127.0.0.1:2379"
 
 
 @pytest.mark.parametrize(
