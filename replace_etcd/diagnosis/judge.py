@@ -18,7 +18,7 @@ against the member itself.
 from collections.abc import Iterable, Mapping
 from datetime import timedelta
 
-from replace_etcd.diagnosis.advice.account import account_of
+from replace_etcd.diagnosis.advice.account import account_of, beginning_with
 from replace_etcd.diagnosis.advice.combined import (
     IF_NONE_RETURNS,
     NO_CURE,
@@ -29,6 +29,7 @@ from replace_etcd.diagnosis.advice.combined import (
     remedy_to_repair,
 )
 from replace_etcd.diagnosis.advice.outside_template import READ_THE_LOGS
+from replace_etcd.diagnosis.advice.unknown_members import may_be_serving
 from replace_etcd.diagnosis.causes import table
 from replace_etcd.diagnosis.causes.etcd_entry import EtcdEntry, Explains
 from replace_etcd.diagnosis.causes.table import incident_of
@@ -36,6 +37,7 @@ from replace_etcd.diagnosis.evidence import unfinished_run as unfinished
 from replace_etcd.diagnosis.evidence.clues import NOT_KNOWN, clues_about, what_has_changed
 from replace_etcd.diagnosis.evidence.doubts import doubts_about, suspicions_about, unexplained_slowness
 from replace_etcd.diagnosis.evidence.lost_quorum import may_need_recovery, may_regain_quorum
+from replace_etcd.diagnosis.evidence.member_state import states_in, unasked, unknown_among
 from replace_etcd.diagnosis.evidence.password import LOGIN_IS_UNTRIED, may_reject_its_clients
 from replace_etcd.diagnosis.evidence.pod import Finding, Mark, seconds_running
 from replace_etcd.diagnosis.evidence.quoting import quoted
@@ -43,7 +45,7 @@ from replace_etcd.diagnosis.evidence.slowness import slow_members
 from replace_etcd.diagnosis.incident import ObservedIncident
 from replace_etcd.diagnosis.repair.never_formed import may_be_empty
 from replace_etcd.kubernetes.objects import Object, StatefulSet
-from replace_etcd.models.etcd_diagnosis import Cure, Doubt, EtcdDiagnosis, MemberDiagnosis
+from replace_etcd.models.etcd_diagnosis import Cause, Cure, Doubt, EtcdDiagnosis, MemberDiagnosis
 from replace_etcd.models.in_words import number_in_words
 from replace_etcd.models.remedy import Remedy
 from replace_etcd.observation.value import MemberEvidence, Observation
@@ -84,6 +86,8 @@ def diagnosis_of(incident: ObservedIncident) -> EtcdDiagnosis:
     diagnosis = _revised_by_first_match(other_causes, incident, diagnosis)
     if diagnosis.clues or any(Mark.OF_INPUT in finding.marks for finding in incident.findings.values()):
         diagnosis = diagnosis.model_copy(update={"changes": what_has_changed(incident.observed)})
+    if not incident.observed.has_majority and (unknown := unasked(states_in(incident.observed))):
+        diagnosis = beginning_with(diagnosis, f"{may_be_serving(unknown)}.")
     if not (safety_step := first_step(incident, diagnosis)):
         return diagnosis
     failed = [
@@ -239,7 +243,7 @@ def _diagnose_with_majority(
 def _diagnose_without_majority(incident: ObservedIncident) -> EtcdDiagnosis:
     """Diagnose a cluster in which no majority was seen to follow one leader.
 
-    The quorum counts as lost only if the members that could not be queried are too few to complete a majority.
+    The quorum counts as lost only if the unknown members are too few to complete a majority.
     Otherwise, or if members follow a leader without a status, the cure is unknown. After a lost quorum the cure is a
     restore, but the remedy is to bring the failed members back if enough members may have intact data.
     """
@@ -247,12 +251,18 @@ def _diagnose_without_majority(incident: ObservedIncident) -> EtcdDiagnosis:
     findings = incident.findings
     failed = _diagnose_failed_members(incident)
     outage_findings = _findings_about_outage(incident)
-    possibly_serving = sum(_may_serve(member, findings.get(member.name)) for member in observed.members)
-    if len(observed.following) + possibly_serving >= observed.quorum or observed.is_led_from_outside:
+    states = states_in(observed)
+    may_have_quorum = len(observed.following) + len(unknown_among(states)) >= observed.quorum
+    if may_have_quorum or observed.is_led_from_outside:
         account = _account_fields(
             observed, outage_findings, "It is not known whether a majority follows one leader."
         )
-        own_causes = {pod: finding for pod, finding in outage_findings.items() if finding.is_own_cause}
+        # A member also logs that it has rejected the certificate of our own request.
+        own_causes = {
+            pod: finding
+            for pod, finding in outage_findings.items()
+            if finding.is_own_cause and not (finding.cause is Cause.CERTIFICATE and pod in unasked(states))
+        }
         return EtcdDiagnosis(
             cure=Cure.UNKNOWN, failed=failed, remedy=remedy_to_repair(incident, own_causes), **account
         )
@@ -300,15 +310,6 @@ def _seconds_left_to_form(observed: Observation) -> float:
         (seconds_running(member, observed.now) for member in observed.members), default=FORMING_SECONDS
     )
     return max(0.0, FORMING_SECONDS - shortest_uptime)
-
-
-def _may_serve(member: MemberEvidence, finding: Finding | None) -> bool:
-    """Whether a member whose status could not be read may be healthy nevertheless.
-
-    A query also fails if the container has just crashed. Such a member does not count if its cause is known.
-    """
-    is_crashing = finding is not None and finding.is_own_cause and member.may_have_just_crashed
-    return member.is_only_ready or (member.could_not_be_asked and not is_crashing)
 
 
 def remedy_to_regain_quorum(incident: ObservedIncident, findings: Mapping[str, Finding]) -> Remedy:

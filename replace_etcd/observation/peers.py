@@ -65,6 +65,8 @@ async def try_peers(etcd: EtcdClient, asked: Observation) -> list[PeerTrial]:
             peers = [each for each in (*serving, *outside) if each is not member]
             pairs += [(member, peer) for peer in peers[:MOST_PEERS]]
             pairs += [(peer, member) for peer in serving[:1]]
+        elif member.is_ready and member.has_timed_out:  # it may hang, or only its client port may be blocked
+            pairs += [(peer, member) for peer in serving[:1]]
     trials = await gather(*(_try(etcd, asked, asked.etcdctl, *each) for each in pairs))
     return [*filter(None, trials)]
 

@@ -204,7 +204,7 @@ def test_known_cause_is_not_hidden_by_members_that_could_not_be_asked():
     etcd = Installed(resources={"limits": {"memory": "64Mi"}})
     refused = {"state": ex.running(), "answer": ex.REFUSED_EXEC}
     diagnosis = etcd.diagnosis(refused, refused, crashes(reason="OOMKilled"))
-    assert (diagnosis.cure, diagnosis.summary.startswith("etcd-2 is killed")) == (Cure.UNKNOWN, True)
+    assert (diagnosis.cure, "asked. etcd-2 is killed" in diagnosis.summary) == (Cure.UNKNOWN, True)
     assert etcd.repair(refused, refused, crashes(reason="OOMKilled")).failed == ["etcd-2"]
 
 
