@@ -12,6 +12,8 @@ made from it. `fenced` takes the run's lock, a ConfigMap, so that a stale attemp
 `final_error`: the run rolls back or, after the removal, waits for a person.
 """
 
+from dataclasses import replace
+
 from activities import Activities
 from replace_etcd.cluster import POD
 from replace_etcd.errors import (
@@ -24,15 +26,17 @@ from replace_etcd.etcd.learner import Learner
 from replace_etcd.etcd.removal import volume_must_have_no_member
 from replace_etcd.kubernetes.edits.held_pod import is_held
 from replace_etcd.kubernetes.edits.stateful_set import read_stateful_set
-from replace_etcd.kubernetes.objects import Pod
+from replace_etcd.kubernetes.objects import NotFound, Pod, StatefulSet
 from replace_etcd.kubernetes.pods import gate, gated_pod, lifecycle
 from replace_etcd.kubernetes.pods.learner_pod import learner_pod_name
 from replace_etcd.kubernetes.pods.new_pod import as_admitted
+from replace_etcd.kubernetes.pods.rehearsal_pod import rehearsal_pod_name
 from replace_etcd.kubernetes.pods.utility_pod import utility_pod_name
+from replace_etcd.kubernetes.pods.wrapper import Wrapper
 from replace_etcd.models.failure import Failure
-from replace_etcd.models.remedy import Remedy
 from replace_etcd.models.steps import LeftInPlace, SnapshotInput, StepInput, UtilityPodReady
 from replace_etcd.models.target import ReplacementTarget
+from replace_etcd.observation.planned import with_own_volume
 from replace_etcd.preflight.storage.volume import ANOTHER_IMAGE
 from replace_etcd.preflight.trials.learner_pod import differences_from_own_pod, must_reach_survivors
 from replace_etcd.preflight.trials.utility_pod import missing_tools
@@ -42,10 +46,10 @@ from replace_etcd.snapshot.in_pod import SnapshotInPod
 from replace_etcd.step import FIRST, MONTH, step
 from replace_etcd.utility.examination import ContainerTrials, final_error
 from replace_etcd.utility.pod_of_run import delete_pod_of_run, is_left_over, is_ours, note_history
+from replace_etcd.utility.rehearsal import OTHER_PROCEDURE, Rehearsal
 
 SCHEDULED_SECONDS = 20.0
 STARTED_SECONDS = 90.0
-OTHER_PROCEDURE = Remedy.of("use --procedure runbook, which starts the new member in its own pod")
 
 
 class LearnerPodActivities(Activities):
@@ -60,7 +64,7 @@ class LearnerPodActivities(Activities):
         reads_data=True,
     )
     async def create_learner_pod(self, input: StepInput) -> UtilityPodReady:
-        """Create the Pod, wait until only the gate keeps etcd from starting, and test the wipe.
+        """Rehearse a start script, create the Pod, wait until only the gate stops its etcd, and test the wipe.
 
         Idempotent: the Pod has a fixed name and this run's label, so a retry adopts a Pod that has not been used.
         """
@@ -77,7 +81,9 @@ class LearnerPodActivities(Activities):
                 raise error(f"somebody has let pod {target.replica} start again")
             own = await Learner(self._tools, attempt, target, target.replica).own_pod(stateful_set)
             admitted = await as_admitted(cluster, own)  # while a quota has room for the dry run
-            pod = pod or await self._create(attempt, input, own, held)
+            if pod is None:
+                wrapper = await self._rehearse(attempt, input, stateful_set, own, held)
+                pod = await self._create(attempt, input, own, held, wrapper)
             pod = await self._wait_at_gate(target, pod, own)
             if missing := await missing_tools(self._tools, pod):
                 raise _unusable_image(target, Failure(cause=f"it has no {', '.join(missing)}"))
@@ -100,7 +106,35 @@ class LearnerPodActivities(Activities):
     @step("delete the new member's Pod", attempt=120, total=900, waits=True, gives_back=True, priority=FIRST)
     async def delete_learner_pod(self, input: StepInput) -> LeftInPlace:
         """Undo `create_learner_pod`. Idempotent: the Pod is deleted by UID, and a missing Pod counts as deleted."""
+        for name in map(rehearsal_pod_name, input.target.replicas):
+            if await self._tools.cluster.get(POD, name, input.target.user_cluster):
+                await delete_pod_of_run(self._tools, input, name)
         return await delete_pod_of_run(self._tools, input, learner_pod_name(input.target.replica))
+
+    async def _rehearse(
+        self, attempt: Attempt, input: StepInput, stateful_set: StatefulSet, own: Pod, held: Pod
+    ) -> Wrapper | None:
+        """Return the wrapper once the script has passed; also for each member that is removed with this one."""
+        tools, target = self._tools, input.target
+        rehearsal = Rehearsal(tools, attempt, input, target, own)
+        if (wrapper := await rehearsal.wrapper()) is None:
+            return None
+        await rehearsal.in_place_of(held, wrapper)
+        for planned in [] if target.is_removed else target.each_replica[1:]:
+            try:
+                other = await with_own_volume(tools, planned)
+            except NotFound as error:
+                unknown = f"the start of {planned.replica} cannot be rehearsed: {error}"
+                raise final_error(target, Failure(cause=unknown)) from error
+            other_held = await tools.cluster.get(POD, other.replica, target.user_cluster)
+            if other_held is None or not is_held(other_held):
+                raise PreconditionFailed(f"somebody has let pod {other.replica} start again")
+            other_own = await Learner(tools, attempt, other, other.replica).own_pod(stateful_set)
+            of_other = replace(
+                wrapper, name=other.member_name, peer_urls=other.peer_urls, member_id=other.member_id
+            )
+            await Rehearsal(tools, attempt, input, other, other_own).in_place_of(other_held, of_other)
+        return wrapper
 
     async def _reach_survivors(self, attempt: Attempt, input: StepInput, pod: Pod) -> None:
         """Test the connection to the survivors, and begin the snapshot, which then runs beside the examination."""
@@ -127,13 +161,22 @@ class LearnerPodActivities(Activities):
         await learner.delete()
         return None
 
-    async def _create(self, attempt: Attempt, input: StepInput, own: Pod, held: Pod) -> Pod:
+    async def _create(
+        self, attempt: Attempt, input: StepInput, own: Pod, held: Pod, wrapper: Wrapper | None
+    ) -> Pod:
         """Create the Pod, with the utility container as a sidecar or as an init container, whichever is admitted."""
         target = input.target
         fence = input.fence
         credentials = await ContainerTrials(self._tools).credentials(target)
         wanted = gated_pod.GatedPod(
-            own, held, target, self._tools.settings, fence.first_run_id, fence.generation, credentials
+            own,
+            held,
+            target,
+            self._tools.settings,
+            fence.first_run_id,
+            fence.generation,
+            credentials,
+            wrapper,
         )
         return await lifecycle.create(self._tools, attempt, *wanted.manifests())
 

@@ -13,6 +13,7 @@ from activities import Activities
 from replace_etcd.cluster import CLAIM, NODE, POD, VOLUME
 from replace_etcd.errors import Forbidden, Invalid, NotYet, PreconditionFailed
 from replace_etcd.etcd.client import output_of
+from replace_etcd.etcd.learner import Learner
 from replace_etcd.kubernetes.edits.stateful_set import read_stateful_set
 from replace_etcd.kubernetes.objects import Node, PersistentVolume, Pod
 from replace_etcd.kubernetes.placement.scheduling import volume_fits
@@ -41,6 +42,7 @@ from replace_etcd.runs.situations import failure_of_checks
 from replace_etcd.runtime.gather import gather
 from replace_etcd.step import FIRST, step
 from replace_etcd.utility.examination import final_error
+from replace_etcd.utility.rehearsal import Rehearsal
 
 MOUNTED_SECONDS = 90.0
 NO_ROOM = ("Insufficient ", "didn't have free ports")
@@ -99,6 +101,11 @@ class NewVolumeActivities(Activities):
                 raise final_error(
                     target, Failure.of(*problems).prefixed(f"the template does not start on {node}")
                 )
+            if target.procedure.runs_learner_pod:
+                own = await Learner(self._tools, attempt, target, target.replica).own_pod(stateful_set)
+                rehearsal = Rehearsal(self._tools, attempt, input, target, own)
+                if wrapper := await rehearsal.wrapper():
+                    await rehearsal.beside_member(node, owner, wrapper)
         return StepResult(note=f"PersistentVolume {volume.name} is mounted on {node}")
 
     @step(

@@ -40,13 +40,18 @@ class MembershipScript(NamedTuple):
 
 
 def check_etcd_start(
-    observed: Observation, joining: Joining, *, allows_pre_stop: bool = False
+    observed: Observation, joining: Joining, *, allows_pre_stop: bool = False, is_rehearsed: bool = False
 ) -> list[Check]:
-    """Check etcd's options, and the scripts that run when a pod starts or stops."""
+    """Check etcd's options, and the scripts that run when a pod starts or stops.
+
+    `is_rehearsed`: etcd's own start script is not judged by its text, because it runs with the wrapper.
+    """
     return [
         _check_options(observed),
         check_force_new_cluster(observed),
-        check_membership_scripts(observed, joining, allows_pre_stop=allows_pre_stop),
+        check_membership_scripts(
+            observed, joining, allows_pre_stop=allows_pre_stop, is_rehearsed=is_rehearsed
+        ),
     ]
 
 
@@ -217,13 +222,17 @@ def _without(path: str, text: str) -> Patch:
     return [tested(path, text), replaced(path, rest)]
 
 
-def check_membership_scripts(observed: Observation, joining: Joining, *, allows_pre_stop: bool) -> Check:
+def check_membership_scripts(
+    observed: Observation, joining: Joining, *, allows_pre_stop: bool, is_rehearsed: bool = False
+) -> Check:
     """Refuse a script in the pod that changes members or restores a snapshot: it would race with the replacement."""
     template = observed.stateful_set.template
     name = "membership"
     found = [
         script
-        for script in membership_scripts(template, joining)
+        for script in membership_scripts(
+            template, joining, rehearsed=observed.container.name if is_rehearsed else ""
+        )
         if not (allows_pre_stop and script.is_pre_stop)
     ]
     if found:
@@ -244,8 +253,10 @@ def check_membership_scripts(observed: Observation, joining: Joining, *, allows_
     return Check.ok(name, [joining.membership_evidence, others and f"init containers: {others}"])
 
 
-def membership_scripts(template: PodTemplate, joining: Joining) -> Iterator[MembershipScript]:
-    """Yield each script that changes members.
+def membership_scripts(
+    template: PodTemplate, joining: Joining, *, rehearsed: str = ""
+) -> Iterator[MembershipScript]:
+    """Yield each script that changes members, except for the command of the container that is `rehearsed`.
 
     Init containers are skipped if the image adds the new member, because that may be their job.
     """
@@ -254,7 +265,7 @@ def membership_scripts(template: PodTemplate, joining: Joining) -> Iterator[Memb
         for index, container in enumerate(template.containers_in(field)):
             what = f"{_KINDS[field]} {container.name}"
             pointer = f"{base}/{field}/{index}"
-            if change := _change(container.command_line):
+            if container.name != rehearsed and (change := _change(container.command_line)):
                 yield MembershipScript(what, pointer if field == "initContainers" else "", change)
                 continue
             for hook, action in (("postStart", container.post_start), ("preStop", container.pre_stop)):

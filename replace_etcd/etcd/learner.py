@@ -5,19 +5,21 @@ from dataclasses import dataclass
 from functools import partial
 
 from replace_etcd.cluster import POD, CommandResult, Patch, ReadOnly, gone
-from replace_etcd.errors import NotStarted, NotYet, OutcomeUnknown, VolumeTaken
+from replace_etcd.errors import NoProgress, NotStarted, NotYet, OutcomeUnknown, VolumeTaken
 from replace_etcd.etcd.client import EtcdClient, output_of
 from replace_etcd.etcd.command_results import denial_in
 from replace_etcd.etcd.etcdctl import ENDPOINT_STATUS
+from replace_etcd.etcd.start_script import is_behind_script, wrapper_for
 from replace_etcd.etcd.starting import ask_starting_member
 from replace_etcd.kubernetes.edits import held_pod
 from replace_etcd.kubernetes.edits.patches import ChangePermit, guarded_patch
-from replace_etcd.kubernetes.objects import Pod, StatefulSet
+from replace_etcd.kubernetes.objects import NotFound, Pod, StatefulSet
 from replace_etcd.kubernetes.pods import gate, gated_pod, lifecycle
 from replace_etcd.kubernetes.pods.joining_config_file import has_fixed_members
 from replace_etcd.kubernetes.pods.learner_pod import learner_pod, learner_pod_name
 from replace_etcd.kubernetes.pods.new_pod import new_pod
 from replace_etcd.kubernetes.pods.utility_pod import CONTAINER
+from replace_etcd.kubernetes.pods.wrapper import WAIT_FOR_SCRIPT, has_wrapper
 from replace_etcd.kubernetes.shapes.config_maps import read_config_maps, with_visible_config_file
 from replace_etcd.kubernetes.shapes.data_directory import data_directory_in_container
 from replace_etcd.kubernetes.shapes.etcdctl_access import documented_access
@@ -61,6 +63,8 @@ class Learner:
         """Return the replica's next pod, from which the learner Pod is made."""
         own = new_pod(stateful_set, self.replica)
         container, namespace = self.target.container, self.target.user_cluster
+        if is_behind_script(own.container_spec(container)):  # the wrapper sees a config file by itself
+            return own
         config_maps = await read_config_maps(
             self.tools.cluster, namespace, [own], container, first_pod=self.replica
         )
@@ -86,6 +90,11 @@ class Learner:
             found = None
         named = [each.model_copy(update={"name": each.name or self.member_name}) for each in members]
         if found is None:
+            member = new.model_copy(update={"name": new.name or self.member_name})
+            try:
+                wrapper = await wrapper_for(self.tools, self.target, own, member, skips_scripts=has_scripts)
+            except NotFound as error:
+                raise NoProgress(f"no Pod of ours can make {self.replica} join: {error}") from error
             manifest = learner_pod(
                 own,
                 held,
@@ -93,6 +102,7 @@ class Learner:
                 self.tools.settings,
                 members=named,
                 script_id=new.id if has_scripts else "",
+                wrapper=wrapper,
             )
             await lifecycle.create(self.tools, self.permit, manifest)
         elif gate.is_closed(found):
@@ -149,6 +159,15 @@ class Learner:
         call = partial(EtcdClient(self.tools).run, without_root, pod, ENDPOINT_STATUS, endpoint=endpoint)
         answer = await ask_starting_member(call, ANSWER_SECONDS)
         return not answer.exit_code or NO_LOGIN in answer.stderr or bool(denial_in(answer.stderr))
+
+    async def let_script_finish(self) -> None:
+        """Wait briefly for what a start script runs beside etcd, because the member's own pod may need its files."""
+        pod, container = await self.find(), self.target.container
+        if pod and has_wrapper(pod) and pod.container(container).is_running:
+            command = ReadOnly(["/bin/sh", "-c", WAIT_FOR_SCRIPT])
+            await self.tools.cluster.execute(
+                pod.namespace, pod.name, container, command, seconds=STOP_SECONDS
+            )
 
     async def received_bytes(self, own: Pod) -> int | None:
         """Return how much of the leader's database has arrived; None if etcd's image or options do not show that."""

@@ -45,7 +45,10 @@ def becomes_voter(
         progress.see(listed.started)
         if not await learner.serves(pod):
             raise NotYet(await why_not_serving(pod))
-        return await new.promote(progress)
+        is_voter = await new.promote(progress)
+        if is_voter:
+            await learner.let_script_finish()
+        return is_voter
 
     async def list_alarms() -> None:
         await (await find()).list_alarms()

@@ -7,7 +7,7 @@ on the node.
 import copy
 import posixpath
 from collections.abc import Sequence
-from dataclasses import dataclass
+from dataclasses import dataclass, replace
 
 from replace_etcd.kubernetes.objects import (
     Container,
@@ -19,11 +19,12 @@ from replace_etcd.kubernetes.objects import (
     Volume,
     VolumeMount,
 )
-from replace_etcd.kubernetes.pods import gate, utility_pod
+from replace_etcd.kubernetes.pods import gate, utility_pod, wrapper
 from replace_etcd.kubernetes.pods.gate import SCRATCH_VOLUME
 from replace_etcd.kubernetes.pods.learner_pod import copy_of_member, learner_pod_name
 from replace_etcd.kubernetes.pods.trial_pod import version_command
 from replace_etcd.kubernetes.pods.utility_pod import CONTAINER, DATA, SCRATCH, STOPPED
+from replace_etcd.kubernetes.pods.wrapper import Wrapper
 from replace_etcd.kubernetes.quantity import quantity
 from replace_etcd.kubernetes.shapes.pod_template import is_outside
 from replace_etcd.models.target import ReplacementTarget
@@ -37,7 +38,9 @@ _RUN = (
     f"trap 'exit 0' TERM; mkdir -p {_STATE}; echo ${{$}} >{_STATE}/pid; while :; do sleep 5 & wait $!; done"
 )
 _RUN_ONCE = f"[ ! -e {STOPPED} ] || exit 0; {_RUN}"
-FORBID_WIPES = f": >{STOPPED}"
+_VACATED = "VACATED_DIRECTORY"
+FORBID_WIPES = f': >{STOPPED} || exit; [ -z "${{{_VACATED}:-}}" ] || rmdir "${_VACATED}" 2>/dev/null || :'
+"""Also removes the emptied data directory, by which a start script tells a first start from a restart."""
 END_UTILITY_CONTAINER = f'kill "$(cat {_STATE}/pid)"'
 """Every command in a container ends with the container, and so does a wipe that has passed its guards."""
 
@@ -71,6 +74,7 @@ class GatedPod:
     run: str
     generation: int
     credentials: Sequence[EnvVar] = ()
+    wrapper: Wrapper | None = None
 
     def manifests(self) -> list[Pod]:
         """Return the manifests to try until one is admitted.
@@ -126,6 +130,7 @@ class GatedPod:
             self.settings,
             members=gate.PASSED_MEMBERS,
             script_id=gate.PASSED_ID if target.has_start_scripts else "",
+            wrapper=self.wrapper and replace(self.wrapper, member_id=gate.PASSED_ID),
         )
         for container in pod.containers:
             if container.name == target.container or self._mounts_data(container):
@@ -142,9 +147,9 @@ class GatedPod:
             data = f"{PREFIX}data"
             pod = pod.with_volume({"name": data, **target.data_volume.source})
         mounts = [
-            mount.with_fields({"readOnly": True})
+            mount if _has_inner_mount(mount, etcd) else mount.with_fields({"readOnly": True})
             for mount in etcd.mounts
-            if mount.name not in (data, SCRATCH_VOLUME)
+            if mount.name not in (data, SCRATCH_VOLUME, wrapper.NAME)
             and all(is_outside(mount.path, ours) for ours in (DATA, SCRATCH))
         ]
         sources = {Volume(volume).name: volume for volume in utility_pod.certificate_sources(target)}
@@ -163,6 +168,7 @@ class GatedPod:
             "env": [
                 *_variables_of_mounts(etcd, mounts),
                 *utility_pod.variables_of_guards(self.run),
+                *self._vacated_directory(etcd),
                 *(variable.json for variable in self.credentials),
             ],
             "volumeMounts": [
@@ -173,6 +179,18 @@ class GatedPod:
             "securityContext": _as_user_of(pod, etcd, common.security_context),
             "resources": _with_room_for_snapshot(resources, etcd, target.database_bytes),
         }
+
+    def _vacated_directory(self, etcd: Container) -> list[Object]:
+        """A directory that is itself mounted stays: the kubelet would create it anew, for another owner."""
+        own = [mount for mount in etcd.mounts if mount.name == self._data_volume()]
+        mounted = {posixpath.normpath(mount.sub_path or ".") for mount in own}
+        if (
+            not self.wrapper
+            or self.target.data_path in mounted
+            or any(mount.sub_path_expression for mount in own)
+        ):
+            return []
+        return [{"name": _VACATED, "value": utility_pod.data_directory(self.target)}]
 
     def _image_trial(self) -> Object:
         """Behind an init container, the kubelet would pull etcd's image and resolve its variables after the removal."""
@@ -189,6 +207,11 @@ class GatedPod:
 
     def _mounts_data(self, container: Container) -> bool:
         return any(mount.name == self._data_volume() for mount in container.mounts)
+
+
+def _has_inner_mount(mount: VolumeMount, etcd: Container) -> bool:
+    """The runtime cannot create a mount point on a volume that it has mounted read-only."""
+    return any(other.path != mount.path and not is_outside(other.path, mount.path) for other in etcd.mounts)
 
 
 def _variables_of_mounts(etcd: Container, mounts: list[VolumeMount]) -> list[Object]:

@@ -1,8 +1,8 @@
 """Lets the learner Pod's etcd join if it has a config file, with which it ignores all flags and variables; no I/O.
 
 etcd gets a second file, which merges the pod's own file with the state `existing` and the present members. That file
-is written last of all, so it does not matter what has rendered the first. A start script gets a wrapper around etcd.
-Without a script, etcd's image may have no shell, and an init container writes the file.
+is written last of all, so it does not matter what has rendered the first. Behind a start script, `wrapper.py` writes
+it. Without a script, etcd's image may have no shell, and an init container writes it.
 """
 
 import copy
@@ -10,7 +10,7 @@ import copy
 from replace_etcd.kubernetes.objects import Container, EnvVar, Object, Pod
 from replace_etcd.kubernetes.pods.utility_pod import common_container_fields
 from replace_etcd.kubernetes.shapes.config_maps import CONFIG_FILE_VARIABLE, config_file_in
-from replace_etcd.kubernetes.shapes.pod_template import ETCD_IN_SCRIPT, mount_of_file, script_with_etcd
+from replace_etcd.kubernetes.shapes.pod_template import mount_of_file
 from replace_etcd.models.recovery import Target
 from replace_etcd.settings import Settings
 
@@ -19,40 +19,26 @@ NAME = "replace-etcd-config"
 MOUNT = {"name": NAME, "mountPath": f"/{NAME}"}
 MERGED_FILE = f"/{NAME}/etcd.yaml"
 MEMBERS = "REPLACE_ETCD_INITIAL_CLUSTER"
-WRAPPER = "REPLACE_ETCD_WRAPPER"
 # YAML's merge key accepts the first file in any layout, JSON included, and the keys after it take precedence.
-_MERGE = (
+MERGE = (
     '{ echo "<<:"; while IFS= read -r line || [ -n "$line" ]; do case $line in ---*|...*) ;;'
     ' *) printf "  %s\\n" "$line";; esac; done <"$file" || exit; echo "initial-cluster-state: existing";'
-    f""" echo "initial-cluster: '${MEMBERS}'"; echo "discovery-srv: ''"; }} >{MERGED_FILE}"""
-)
-_MERGE_AND_START = (
-    f"file=${CONFIG_FILE_VARIABLE} before=; for word; do"
-    " case $before in -config-file|--config-file) file=$word;; esac;"
-    " case $word in -config-file=*|--config-file=*) file=${word#*=};; esac; before=$word; done;"
-    f' {_MERGE} && exec "$1" --config-file={MERGED_FILE}'
+    f""" echo "initial-cluster: '${MEMBERS}'"; echo "discovery-srv: ''"; }} >"$merged\""""
 )
 
 
 def join_with_config_file(pod: Pod, members: str, target: Target, settings: Settings) -> Pod:
-    """Return the learner Pod, whose etcd reads a config file, with the second file."""
+    """Return the learner Pod, whose etcd reads a config file and has no start script, with the second file."""
     etcd = pod.container_spec(target.container)
     variables = [*(variable.json for variable in etcd.env), {"name": MEMBERS, "value": members}]
-    if place := script_with_etcd(etcd):
-        field, position = place
-        words = etcd.words(field)
-        words[position] = ETCD_IN_SCRIPT.sub(rf'\g<before>sh -c "${WRAPPER}" sh \g<etcd>', words[position])
-        wrapper = {"name": WRAPPER, "value": _MERGE_AND_START}
-        etcd = etcd.with_fields({field: words, "env": [*variables, wrapper]})
-    else:
-        path = config_file_in(etcd)
-        writer = _writer(etcd, path, variables, Container(common_container_fields(target, settings)))
-        others = [container.json for container in pod.init_containers]
-        pod = pod.with_spec({"initContainers": [*others, writer]})
-        for field in etcd.only("command", "args"):
-            etcd = etcd.with_fields({field: [word.replace(path, MERGED_FILE) for word in etcd.words(field)]})
-        merged = EnvVar({"name": CONFIG_FILE_VARIABLE, "value": MERGED_FILE})
-        etcd = etcd.with_env(merged if variable.name == merged.name else variable for variable in etcd.env)
+    path = config_file_in(etcd)
+    writer = _writer(etcd, path, variables, Container(common_container_fields(target, settings)))
+    others = [container.json for container in pod.init_containers]
+    pod = pod.with_spec({"initContainers": [*others, writer]})
+    for field in etcd.only("command", "args"):
+        etcd = etcd.with_fields({field: [word.replace(path, MERGED_FILE) for word in etcd.words(field)]})
+    merged = EnvVar({"name": CONFIG_FILE_VARIABLE, "value": MERGED_FILE})
+    etcd = etcd.with_env(merged if variable.name == merged.name else variable for variable in etcd.env)
     return pod.with_container(etcd.with_mount(MOUNT)).with_volume({"name": NAME, "emptyDir": {}})
 
 
@@ -68,7 +54,7 @@ def _writer(etcd: Container, path: str, variables: list[Object], of_our_pods: Co
         "name": NAME,
         "image": of_our_pods.image,
         "imagePullPolicy": of_our_pods.image_pull_policy,
-        "command": ["/bin/sh", "-c", f"file=$1; {_MERGE}", "sh", path],
+        "command": ["/bin/sh", "-c", f"file=$1 merged=$2; {MERGE}", "sh", path, MERGED_FILE],
         "env": variables,
         "envFrom": [source.json for source in etcd.env_from],
         "volumeMounts": [mount.json, MOUNT] if mount else [MOUNT],

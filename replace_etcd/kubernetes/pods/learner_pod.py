@@ -14,9 +14,12 @@ from replace_etcd.kubernetes.objects import Container, EnvVar, Object, Pod
 from replace_etcd.kubernetes.pods.joining_config_file import join_with_config_file
 from replace_etcd.kubernetes.pods.new_pod import ADMITTED_SCC, REQUIRED_SCC
 from replace_etcd.kubernetes.pods.utility_pod import NEVER, node_affinity, pod_manifest
+from replace_etcd.kubernetes.pods.wrapper import Wrapper
 from replace_etcd.kubernetes.shapes.config_maps import config_file_in
+from replace_etcd.kubernetes.shapes.container_options import in_manifest
+from replace_etcd.kubernetes.shapes.etcd_options import variable_of
 from replace_etcd.kubernetes.shapes.known_shapes import MEMBER_ID_FILE, RUN_ETCD
-from replace_etcd.kubernetes.shapes.pod_template import option, owner_reference
+from replace_etcd.kubernetes.shapes.pod_template import expand, owner_reference
 from replace_etcd.models.plan import Member
 from replace_etcd.models.recovery import Target
 from replace_etcd.settings import Settings
@@ -35,8 +38,6 @@ WITHOUT_SCRIPTS = f"{_LEAVE_ID}; [ ! -x {RUN_ETCD} ] || exec {RUN_ETCD}; {_RUN_E
 """Replaces an image's start scripts, which would add, update or restart the member. They need its ID later."""
 _POD_NAME = re.compile(r"\$\{POD_NAME\}|\$POD_NAME\b")
 """What cert-manager's CSI driver expands in a volume's attributes."""
-_COMPUTED = r"\$\((?:[^()]|\([^()]*\))*\)|`[^`]*`"
-_VALUE = rf"""(?:"(?:{_COMPUTED}|[^"\n])*"|'[^'\n]*'|(?:{_COMPUTED}|[^\s"';&|])+)"""
 
 
 def learner_pod_name(replica: str) -> str:
@@ -57,35 +58,43 @@ def learner_pod(
     *,
     members: list[Member],
     script_id: str = "",
+    wrapper: Wrapper | None = None,
 ) -> Pod:
     """Return the Pod for a member that is added already. A drain that has evicted its earlier Pod does not stop it."""
-    pod = copy_of_member(own, held, target, settings, members=initial_cluster(members), script_id=script_id)
+    pod = copy_of_member(
+        own, held, target, settings, members=initial_cluster(members), script_id=script_id, wrapper=wrapper
+    )
     tolerations = [toleration.json for toleration in pod.tolerations]
     return pod.with_spec({"tolerations": [*tolerations, ON_CORDONED_NODE]})
 
 
 def copy_of_member(
-    own: Pod, held: Pod, target: Target, settings: Settings, *, members: str, script_id: str
+    own: Pod,
+    held: Pod,
+    target: Target,
+    settings: Settings,
+    *,
+    members: str,
+    script_id: str,
+    wrapper: Wrapper | None = None,
 ) -> Pod:
     """Return the Pod for the pod `own` that the StatefulSet would create, which no webhook has changed yet.
 
     The `held` pod is the owner, so the Pod cannot outlive the hold. `members` is the value of `--initial-cluster`. A
-    `script_id` is the new member's ID, if the image has start scripts.
+    `script_id` is the new member's ID, if the image has start scripts that the Pod skips. Any other script needs a
+    `wrapper`.
     """
     name = held.name
     spec = _with_name_of_member(own.spec, name)
     _disarm_probes_and_hooks(spec, own.container_index(target.container))
     pod = Pod({"spec": spec})
-    etcd = pod.container_spec(target.container)
-    has_config_file = bool(config_file_in(etcd))
     if script_id:
-        script = f"{_LEAVE_ID}; {_RUN_ETCD}" if has_config_file else WITHOUT_SCRIPTS
-        etcd = etcd.with_fields({"command": ["bash", "-c", script, "bash", script_id], "args": []})
-    etcd = _set_option(etcd, "initial-cluster-state", "existing")
-    if not option(etcd, "discovery-srv"):
-        etcd = _set_option(etcd, "initial-cluster", members)
-    pod = pod.with_container(etcd)
-    if has_config_file:
+        pod = pod.with_container(_skipping_scripts(pod.container_spec(target.container), script_id))
+    if script_id or not wrapper:
+        pod = pod.with_container(_joining(pod.container_spec(target.container), members))
+    if wrapper:
+        pod = wrapper.around_etcd(pod, target.container, members)
+    elif config_file_in(pod.container_spec(target.container)):
         pod = join_with_config_file(pod, members, target, settings)
     spec = pod.spec
     _place_on_node(spec, held)
@@ -110,6 +119,17 @@ def copy_of_member(
 def has_same_template(own: Pod, held: Pod) -> bool:
     """Whether the held pod was made from the template of the member's next pod."""
     return held.revision == own.labels[REVISION]
+
+
+def _skipping_scripts(etcd: Container, member_id: str) -> Container:
+    script = f"{_LEAVE_ID}; {_RUN_ETCD}" if config_file_in(etcd) else WITHOUT_SCRIPTS
+    return etcd.with_fields({"command": ["bash", "-c", script, "bash", member_id], "args": []})
+
+
+def _joining(etcd: Container, members: str) -> Container:
+    etcd = _set_option(etcd, "initial-cluster-state", "existing")
+    finds_members = in_manifest(etcd).stated("discovery-srv")
+    return etcd if finds_members else _set_option(etcd, "initial-cluster", members)
 
 
 def _with_name_of_member(own: Object, name: str) -> Object:
@@ -173,17 +193,19 @@ def _copy_security_contexts(spec: Object, admitted: Pod) -> None:
 
 
 def _set_option(container: Container, name: str, value: str) -> Container:
-    """Set an option wherever the command line sets or computes it, or else as a variable: etcd refuses both."""
-    variable, flag = f"ETCD_{name.upper().replace('-', '_')}", rf"(?<![\w-])--?{name}"
-    setting = re.compile(rf"({flag}(?:=|[ \t]+)|(?<![\w$]){variable}=){_VALUE}")
-    is_flag, previous = False, ""
+    """Set an option of an etcd without a start script: in its flag, or else as a variable. etcd refuses both."""
+    flags, is_flag, previous = (f"--{name}", f"-{name}"), False, ""
     fields = {field: container.words(field) for field in ("command", "args") if container.words(field)}
     for words in fields.values():
         for position, word in enumerate(words):
-            words[position] = value if re.fullmatch(flag, previous) else setting.sub(rf"\g<1>{value}", word)
-            is_flag, previous = is_flag or bool(re.search(rf"{flag}(?![\w-])", word)), word
+            flag, has_value, _ = expand(word, container, "", "").partition("=")
+            if previous in flags:
+                words[position] = value
+            elif flag in flags and has_value:
+                words[position] = f"{flag}={value}"
+            is_flag, previous = is_flag or flag in flags, word
     container = container.with_fields(fields)
     if is_flag:
         return container
-    others = [entry for entry in container.env if entry.name != variable]
-    return container.with_env([EnvVar({"name": variable, "value": value}), *others])
+    others = [entry for entry in container.env if entry.name != variable_of(name)]
+    return container.with_env([EnvVar({"name": variable_of(name), "value": value}), *others])

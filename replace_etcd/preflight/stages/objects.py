@@ -186,7 +186,12 @@ async def examine_manifest(
     ]
     checks += unpaused
     checks += await _examine_copy(attempt, procedure.flag)
-    checks += check_etcd_start(manifest.objects, procedure.joining)
+    checks += check_etcd_start(
+        manifest.objects,
+        procedure.joining,
+        allows_pre_stop=procedure.runs_learner,  # the learner Pod has no hooks, and no other pod is restarted
+        is_rehearsed=procedure.runs_learner,
+    )
     return ExaminedObjects(manifest, procedure, checks)
 
 

@@ -5,6 +5,7 @@ from functools import partial
 
 from replace_etcd.cluster import POD
 from replace_etcd.errors import Conflict, ReplacementError
+from replace_etcd.etcd.start_script import is_behind_script
 from replace_etcd.kubernetes.objects import ConfigMap, Object, Pod
 from replace_etcd.kubernetes.pods.client_pod import client_pod
 from replace_etcd.kubernetes.pods.gated_pod import GatedPod
@@ -12,6 +13,7 @@ from replace_etcd.kubernetes.pods.new_pod import new_pod
 from replace_etcd.kubernetes.pods.trial_pod import can_mount_volume, trial_pod
 from replace_etcd.kubernetes.pods.utility_image import NOT_ADMITTED, smallest_admitted
 from replace_etcd.kubernetes.pods.utility_pod import utility_pod
+from replace_etcd.kubernetes.pods.wrapper import Programs, Wrapper
 from replace_etcd.models.plan import Check, Verdict
 from replace_etcd.models.target import ReplacementTarget
 from replace_etcd.preflight.attempt import PreflightAttempt
@@ -23,6 +25,7 @@ ADMISSION = "admission of the utility Pod"
 PREFERRED = 0
 LAST = -1
 """Positions among the arrangements of the learner Pod."""
+ANY_WRAPPER = Wrapper(Programs("/usr/local/bin/etcd", (), "/usr/local/bin"), "dry-run", [], "0")
 
 
 async def admit_own_pods(
@@ -86,7 +89,9 @@ def _pods_of_run(
         own = new_pod(manifest.stateful_set, target.replica)
         held = manifest.pods[target.replica].with_fields({"status": {"phase": "Failed"}})
         on_own_claim = target.model_copy(update={"volume_to_leave": ""})
-        pods.append(GatedPod(own, held, on_own_claim, settings, "dry-run", 0).manifests()[arrangement])
+        wrapper = ANY_WRAPPER if is_behind_script(own.container_spec(target.container)) else None
+        gated = GatedPod(own, held, on_own_claim, settings, "dry-run", 0, wrapper=wrapper)
+        pods.append(gated.manifests()[arrangement])
     if not (target.has_one_pod or joins_only):
         pods.append(utility_pod(target, settings, "dry-run", 0))
     if target.client_secret:

@@ -1,7 +1,5 @@
 """The learner Pod is the member's pod with `existing`, and the other Pods of a run have etcd's labels."""
 
-import subprocess
-
 import pytest
 
 from replace_etcd.kubernetes.objects import Pod, Resource
@@ -26,23 +24,24 @@ def learner(settings=None, **container):
 
 
 @pytest.mark.parametrize(
-    "script",
+    "flags",
     [
-        "etcd --initial-cluster-state=new --initial-cluster=a=b",
-        "etcd --initial-cluster-state new --initial-cluster 'a=b'",
-        'S=new; etcd --initial-cluster-state="$S" --initial-cluster "$(echo a=$(echo b))"',
-        "etcd --initial-cluster-state=`echo new` \\\n  --initial-cluster=a=b --initial-cluster-token=t",
-        f"export {STATE}=new ETCD_INITIAL_CLUSTER=a=b; etcd",
-        "etcd",
+        ["--initial-cluster-state=new", "--initial-cluster=a=b", "--initial-cluster-token=t"],
+        ["--initial-cluster-state", "new", "-initial-cluster", "a=b"],
+        ["$(FLAG)"],
+        [],
     ],
 )
-def test_etcd_gets_the_state_and_the_members_once_however_a_script_sets_them(tmp_path, script):
-    (tmp_path / "etcd").write_text(f'#!/bin/sh\necho "$@" ${STATE} $ETCD_INITIAL_CLUSTER\n')
-    (tmp_path / "etcd").chmod(0o755)
-    (etcd,) = learner(command=["/bin/sh", "-c", script])["spec"]["containers"]
-    environment = {each["name"]: each.get("value", "") for each in etcd["env"]} | {"PATH": str(tmp_path)}
-    said = subprocess.check_output(etcd["command"], env=environment, text=True, timeout=60)
+def test_etcd_without_a_script_gets_the_state_and_the_members_once_and_no_wrapper(flags):
+    pod = learner(
+        command=["etcd"], args=flags, env=[{"name": "FLAG", "value": "--initial-cluster-state=new"}]
+    )
+    (etcd,) = pod.containers
+    given = [*etcd.args, *(value for name, value in etcd.env_values.items() if name != "FLAG")]
+    said = " ".join(given)
     assert (said.count("existing"), said.count(LISTED), "new" in said, "a=b" in said) == (1, 1, False, False)
+    assert ("ETCD_INITIAL_CLUSTER_STATE" in etcd.env_values) == (not flags)
+    assert pod.init_containers == []
 
 
 def test_a_state_from_a_secret_is_replaced():

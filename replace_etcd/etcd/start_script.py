@@ -1,0 +1,92 @@
+"""Asks a running member whether a script starts its etcd, and where the programs are that the wrapper replaces."""
+
+import posixpath
+
+from replace_etcd.cluster import POD, ReadOnly
+from replace_etcd.errors import NotYet, OutcomeUnknown
+from replace_etcd.etcd.client import output_of
+from replace_etcd.kubernetes.objects import Container, NotFound, Pod
+from replace_etcd.kubernetes.pods.wrapper import Programs, Wrapper
+from replace_etcd.kubernetes.shapes.config_maps import config_file_in
+from replace_etcd.kubernetes.shapes.known_shapes import has_start_scripts
+from replace_etcd.models.plan import Member
+from replace_etcd.models.recovery import Target
+from replace_etcd.runtime.gather import gather
+from replace_etcd.toolbox import Toolbox
+
+ASK_SECONDS = 10.0
+NO_SHELL = "executable file not found"
+# Every shell exports PWD or SHLVL, so either shows an entrypoint of the image that the manifest does not name.
+FIND_PROGRAMS = r"""
+read -r own </proc/self/mountinfo
+for process in /proc/[0-9]*; do
+  read -r name <"$process/comm" && read -r root <"$process/mountinfo" && [ "$root" = "$own" ] || continue
+  case $name in etcd|etcd.*|etcd[0-9]*|etcd-[0-9v]*) ;; *) continue ;; esac
+  etcd=$(readlink "$process/exe" || command -v etcd) || continue
+  case ${etcd##*/} in etcd*) ;; *) continue ;; esac
+  echo "etcd $etcd"
+  echo "path $PATH"
+  for name in etcdctl etcdutl; do
+    other=$(command -v $name) || other=${etcd%/*}/$name
+    [ ! -x "$other" ] || echo "other $other"
+  done
+  while IFS= read -r line || [ -n "$line" ]; do
+    case $line in *PWD=*|*SHLVL=*) echo 'script yes' ;; esac
+  done <"$process/environ" || echo 'script yes'
+  break
+done 2>/dev/null
+"""
+
+
+def is_behind_script(etcd: Container) -> bool:
+    """Whether the manifest names another program than etcd, apart from an image's known start scripts."""
+    first = next(iter(etcd.command_line), "")
+    has_only_flags = not etcd.command and (not first or first.startswith(("-", "$(")))
+    return not (has_only_flags or posixpath.basename(first) == "etcd" or has_start_scripts(etcd))
+
+
+async def wrapper_for(
+    tools: Toolbox, target: Target, own: Pod, member: Member, *, skips_scripts: bool
+) -> Wrapper | None:
+    """Return the wrapper for a member and its next pod; None if no script starts its etcd.
+
+    Raises `NotFound` if something starts etcd whose options no wrapper can see. With `skips_scripts`, a script of ours
+    takes the place of the image's, and needs the wrapper only for a config file.
+    """
+    etcd = own.container_spec(target.container)
+    is_certain = bool(config_file_in(etcd)) if skips_scripts else is_behind_script(etcd)
+    if not is_certain and (skips_scripts or etcd.command):
+        return None
+    pod = await _running_member(tools, target, etcd, besides=own.name)
+    try:
+        answer = await tools.cluster.execute(
+            target.user_cluster, pod, etcd.name, ReadOnly(["sh", "-c", FIND_PROGRAMS]), seconds=ASK_SECONDS
+        )
+    except OutcomeUnknown as error:
+        if NO_SHELL not in str(error):
+            raise
+        if is_certain:
+            raise NotFound(f"{etcd.command_line[0]} starts etcd, and the image has no shell") from error
+        return None
+    found: dict[str, list[str]] = {}
+    for line in output_of(f"looking for etcd's programs in {pod}", answer).splitlines():
+        kind, _, value = line.partition(" ")
+        found.setdefault(kind, []).append(value)
+    if "etcd" not in found:
+        raise NotFound(f"no process in container {etcd.name} of {pod} runs a program called etcd")
+    if not (is_certain or "script" in found):
+        return None
+    programs = Programs(found["etcd"][0], tuple(found.get("other", ())), found["path"][0])
+    return Wrapper(programs, member.name, member.peer_urls, member.id)
+
+
+async def _running_member(tools: Toolbox, target: Target, etcd: Container, *, besides: str) -> str:
+    """Prefer a pod that is Ready, whose script has reached etcd, and that has the image of the next pod."""
+    names = [name for name in target.member_pods if name != besides and name not in target.pods_known_down]
+    pods = await gather(*(tools.cluster.get(POD, name, target.user_cluster) for name in names))
+    running = [pod for pod in pods if pod and pod.container(etcd.name).is_running and not pod.is_terminating]
+    if not running:
+        raise NotYet("no other member runs, so it is not known how etcd is started")
+    return max(
+        running, key=lambda pod: (pod.is_ready, pod.find_container(etcd.name).image == etcd.image)
+    ).name

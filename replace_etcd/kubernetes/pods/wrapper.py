@@ -1,0 +1,244 @@
+"""The wrapper, by which a new member joins whatever its start script passes to etcd; no I/O.
+
+No script is read or edited. An init container copies etcd's programs to an emptyDir, and a `subPath` mount puts the
+wrapper in the place of each program, so a script that names an absolute path reaches the wrapper too. As `etcd`, the
+wrapper adds the options with which the member joins. As `etcdctl`, it keeps the script from changing the members,
+because the run does that. In a rehearsal it starts no etcd, writes down the options instead, and lets nothing write.
+"""
+
+import shlex
+from dataclasses import dataclass
+
+from replace_etcd.kubernetes.objects import Container, EnvVar, Object, Pod
+from replace_etcd.kubernetes.pods.joining_config_file import MEMBERS, MERGE
+from replace_etcd.kubernetes.shapes.etcd_options import KEPT, variable_of
+from replace_etcd.kubernetes.shapes.pod_template import mount_of_file
+
+NAME = "replace-etcd-wrapper"
+"""Of the volume, and of the init container."""
+DIRECTORY = f"/{NAME}"
+MEMBER_ID = "REPLACE_ETCD_MEMBER_ID"
+SEEN, SKIPPED = f"{DIRECTORY}/seen", f"{DIRECTORY}/skipped"
+"""The files with etcd's options in a rehearsal, and with the commands that the wrapper has not run."""
+SEPARATOR = "\x1f"
+OVERRIDDEN = ("name", "initial-advertise-peer-urls", "initial-cluster", "initial-cluster-state")
+_DISCOVERY = ("discovery", "discovery-srv", "discovery-srv-name", "discovery-endpoints", "discovery-token")
+_UNSET = "rehearses='' name='' urls=''"
+"""The line of the wrapper in which each Pod has its own values."""
+
+WRAPPER = rf"""#!/bin/sh
+{_UNSET}
+dir={DIRECTORY} program=${{0##*/}}
+read -r _ _ _ _ _ session _ </proc/self/stat
+skip() {{
+  echo "$program $1" >>{SKIPPED}
+  echo "replace-etcd does not run this command in its Pod: $program $1" >&2
+}}
+
+case $program in
+etcdctl*|etcdutl*)
+  # Probes and the commands of replace-etcd have sessions of their own.
+  if [ -s "$dir/started" ] && read -r first _ <"$dir/started"; then
+    [ "$session" = "$first" ] || [ "$session" = 1 ] || [ ! -d "/proc/$first" ] || exec "$dir/real/$program" "$@"
+  fi
+  words='' before=''
+  for word; do
+    case $before in -*=*|--debug|--hex|--insecure-*|--learner|--no-sync|''|[!-]*)
+      case $word in -*) ;; *) words="$words$word " ;; esac
+    esac
+    before=$word
+  done
+  rest=${{words#* }}
+  case $rehearses:$words in
+  *:'member add '*)
+    skip 'member add'
+    printf 'Member %s added to cluster\n\nETCD_NAME="%s"\n' "${MEMBER_ID}" "$name"
+    printf 'ETCD_INITIAL_CLUSTER="%s"\nETCD_INITIAL_ADVERTISE_PEER_URLS="%s"\n' "${MEMBERS}" "$urls"
+    echo 'ETCD_INITIAL_CLUSTER_STATE="existing"' ;;
+  *:'member list '*|*:'snapshot status '*) exec "$dir/real/$program" "$@" ;;
+  *:'member '*|*:'snapshot restore '*) skip "${{words%% *}} ${{rest%% *}}" ;;
+  no:*|yes:|yes:'endpoint '*|yes:'get '*|yes:'version '*|yes:'cluster-health '|yes:'ls '*|yes:'auth status '|\
+  yes:'alarm list '|yes:'user list '|yes:'role list '|yes:'user get '*|yes:'role get '*)
+    exec "$dir/real/$program" "$@" ;;
+  *) skip "${{words%% *}}" ;;
+  esac
+  exit 0 ;;
+curl|wget)
+  change=''
+  case "$rehearses $*" in
+  */v3*/cluster/member/list*|*/v3*/kv/range*|*/v3*/maintenance/status*) ;;
+  */v3*/cluster/member/*|'yes '*/v3/*|'yes '*/v3alpha/*|'yes '*/v3beta/*) change=yes ;;
+  */v2/members*|'yes '*/v2/keys*)
+    case " $*" in *POST*|*PUT*|*DELETE*|*' -d'*|*' --data'*|*' --json'*|*' --post-'*) change=yes ;; esac ;;
+  esac
+  [ -n "$change" ] || exec "$dir/real/$program" "$@"
+  skip 'to the API of etcd'
+  exit 0 ;;
+esac
+
+etcd=$dir/real/etcd
+case ${{1:-}} in --version|-version|--help|-help|-h|gateway|grpc-proxy) exec "$etcd" "$@" ;; esac
+: "${{{MEMBERS}:?the start script has removed this variable, which replace-etcd needs}}"
+echo "$session $$" >"$dir/started"
+file=${{ETCD_CONFIG_FILE:-}} before=''
+for word; do
+  case $before in -config-file|--config-file) file=$word ;; esac
+  case $word in -config-file=*|--config-file=*) file=${{word#*=}} ;; esac
+  before=$word
+done
+merged=$dir/etcd.yaml
+[ -z "$file" ] || {MERGE} || exit
+
+if [ "$rehearses" = yes ]; then
+  # With --version, etcd parses its flags and starts nothing.
+  "$etcd" --version "$@" >/dev/null || exit
+  {{
+    printf '%s\037' "$(pwd -P)" "$#" "$@"
+    for variable in {" ".join(sorted(map(variable_of, KEPT)))}; do
+      eval "value=\${{$variable:-}}"
+      [ -z "$value" ] || printf '%s=%s\037' "$variable" "$value"
+    done
+    [ -z "$file" ] || while IFS= read -r line || [ -n "$line" ]; do printf '%s\n' "$line"; done <"$file"
+    printf '\037end\n'
+  }} >{SEEN}
+  trap 'exit 0' TERM
+  while :; do sleep 5 2>/dev/null & wait $!; done
+fi
+
+if [ -n "$file" ]; then
+  echo "initial-advertise-peer-urls: '$urls'" >>"$merged"
+  exec "$etcd" --config-file="$merged"
+fi
+# etcd refuses an option that is also a variable, and a second way to find the members. Of two flags, the last counts.
+unset {" ".join(map(variable_of, (*OVERRIDDEN, *_DISCOVERY)))}
+is_value=''
+for word; do
+  shift
+  [ -z "$is_value" ] || {{ is_value=''; continue; }}
+  flag=${{word%%=*}}
+  case -${{flag#-}} in {"|".join(f"--{name}|-{name}" for name in _DISCOVERY)})
+    [ "$flag" = "${{flag#-}}" ] || {{ [ "$flag" != "$word" ] || is_value=yes; continue; }}
+  esac
+  set -- "$@" "$word"
+done
+exec "$etcd" "$@" --name="$name" --initial-advertise-peer-urls="$urls" --initial-cluster="${MEMBERS}" \
+  --initial-cluster-state=existing
+"""
+# $1 the wrapper's text, $2 etcd's program, and then its other programs. Some images have a shell, `cp` and no other
+# tool, so the wrapper gets its mode as a copy of the shell. One program may serve under several names.
+INSTALL = rf"""
+set -e
+dir={DIRECTORY} text=$1 etcd=$2
+shift 2
+command -v cp >/dev/null || {{ echo 'the image has no cp' >&2; exit 1; }}
+link() {{ cp -lf "$1" "$2" 2>/dev/null || cp -f "$1" "$2"; }}
+cp -Lf /bin/sh "$dir/wrapper"
+printf '%s\n' "$text" >"$dir/wrapper"
+cp -Lf "$etcd" "$dir/real/etcd"
+for program in "${{etcd%/*}}"/etcd?* "$@"; do
+  copy=$dir/real/${{program##*/}}
+  if [ "$program" -ef "$etcd" ] && [ ! -e "$copy" ]; then link "$dir/real/etcd" "$copy"; fi
+done
+for program; do
+  copy=$dir/real/${{program##*/}}
+  [ "$program" -ef "$etcd" ] || cp -Lf "$program" "$copy"
+done
+for client in curl wget; do
+  program=$(command -v $client) || continue
+  link "$dir/wrapper" "$dir/bin/$client"
+  cp -f "$dir/wrapper" "$dir/real/$client"
+  printf '#!/bin/sh\nexec %s "$@"\n' "$program" >"$dir/real/$client"
+done
+"$dir/real/etcd" --version >/dev/null
+"""
+WAIT_FOR_SCRIPT = rf"""
+read -r session etcd <{DIRECTORY}/started
+for _ in 1 2 3 4 5 6 7 8 9 10; do
+  runs=''
+  for process in /proc/[0-9]*; do
+    read -r pid _ state _ _ own _ <"$process/stat" || continue
+    [ "$own" != "$session" ] || [ "$pid" = "$etcd" ] || [ "$state" = Z ] || runs=yes
+  done 2>/dev/null
+  [ -n "$runs" ] || break
+  sleep 1
+done
+"""
+"""Gives what the script has left running ten seconds to end. It may write down the ID that only a voter tells."""
+
+
+@dataclass(frozen=True)
+class Programs:
+    """Where a running member's container has etcd's programs."""
+
+    etcd: str
+    others: tuple[str, ...]
+    search_path: str
+
+
+@dataclass(frozen=True)
+class Wrapper:
+    """The wrapper for one new member."""
+
+    programs: Programs
+    name: str
+    peer_urls: list[str]
+    member_id: str
+    rehearses: bool = False
+
+    def around_etcd(self, pod: Pod, container: str, members: str) -> Pod:
+        """Return the Pod in which this container's etcd starts with `members` as its `--initial-cluster`."""
+        programs, etcd = self.programs, pod.container_spec(container)
+        installer = self._installer(etcd)
+        ours = {
+            MEMBERS: members,
+            MEMBER_ID: self.member_id,
+            "PATH": _unexpanded(f"{DIRECTORY}/bin:{programs.search_path}"),
+        }
+        variables = [variable for variable in etcd.env if variable.name not in ours]
+        etcd = etcd.with_env([*variables, *(EnvVar({"name": key, "value": ours[key]}) for key in ours)])
+        etcd = etcd.with_mount({"name": NAME, "mountPath": DIRECTORY})
+        for path in (programs.etcd, *programs.others):
+            etcd = etcd.with_mount({"name": NAME, "mountPath": path, "subPath": "wrapper", "readOnly": True})
+        # The installer is last, because another init container may provide the programs.
+        init_containers = [*(other.json for other in pod.init_containers), installer]
+        return (
+            pod.with_container(etcd)
+            .with_spec({"initContainers": init_containers})
+            .with_volume({"name": NAME, "emptyDir": {}})
+        )
+
+    def _installer(self, etcd: Container) -> Object:
+        """The init container needs no more room than etcd. It needs no `mkdir`: the kubelet creates each `subPath`."""
+        paths = (self.programs.etcd, *self.programs.others)
+        settings = {
+            "rehearses": "yes" if self.rehearses else "no",
+            "name": self.name,
+            "urls": ",".join(self.peer_urls),
+        }
+        head = " ".join(f"{key}={shlex.quote(value)}" for key, value in settings.items())
+        with_programs = {mount.path: mount.json for path in paths if (mount := mount_of_file(etcd, path))}
+        command = ["/bin/sh", "-c", INSTALL, "sh", WRAPPER.replace(_UNSET, head, 1), *paths]
+        return {
+            "name": NAME,
+            **etcd.only("image", "imagePullPolicy", "securityContext", "resources"),
+            "command": [*map(_unexpanded, command)],
+            "volumeMounts": [
+                *with_programs.values(),
+                {"name": NAME, "mountPath": DIRECTORY},
+                *(
+                    {"name": NAME, "mountPath": f"{DIRECTORY}/{part}", "subPath": part}
+                    for part in ("real", "bin")
+                ),
+            ],
+            "terminationMessagePolicy": "FallbackToLogsOnError",
+        }
+
+
+def has_wrapper(pod: Pod) -> bool:
+    """Whether a start script in this Pod gets the wrapper instead of etcd."""
+    return bool(pod.volume(NAME))
+
+
+def _unexpanded(text: str) -> str:
+    """The kubelet expands `$(NAME)`, and turns `$$` into `$`."""
+    return text.replace("$", "$$")

@@ -1,0 +1,175 @@
+"""Runs a member's start script on an empty directory before the removal, to see how the new member will start."""
+
+import asyncio
+import time
+from contextlib import suppress
+from dataclasses import dataclass
+
+from replace_etcd.cluster import POD, ReadOnly
+from replace_etcd.diagnosis.evidence.quoting import quoted
+from replace_etcd.errors import Forbidden, NotStarted, NotYet, OutcomeUnknown, ReplacementError
+from replace_etcd.etcd.start_script import wrapper_for
+from replace_etcd.etcd.survivors import Survivors
+from replace_etcd.kubernetes.objects import NotFound, Object, Pod
+from replace_etcd.kubernetes.pods import gate, lifecycle, wrapper
+from replace_etcd.kubernetes.pods.learner_pod import initial_cluster
+from replace_etcd.kubernetes.pods.rehearsal_pod import RehearsalPod, rehearsal_pod_name
+from replace_etcd.kubernetes.pods.utility_pod import labels_of_run
+from replace_etcd.kubernetes.pods.wrapper import Wrapper
+from replace_etcd.models.failure import Failure
+from replace_etcd.models.plan import Member
+from replace_etcd.models.remedy import Remedy
+from replace_etcd.models.steps import StepInput
+from replace_etcd.models.target import ReplacementTarget
+from replace_etcd.preflight.members.rehearsed_start import RehearsedStart
+from replace_etcd.record.fence import Attempt
+from replace_etcd.step import report_progress
+from replace_etcd.toolbox import Toolbox
+from replace_etcd.utility.examination import final_error
+
+SCRIPT_SECONDS = 120.0
+MOST_RESTARTS = 3
+"""The back-off before the third restart outlasts a name that DNS has cached as missing."""
+POLL_SECONDS = 0.5
+READ_SECONDS = 10.0
+READ_FILE = '[ ! -e "$1" ] || while IFS= read -r line; do printf "%s\\n" "$line"; done <"$1"'
+OTHER_PROCEDURE = Remedy.of("use --procedure runbook, which starts the new member in its own pod")
+
+
+@dataclass(frozen=True)
+class Rehearsal:
+    """The rehearsal of the target's member. `own` is the pod that the StatefulSet would create next."""
+
+    tools: Toolbox
+    attempt: Attempt
+    input: StepInput
+    target: ReplacementTarget
+    own: Pod
+
+    async def wrapper(self) -> Wrapper | None:
+        """Return the wrapper for the new member; None if it needs none, and so no rehearsal either."""
+        target = self.target
+        if not target.joining.workflow_adds_member:
+            return None
+        member = Member(id=target.member_id or "0", name=target.member_name, peer_urls=target.peer_urls)
+        try:
+            return await wrapper_for(
+                self.tools, target, self.own, member, skips_scripts=target.has_start_scripts
+            )
+        except NotFound as error:
+            raise self._unseen(Failure(cause=str(error))) from error
+
+    async def in_place_of(self, held: Pod, found: Wrapper) -> None:
+        """Rehearse while the member's pod is held; raise unless the script starts the member."""
+        await self._run((await self._pod(found)).in_place_of(held))
+
+    async def beside_member(self, node: str, owner: Object, found: Wrapper) -> None:
+        """Rehearse on this node while the member's pod stays; raise unless the script starts the member."""
+        await self._run((await self._pod(found)).beside_member(node, owner))
+
+    async def _pod(self, found: Wrapper) -> RehearsalPod:
+        target, fence = self.target, self.input.fence
+        listed = await Survivors(self.tools).members_by_any(target)
+        others = [member for member in listed if member.name and member.peer_urls != target.peer_urls]
+        members = ",".join(
+            [initial_cluster(others), *(f"{target.member_name}={url}" for url in target.peer_urls)]
+        )
+        labels = labels_of_run(fence.first_run_id, fence.generation)
+        return RehearsalPod(self.own, target, self.tools.settings, found, members, labels)
+
+    async def _run(self, manifest: Pod) -> None:
+        target = self.target
+        report_progress(f"rehearsing the start script of {target.replica} on an empty directory")
+        await self._delete_pod()
+        pod = await lifecycle.create(self.tools, self.attempt, manifest)
+        try:
+            pod, start = await self._until_etcd_is_called(pod)
+            differences = start.differences(target, self.own, [pod.ip, *(each.ip for each in pod.addresses)])
+            if not differences and await self._has_data(pod, start):
+                differences = ["its empty data directory has been filled, for example from a snapshot"]
+        except ReplacementError:
+            await self._delete_pod()
+            raise
+        await self._delete_pod()
+        if differences:
+            wrong = f"on an empty volume, the start script of {target.replica} would start another etcd"
+            raise self._not_started(Failure.of(*differences).prefixed(wrong))
+
+    async def _until_etcd_is_called(self, pod: Pod) -> tuple[Pod, RehearsedStart]:
+        deadline = time.monotonic() + SCRIPT_SECONDS
+        name, container = pod.name, self.target.container
+        while time.monotonic() < deadline:
+            found = await self.tools.cluster.get(POD, name, pod.namespace)
+            if found is None or found.has_ended or found.is_terminating:
+                raise NotYet(Failure.of(f"pod {name} has ended", lifecycle.obstacle_of(found)))
+            pod, status = found, found.container(container)
+            await self._must_not_fail(pod)
+            if status.is_running:
+                with suppress(NotStarted, OutcomeUnknown):  # the script may just have exited
+                    if start := RehearsedStart.of(await self._read(pod, wrapper.SEEN)):
+                        return pod, start
+            await asyncio.sleep(POLL_SECONDS)
+        if not (pod.container(container).is_running or pod.container(container).restarts):
+            late = f"pod {name} has not started within {SCRIPT_SECONDS:.0f} s"
+            raise final_error(self.target, Failure.of(late, lifecycle.obstacle_of(pod)))
+        raise await self._failed_script(pod, f"has not started etcd within {SCRIPT_SECONDS:.0f} s")
+
+    async def _must_not_fail(self, pod: Pod) -> None:
+        installer = next((each for each in pod.init_container_statuses if each.name == wrapper.NAME), None)
+        if installer and installer.last_termination.exit_code:
+            ended = lifecycle.reason_of_end(installer.last_termination)
+            raise self._unseen(ended.prefixed("the wrapper around etcd cannot be installed"))
+        if failed := gate.failed_containers(pod):
+            cannot_start = f"container {failed[0]} of {pod.name} cannot start"
+            raise final_error(self.target, lifecycle.obstacle_of(pod, failed[0]).prefixed(cannot_start))
+        status = pod.container(self.target.container)
+        if status.restarts >= MOST_RESTARTS and not status.is_running:
+            code = status.last_termination.exit_code
+            raise await self._failed_script(pod, f"exits with code {code} before it starts etcd")
+
+    async def _has_data(self, pod: Pod, start: RehearsedStart) -> bool:
+        """With data, etcd would ignore the member list, and run a cluster of its own under the member's name."""
+        script = '[ ! -e "$1/member" ] || echo yes'
+        return bool(await self._output(pod, script, str(start.options.data_directory)))
+
+    async def _read(self, pod: Pod, path: str) -> str:
+        return await self._output(pod, READ_FILE, path)
+
+    async def _output(self, pod: Pod, script: str, argument: str) -> str:
+        command = ReadOnly(["/bin/sh", "-c", script, "sh", argument])
+        answer = await self.tools.cluster.execute(
+            pod.namespace, pod.name, self.target.container, command, seconds=READ_SECONDS
+        )
+        if answer.exit_code:
+            raise NotStarted(f"{argument} in pod {pod.name} cannot be read", said=answer.stderr.strip())
+        return answer.stdout
+
+    async def _failed_script(self, pod: Pod, what: str) -> ReplacementError:
+        """Quote the end of the log, which also names each command that the wrapper has not run."""
+        target, log = self.target, ""
+        with suppress(Forbidden):
+            log = await self.tools.cluster.read_log(pod.namespace, pod.name, target.container, lines=3)
+        ending = f"its log ends with {quoted(log)}" if log.strip() else ""
+        return self._not_started(
+            Failure.of(f"on an empty volume, the start script of {target.replica} {what}", ending)
+        )
+
+    def _not_started(self, failure: Failure) -> ReplacementError:
+        remedy = Remedy.of(
+            f"change the script so that it starts etcd as member {self.target.member_name} on an empty volume",
+            why="if you edit the pod template, set updateStrategy to OnDelete in the same patch, so that no survivor"
+            " restarts",
+        )
+        return final_error(self.target, failure.with_remedies(remedy.then_start_again()))
+
+    def _unseen(self, why: Failure) -> ReplacementError:
+        failure = why.prefixed("the options with which the new member would start cannot be seen")
+        return final_error(
+            self.target, failure if self.target.is_removed else failure.with_remedies(OTHER_PROCEDURE)
+        )
+
+    async def _delete_pod(self) -> None:
+        """Should a run not get to this, the Pod ends with its owner."""
+        target = self.target
+        if pod := await self.tools.cluster.get(POD, rehearsal_pod_name(target.replica), target.user_cluster):
+            await lifecycle.delete(self.tools, self.attempt, pod, grace=1)

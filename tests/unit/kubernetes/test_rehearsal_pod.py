@@ -1,0 +1,88 @@
+"""A rehearsal cannot reach the member's data, and takes nothing from a member whose pod stays."""
+
+import json
+
+from replace_etcd.kubernetes.objects import Pod
+from replace_etcd.kubernetes.pods import wrapper
+from replace_etcd.kubernetes.pods.gated_pod import GatedPod
+from replace_etcd.kubernetes.pods.new_pod import new_pod
+from replace_etcd.kubernetes.pods.rehearsal_pod import RehearsalPod
+from replace_etcd.kubernetes.pods.utility_pod import CONTAINER
+from replace_etcd.kubernetes.pods.wrapper import Programs, Wrapper
+from replace_etcd.models.data_volume import HostPath
+from replace_etcd.settings import Settings
+from tests.support.doubles.stateful_sets import stateful_set
+from tests.support.scripted.script import TARGET
+
+POD = "kube-etcd-1"
+COMMAND = ["sh", "-c", "exec etcd --initial-cluster-state new"]
+HELD = Pod({"metadata": {"name": POD, "uid": "held"}, "spec": {"nodeName": "node-2"}})
+WRAPPER = Wrapper(Programs("/bin/etcd", ("/bin/etcdctl",), "/bin"), POD, TARGET.peer_urls, "a1")
+
+
+def own_pod(**spec):
+    made = stateful_set(command=COMMAND)
+    made["metadata"]["uid"], made["status"] = "uid", {"updateRevision": "first"}
+    made["spec"]["template"]["metadata"] = {"labels": {"app": "etcd"}}
+    return new_pod(made, POD).with_spec(spec)
+
+
+def target_of(own, **fields):
+    claim = next(iter(own.claim_names), "")
+    return TARGET.model_copy(
+        update={"container": "etcd", "claim": claim, "pod_labels": {"app": "other"}} | fields
+    )
+
+
+def rehearsal(own, **fields):
+    return RehearsalPod(own, target_of(own, **fields), Settings(), WRAPPER, "a=b", {})
+
+
+def test_the_script_is_unchanged_and_has_an_empty_directory_and_the_name_of_the_member():
+    own = own_pod()
+    backup = {"name": "backup", "volumeMounts": [{"name": own.volumes[0].name, "mountPath": "/data"}]}
+    own = own.with_spec({"containers": [own.containers[0].json, backup]})
+    pod = rehearsal(own).in_place_of(HELD)
+    assert own.claim_names
+    assert (pod.name, pod.claim_names, pod.container_names) == (f"{POD}-rehearsal", [], ["etcd"])
+    assert (pod.containers[0].command, pod.spec["hostname"], pod.labels["app"]) == (COMMAND, POD, "etcd")
+    assert "rehearses=yes" in " ".join(pod.init_containers[-1].command)
+
+
+def test_no_host_path_leads_to_the_data():
+    paths = {"data": "/mnt/etcd", "parent": "/mnt", "inner": "/mnt/etcd/data", "certificates": "/etc/pki"}
+    own = own_pod(volumes=[{"name": name, "hostPath": {"path": path}} for name, path in paths.items()])
+    pod = rehearsal(own, pod_volume=HostPath(path="/mnt/etcd")).in_place_of(HELD)
+    assert [volume.name for volume in pod.volumes if volume.host_path] == ["certificates"]
+
+
+def test_beside_a_member_no_service_selects_the_pod():
+    own = own_pod()
+    pod = rehearsal(own).beside_member("node-4", {"uid": "trial"})
+    assert (pod.labels["app"], pod.claim_names) == ("other", [])
+    assert "statefulset.kubernetes.io/pod-name" not in json.dumps(pod.json)
+    assert "node-4" in json.dumps(pod.spec["affinity"])
+
+
+def test_the_learner_pod_runs_the_same_script_and_its_utility_container_has_no_wrapper():
+    own = own_pod()
+    for pod in GatedPod(own, HELD, target_of(own), Settings(), "run", 1, wrapper=WRAPPER).manifests():
+        etcd = pod.container_spec("etcd")
+        assert etcd.command == COMMAND
+        assert {"/bin/etcd", "/bin/etcdctl"} <= {
+            mount.path for mount in etcd.mounts if mount.name == wrapper.NAME
+        }
+        assert "rehearses=no" in json.dumps(pod.spec["initContainers"])
+        (utility,) = (container for container in pod.all_containers if container.name == CONTAINER)
+        assert wrapper.NAME not in {mount.name for mount in utility.mounts}
+
+
+def test_a_script_that_is_mounted_into_an_empty_dir_does_not_keep_the_utility_container_from_starting():
+    own = own_pod()
+    etcd = own.containers[0].with_mount({"name": "tmp", "mountPath": "/scratch"})
+    own = own.with_container(
+        etcd.with_mount({"name": "bin", "mountPath": "/scratch/start", "subPath": "start"})
+    )
+    pod = GatedPod(own, HELD, target_of(own), Settings(), "run", 1).manifests()[0]
+    is_read_only = {mount.name: mount.is_read_only for mount in pod.container_spec(CONTAINER).mounts}
+    assert (is_read_only["tmp"], is_read_only["bin"]) == (False, True)
