@@ -6,7 +6,7 @@ from collections.abc import Awaitable, Collection, Iterable, Sequence
 from contextlib import suppress
 from dataclasses import dataclass, replace
 
-from replace_etcd.cluster import NETWORK_POLICY, AdminCluster
+from replace_etcd.cluster import NETWORK_POLICY, AdminCluster, ReadOnly
 from replace_etcd.errors import ClusterError, NotSent, NotStarted, OutcomeUnknown, ReplacementError
 from replace_etcd.kubernetes.objects import Container, Resource
 from replace_etcd.kubernetes.pods.wipe import TOOLS
@@ -82,7 +82,7 @@ async def read_files(
     for reader in (["cat"], ["sh", "-c", _BY_SHELL, "sh"]):
         try:
             answer = await cluster.execute(
-                observed.namespace, pod, container.name, [*reader, *paths], seconds=READ_SECONDS
+                observed.namespace, pod, container.name, ReadOnly([*reader, *paths]), seconds=READ_SECONDS
             )
         except OutcomeUnknown as error:
             if NO_PROGRAM not in str(error):
@@ -194,7 +194,7 @@ async def read_pod_needs(tools: Toolbox, observed: Observation) -> tuple[list[Re
 async def has_utility_tools(cluster: AdminCluster, namespace: str, pod: str, container: str) -> bool:
     """Whether a running container is known to have every program that our commands need."""
     with suppress(NotStarted, OutcomeUnknown):
-        command = ["/bin/sh", "-c", _HAS_TOOLS, "sh", *TOOLS, *_FURTHER_TOOLS]
+        command = ReadOnly(["/bin/sh", "-c", _HAS_TOOLS, "sh", *TOOLS, *_FURTHER_TOOLS])
         return not (await cluster.execute(namespace, pod, container, command, seconds=READ_SECONDS)).exit_code
     return False
 
@@ -218,7 +218,7 @@ async def read_certificates(cluster: AdminCluster, observed: Observation) -> Obs
     texts: dict[str, str] = {}
 
     async def read(pod: str, *paths: str) -> tuple[list[Certificate], str]:
-        command = ["cat", *(expand(path, container, pod, observed.namespace) for path in paths)]
+        command = ReadOnly(["cat", *(expand(path, container, pod, observed.namespace) for path in paths)])
         try:
             answer = await cluster.execute(
                 observed.namespace, pod, container.name, command, seconds=READ_SECONDS

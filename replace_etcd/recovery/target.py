@@ -26,7 +26,8 @@ from replace_etcd.etcd.etcdctl import CLIENT_PORT
 from replace_etcd.kubernetes.edits.field_owners import appliers
 from replace_etcd.kubernetes.edits.headless_service import is_ours_to_restore
 from replace_etcd.kubernetes.kubectl_commands import stop_rollouts
-from replace_etcd.kubernetes.objects import ConfigMap, Container, NotFound, Object, Service
+from replace_etcd.kubernetes.nearby import nodes_to_place
+from replace_etcd.kubernetes.objects import ConfigMap, Container, NotFound, Object, PodTemplate, Service
 from replace_etcd.kubernetes.pods.new_pod import new_pod, try_admission
 from replace_etcd.kubernetes.pods.utility_image import (
     NOT_ADMITTED,
@@ -49,7 +50,6 @@ from replace_etcd.models.remedy import Remedy
 from replace_etcd.observation.access import client_secrets
 from replace_etcd.observation.files import read_pod_needs
 from replace_etcd.observation.healers import read_healers
-from replace_etcd.observation.replica import visible_nodes
 from replace_etcd.observation.value import Observation
 from replace_etcd.recovery.clients import find_clients
 from replace_etcd.recovery.peer_urls.plan import check_advertised
@@ -124,7 +124,10 @@ async def plan_target(
     checks = [await check_rights(tools, target)]
     if any_refusal(checks):
         return Judged(None, checks)
-    if await visible_nodes(tools.cluster) is None:
+    if (
+        await nodes_to_place(tools.cluster, PodTemplate(), [pod.node_name for pod in observed.pods.values()])
+        is None
+    ):
         evidence = "nodes and PersistentVolumes; the recovery Pods show whether each volume can be mounted"
         checks.append(Check.warn("not visible", evidence))
     if request.action is not Action.DELETE_OLD_DATA:

@@ -141,10 +141,13 @@ class _Sample:
 
     async def _first_range_before(self, revision: int) -> tuple[int, dict[str, KeyPage]] | None:
         """Read the first keys as they were before the newest writes. Their count shows what those writes deleted."""
+        is_repeat = (
+            self._readers.largest_value > ANSWER_BYTES / 2
+        )  # only the first key fits, whose value is known
         for since in dict.fromkeys([revision - self._limit - 1, revision - 2, revision - 1]):
             if since >= EMPTY_REVISION:
                 with suppress(Compacted):
-                    return since, await self._readers.range("", self._limit, since)
+                    return since, await self._readers.range("", self._limit, since, with_values=not is_repeat)
         self.has_history = False
         return None
 

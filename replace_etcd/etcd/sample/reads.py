@@ -96,16 +96,19 @@ class Readers:
             for pod, page in (await self._get_from_all(ABSENT_KEY, room=self._room_for_keys)).items()
         }
 
-    async def range(self, start: str, limit: int, revision: int) -> dict[str, KeyPage]:
+    async def range(
+        self, start: str, limit: int, revision: int, *, with_values: bool = True
+    ) -> dict[str, KeyPage]:
         """Read keys from `start` on. A filter or an order would make etcd load every value, whatever the limit."""
         options, keys = [f"--rev={revision}", f"--limit={limit}", "--from-key"], ["--", start]
-        with suppress(TooLarge):
-            return await self._get_from_all(*options, *keys, room=self._room_for(limit))
+        if with_values:
+            with suppress(TooLarge):
+                return await self._get_from_all(*options, *keys, room=self._room_for(limit))
         return await self._get_from_all(*options, "--keys-only", *keys, room=self._room_for_keys)
 
     async def writes_since(self, revision: int) -> dict[str, KeyPage]:
         """Read the events from a *recent* revision on: etcd loads all later writes, and applies no write meanwhile."""
-        room = self._room_for(self.revision - revision + 1)
+        room = self._room_for(1)
         pages = await gather(*(self._watch(pod, revision, room) for pod in self._pods))
         return dict(zip(self._pods, pages, strict=True))
 

@@ -248,6 +248,13 @@ async def test_no_member_sends_more_than_the_budget(sizes):
     assert max(etcd.received.values()) <= BUDGET_BYTES
 
 
+async def test_large_first_value_is_fetched_once_and_leaves_room_for_the_newest_writes():
+    member = with_values(3 * MIB // 2)
+    etcd = Etcd(member, member)
+    assert "with the last revision" in (await etcd.compare()).agreement
+    assert etcd.reads == ["[1]@22", "[1]@20:keys", "events@21", "/b/[1]@22"]
+
+
 async def test_keys_are_compared_without_values_that_are_too_large_and_the_agreement_says_so():
     member = with_values(1, 5 * MIB)
     etcd = Etcd(member, member)
