@@ -61,6 +61,7 @@ from replace_etcd.snapshot.on_worker import (
     host,
     space_problem,
 )
+from replace_etcd.snapshot.room import why_snapshot_exceeds_limit
 from replace_etcd.snapshot.transfer import Meter
 from replace_etcd.step import HOUR, MONTH, report_progress, step
 from replace_etcd.toolbox import Toolbox
@@ -225,14 +226,14 @@ class SnapshotActivities(Activities):
                 return SnapshotInPod(self._tools, input, offer.token), offer.survivor
             turn = activity.info().attempt - 1
             (survivor, db_size), free = await gather(source.choose(turn), source.clean_up())
+            pod = await self._utility_pod(input)
         except NotStarted:
             # If the Pod is gone, raise that as the cause.
             await self._utility_pod(input)
             raise
         node = input.target.utility_node or input.target.node
-        self._reserve(
-            transfer, db_size, space_problem(f"{SCRATCH} (ephemeral storage of {node})", free, db_size)
-        )
+        on_disk = space_problem(f"{SCRATCH} (ephemeral storage of {node})", free, db_size)
+        self._reserve(transfer, db_size, why_snapshot_exceeds_limit(pod, db_size) or on_disk)
         await source.begin(await source.reachable_url(survivor))
         return source, survivor
 

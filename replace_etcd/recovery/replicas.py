@@ -14,11 +14,10 @@ from replace_etcd.kubernetes.nearby import nodes_to_place
 from replace_etcd.kubernetes.objects import Claim, Node, NotFound, PersistentVolume, PodTemplate, StatefulSet
 from replace_etcd.kubernetes.placement.binding import predict_binding
 from replace_etcd.kubernetes.placement.nodes import NODE_LEASES, node_of_volume
-from replace_etcd.kubernetes.placement.resources import demands
+from replace_etcd.kubernetes.placement.resources import limit_of_empty_dir
 from replace_etcd.kubernetes.placement.scheduling import obstacles, volume_fits
 from replace_etcd.kubernetes.placement.storage import claim_problem
 from replace_etcd.kubernetes.pods.new_pod import new_pod
-from replace_etcd.kubernetes.quantity import quantity
 from replace_etcd.kubernetes.shapes.config_maps import spec_as_started
 from replace_etcd.kubernetes.shapes.container_options import etcd_options
 from replace_etcd.kubernetes.shapes.data_directory import locate_data, locate_volume, must_be_of_one_replica
@@ -176,15 +175,11 @@ def _relabels(node: Node, replica: MemberEvidence) -> bool:
 
 
 def _with_empty_dir(observed: Observation, member: RecoveryMember, volume: EmptyDir) -> RecoveryMember:
-    """Return the member with the size limit of its `emptyDir`; it needs a new volume unless a live pod is on a node.
-
-    An `emptyDir` counts against its own limit, and on disk also against the pod's limit of ephemeral storage.
-    """
+    """Return the member with the size limit of its `emptyDir`; it needs a new volume unless a pod is on a node."""
     pod = observed.pods.get(member.pod) or new_pod(observed.stateful_set, member.pod)
     if is_over(pod):
         return without_volume(member)
-    pod_limit = 0 if volume.in_memory else demands(pod, "limits").get("ephemeral-storage", 0)
-    size_limit = min(filter(None, [int(quantity(volume.size_limit or 0)), int(pod_limit)]), default=0)
+    size_limit = limit_of_empty_dir(pod, volume.name)
     return changed(member, needs_volume=not member.node, size_limit=size_limit)
 
 

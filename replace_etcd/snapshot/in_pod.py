@@ -33,6 +33,7 @@ from replace_etcd.models.target import Survivor
 from replace_etcd.models.transfer import MEBIBYTE
 from replace_etcd.runtime.gather import gather
 from replace_etcd.snapshot.file import DIGEST, free_bytes, space_needed
+from replace_etcd.snapshot.room import why_snapshot_exceeds_limit
 from replace_etcd.snapshot.transfer import UNLIMITED_SECONDS, Meter, download, while_it_grows
 from replace_etcd.toolbox import Toolbox
 
@@ -153,8 +154,14 @@ class SnapshotInPod:
         its snapshot only after the drain, which may take long.
         """
         with suppress(CommandFailed, SnapshotRefused, ValueError):
-            (survivor, db_size), df = await gather(self.choose(), self._shell("df", ROOM_IF_UNUSED, SCRATCH))
-            if df and free_bytes(df) >= space_needed(db_size):
+            namespace, name, _ = self._container()
+            (survivor, db_size), df, pod = await gather(
+                self.choose(),
+                self._shell("df", ROOM_IF_UNUSED, SCRATCH),
+                self._tools.cluster.get(POD, name, namespace),
+            )
+            is_within_limit = pod is not None and not why_snapshot_exceeds_limit(pod, db_size)
+            if is_within_limit and df and free_bytes(df) >= space_needed(db_size):
                 await self.begin(await self.reachable_url(survivor))
                 offer = SnapshotOffer(token=self._token, survivor=survivor, db_size=db_size)
                 await self._shell("echo", 'printf %s "$2" >"$1"', self._offer, offer.model_dump_json())

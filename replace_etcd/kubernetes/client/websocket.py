@@ -13,6 +13,7 @@ from replace_etcd.cluster import Source
 from replace_etcd.errors import NotSent, NotStarted, Unauthenticated
 from replace_etcd.kubernetes.client.api_server import RATE_LIMIT
 from replace_etcd.kubernetes.client.connection import Connection, ExecRefused
+from replace_etcd.kubernetes.client.gateway import Streams
 from replace_etcd.runtime.token_bucket import TokenBucket
 
 HANDSHAKE_SECONDS = 10.0
@@ -30,6 +31,7 @@ class WebSockets:
     def __init__(self, connection: Connection, limit: TokenBucket) -> None:
         self._connection = connection
         self._limit = limit
+        self._streams = Streams(connection.configuration.host)
 
     async def frames(
         self, path: str, seconds: float, silence: float, source: Source | None = None
@@ -38,17 +40,18 @@ class WebSockets:
 
         Errors are converted here and not around the caller's sink, whose own errors (a full disk) are also OSErrors.
         """
-        end = asyncio.get_running_loop().time() + seconds
-        try:
-            async with (
-                self._open(path, min(seconds, silence, HANDSHAKE_SECONDS), source) as socket,
-                _sending(socket, source),
-            ):
-                while message := await _next_message(socket, silence, end):
-                    if message.type is aiohttp.WSMsgType.BINARY and len(message.data) > 1:
-                        yield message.data[0], message.data[1:]
-        except (TimeoutError, aiohttp.ClientError, OSError) as error:
-            raise ConnectionBroken(str(error) or "no answer in time") from error
+        async with self._streams.one():  # the wait for a stream is not the command's time
+            end = asyncio.get_running_loop().time() + seconds
+            try:
+                async with (
+                    self._open(path, min(seconds, silence, HANDSHAKE_SECONDS), source) as socket,
+                    _sending(socket, source),
+                ):
+                    while message := await _next_message(socket, silence, end):
+                        if message.type is aiohttp.WSMsgType.BINARY and len(message.data) > 1:
+                            yield message.data[0], message.data[1:]
+            except (TimeoutError, aiohttp.ClientError, OSError) as error:
+                raise ConnectionBroken(str(error) or "no answer in time") from error
 
     @asynccontextmanager
     async def _open(
@@ -66,7 +69,7 @@ class WebSockets:
             if error.status == 401:  # unrelated to the pod; renewed credentials may help
                 raise NotSent(f"{error}: {self._connection.identity_problem}") from error
             if error.status in (400, 403, 404, 422):  # 422: an admission policy denies the exec
-                raise NotStarted(str(error)) from error
+                raise NotStarted(self._streams.explaining(str(error), error.status)) from error
             raise
         try:
             yield socket

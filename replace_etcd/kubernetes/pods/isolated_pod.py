@@ -9,6 +9,7 @@ import re
 import shlex
 
 from replace_etcd.kubernetes.objects import Container, EnvVar, NotFound, Pod
+from replace_etcd.kubernetes.pods.copied_fields import is_from_file
 from replace_etcd.kubernetes.pods.trial_pod import image_trial, owner_of_trial
 from replace_etcd.kubernetes.shapes.config_maps import ORIGIN, config_file_in
 from replace_etcd.kubernetes.shapes.container_options import etcd_options
@@ -68,7 +69,7 @@ def exports_options(container: Container) -> bool:
 
 
 def lacks_inputs(trial: Container, own: Container) -> bool:
-    """Whether the trial lacks what the member's etcd gets: the variables of a script, or a volume that an option names.
+    """Whether the trial lacks what the member's etcd gets: variables of a script or a file, or an option's volume.
 
     An init container, a sidecar or a CSI driver may put a key on such a volume. etcd's error need not name the file.
     """
@@ -76,9 +77,8 @@ def lacks_inputs(trial: Container, own: Container) -> bool:
     options = expand(" ".join([*trial.command_line, *of_etcd]), trial, pod="", namespace="")
     mounted = {mount.path for mount in trial.mounts}
     missing = [mount.path.rstrip("/") for mount in own.mounts if mount.path not in mounted]
-    return exports_options(own) or any(
-        re.search(rf"(?<![\w.-]){re.escape(path)}/", options) for path in missing
-    )
+    lacks_variables = exports_options(own) or any(map(is_from_file, own.env))
+    return lacks_variables or any(re.search(rf"(?<![\w.-]){re.escape(path)}/", options) for path in missing)
 
 
 def _isolating_options(container: Container, name: str) -> dict[str, str]:
@@ -110,7 +110,7 @@ def _variables(container: Container, name: str, options: dict[str, str]) -> list
     ours |= {"HOSTNAME": name} | dict.fromkeys(ROOT_PASSWORD, "")
     variables = [EnvVar({"name": key, "value": value}) for key, value in ours.items()]
     for variable in container.env:
-        if variable.name in ours:
+        if variable.name in ours or is_from_file(variable):
             continue
         if variable.field_path == "metadata.name":
             variables.append(EnvVar({"name": variable.name, "value": name}))

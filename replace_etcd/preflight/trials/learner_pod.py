@@ -11,7 +11,7 @@ from replace_etcd.etcd.survivors import Survivors
 from replace_etcd.kubernetes.objects import Pod
 from replace_etcd.kubernetes.pods.learner_pod import has_same_template
 from replace_etcd.kubernetes.pods.utility_pod import CONTAINER, access_in_utility_pod
-from replace_etcd.kubernetes.shapes.certificate_volumes import certificate_volumes
+from replace_etcd.kubernetes.shapes.certificate_volumes import are_same_for_all_pods, certificate_volumes
 from replace_etcd.kubernetes.shapes.pod_template import expand, option
 from replace_etcd.models.target import EtcdctlAccess, ReplacementTarget, Survivor
 from replace_etcd.preflight.pods import likeness
@@ -47,7 +47,7 @@ async def _differences_of_certificate(
     """Read a peer certificate that is issued for each pod. A Secret has the same files for every pod."""
     etcd = own.container_spec(target.container)
     file = expand(option(etcd, "peer-cert-file") or "", etcd, target.replica, target.user_cluster)
-    if not file or certificate_volumes(own, etcd, EtcdctlAccess(endpoint=""), [file]):
+    if not file or are_same_for_all_pods(certificate_volumes(own, etcd, EtcdctlAccess(endpoint=""), [file])):
         return []
     answer = await _execute(tools, pod, ["/bin/sh", "-c", 'cat "$1"', "sh", file])
     return likeness.differences_of_certificate(answer.stdout, file, target.peer_urls)

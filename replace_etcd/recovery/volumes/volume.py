@@ -30,7 +30,6 @@ from replace_etcd.errors import CommandFailed, NotStarted, OutcomeUnknown, Preco
 from replace_etcd.etcd.client import output_of
 from replace_etcd.etcd.etcdctl import ENDPOINT_STATUS, etcdctl
 from replace_etcd.kubernetes.objects import Pod
-from replace_etcd.kubernetes.placement.resources import demands
 from replace_etcd.kubernetes.pods import kept_data
 from replace_etcd.kubernetes.pods.utility_pod import DATA, SCRATCH, access_in_utility_pod
 from replace_etcd.kubernetes.shapes.known_shapes import MEMBER_ID_FILE, REMOVAL_MARKER
@@ -43,6 +42,7 @@ from replace_etcd.recovery.volumes.pod import ETCD, SHELL, recovery_pod_name
 from replace_etcd.runtime.gather import gather
 from replace_etcd.runtime.read_time import seconds_to_read
 from replace_etcd.snapshot.file import free_bytes, mebibytes, space_needed
+from replace_etcd.snapshot.room import WITHOUT_LIMIT, scratch_limit
 from replace_etcd.snapshot.transfer import (
     UNLIMITED_SECONDS,
     Meter,
@@ -215,7 +215,7 @@ class MemberVolume:
         self.has_host_network = bool(pod and pod.uses_host_network)
         self.has_data = has_data
         """False while the recovery Pod has an empty directory in place of a volume that is in use."""
-        self._scratch_limit = int(demands(pod, "limits").get("ephemeral-storage", 0)) if pod else 0
+        self._scratch_limit = scratch_limit(pod) if pod else 0
         self.database_bytes = 0
         """The largest size that was seen of a database in this Pod, or that its copies need."""
         self.fetched = dict[str, IO[bytes]]()
@@ -416,8 +416,10 @@ class MemberVolume:
         holder = f"pod {self.pod_name}" if self._scratch_limit else self.member.node
         place = str(self.member.volume) if directory == DATA else f"the ephemeral storage of {holder}"
         if free < (needed := space_needed(size)):
+            is_limited = directory != DATA and 0 < self._scratch_limit < needed
             raise PreconditionFailed(
-                f"{place} has {mebibytes(free)} free, but the recovery needs {mebibytes(needed)} there"
+                f"{place} has {mebibytes(free)} free, but the recovery needs {mebibytes(needed)} there",
+                remedies=[WITHOUT_LIMIT] if is_limited else [],
             )
 
     async def restore_tool(self) -> tuple[str, bool]:

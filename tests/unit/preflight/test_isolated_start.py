@@ -166,3 +166,11 @@ def test_volume_is_lacking_only_if_an_option_names_it(flag, variables, is_lackin
     fields = {"command": ["etcd", flag], "env": env}
     trial, own = (Container(fields | {"volumeMounts": mounts}) for mounts in ([secret], [secret, shared]))
     assert lacks_inputs(trial, own) == is_lacking
+
+
+def test_variable_that_an_init_container_writes_is_left_out_and_makes_the_trial_inconclusive():
+    source = {"fileKeyRef": {"volumeName": "env", "path": "env", "key": "TOKEN"}}
+    etcd = Installed(env=[{"name": "ETCD_AUTH_TOKEN", "valueFrom": source}])
+    (trial,) = trial_of(etcd).containers
+    assert "ETCD_AUTH_TOKEN" not in trial.env_values
+    assert lacks_inputs(trial, Container(etcd.container))

@@ -11,11 +11,14 @@ import pytest
 
 from replace_etcd.cluster import CommandResult
 from replace_etcd.errors import CommandFailed, SnapshotDamaged
+from replace_etcd.kubernetes.pods.utility_pod import utility_pod
 from replace_etcd.models.steps import SnapshotInput
+from replace_etcd.settings import Settings
 from replace_etcd.snapshot import in_pod
 from replace_etcd.snapshot.in_pod import SnapshotInPod
 from tests.support.doubles.recheck import TARGET
 from tests.support.etcd.scripted_etcd import ScriptedEtcd
+from tests.support.kubernetes.webhooks import kyverno
 from tests.support.waiting import until
 
 MEBIBYTE = 2**20
@@ -39,6 +42,10 @@ class UtilityPod(ScriptedEtcd):
         self.scratch.mkdir()
         (directory / "etcdctl").write_text(ETCDCTL)
         (directory / "etcdctl").chmod(0o755)
+        self.admitted = utility_pod(TARGET, Settings(), "run", 0)
+
+    async def get(self, *_):
+        return self.admitted
 
     async def execute(self, namespace, pod, container, command, *, seconds):
         if command[0] == "etcdctl":
@@ -165,5 +172,12 @@ async def test_stale_attempt_begins_nothing_beside_a_snapshot(pod):
 
 async def test_no_snapshot_is_begun_without_room(pod):
     pod.members[2].database_bytes = 2**60
+    await pod.snapshot("early").begin_early()
+    assert not any(pod.scratch.iterdir())
+
+
+async def test_no_snapshot_is_begun_beyond_the_limit_of_the_empty_dir(pod):
+    pod.members[2].database_bytes = 100 * 2**20
+    kyverno(pod.admitted)
     await pod.snapshot("early").begin_early()
     assert not any(pod.scratch.iterdir())

@@ -1,0 +1,70 @@
+"""No more commands are open at once than GKE's Connect gateway allows. No connection is made."""
+
+import asyncio
+from types import SimpleNamespace
+from unittest.mock import AsyncMock
+
+import aiohttp
+import pytest
+
+from replace_etcd.errors import NotSent
+from replace_etcd.kubernetes.client import gateway
+from replace_etcd.kubernetes.client.websocket import WebSockets
+from replace_etcd.runtime.token_bucket import TokenBucket
+
+MEMBERSHIP = "/v1/projects/1/locations/global/memberships/admin"
+GATEWAYS = [f"https://{region}{gateway.HOST}{MEMBERSHIP}" for region in ("", "europe-west1-")]
+
+
+class Server:
+    """A connection whose commands end once `may_end` is set."""
+
+    def __init__(self, host):
+        self.configuration = SimpleNamespace(host=host)
+        self.open, self.most, self.may_end, self.is_full = 0, 0, asyncio.Event(), asyncio.Event()
+        self.sockets = WebSockets(self, TokenBucket(0, 1))
+
+    async def websocket(self, *_, **__):
+        self.open += 1
+        self.most = max(self.most, self.open)
+        if self.open >= gateway.STREAMS:
+            self.is_full.set()
+        return AsyncMock(receive=self._receive)
+
+    async def _receive(self, **_):
+        await self.may_end.wait()
+        self.open -= 1
+        return SimpleNamespace(type=aiohttp.WSMsgType.CLOSE)
+
+    async def run(self):
+        return [frame async for frame in self.sockets.frames("/exec", 600, 600)]
+
+
+@pytest.mark.parametrize(
+    ("host", "most"), [*((each, 8) for each in GATEWAYS), ("https://127.0.0.1:6443", 32)]
+)
+async def test_commands_wait_for_a_stream_only_at_a_gateway(host, most):
+    server = Server(host)
+    commands = asyncio.gather(*(server.run() for _ in range(32)))
+    await server.is_full.wait()
+    server.may_end.set()
+    assert (await commands, server.most) == ([[]] * 32, most)
+
+
+async def test_command_that_gets_no_stream_is_not_sent(monkeypatch):
+    server = Server(GATEWAYS[0])
+    commands = asyncio.gather(*(server.run() for _ in range(gateway.STREAMS)))
+    await server.is_full.wait()
+    monkeypatch.setattr(gateway, "WAIT_SECONDS", 0)
+    with pytest.raises(NotSent, match="8 streams of the Connect gateway are in use"):
+        await server.run()
+    server.may_end.set()
+    await commands
+
+
+@pytest.mark.parametrize(
+    ("host", "status", "is_named"),
+    [(GATEWAYS[0], 403, True), (GATEWAYS[0], 400, False), ("https://a", 403, False)],
+)
+def test_forbidden_command_names_the_permission_of_the_gateway(host, status, is_named):
+    assert ("gkehub.gateway.stream" in gateway.Streams(host).explaining("refused", status)) is is_named
