@@ -5,6 +5,7 @@ a manifest or of several members may have a reference such as `$(POD_NAME)`, whi
 """
 
 import posixpath
+import re
 from dataclasses import replace
 
 from replace_etcd.kubernetes.objects import Container
@@ -26,6 +27,7 @@ from replace_etcd.kubernetes.shapes.pod_template import expand, mount_of_file
 
 OBSERVED = "observedOptions"
 """The field in which `as_started` notes the observed options, in its copy of a container."""
+_ETCD_IMAGE = re.compile(r"(?:[\w.-]+-)?etcd(?:-(?:amd64|arm64|v?\d.*))?(?:@sha256)?")
 _OF_EVERY_MEMBER = ("data-dir", "listen-client-urls", "listen-peer-urls")
 
 
@@ -53,6 +55,11 @@ def in_manifest(container: Container) -> EtcdOptions:
         elif reference or (container.env_from and not values[name]):
             del values[name]
     return replace(options, values=values)
+
+
+def has_etcd_image(container: Container) -> bool:
+    """Whether the image is called etcd, which suggests that a script in it starts etcd."""
+    return bool(_ETCD_IMAGE.fullmatch(posixpath.basename(container.image).partition(":")[0]))
 
 
 def must_be_asked(container: Container) -> bool:

@@ -4,7 +4,7 @@ import posixpath
 from dataclasses import dataclass
 
 from replace_etcd.kubernetes.objects import Container, NotFound, PodTemplate, StatefulSet, VolumeMount
-from replace_etcd.kubernetes.shapes.container_options import data_directory, etcd_options
+from replace_etcd.kubernetes.shapes.container_options import data_directory, etcd_options, has_etcd_image
 from replace_etcd.kubernetes.shapes.etcd_options import UNKNOWN
 from replace_etcd.kubernetes.shapes.pod_template import expand, is_outside
 from replace_etcd.models.data_volume import ClaimedVolume, DataVolume, EmptyDir, HostPath
@@ -119,24 +119,27 @@ def data_directory_in_container(pod: PodTemplate, container_name: str) -> str:
     )
 
 
-def reaches_data(pod: PodTemplate, volume: DataVolume, paths: list[str], *, node: str) -> bool:
+def reaches_data(
+    pod: PodTemplate, volume: DataVolume, paths: list[str], *, node: str, if_unknown: bool = False
+) -> bool:
     """Whether the pod may use one of these directories of the volume, which is mounted on `node`.
 
     A pod that mounts a parent directory of the node counts only if the data directory of its own etcd overlaps: members
-    may share a hostPath with a directory each, and monitoring agents mount the node's root.
+    may share a hostPath with a directory each, and monitoring agents mount the node's root. With `if_unknown`, an
+    etcd whose directory is not known counts, too.
     """
     if isinstance(volume, ClaimedVolume):
         return volume.name in pod.claim_names
     if not isinstance(volume, HostPath) or pod.node_name != node:
         return False
     ours = [posixpath.normpath(posixpath.join(volume.path, path)) for path in paths if path]
-    mounted, of_etcd = _directories_of_node(pod)
+    mounted, of_etcd = _directories_of_node(pod, if_unknown=if_unknown)
     return any(not is_outside(each, own) for own in ours for each in (*mounted, *of_etcd)) or any(
         not is_outside(own, each) for own in ours for each in of_etcd
     )
 
 
-def _directories_of_node(pod: PodTemplate) -> tuple[list[str], list[str]]:
+def _directories_of_node(pod: PodTemplate, *, if_unknown: bool) -> tuple[list[str], list[str]]:
     """Return the node's directories that the pod mounts, and those in which an etcd of the pod keeps data.
 
     A path with an unknown variable is cut off before that variable, so that it covers every possible value.
@@ -146,9 +149,19 @@ def _directories_of_node(pod: PodTemplate) -> tuple[list[str], list[str]]:
     for container in pod.all_containers if roots else ():
         named = filter(None, (data_directory(container), _wal_directory(container)))
         directories = [posixpath.normpath(_expanded(pod, container, each)) for each in named]
-        for mount in container.mounts:
-            if mount.name in roots:
-                mounted.append(_on_node(pod, container, mount, roots[mount.name], mount.path))
+        own = [
+            _on_node(pod, container, each, roots[each.name], each.path)
+            for each in container.mounts
+            if each.name in roots
+        ]
+        mounted += own
+        if (
+            if_unknown
+            and not directories
+            and container.name in pod.container_names
+            and has_etcd_image(container)
+        ):
+            of_etcd += own
         for directory in (each for each in directories if each.startswith("/")):
             if (inner := _mount_of(container, directory)) and inner.name in roots:
                 of_etcd.append(_on_node(pod, container, inner, roots[inner.name], directory))

@@ -13,6 +13,7 @@ from replace_etcd.kubernetes.shapes.config_maps import ConfigMaps, origin_of, sp
 from replace_etcd.kubernetes.shapes.container_options import (
     data_directory,
     etcd_options,
+    has_etcd_image,
     in_manifest,
     must_be_asked,
 )
@@ -47,7 +48,6 @@ HAS_SCRIPTS = "the image has the start scripts that add a member, which only `pl
 HAS_DATA_ON_VOLUME = "etcd keeps its data on a volume, which only `plan` asks etcd"
 PEER_PORT = 2380
 LAUNCHERS = (*SHELLS, "env", "tini", "dumb-init", "gosu", "su-exec")
-_ETCD_IMAGE = re.compile(r"(?:[\w.-]+-)?etcd(?:-(?:amd64|arm64|v?\d.*))?(?:@sha256)?")
 _FLAG = re.compile(r"(?:^|\s)--?(?:name|data-dir|cert-file|(?:initial|listen|advertise)-[a-z-]+)(?=[=\s]|$)")
 
 
@@ -163,13 +163,10 @@ def _evident_container(containers: list[Container]) -> Container | None:
 
 
 def _may_start_etcd(container: Container) -> bool:
-    image = posixpath.basename(container.image).partition(":")[0]
-    has_sign = _ETCD_IMAGE.fullmatch(image) or any(
-        port.container_port == PEER_PORT for port in container.ports
-    )
+    has_sign = has_etcd_image(container) or any(port.container_port == PEER_PORT for port in container.ports)
     program = (container.command or ["/entrypoint"])[0]
     is_launcher = program in LAUNCHERS or "/" in program or program.endswith(".sh")
-    return bool(has_sign) and is_launcher and must_be_asked(container)
+    return has_sign and is_launcher and must_be_asked(container)
 
 
 def is_evident(stateful_set: StatefulSet) -> bool:

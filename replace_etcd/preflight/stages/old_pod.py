@@ -109,7 +109,11 @@ async def examine_pod_volume(
     if isinstance(volume, HostPath):
         checks.append(
             pod_volume.check_alone_on_host_path(
-                manifest.pods[replica], volume, site.volume, site.node.name, site.around.on_node
+                manifest.pods[replica],
+                volume,
+                site.volume,
+                site.node.name,
+                _as_started(manifest, site.around.on_node),
             )
         )
         return Judged(placement, checks)
@@ -174,6 +178,14 @@ async def examine_drain(
     return Judged(
         drained, [drain.check_drain(drained, [*map(str, forbidden)], dry_runs, attempt.settings.own_pod)]
     )
+
+
+def _as_started(manifest: Manifest, pods: list[Pod] | Unread) -> list[Pod] | Unread:
+    """Give the StatefulSet's own pods their options, so that a member beside the failed one shows its directory."""
+    if isinstance(pods, Unread):
+        return pods
+    own = {pod.uid: name for name, pod in manifest.pods.items()}
+    return [manifest.as_started(own[pod.uid]) if pod.uid in own else pod for pod in pods]
 
 
 def check_old_data(

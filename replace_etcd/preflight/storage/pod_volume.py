@@ -203,7 +203,7 @@ def check_alone_on_host_path(
         )
         return Check.refuse(ALONE, evidence, "grant list on pods cluster-wide")
     paths = [volume.data_path, volume.log_path]
-    sharing = [pod for pod in on_node if reaches_data(pod, host_path, paths, node=node)]
+    sharing = [pod for pod in on_node if reaches_data(pod, host_path, paths, node=node, if_unknown=True)]
     others = [f"{pod.namespace}/{pod.name}" for pod in sharing if not _is_expected(pod, failed_pod)]
     who = f"{', '.join(others)} also" if others else f"only {failed_pod.name}"
     remedy = Remedy.of(

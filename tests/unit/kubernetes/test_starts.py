@@ -16,10 +16,16 @@ from replace_etcd.kubernetes.objects import NotFound, Pod, StatefulSet
 from replace_etcd.kubernetes.pods.new_pod import new_pod
 from replace_etcd.kubernetes.shapes.config_maps import ConfigMaps
 from replace_etcd.kubernetes.shapes.container_options import etcd_options
-from replace_etcd.kubernetes.shapes.data_directory import data_ends_with_pod, locate_data, locate_volume
+from replace_etcd.kubernetes.shapes.data_directory import (
+    data_ends_with_pod,
+    locate_data,
+    locate_volume,
+    reaches_data,
+)
 from replace_etcd.kubernetes.shapes.etcd_options import UNKNOWN, EtcdOptions, Source
 from replace_etcd.kubernetes.shapes.etcdctl_access import accesses
 from replace_etcd.kubernetes.shapes.hosted_etcd import HAS_DATA_ON_VOLUME, is_evident, read_etcd
+from replace_etcd.models.data_volume import HostPath
 from replace_etcd.observation.starts import (
     READ_PROCESSES,
     container_with_etcd,
@@ -230,6 +236,18 @@ def test_an_unknown_directory_is_on_the_claim_only_if_no_other_volume_can_have_i
     spec["containers"][0]["volumeMounts"].append({"name": "tmp", "mountPath": "/scratch"})
     with pytest.raises(NotFound, match="is not known"):
         locate_volume(new_pod(made, "kube-etcd-0"), "etcd")
+
+
+def test_an_etcd_with_an_unknown_directory_may_use_any_part_of_its_host_path():
+    made = stateful_set(command=["sh", "-c", SCRIPT])
+    spec = made.template.spec | {
+        "nodeName": "node",
+        "volumes": [{"name": "disk", "hostPath": {"path": "/srv"}}],
+    }
+    ours = HostPath(path="/srv/ours", type="")
+    assert reaches_data(Pod({"spec": spec}), ours, ["."], node="node", if_unknown=True)
+    spec["containers"][0]["image"] = "monitoring"
+    assert not reaches_data(Pod({"spec": spec}), ours, ["."], node="node", if_unknown=True)
 
 
 def called_store(**container):
