@@ -58,6 +58,7 @@ UNPREDICTABLE = {
         activities/data_directory:_must_be_removed activities/data_directory:_volume_must_be_free
         activities/dead_node:_must_still_be_down activities/dead_node:_must_have_no_member
         activities/etcd_members:disarm_alarm_of_removed_member activities/in_place:remove_other_members
+        activities/learner_pod:_rehearse
         activities/in_place:_hold activities/node:_evict activities/node:_reserve activities/node:_patch
         activities/recovery_cluster:_uid_of_etcd activities/recovery_workloads:stop_members
         activities/recovery_workloads:_must_still_be_lost activities/replica_pod:stop_rollouts
