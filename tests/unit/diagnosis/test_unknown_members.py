@@ -8,8 +8,7 @@ from replace_etcd.diagnosis.causes.table import incident_of
 from replace_etcd.diagnosis.evidence.member_state import Down, Gap, states_in
 from replace_etcd.diagnosis.next_action import assess
 from replace_etcd.diagnosis.repair.decision import repair_of, why_not_repaired
-from replace_etcd.errors import CommandFailed, ConnectionLost
-from replace_etcd.etcd.command_results import PASSWORD_REJECTED, CommandOutcome
+from replace_etcd.etcd.command_results import PASSWORD_REJECTED
 from replace_etcd.etcd.etcdctl import NOBODY
 from replace_etcd.models.etcd_diagnosis import Cause, Cure
 from replace_etcd.models.plan import Verdict
@@ -18,29 +17,17 @@ from replace_etcd.observation.value import Logs, MajorityView, PeerTrial, Reach
 from replace_etcd.recovery.need import check_next_action
 from tests.support.remedies.form import faults_of
 from tests.unit.diagnosis import examples as ex
-from tests.unit.diagnosis.installed import NEEDS_QUORUM, Installed, crashes, peer_added, serves, unreachable
-from tests.unit.diagnosis.test_changes import full
+from tests.unit.diagnosis.installed import (
+    NEEDS_QUORUM,
+    Installed,
+    crashes,
+    full,
+    peer_added,
+    serves,
+    unreachable,
+)
+from tests.unit.diagnosis.unasked import CAMPAIGNS, CLOSED_PORT, FAILURES, TURNED_AWAY, failure
 
-
-def failure(said):
-    return CommandOutcome(error=CommandFailed("etcdctl", 1, f"context deadline exceeded: {said}"))
-
-
-# The words of etcdctl 3.5 and 3.7, at a member that serves.
-CLOSED_PORT = failure("transport: Error while dialing: dial tcp 127.0.0.1:2999: connect: connection refused")
-TURNED_AWAY = {
-    "closed port": CLOSED_PORT,
-    "metrics port": failure("error reading server preface: http2: frame too large"),
-    "no TLS": failure("error reading server preface: EOF"),
-    "needless TLS": failure("transport: authentication handshake failed: EOF"),
-    "certificate": failure("write tcp 127.0.0.1:49764->127.0.0.1:2379: write: broken pipe"),
-}
-FAILURES = TURNED_AWAY | {
-    "refused exec": ex.REFUSED_EXEC,
-    "lost exec": CommandOutcome(error=ConnectionLost("the connection was closed")),
-    "timeout": ex.NO_ANSWER,
-}
-CAMPAIGNS = ex.line("info", "a0 is starting a new election at term 2")
 NOT_PUBLISHED = ex.line("warn", "failed to publish local member to cluster through raft")
 MISSES_PEER = unreachable("dial tcp 10.0.0.2:2380: connect: connection refused")
 LEADERLESS, DAMAGED = serves(leader_id=NOBODY), crashes(ex.DAMAGED)
@@ -154,6 +141,8 @@ def test_pod_that_fails_with_a_new_template_beside_a_quorum_is_down(revision, is
 
 
 def test_members_do_not_restart_together_because_one_could_not_be_asked():
-    incident = incident_of(full(Installed(), silent(CLOSED_PORT)))
+    observed = full(Installed())
+    unasked = replace(observed.members[2], answer=CLOSED_PORT)
+    incident = incident_of(replace(observed, members=[*observed.members[:2], unasked]))
     assert repair_of(incident) is None
     assert "etcd-2 may be serving" in str(why_not_repaired(incident))

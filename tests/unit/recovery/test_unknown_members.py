@@ -14,7 +14,7 @@ from replace_etcd.recovery import unknown_members
 from replace_etcd.recovery.restore import growing_log
 from replace_etcd.recovery.volumes.in_place import STOPPED
 from tests.unit.diagnosis import examples as ex
-from tests.unit.diagnosis.test_unknown_members import CAMPAIGNS, CLOSED_PORT, failure
+from tests.unit.diagnosis.unasked import CAMPAIGNS, CLOSED_PORT, failure
 from tests.unit.recovery.targets import copy, target
 
 PODS = target().member_pods
