@@ -16,6 +16,7 @@ import aiohttp
 
 from benchmarks.command import Run, peak_of, timing_of
 from benchmarks.models import Cost, Crowded, WithErrors, machine, save
+from benchmarks.processes import seen_from_inside
 from benchmarks.replacement import RESTARTS, START, replaced
 from benchmarks.say import say
 from lab.control_plane.real import ETCD_CLIENT_SOCKET
@@ -57,7 +58,8 @@ async def _costs(backend: RealNodesBackend) -> dict[str, Cost]:
 
 async def _store(backend: RealNodesBackend, prefix: str, objects: list[Object]) -> None:
     """Write the objects into the control plane's own etcd: through the API server, they would take many minutes."""
-    (socket,) = backend.lab.kubeconfig.parent.glob(f"*/{ETCD_CLIENT_SOCKET.removeprefix('unix://')}")
+    directory = seen_from_inside(backend.lab.layout.data / "control-plane")
+    socket = directory / ETCD_CLIENT_SOCKET.removeprefix("unix://")
 
     def put(made: Object) -> Object:
         made["metadata"] |= {"uid": str(uuid.uuid4()), "creationTimestamp": f"{datetime.now(UTC):%FT%TZ}"}

@@ -11,7 +11,7 @@ from contextlib import suppress
 from dataclasses import replace
 from functools import partial
 
-from replace_etcd.cluster import AdminCluster
+from replace_etcd.cluster import AdminCluster, ReadOnly
 from replace_etcd.errors import NotSent
 from replace_etcd.etcd.command_results import answer_of
 from replace_etcd.kubernetes.objects import Pod, PodTemplate, StatefulSet
@@ -140,7 +140,7 @@ async def _of_process(cluster: AdminCluster, pod: Pod, container: str) -> EtcdOp
 
 async def _run(cluster: AdminCluster, pod: Pod, container: str, script: str, argument: str) -> str | None:
     """Return the output; None without a shell, a permission or a running container."""
-    command = ["sh", "-c", script, "sh", argument]
+    command = ReadOnly(["sh", "-c", script, "sh", argument])
     answer = await answer_of(
         partial(cluster.execute, pod.namespace, pod.name, container, command, seconds=READ_SECONDS)
     )
