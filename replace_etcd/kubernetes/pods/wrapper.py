@@ -105,9 +105,11 @@ if [ "$rehearses" = yes ]; then
   while :; do sleep 5 2>/dev/null & wait $!; done
 fi
 
+# A script may look for the process by the name `etcd`.
+PATH=$dir/real:$PATH
 if [ -n "$file" ]; then
   echo "initial-advertise-peer-urls: '$urls'" >>"$merged"
-  exec "$etcd" --config-file="$merged"
+  exec etcd --config-file="$merged"
 fi
 # etcd refuses an option that is also a variable, and a second way to find the members. Of two flags, the last counts.
 unset {" ".join(map(variable_of, (*OVERRIDDEN, *_DISCOVERY)))}
@@ -121,7 +123,7 @@ for word; do
   esac
   set -- "$@" "$word"
 done
-exec "$etcd" "$@" --name="$name" --initial-advertise-peer-urls="$urls" --initial-cluster="${MEMBERS}" \
+exec etcd "$@" --name="$name" --initial-advertise-peer-urls="$urls" --initial-cluster="${MEMBERS}" \
   --initial-cluster-state=existing
 """
 # $1 the wrapper's text, $2 etcd's program, and then its other programs. Some images have a shell, `cp` and no other
