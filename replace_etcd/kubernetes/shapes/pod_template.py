@@ -255,31 +255,6 @@ def script_with_etcd(container: Container) -> tuple[str, int] | None:
     return None
 
 
-def option(container: Container, name: str) -> str | None:
-    """Return the value of an etcd option, from the command line or its variable.
-
-    Of a repeated flag or variable, the last counts. A script may have several commands, so there the first flag counts.
-    """
-    words = container.command_line
-    tokens = [token.lstrip("\"'") for token in " ".join(words).split()]
-    in_order = [*enumerate(tokens)]
-    for position, token in [*(each for each in reversed(in_order) if each[1] in words), *in_order]:
-        key, _, value = token.lstrip("-").rstrip("\"'").partition("=")
-        if token.startswith("-") and key == name:
-            after = tokens[position + 1] if position + 1 < len(tokens) else None
-            return value.strip("\"'") or (after and after.strip("\"'"))
-    variable = "ETCD_" + name.upper().replace("-", "_")
-    return container.env_values.get(variable)
-
-
-def is_switched_on(container: Container, name: str) -> bool:
-    """Whether a boolean option of etcd is on. As a flag it needs no value, and `option` then returns the next word."""
-    words = [word.strip("\"'") for word in " ".join(container.command_line).split()]
-    is_flag = f"--{name}" in words or f"-{name}" in words
-    value = expand(option(container, name) or "", container, "", "")
-    return is_flag or value.lower() in ("true", "t", "1")
-
-
 def mount_of_file(container: Container, file: str) -> VolumeMount | None:
     """Return the innermost mount that contains the file."""
     around = [mount for mount in container.mounts if not is_outside(file, mount.path)]

@@ -8,12 +8,15 @@ from replace_etcd.etcd.client import EXEC_MARGIN_SECONDS
 from replace_etcd.etcd.command_results import denial_in
 from replace_etcd.etcd.etcdctl import ENDPOINT_STATUS, etcdctl
 from replace_etcd.etcd.survivors import Survivors
+from replace_etcd.kubernetes.edits.stateful_set import read_stateful_set
 from replace_etcd.kubernetes.objects import Pod
 from replace_etcd.kubernetes.pods.learner_pod import has_same_template
 from replace_etcd.kubernetes.pods.utility_pod import CONTAINER, access_in_utility_pod
 from replace_etcd.kubernetes.shapes.certificate_volumes import are_same_for_all_pods, certificate_volumes
-from replace_etcd.kubernetes.shapes.pod_template import expand, option
+from replace_etcd.kubernetes.shapes.container_options import etcd_options, must_be_asked
+from replace_etcd.kubernetes.shapes.pod_template import expand
 from replace_etcd.models.target import EtcdctlAccess, ReplacementTarget, Survivor
+from replace_etcd.observation.observe import read_objects
 from replace_etcd.preflight.pods import likeness
 from replace_etcd.runtime.gather import gather
 from replace_etcd.toolbox import Toolbox
@@ -46,7 +49,12 @@ async def _differences_of_certificate(
 ) -> list[str]:
     """Read a peer certificate that is issued for each pod. A Secret has the same files for every pod."""
     etcd = own.container_spec(target.container)
-    file = expand(option(etcd, "peer-cert-file") or "", etcd, target.replica, target.user_cluster)
+    options = etcd_options(etcd)
+    if must_be_asked(etcd):
+        options = (await read_objects(tools, await read_stateful_set(tools, target))).options_of(
+            target.replica
+        )
+    file = expand(options.stated("peer-cert-file"), etcd, target.replica, target.user_cluster)
     if not file or are_same_for_all_pods(certificate_volumes(own, etcd, EtcdctlAccess(endpoint=""), [file])):
         return []
     answer = await _execute(tools, pod, ["/bin/sh", "-c", 'cat "$1"', "sh", file])
