@@ -23,7 +23,6 @@ from replace_etcd.kubernetes.shapes.known_shapes import (
     has_start_scripts,
 )
 from replace_etcd.kubernetes.shapes.pod_template import (
-    ETCD_IN_SCRIPT,
     SHELLS,
     expand,
     mount_of_file,
@@ -39,7 +38,6 @@ _ANY_POD = "any-pod-0"
 _NAMES_OF_ALL = "ETCD_INITIAL_CLUSTER"
 _EXPORTED = re.compile(rf"\b{CONFIG_FILE_VARIABLE}=[\"']?([^\s;&]+)")
 _MENTION = re.compile(rf"(?:(?<![\w-])--?{CONFIG_FILE}[=\s]+|\b{CONFIG_FILE_VARIABLE}=)[\"']?([^\s;&\"']+)")
-_INTERPRETER = re.compile(r"#!\s*(?:/usr/bin/env\s+)?(\S+)")
 
 
 @dataclass(frozen=True)
@@ -149,7 +147,7 @@ def _with_observed(container: Container, config_maps: ConfigMaps, pod: str) -> C
 
 def with_visible_config_file(pod: Pod, name: str, config_maps: ConfigMaps) -> Pod:
     """Return a pod that does the same, and whose spec alone shows whether and how etcd gets a config file."""
-    etcd = _with_script(pod, pod.container_spec(name), config_maps)
+    etcd = pod.container_spec(name)
     resolved = with_variables(etcd, pod.container_index(name), config_maps)
     if not (config_file_in(resolved) or _config_file(pod, resolved, config_maps, pod.name)):
         return pod
@@ -272,20 +270,6 @@ def _script_file(template: PodTemplate, container: Container) -> Origin | None:
         if has_only_a_shell and re.fullmatch(r"/[\w./-]+", path)
         else None
     )
-
-
-def _with_script(template: PodTemplate, container: Container, config_maps: ConfigMaps) -> Container:
-    """Return the container with the text of its script file in its command, if that script may render a config file."""
-    origin = _script_file(template, container)
-    text = (origin and _text_of(origin, config_maps)) or ""
-    first = container.command_line[0] if text else ""
-    interpreter = _INTERPRETER.match(text)
-    shell = interpreter[1] if interpreter else first
-    starts_with_flags = ETCD_IN_SCRIPT.search(text) and not (CONFIG_FILE in text or config_file_in(container))
-    if posixpath.basename(shell) not in SHELLS or starts_with_flags:
-        return container
-    script = re.sub(r"\$(?=[$(])|(?<=\$)\$", "$$", text)
-    return container.with_fields({"command": [shell, "-c", script], "args": []})
 
 
 def _text_of(origin: Origin, config_maps: ConfigMaps) -> str | None:

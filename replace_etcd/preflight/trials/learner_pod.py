@@ -13,7 +13,8 @@ from replace_etcd.kubernetes.objects import Pod
 from replace_etcd.kubernetes.pods.learner_pod import has_same_template
 from replace_etcd.kubernetes.pods.utility_pod import CONTAINER, access_in_utility_pod
 from replace_etcd.kubernetes.shapes.certificate_volumes import are_same_for_all_pods, certificate_volumes
-from replace_etcd.kubernetes.shapes.container_options import etcd_options, must_be_asked
+from replace_etcd.kubernetes.shapes.container_options import etcd_options
+from replace_etcd.kubernetes.shapes.etcd_options import UNKNOWN
 from replace_etcd.kubernetes.shapes.pod_template import expand
 from replace_etcd.models.target import EtcdctlAccess, ReplacementTarget, Survivor
 from replace_etcd.observation.observe import read_objects
@@ -50,7 +51,7 @@ async def _differences_of_certificate(
     """Read a peer certificate that is issued for each pod. A Secret has the same files for every pod."""
     etcd = own.container_spec(target.container)
     options = etcd_options(etcd)
-    if must_be_asked(etcd):
+    if options.get("peer-cert-file") is UNKNOWN:
         options = (await read_objects(tools, await read_stateful_set(tools, target))).options_of(
             target.replica
         )
