@@ -122,7 +122,7 @@ class Attempt:
         return further(fence.furthest, fence.phase) if self.is_deferred else self.record.furthest
 
     def settled(self) -> None:
-        """Mark a change as completed, so that a step that is cancelled in a later wait can release the record."""
+        """Mark a change as completed, so that a step that is cancelled or cut off later can release the record."""
         self._changes_in_flight -= 1
 
     @property
@@ -385,11 +385,9 @@ async def fenced(
         yield attempt
         if writes_phase:
             await attempt.take_if_deferred()
-    except asyncio.CancelledError:
+    except (asyncio.CancelledError, OutcomeUnknown, Unreachable, TimeoutError):
         if attempt.nothing_under_way:
             await attempt.end()
-        raise
-    except (OutcomeUnknown, Unreachable, TimeoutError):
         raise
     except Exception:
         await attempt.end()

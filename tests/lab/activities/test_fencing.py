@@ -25,6 +25,7 @@ from replace_etcd.errors import (
     PreconditionFailed,
     RemovalDidNotStart,
     RemovalForgotten,
+    Unreachable,
 )
 from replace_etcd.etcd import removal
 from replace_etcd.kubernetes.edits.patches import guarded_patch
@@ -556,8 +557,9 @@ async def in_an_activity(block: object) -> None:
 
 
 @pytest.mark.parametrize("answered", [True, False])
-async def test_step_cancelled_between_changes_releases_the_record_at_once(
-    harness: ActivityHarness, answered: bool
+@pytest.mark.parametrize("error", [asyncio.CancelledError, OutcomeUnknown, Unreachable])
+async def test_step_interrupted_between_changes_releases_the_record_at_once(
+    harness: ActivityHarness, answered: bool, error: type[BaseException]
 ) -> None:
     """A step whose last change is still in flight keeps the lock until that change can no longer take effect."""
     await harness.claim()
@@ -567,9 +569,9 @@ async def test_step_cancelled_between_changes_releases_the_record_at_once(
             await attempt.check_before_change()
             if answered:
                 attempt.settled()
-            raise asyncio.CancelledError
+            raise error
 
-    with pytest.raises(asyncio.CancelledError):
+    with pytest.raises(error):
         await in_an_activity(stopped)
     _, record = await read(harness)
     assert (record.until <= now()) is answered
