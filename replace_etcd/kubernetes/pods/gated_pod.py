@@ -20,6 +20,7 @@ from replace_etcd.kubernetes.objects import (
     VolumeMount,
 )
 from replace_etcd.kubernetes.pods import gate, utility_pod, wrapper
+from replace_etcd.kubernetes.pods.copied_fields import container_of_trial
 from replace_etcd.kubernetes.pods.gate import SCRATCH_VOLUME
 from replace_etcd.kubernetes.pods.learner_pod import copy_of_member, learner_pod_name
 from replace_etcd.kubernetes.pods.trial_pod import version_command
@@ -195,9 +196,8 @@ class GatedPod:
     def _image_trial(self) -> Object:
         """Behind an init container, the kubelet would pull etcd's image and resolve its variables after the removal."""
         etcd = self.own.container_spec(self.target.container)
-        copied = ("image", "imagePullPolicy", "env", "envFrom", "securityContext", "resources")
-        fields = copy.deepcopy(etcd.only(*copied))
-        return {"name": f"{PREFIX}image", **fields, "command": version_command(etcd)}
+        fields = copy.deepcopy(container_of_trial(etcd))
+        return {**fields, "name": f"{PREFIX}image", "command": version_command(etcd)}
 
     def _data_volume(self) -> str:
         source = self.target.data_volume.source

@@ -14,12 +14,13 @@ from replace_etcd.kubernetes.pods.trial_pod import can_mount_volume, trial_pod
 from replace_etcd.kubernetes.pods.utility_image import NOT_ADMITTED, smallest_admitted
 from replace_etcd.kubernetes.pods.utility_pod import utility_pod
 from replace_etcd.kubernetes.pods.wrapper import Programs, Wrapper
-from replace_etcd.models.plan import Check, Verdict
+from replace_etcd.models.plan import SNAPSHOT, Check, Verdict
 from replace_etcd.models.target import ReplacementTarget
 from replace_etcd.preflight.attempt import PreflightAttempt
 from replace_etcd.preflight.facts import Judged, Manifest
 from replace_etcd.preflight.procedure import PlannedProcedure
 from replace_etcd.settings import Settings
+from replace_etcd.snapshot.room import why_snapshot_exceeds_limit
 
 ADMISSION = "admission of the utility Pod"
 PREFERRED = 0
@@ -44,13 +45,27 @@ async def admit_own_pods(
 
     for arrangement in (PREFERRED, LAST) if target.learner_pod_comes_first else (PREFERRED,):
         pods = partial(_pods_of_run, attempt.settings, manifest, arrangement, joins_only=joins_only)
-        admitted, refusal = await with_smallest_resources(attempt, manifest, target, pods, is_excused)
+        seen = list[Pod]()
+        admitted, refusal = await with_smallest_resources(
+            attempt, manifest, target, pods, is_excused, note_admitted=seen.append
+        )
         if not refusal:
+            if no_room := _check_room(attempt.settings, target, seen):
+                return Judged(admitted, no_room)
             names = ", ".join(pod.name for pod in pods(admitted))
             return Judged(admitted, [Check.ok(ADMISSION, f"admitted in a dry run: {names}")] if names else [])
     # After the wipe, these Pods may already exist and use up the quota that the dry run needs.
     verdict = Verdict.WARN if joins_only else Verdict.REFUSE
     return Judged(admitted, [Check.of(ADMISSION, verdict, f"refused in a dry run: {refusal}", NOT_ADMITTED)])
+
+
+def _check_room(settings: Settings, target: ReplacementTarget, admitted: list[Pod]) -> list[Check]:
+    """Refuse a snapshot for which the kubelet would evict our Pod. Of each Pod, the last dry run counts."""
+    if settings.snapshot_dir is None or target.is_removed:
+        return []
+    pods = {pod.name: pod for pod in admitted}.values()
+    failures = filter(None, (why_snapshot_exceeds_limit(pod, target.database_bytes) for pod in pods))
+    return [Check.refuse(SNAPSHOT, each.statements, each.remedies[0].then_start_again()) for each in failures]
 
 
 async def with_smallest_resources(
@@ -59,13 +74,15 @@ async def with_smallest_resources(
     target: ReplacementTarget,
     pods: Callable[[ReplacementTarget], list[Pod]],
     is_excused: Callable[[str], bool],
+    *,
+    note_admitted: Callable[[Pod], None] = lambda _: None,
 ) -> tuple[ReplacementTarget, str]:
     """Return the target with the smallest resources that admit its `pods`, and the refusal if no resources do."""
 
     async def first_refusal(resources: Object) -> str:
         for pod in pods(target.model_copy(update={"resources": resources})):
             try:
-                await attempt.tools.cluster.create(POD, pod, attempt.namespace, dry_run=True)
+                note_admitted(await attempt.tools.cluster.create(POD, pod, attempt.namespace, dry_run=True))
             except Conflict:  # admitted, but the Pod already exists; the steps delete or reuse it
                 continue
             except ReplacementError as error:

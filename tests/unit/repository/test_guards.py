@@ -29,6 +29,7 @@ PREDICTED = {
     # guard: (the function that both call, the plan's check)
     "activities/repair_space:_must_allow_defragmentation": ("danger_to", "_dangers_of_defragmentation"),
     "activities/new_volume:_runbook_must_keep_pod_off": ("volume_fits", "_check_runbook"),
+    "activities/snapshot:_begin": ("why_snapshot_exceeds_limit", "admit_own_pods"),
     "snapshot/on_worker:reserve": ("directory_problem", "ask_survivors"),
     "kubernetes/edits/cordon:cordon": ("cordon_holders", "check_cordon"),
     "kubernetes/edits/drain:run": ("drain_verdicts", "examine_old_pod"),

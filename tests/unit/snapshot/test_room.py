@@ -1,14 +1,19 @@
 """The room in a Pod of ours is the smaller of the node's disk and the limits that admission has given the Pod."""
 
-from unittest.mock import AsyncMock
+from copy import deepcopy
+from dataclasses import replace
+from unittest.mock import AsyncMock, Mock
 
 import pytest
 
-from replace_etcd.errors import PreconditionFailed
+from activities import snapshot
+from replace_etcd.errors import PreconditionFailed, SnapshotRefused
 from replace_etcd.kubernetes.pods.utility_pod import SCRATCH, utility_pod
+from replace_etcd.preflight.trials.admission import admit_own_pods
 from replace_etcd.recovery.volumes.volume import MemberVolume
 from replace_etcd.settings import Settings
 from replace_etcd.snapshot.room import WITHOUT_LIMIT, scratch_limit, why_snapshot_exceeds_limit
+from tests.support.doubles.planning import attempt_on, planning
 from tests.support.etcd.scripted_etcd import ScriptedEtcd
 from tests.support.kubernetes.webhooks import kyverno
 from tests.support.scripted.script import TARGET
@@ -47,3 +52,36 @@ async def test_recovery_copies_nothing_for_which_the_kubelet_would_evict_its_pod
     with pytest.raises(PreconditionFailed) as refusal:
         await volume.must_have_room(SCRATCH, 200 * MIB)
     assert refusal.value.failure.remedies == [WITHOUT_LIMIT]
+
+
+class UnderKyverno(ScriptedEtcd):
+    async def create(self, _kind, manifest, *_, **__):
+        kyverno(pod := deepcopy(manifest))
+        return pod
+
+
+@pytest.mark.parametrize(
+    ("size", "has_directory", "verdict"), [(200, True, "refuse"), (1, True, "ok"), (200, False, "ok")]
+)
+async def test_plan_refuses_the_snapshot_that_the_step_would_refuse(tmp_path, size, has_directory, verdict):
+    situation, attempt = planning(), attempt_on(UnderKyverno())
+    settings = Settings(snapshot_dir=tmp_path if has_directory else None)
+    attempt = replace(attempt, tools=replace(attempt.tools, settings=settings))
+    target = TARGET.model_copy(update={"database_bytes": size * MIB})
+    _, (check,) = await admit_own_pods(
+        attempt, situation.manifest, situation.procedure, target, joins_only=False
+    )
+    assert (check.verdict, "may write 100" in check.evidence) == (verdict, verdict == "refuse")
+
+
+async def test_step_begins_no_snapshot_beyond_the_limit(monkeypatch):
+    source = AsyncMock(choose=AsyncMock(return_value=(TARGET.survivors[0], 200 * MIB)))
+    source.clean_up.return_value = 2**40
+    monkeypatch.setattr(snapshot, "SnapshotInPod", lambda *_: source)
+    monkeypatch.setattr(snapshot.activity, "info", lambda: Mock(attempt=1))
+    step = snapshot.SnapshotActivities(ScriptedEtcd().tools())
+    step._utility_pod = AsyncMock(return_value=admitted(kyverno))
+    step._transfers = Mock(reserve=lambda *_: None)
+    with pytest.raises(SnapshotRefused, match="may write 100"):
+        await step._begin(Mock(target=TARGET), Mock(), Mock())
+    source.begin.assert_not_called()
