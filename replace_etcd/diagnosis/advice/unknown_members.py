@@ -2,8 +2,8 @@
 
 from collections.abc import Mapping
 
-from replace_etcd.diagnosis.advice.outside_template import SET_ENDPOINT, remedy_to_ask
-from replace_etcd.diagnosis.evidence.member_state import Gap, Unknown
+from replace_etcd.diagnosis.advice.outside_template import FIX_ACCESS, SET_ENDPOINT, remedy_to_ask
+from replace_etcd.diagnosis.evidence.member_state import Gap, Unknown, unasked
 from replace_etcd.diagnosis.evidence.quoting import quoted
 from replace_etcd.models.failure import Failure
 from replace_etcd.models.in_words import enumerated
@@ -22,7 +22,9 @@ def may_be_serving(unknown: Mapping[str, Unknown]) -> str:
 def remedy_for_unknown(unknown: Mapping[str, Unknown]) -> Remedy:
     """Return how to get an answer from these members."""
     said = [state.said for state in unknown.values() if state.gap is not Gap.TIMED_OUT]
-    return remedy_to_ask(said) if said else AFTER_SILENCE
+    remedy = remedy_to_ask(said)
+    has_only_timeouts = remedy is FIX_ACCESS and all("deadline exceeded" in each for each in said)
+    return AFTER_SILENCE if has_only_timeouts and unasked(unknown) else remedy
 
 
 def objection_to_stop(unknown: Mapping[str, Unknown]) -> Failure:

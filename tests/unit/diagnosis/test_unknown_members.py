@@ -64,6 +64,13 @@ def test_advice_names_the_setting_that_reaches_the_members(answer, is_ready):
     assert "set REPLACE_ETCD_CLIENT_ENDPOINT" in str(diagnosis.next.remedy)
 
 
+def test_advice_names_that_setting_if_only_the_client_port_is_silent():
+    observed = Installed().observation(*[silent(ex.NO_ANSWER, ex.SERVED)] * 3)
+    trials = [PeerTrial("etcd-0", pod, f"http://{pod}:2380", Reach.REACHED) for pod in ex.NAMES[1:]]
+    remedy = assess(replace(observed, peer_trials=trials)).next.remedy
+    assert "REPLACE_ETCD_CLIENT_ENDPOINT" in str(remedy)
+
+
 def test_rejection_of_our_own_certificate_is_no_fault_of_the_members():
     rejected = ex.line("warn", "rejected connection", "tls: client didn't provide a certificate")
     member = silent(failure("remote error: tls: certificate required"), ex.SERVED + rejected)
