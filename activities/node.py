@@ -18,6 +18,7 @@ import asyncio
 import time
 from collections.abc import Callable
 from contextlib import suppress
+from dataclasses import replace
 from datetime import UTC, datetime
 from functools import partial
 
@@ -361,7 +362,7 @@ class NodeActivities(Activities):
     async def _release_others(self, attempt: Attempt, target: ReplacementTarget) -> list[str]:
         """Release all other nodes that this user cluster holds. That is safe: it has only one run at a time."""
         notes = []
-        for node in await self._tools.cluster.find(NODE):
+        for node in await self._tools.cluster.find(replace(NODE, is_only_metadata=True)):
             name = node.name
             if name == target.node or target.user_cluster not in holder_names(node):
                 continue

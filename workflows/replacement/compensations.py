@@ -47,7 +47,11 @@ async def uncordon_node(steps: Steps) -> None:
     if steps.target.procedure.cordons_node:
         await steps.run_compensation(Node.uncordon_node)
     elif steps.target.node_uid != UNSEEN:
-        await steps.run_compensation(Node.uncordon_node, "checking that the node has no taint of ours")
+        result = await steps.run_compensation(
+            Node.uncordon_node, "checking that the node has no taint of ours"
+        )
+        if result.typed_is_idle:
+            steps.restored = [name for name in steps.restored if name != Node.uncordon_node.__name__]
 
 
 @saga.compensation(undoes=[NewVolume.try_new_volume])

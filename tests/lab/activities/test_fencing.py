@@ -319,6 +319,48 @@ async def test_run_superseded_by_a_reset_is_stale_whatever_its_step_number(harne
         await harness.run(NodeActivities(harness.tools).cordon_node, harness.input(StepInput, Phase.DRAINING))
 
 
+async def test_no_run_takes_the_record_after_a_reset_until_the_newest_is_known(
+    harness: ActivityHarness,
+) -> None:
+    await harness.claim()
+    await write(harness, run_id="the-reset")
+    harness.runs.newest[harness.run_id] = None
+    with pytest.raises(NotYet, match="which of its runs is the newest"):
+        await harness.run(NodeActivities(harness.tools).cordon_node, harness.input(StepInput, Phase.DRAINING))
+
+
+async def test_lease_that_runs_out_during_the_check_is_renewed(
+    harness: ActivityHarness, monkeypatch: pytest.MonkeyPatch
+) -> None:
+    await harness.claim()
+    attempt = Attempt(harness.tools, harness.input(StepInput))
+    read_at_once = attempt.read
+
+    async def read_slowly():
+        attempt._until = now()
+        return await read_at_once()
+
+    async def check() -> None:
+        await attempt.begin()
+        before = (await read(harness))[0].resource_version
+        monkeypatch.setattr(attempt, "read", read_slowly)
+        await attempt.check_before_change()
+        assert (await read(harness))[0].resource_version != before
+
+    await in_an_activity(check)
+
+
+async def test_record_has_the_time_of_the_api_server(
+    harness: ActivityHarness, monkeypatch: pytest.MonkeyPatch
+) -> None:
+    there = now() + timedelta(minutes=10)
+    monkeypatch.setattr(harness.tools.cluster, "now", lambda: there)
+    await harness.claim()
+    await in_an_activity(Attempt(harness.tools, harness.input(StepInput)).begin)
+    _, record = await read(harness)
+    assert (record.started_at, record.updated_at, record.lease) == (there, there, timedelta(seconds=30))
+
+
 async def test_an_older_attempt_does_not_take_the_record_from_a_newer_one(harness: ActivityHarness) -> None:
     await harness.claim()
     input = harness.input(StepInput)

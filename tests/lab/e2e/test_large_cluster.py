@@ -49,10 +49,11 @@ async def test_diagnosis_and_replacement_in_a_crowd_while_reads_fail(tmp_path):
 
         backend.proxy.rules[NAMESPACE] = [failing := Rule(is_tenth_read, answers(500), times=None)]
         diagnosed = await ann.runs("diagnose", "-n", NAMESPACE, code=1)
-        await ann.runs("start", "-n", NAMESPACE, "--procedure", "in-place", "--yes")
+        started = await ann.runs("start", "-n", NAMESPACE, "--procedure", "in-place", "--yes")
 
     assert failing.met
     assert "incomplete" not in diagnosed.text
+    assert "will  copy the snapshot (all of etcd's data" in started.text
     lists = [*lists_among(calls)]
     assert {"pods", "statefulsets"} <= {resource for resource, _, _ in lists}
     assert Counter(resource for resource, _, query in lists if "limit" not in query) == {}

@@ -7,14 +7,15 @@ import pytest
 from temporalio.client import WorkflowExecutionStatus, WorkflowFailureError
 from temporalio.exceptions import ApplicationError
 
+from replace_etcd.models import changed
 from replace_etcd.models.janitor import JanitorAction
 from replace_etcd.models.phase import PAST_THE_REMOVAL, Phase
 from replace_etcd.models.result import Outcome
-from replace_etcd.models.steps import RemovalSettled
+from replace_etcd.models.steps import RemovalSettled, StepResult
 from replace_etcd.temporal.search_attributes import FAILED_REPLICA, OUTCOME, REQUESTED_BY, USER_CLUSTER
 from tests.support.scripted.interrupted import FIND, ONE, TAKE, found, records, restored
 from tests.support.scripted.order_of_steps import ROLL_BACK_ORDER
-from tests.support.scripted.script import BACKUP
+from tests.support.scripted.script import BACKUP, TARGET
 from tests.support.scripted_worker import ScriptedWorker
 from tests.support.suite.tiers import some_of
 
@@ -58,6 +59,19 @@ async def test_janitor_leaves_a_safe_and_resumable_state_after_the_removal(
     assert (closed["outcome"], closed["reason"]) == ("interrupted", record.reason)
     assert "the next start continues from there" in record.reason
     assert ("nobody can tell" in record.reason) == (phase is Phase.REMOVING)
+
+
+@pytest.mark.parametrize("is_idle", [True, False])
+async def test_run_in_place_reports_the_node_only_if_it_had_a_taint(
+    scripted: ScriptedWorker, is_idle: bool
+) -> None:
+    records(scripted.script, found(phase=Phase.CLEANING))
+    taken = scripted.script.answers[TAKE]
+    scripted.script.answers[TAKE] = changed(taken, target=changed(TARGET, in_place=True))
+    scripted.script.answers["uncordon_node"] = StepResult(typed_is_idle=is_idle)
+    record = await restored(scripted)
+    assert "uncordon_node" in scripted.script.calls
+    assert ("uncordon_node" in record.restored) is not is_idle
 
 
 async def test_furthest_phase_counts_for_a_run_that_was_held_or_rolling_back(

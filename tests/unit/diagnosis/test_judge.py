@@ -275,6 +275,10 @@ def test_member_has_wrong_data_only_if_a_majority_agrees_on_other_data(changed, 
     assert ([member.pod for member in diagnosis.failed], diagnosis.cure) == (wrong, cure)
 
 
+def test_comparison_that_is_missing_is_reported_beside_a_failed_member():
+    assert "Their data could not be compared" in diagnosed(crashed(DAMAGED), why_no_hashes="too slow").summary
+
+
 @pytest.mark.parametrize(
     ("changed", "cure"),
     [
