@@ -6,6 +6,7 @@ import asyncio
 import base64
 import json
 import random
+import re
 import sys
 import tempfile
 import uuid
@@ -24,7 +25,7 @@ from lab.fixture.names import NAMESPACE
 from lab.kubeconfig import read_kubeconfig
 from replace_etcd.kubernetes.objects import Object
 from tests.support.backends import proxy_kubeconfig
-from tests.support.backends.real_nodes import RealNodesBackend, real_nodes_backend
+from tests.support.backends.real_nodes import RealNodesBackend, eventually, real_nodes_backend
 from tests.support.clients.local_mode import person
 from tests.support.faults.proxy import Proxy, Rule, answers
 from tests.support.kubernetes.crowd import other_node, other_pod
@@ -76,6 +77,20 @@ async def _store(backend: RealNodesBackend, prefix: str, objects: list[Object]) 
                     sys.exit(await answer.text())
 
 
+async def _until_scheduler_has_caught_up(backend: RealNodesBackend) -> None:
+    """The scheduler's verdict on a pod that fits nowhere counts the nodes that the scheduler knows."""
+    probe = other_pod(PODS, NAMESPACE)
+    probe["spec"] |= {"schedulerName": "default-scheduler", "nodeSelector": {"nowhere": "true"}}
+
+    async def knows_all_nodes() -> bool:
+        await backend.kube.create("pods", probe, NAMESPACE)
+        pod = await backend.until_pod(lambda pod: pod["status"].get("conditions"), probe["metadata"]["name"])
+        await backend.delete_pod(probe["metadata"]["name"])
+        return int(re.findall(r"0/(\d+) nodes", pod["status"]["conditions"][0]["message"])[0]) > NODES
+
+    await eventually(knows_all_nodes, "the scheduler to know every node")
+
+
 async def _in_a_crowd() -> Crowded:
     here = machine()
     with tempfile.TemporaryDirectory(prefix="bench-") as name:
@@ -84,7 +99,7 @@ async def _in_a_crowd() -> Crowded:
             await _store(backend, "minions", [*map(other_node, range(NODES))])
             for namespace, count in ((NAMESPACE, PODS_BESIDE_ETCD), ("default", PODS - PODS_BESIDE_ETCD)):
                 await _store(backend, f"pods/{namespace}", [other_pod(n, namespace) for n in range(count)])
-            await backend.kubectl("get", f"node/crowd-{NODES - 1}", f"pod/crowd-{PODS_BESIDE_ETCD - 1}")
+            await _until_scheduler_has_caught_up(backend)
             large = await _costs(backend)
     crowd = f"{NODES:,} nodes and {PODS:,} pods, {PODS_BESIDE_ETCD:,} of them in etcd's namespace"
     return Crowded(machine=here, crowd=crowd, small=small, large=large)
