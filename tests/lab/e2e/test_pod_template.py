@@ -74,7 +74,7 @@ async def test_leftover_partition_is_kept_and_restarts_no_survivor(tmp_path: Pat
         found = await admin.get("statefulsets", "kube-etcd", NAMESPACE)
         after = await pods()
     assert (result.outcome, result.left) == ("replaced", []), result.reason
-    assert found["spec"]["updateStrategy"] == strategy
+    assert strategy_of(found) == strategy
     assert {name for name in before if before[name] != after[name]} == {"kube-etcd-1"}
     assert after["kube-etcd-1"][1:] == (True, True)
     assert result.plan is not None

@@ -22,7 +22,7 @@ from tests.support.lab.kubectl import Kubectl
 from tests.support.product import product_behind_proxy, product_in_lab, running_product, until
 from tests.support.recoveries.members_left import ask
 from tests.support.recoveries.recovery import approve, next_question, read, recover, start_recovery
-from tests.support.recoveries.repairs import FIRST, LAST, QUOTA, ROLLING, SECOND, WRONG, Troubles
+from tests.support.recoveries.repairs import FIRST, LAST, QUOTA, ROLLING, SECOND, WRONG, Troubles, strategy_of
 from tests.support.remedies.commands import carries_out, check_of
 from tests.support.remedies.diagnosing import advises, diagnosed_when, has_problem, is_healthy
 from tests.support.replacements.obstacles import cordoned, frozen, keeps_running, start_of, tainted
@@ -90,7 +90,7 @@ async def test_quota_is_raised_only_while_argo_cd_and_its_parent_are_paused(tmp_
         assert result.snapshot.size > QUOTA / 2
         found = await product.stateful_set()
         assert higher in (await troubles.container())["args"]
-        assert (found["spec"]["updateStrategy"], await troubles.notes()) == (ROLLING, {})
+        assert (strategy_of(found), await troubles.notes()) == (ROLLING, {})
         assert FIELD_MANAGER not in [each["manager"] for each in found["metadata"]["managedFields"]]
         assert (await read(product, LAST), await troubles.has_alarm()) == (content, False)
 
@@ -211,10 +211,7 @@ async def test_no_member_is_restarted_that_is_needed_or_could_not_start(tmp_path
             assert (result.outcome, words in result.reason) == ("refused", True), result.reason
         await diagnosed_when(product.lab.kubeconfig, NAMESPACE, is_healthy)
         assert (await recover(product, STATEFUL_SET)).outcome == "recovered"
-        assert ((await product.stateful_set())["spec"]["updateStrategy"], await troubles.notes()) == (
-            ROLLING,
-            {},
-        )
+        assert (strategy_of(await product.stateful_set()), await troubles.notes()) == (ROLLING, {})
         assert (await product.judgement()).judgement.lost_writes == 0
 
 

@@ -21,6 +21,13 @@ _UNTIL_ACCEPTED = f'while {_REMOVAL} 2>&1 | grep "unhealthy cluster"; do sleep 1
 REMOVING_HOOK = {"preStop": {"exec": {"command": ["sh", "-c", _UNTIL_ACCEPTED]}}}
 
 
+def strategy_of(stateful_set):
+    """The update strategy without the `maxUnavailable: 1` that Kubernetes 1.37 adds."""
+    strategy = stateful_set["spec"]["updateStrategy"]
+    rolling = dict(strategy.get("rollingUpdate", {}).items() - {("maxUnavailable", 1)})
+    return strategy | ({"rollingUpdate": rolling} if rolling else {})
+
+
 class Troubles:
     def __init__(self, product):
         self._product, self._kube = product, product.kube
