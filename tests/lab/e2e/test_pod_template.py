@@ -9,6 +9,7 @@ from lab.observe import is_ready
 from lab.options import LabOptions
 from tests.support.kubernetes.other_objects import said_of
 from tests.support.product import NAMESPACE, nothing_lost, product_in_lab
+from tests.support.recoveries.repairs import strategy_of
 from tests.support.waiting import until
 
 pytestmark = pytest.mark.timeout(600)
