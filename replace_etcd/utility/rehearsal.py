@@ -33,6 +33,10 @@ MOST_RESTARTS = 3
 POLL_SECONDS = 0.5
 READ_SECONDS = 10.0
 READ_FILE = '[ ! -e "$1" ] || while IFS= read -r line; do printf "%s\\n" "$line"; done <"$1"'
+KEEP_SURVIVORS = (
+    "if you edit the pod template, set updateStrategy to OnDelete in the same patch, so that no survivor"
+    " restarts"
+)
 OTHER_PROCEDURE = Remedy.of("use --procedure runbook, which starts the new member in its own pod")
 
 
@@ -84,6 +88,7 @@ class Rehearsal:
         pod = await lifecycle.create(self.tools, self.attempt, manifest)
         try:
             pod, start = await self._until_etcd_is_called(pod)
+            await self._others_must_change_no_member(pod)
             differences = start.differences(target, self.own, [pod.ip, *(each.ip for each in pod.addresses)])
             if not differences and await self._has_data(pod, start):
                 differences = ["its empty data directory has been filled, for example from a snapshot"]
@@ -127,6 +132,15 @@ class Rehearsal:
             code = status.last_termination.exit_code
             raise await self._failed_script(pod, f"exits with code {code} before it starts etcd")
 
+    async def _others_must_change_no_member(self, pod: Pod) -> None:
+        """In the learner Pod only etcd's container has the wrapper, so there these commands would run."""
+        if changes := [*dict.fromkeys((await self._read(pod, wrapper.CHANGES)).splitlines())]:
+            failure = Failure.of(*changes, "nobody else may change the members during the replacement")
+            remedy = Remedy.of("take that command out until the end of the replacement", why=KEEP_SURVIVORS)
+            raise final_error(
+                self.target, failure.prefixed("on an empty volume").with_remedies(remedy.then_start_again())
+            )
+
     async def _has_data(self, pod: Pod, start: RehearsedStart) -> bool:
         """With data, etcd would ignore the member list, and run a cluster of its own under the member's name."""
         script = '[ ! -e "$1/member" ] || echo yes'
@@ -157,8 +171,7 @@ class Rehearsal:
     def _not_started(self, failure: Failure) -> ReplacementError:
         remedy = Remedy.of(
             f"change the script so that it starts etcd as member {self.target.member_name} on an empty volume",
-            why="if you edit the pod template, set updateStrategy to OnDelete in the same patch, so that no survivor"
-            " restarts",
+            why=KEEP_SURVIVORS,
         )
         return final_error(self.target, failure.with_remedies(remedy.then_start_again()))
 

@@ -40,8 +40,18 @@ _RUN = (
 )
 _RUN_ONCE = f"[ ! -e {STOPPED} ] || exit 0; {_RUN}"
 _VACATED = "VACATED_DIRECTORY"
-FORBID_WIPES = f': >{STOPPED} || exit; [ -z "${{{_VACATED}:-}}" ] || rmdir "${_VACATED}" 2>/dev/null || :'
-"""Also removes the emptied data directory, by which a start script tells a first start from a restart."""
+_OLD_ID, _PARENT = "REMOVED_MEMBER_ID", "PARENT_DIRECTORY"
+FORBID_WIPES = f"""
+: >{STOPPED} || exit
+[ -z "${{{_VACATED}:-}}" ] || rmdir "${_VACATED}" 2>/dev/null || :
+[ -z "${{{_OLD_ID}:-}}" ] || for file in "${_PARENT}"/* "${_PARENT}"/.[!.]*; do
+  [ -f "$file" ] && [ "$(head -c 64 "$file")" = "${_OLD_ID}" ] && rm -f "$file" || :
+done
+"""
+"""Also removes what would make a start script take the first start for a restart, as far as it may.
+
+That is the emptied data directory, and a file beside it that has nothing but the removed member's ID.
+"""
 END_UTILITY_CONTAINER = f'kill "$(cat {_STATE}/pid)"'
 """Every command in a container ends with the container, and so does a wipe that has passed its guards."""
 
@@ -170,6 +180,7 @@ class GatedPod:
                 *_variables_of_mounts(etcd, mounts),
                 *utility_pod.variables_of_guards(self.run),
                 *self._vacated_directory(etcd),
+                *self._place_of_old_id(),
                 *(variable.json for variable in self.credentials),
             ],
             "volumeMounts": [
@@ -192,6 +203,13 @@ class GatedPod:
         ):
             return []
         return [{"name": _VACATED, "value": utility_pod.data_directory(self.target)}]
+
+    def _place_of_old_id(self) -> list[Object]:
+        target = self.target
+        if not self.wrapper or target.data_path == ".":
+            return []
+        parent = posixpath.dirname(utility_pod.data_directory(target))
+        return [{"name": _OLD_ID, "value": target.member_id}, {"name": _PARENT, "value": parent}]
 
     def _image_trial(self) -> Object:
         """Behind an init container, the kubelet would pull etcd's image and resolve its variables after the removal."""

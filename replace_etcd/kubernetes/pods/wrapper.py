@@ -4,9 +4,11 @@ No script is read or edited. An init container copies etcd's programs to an empt
 wrapper in the place of each program, so a script that names an absolute path reaches the wrapper too. As `etcd`, the
 wrapper adds the options with which the member joins. As `etcdctl`, it keeps the script from changing the members,
 because the run does that. In a rehearsal it starts no etcd, writes down the options instead, and lets nothing write.
+Only then do the other containers with etcd's image have the wrapper too, and it notes their changes of the members.
 """
 
 import shlex
+from collections.abc import Sequence
 from dataclasses import dataclass
 
 from replace_etcd.kubernetes.objects import Container, EnvVar, Object, Pod
@@ -18,8 +20,9 @@ NAME = "replace-etcd-wrapper"
 """Of the volume, and of the init container."""
 DIRECTORY = f"/{NAME}"
 MEMBER_ID = "REPLACE_ETCD_MEMBER_ID"
-SEEN, SKIPPED = f"{DIRECTORY}/seen", f"{DIRECTORY}/skipped"
-"""The files with etcd's options in a rehearsal, and with the commands that the wrapper has not run."""
+OTHER_CONTAINER = "REPLACE_ETCD_OTHER_CONTAINER"
+SEEN, CHANGES = f"{DIRECTORY}/seen", f"{DIRECTORY}/changes"
+"""The files of a rehearsal: etcd's options, and a line for each change of the members that another container tried."""
 SEPARATOR = "\x1f"
 OVERRIDDEN = ("name", "initial-advertise-peer-urls", "initial-cluster", "initial-cluster-state")
 _DISCOVERY = ("discovery", "discovery-srv", "discovery-srv-name", "discovery-endpoints", "discovery-token")
@@ -30,15 +33,17 @@ WRAPPER = rf"""#!/bin/sh
 {_UNSET}
 dir={DIRECTORY} program=${{0##*/}}
 read -r _ _ _ _ _ session _ </proc/self/stat
-skip() {{
-  echo "$program $1" >>{SKIPPED}
-  echo "replace-etcd does not run this command in its Pod: $program $1" >&2
+other=${{{OTHER_CONTAINER}:-}}
+skip() {{ echo "replace-etcd does not run this command in its Pod: $program $1" >&2; }}
+skip_change() {{
+  skip "$1"
+  [ -z "$other" ] || echo "container $other runs \`$program $1\`" >>{CHANGES}
 }}
 
 case $program in
 etcdctl*|etcdutl*)
   # Probes and the commands of replace-etcd have sessions of their own.
-  if [ -s "$dir/started" ] && read -r first _ <"$dir/started"; then
+  if [ -z "$other" ] && [ -s "$dir/started" ] && read -r first _ <"$dir/started"; then
     [ "$session" = "$first" ] || [ "$session" = 1 ] || [ ! -d "/proc/$first" ] || exec "$dir/real/$program" "$@"
   fi
   words='' before=''
@@ -51,12 +56,12 @@ etcdctl*|etcdutl*)
   rest=${{words#* }}
   case $rehearses:$words in
   *:'member add '*)
-    skip 'member add'
+    skip_change 'member add'
     printf 'Member %s added to cluster\n\nETCD_NAME="%s"\n' "${MEMBER_ID}" "$name"
     printf 'ETCD_INITIAL_CLUSTER="%s"\nETCD_INITIAL_ADVERTISE_PEER_URLS="%s"\n' "${MEMBERS}" "$urls"
     echo 'ETCD_INITIAL_CLUSTER_STATE="existing"' ;;
   *:'member list '*|*:'snapshot status '*) exec "$dir/real/$program" "$@" ;;
-  *:'member '*|*:'snapshot restore '*) skip "${{words%% *}} ${{rest%% *}}" ;;
+  *:'member '*|*:'snapshot restore '*) skip_change "${{words%% *}} ${{rest%% *}}" ;;
   no:*|yes:|yes:'endpoint '*|yes:'get '*|yes:'version '*|yes:'cluster-health '|yes:'ls '*|yes:'auth status '|\
   yes:'alarm list '|yes:'user list '|yes:'role list '|yes:'user get '*|yes:'role get '*)
     exec "$dir/real/$program" "$@" ;;
@@ -72,7 +77,7 @@ curl|wget)
     case " $*" in *POST*|*PUT*|*DELETE*|*' -d'*|*' --data'*|*' --json'*|*' --post-'*) change=yes ;; esac ;;
   esac
   [ -n "$change" ] || exec "$dir/real/$program" "$@"
-  skip 'to the API of etcd'
+  case $* in */cluster/member/*|*/v2/members*) skip_change 'to change a member' ;; *) skip 'to write a key' ;; esac
   exit 0 ;;
 esac
 
@@ -134,6 +139,7 @@ dir={DIRECTORY} text=$1 etcd=$2
 shift 2
 command -v cp >/dev/null || {{ echo 'the image has no cp' >&2; exit 1; }}
 link() {{ cp -lf "$1" "$2" 2>/dev/null || cp -f "$1" "$2"; }}
+(umask 0; : >{CHANGES})
 cp -Lf /bin/sh "$dir/wrapper"
 printf '%s\n' "$text" >"$dir/wrapper"
 cp -Lf "$etcd" "$dir/real/etcd"
@@ -190,21 +196,28 @@ class Wrapper:
     def around_etcd(self, pod: Pod, container: str, members: str) -> Pod:
         """Return the Pod in which this container's etcd starts with `members` as its `--initial-cluster`."""
         programs, etcd = self.programs, pod.container_spec(container)
-        installer = self._installer(etcd)
+        installer, paths = self._installer(etcd), (programs.etcd, *programs.others)
         ours = {
             MEMBERS: members,
             MEMBER_ID: self.member_id,
             "PATH": _unexpanded(f"{DIRECTORY}/bin:{programs.search_path}"),
         }
-        variables = [variable for variable in etcd.env if variable.name not in ours]
-        etcd = etcd.with_env([*variables, *(EnvVar({"name": key, "value": ours[key]}) for key in ours)])
-        etcd = etcd.with_mount({"name": NAME, "mountPath": DIRECTORY})
-        for path in (programs.etcd, *programs.others):
-            etcd = etcd.with_mount({"name": NAME, "mountPath": path, "subPath": "wrapper", "readOnly": True})
-        # The installer is last, because another init container may provide the programs.
-        init_containers = [*(other.json for other in pod.init_containers), installer]
+
+        def guarded(other: Container) -> Container:
+            if other.image != etcd.image:
+                return other
+            own_path = {"PATH": path} if (path := other.env_values.get("PATH")) else {}
+            free = [path for path in programs.others if not mount_of_file(other, path)]
+            return _wrapped(other, ours | own_path | {OTHER_CONTAINER: other.name}, free)
+
+        # The installer is otherwise last, because another init container may provide the programs.
+        if self.rehearses and not any(mount_of_file(etcd, path) for path in paths):
+            init_containers = [installer, *(guarded(other).json for other in pod.init_containers)]
+            pod = pod.with_containers(map(guarded, pod.containers))
+        else:
+            init_containers = [*(other.json for other in pod.init_containers), installer]
         return (
-            pod.with_container(etcd)
+            pod.with_container(_wrapped(etcd, ours, paths))
             .with_spec({"initContainers": init_containers})
             .with_volume({"name": NAME, "emptyDir": {}})
         )
@@ -239,6 +252,17 @@ class Wrapper:
 def has_wrapper(pod: Pod) -> bool:
     """Whether a start script in this Pod gets the wrapper instead of etcd."""
     return bool(pod.volume(NAME))
+
+
+def _wrapped(container: Container, ours: dict[str, str], paths: Sequence[str]) -> Container:
+    variables = [variable for variable in container.env if variable.name not in ours]
+    container = container.with_env([*variables, *(EnvVar({"name": key, "value": ours[key]}) for key in ours)])
+    container = container.with_mount({"name": NAME, "mountPath": DIRECTORY})
+    for path in paths:
+        container = container.with_mount(
+            {"name": NAME, "mountPath": path, "subPath": "wrapper", "readOnly": True}
+        )
+    return container
 
 
 def _unexpanded(text: str) -> str:

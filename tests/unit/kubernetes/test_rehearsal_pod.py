@@ -1,13 +1,15 @@
 """A rehearsal cannot reach the member's data, and takes nothing from a member whose pod stays."""
 
 import json
+import os
+import subprocess
 
 from replace_etcd.kubernetes.objects import Pod
 from replace_etcd.kubernetes.pods import wrapper
-from replace_etcd.kubernetes.pods.gated_pod import GatedPod
+from replace_etcd.kubernetes.pods.gated_pod import FORBID_WIPES, GatedPod
 from replace_etcd.kubernetes.pods.new_pod import new_pod
 from replace_etcd.kubernetes.pods.rehearsal_pod import RehearsalPod
-from replace_etcd.kubernetes.pods.utility_pod import CONTAINER
+from replace_etcd.kubernetes.pods.utility_pod import CONTAINER, DATA, STOPPED
 from replace_etcd.kubernetes.pods.wrapper import Programs, Wrapper
 from replace_etcd.models.data_volume import HostPath
 from replace_etcd.settings import Settings
@@ -47,6 +49,42 @@ def test_the_script_is_unchanged_and_has_an_empty_directory_and_the_name_of_the_
     assert (pod.name, pod.claim_names, pod.container_names) == (f"{POD}-rehearsal", [], ["etcd"])
     assert (pod.containers[0].command, pod.spec["hostname"], pod.labels["app"]) == (COMMAND, POD, "etcd")
     assert "rehearses=yes" in " ".join(pod.init_containers[-1].command)
+
+
+def test_the_other_containers_with_the_image_of_etcd_cannot_change_a_member():
+    image = own_pod().containers[0].image
+    own = own_pod(initContainers=[{"name": "join", "image": image}, {"name": "chown", "image": "other"}])
+    own = own.with_spec({"containers": [own.containers[0].json, {"name": "watch", "image": image}]})
+    pod = rehearsal(own).beside_member("node-4", {"uid": "trial"})
+    assert pod.init_containers[0].name == wrapper.NAME
+    guarded = {
+        container.name: container.env_values.get(wrapper.OTHER_CONTAINER)
+        for container in pod.all_containers
+        if "/bin/etcdctl" in [mount.path for mount in container.mounts]
+    }
+    assert guarded == {"etcd": None, "join": "join", "watch": "watch"}
+
+
+def test_the_new_members_script_finds_neither_the_directory_nor_the_id_of_the_old_member(tmp_path):
+    own = own_pod()
+    target = target_of(own, data_path="data", member_id="a1")
+    pod = GatedPod(own, HELD, target, Settings(), "run", 1, wrapper=WRAPPER).manifests()[0]
+    (utility,) = (container for container in pod.all_containers if container.name == CONTAINER)
+    variables = {
+        name: (value or "").replace(DATA, str(tmp_path)) for name, value in utility.env_values.items()
+    }
+    (tmp_path / "data").mkdir()
+    for name, text in {
+        "member_id": "a1\n",
+        ".id": "a1",
+        "notes": "a1\nmore",
+        "other": "b2",
+        "empty": "",
+    }.items():
+        (tmp_path / name).write_text(text)
+    command = ["sh", "-c", FORBID_WIPES.replace(STOPPED, "stopped")]
+    subprocess.run(command, env=variables | {"PATH": os.defpath}, cwd=tmp_path, check=True, timeout=60)
+    assert sorted(file.name for file in tmp_path.iterdir()) == ["empty", "notes", "other", "stopped"]
 
 
 def test_no_host_path_leads_to_the_data():

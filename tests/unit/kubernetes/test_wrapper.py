@@ -180,6 +180,17 @@ def test_a_script_changes_no_member_and_in_a_rehearsal_no_data(tmp_path, rehears
     assert len(container.calls) == len(READS)
 
 
+@pytest.mark.parametrize("other", ["join", ""])
+def test_a_rehearsal_notes_the_changes_of_members_that_another_container_tries(tmp_path, other):
+    container = Container(tmp_path, rehearses=True)
+    container.variables[wrapper.OTHER_CONTAINER] = other
+    container.run("\n".join([*CHANGES_OF_MEMBERS, *WRITES]))
+    assert container.calls == []
+    noted = (container.volume / "changes").read_text().splitlines()
+    assert len(noted) == (len(CHANGES_OF_MEMBERS) if other else 0)
+    assert not other or noted[0] == "container join runs `etcdctl member remove`"
+
+
 def test_a_script_that_adds_its_member_is_told_of_the_member_that_the_run_has_added(tmp_path):
     container = Container(tmp_path)
     script = 'etcdctl member add etcd-1 >said; export $(grep ^ETCD_ said | tr -d \\"); '

@@ -1,0 +1,33 @@
+"""A rehearsal rolls the run back if another container of the Pod has tried to change the members."""
+
+from types import SimpleNamespace
+from unittest.mock import AsyncMock
+
+import pytest
+
+from replace_etcd.cluster import CommandResult
+from replace_etcd.errors import PreconditionFailed
+from replace_etcd.kubernetes.objects import Pod
+from replace_etcd.kubernetes.pods import lifecycle, wrapper
+from replace_etcd.utility import rehearsal
+from tests.support.scripted.script import TARGET
+
+
+async def test_the_change_that_an_init_container_has_tried_is_the_reason_of_the_rollback(monkeypatch):
+    status = {"containerStatuses": [{"name": TARGET.container, "state": {"running": {"startedAt": "now"}}}]}
+    pod = Pod({"metadata": {"name": "rehearsal", "namespace": "tenant"}, "status": status})
+    files = {
+        wrapper.SEEN: wrapper.SEPARATOR.join(["/", "0", "", "end"]),
+        wrapper.CHANGES: "container join runs `etcdctl member remove`\n" * 2,
+    }
+
+    async def execute(_namespace, _pod, _container, command, *, seconds):
+        return CommandResult(exit_code=0, stdout=files[command[-1]], stderr="")
+
+    tools = SimpleNamespace(cluster=SimpleNamespace(get=AsyncMock(return_value=pod), execute=execute))
+    monkeypatch.setattr(lifecycle, "create", AsyncMock(return_value=pod))
+    monkeypatch.setattr(lifecycle, "delete", AsyncMock())
+    monkeypatch.setattr(rehearsal, "report_progress", print)
+    with pytest.raises(PreconditionFailed) as raised:
+        await rehearsal.Rehearsal(tools, None, None, TARGET, pod)._run(pod)
+    assert str(raised.value).count("container join runs `etcdctl member remove`") == 1
