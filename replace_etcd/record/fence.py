@@ -16,6 +16,7 @@ Steps use `fenced`, at the end of this file, and call `Attempt.check_before_chan
 """
 
 import asyncio
+import time
 import uuid
 from collections.abc import AsyncIterator, Mapping
 from contextlib import asynccontextmanager, suppress
@@ -69,6 +70,8 @@ class Attempt:
         """Identifies this attempt in the record."""
         self._until = datetime.now(UTC)
         """The end of the lease on this machine's wall clock, which also counts while the machine is suspended."""
+        self._sent_at = time.monotonic()
+        """When the last write was sent, on a clock that nobody can set back."""
         self.namespace_is_gone = False
         self._written: tuple[ConfigMap, Record] | None = None
         self._lock = asyncio.Lock()
@@ -99,7 +102,9 @@ class Attempt:
 
     @property
     def _is_running_out(self) -> bool:
-        return bool(self._lease) and self._until - datetime.now(UTC) < LEFT_FOR_A_CHANGE
+        passed = timedelta(seconds=time.monotonic() - self._sent_at)
+        left = min(self._until - datetime.now(UTC), self._lease - passed)
+        return bool(self._lease) and left < LEFT_FOR_A_CHANGE
 
     async def write_down(self, **fields: object) -> None:
         """Write fields into the record that a later run needs to resume or to roll back."""
@@ -341,7 +346,7 @@ class Attempt:
     async def _write(self, config_map: ConfigMap, record: Record, lease: timedelta | None = None) -> None:
         """Compare-and-swap: `Conflict` if the record has changed since `config_map` was read."""
         lease = self._lease if lease is None else lease
-        until, now = datetime.now(UTC) + lease, now_of(self._tools.cluster)
+        until, sent_at, now = datetime.now(UTC) + lease, time.monotonic(), now_of(self._tools.cluster)
         written = record.model_copy(update={"until": now + lease, "updated_at": now})
         manifest = config_map.with_fields({"data": record_data(self._tools, written)})
         try:
@@ -351,7 +356,7 @@ class Attempt:
                 raise
             raise RecordGone(GONE.format(namespace=config_map.namespace, name=config_map.name)) from error
         # Only after the response: until then, the record may belong to another attempt.
-        self._written, self._until = (replaced, written), until
+        self._written, self._until, self._sent_at = (replaced, written), until, sent_at
         before = Record.from_data(config_map.data)
         if deserves_event(before, written):
             send_event(self._tools, written)
