@@ -285,8 +285,11 @@ class KubernetesCluster:
         query += [("command", part) for part in command]
         path = POD.path(namespace, pod, "exec") + "?" + urlencode(query)
         received: dict[int, bytearray] = {STDERR: bytearray(), STATUS: bytearray()}
+        frames = self._websockets.frames(
+            path, seconds, silence, source, only_reads=isinstance(command, ReadOnly)
+        )
         try:
-            async with aclosing(self._websockets.frames(path, seconds, silence, source)) as frames:
+            async with aclosing(frames):
                 async for channel, data in frames:
                     if channel == STDOUT:
                         await sink(data)

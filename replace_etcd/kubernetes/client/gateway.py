@@ -15,6 +15,8 @@ HOST = "connectgateway.googleapis.com"
 STREAMS = 8
 """Two streams remain for other people."""
 WAIT_SECONDS = 30.0
+WAIT_SECONDS_OF_CHANGE = 2.0
+"""A command that changes something has to start within the lease that its attempt has just checked."""
 PERMISSION = (
     "through the Connect gateway, a command in a pod also needs the IAM permission gkehub.gateway.stream"
 )
@@ -28,13 +30,13 @@ class Streams:
         self._free = asyncio.Semaphore(STREAMS)
 
     @asynccontextmanager
-    async def one(self) -> AsyncIterator[None]:
+    async def one(self, *, only_reads: bool) -> AsyncIterator[None]:
         """Wait for a free stream, and keep it during the block. `NotSent` says nothing about the pod."""
         if not self._is_gateway:
             yield
             return
         try:
-            async with asyncio.timeout(WAIT_SECONDS):
+            async with asyncio.timeout(WAIT_SECONDS if only_reads else WAIT_SECONDS_OF_CHANGE):
                 await self._free.acquire()
         except TimeoutError as error:
             raise NotSent(

@@ -34,13 +34,21 @@ class WebSockets:
         self._streams = Streams(connection.configuration.host)
 
     async def frames(
-        self, path: str, seconds: float, silence: float, source: Source | None = None
+        self,
+        path: str,
+        seconds: float,
+        silence: float,
+        source: Source | None = None,
+        *,
+        only_reads: bool = False,
     ) -> AsyncGenerator[tuple[int, bytes], None]:
         """Yield the channel and the data of each frame; raise `ConnectionBroken` if the stream does not end normally.
 
         Errors are converted here and not around the caller's sink, whose own errors (a full disk) are also OSErrors.
         """
-        async with self._streams.one():  # the wait for a stream is not the command's time
+        async with self._streams.one(
+            only_reads=only_reads
+        ):  # the wait for a stream is not the command's time
             end = asyncio.get_running_loop().time() + seconds
             try:
                 async with (

@@ -8,8 +8,10 @@ import aiohttp
 import pytest
 
 from replace_etcd.errors import NotSent
+from replace_etcd.etcd.client_pod import MAX_WAIT_SECONDS
 from replace_etcd.kubernetes.client import gateway
-from replace_etcd.kubernetes.client.websocket import WebSockets
+from replace_etcd.kubernetes.client.websocket import HANDSHAKE_SECONDS, WebSockets
+from replace_etcd.record.fence import LEFT_FOR_A_CHANGE
 from replace_etcd.runtime.token_bucket import TokenBucket
 
 MEMBERSHIP = "/v1/projects/1/locations/global/memberships/admin"
@@ -36,8 +38,8 @@ class Server:
         self.open -= 1
         return SimpleNamespace(type=aiohttp.WSMsgType.CLOSE)
 
-    async def run(self):
-        return [frame async for frame in self.sockets.frames("/exec", 600, 600)]
+    async def run(self, only_reads=True):
+        return [frame async for frame in self.sockets.frames("/exec", 600, 600, only_reads=only_reads)]
 
 
 @pytest.mark.parametrize(
@@ -51,15 +53,22 @@ async def test_commands_wait_for_a_stream_only_at_a_gateway(host, most):
     assert (await commands, server.most) == ([[]] * 32, most)
 
 
-async def test_command_that_gets_no_stream_is_not_sent(monkeypatch):
+@pytest.mark.parametrize(("only_reads", "limit"), [(True, "WAIT_SECONDS"), (False, "WAIT_SECONDS_OF_CHANGE")])
+async def test_command_that_gets_no_stream_is_not_sent(monkeypatch, only_reads, limit):
     server = Server(GATEWAYS[0])
     commands = asyncio.gather(*(server.run() for _ in range(gateway.STREAMS)))
     await server.is_full.wait()
-    monkeypatch.setattr(gateway, "WAIT_SECONDS", 0)
+    monkeypatch.setattr(gateway, "WAIT_SECONDS", None)
+    monkeypatch.setattr(gateway, limit, 0)
     with pytest.raises(NotSent, match="8 streams of the Connect gateway are in use"):
-        await server.run()
+        await server.run(only_reads)
     server.may_end.set()
     await commands
+
+
+def test_change_that_waits_for_a_stream_starts_within_its_lease():
+    waits = MAX_WAIT_SECONDS + gateway.WAIT_SECONDS_OF_CHANGE + HANDSHAKE_SECONDS
+    assert waits < LEFT_FOR_A_CHANGE.total_seconds()
 
 
 @pytest.mark.parametrize(
