@@ -84,14 +84,17 @@ async def pods_around(
     """Return pods of the namespace, among them all that matter.
 
     Those are the pods on the node, the pods with these `names` or label `selectors`, and the scheduled pods that can
-    use one of the `claims`. With `everywhere`, or without a node, they include every scheduled pod.
+    use one of the `claims`, with the first few that wait for a node. With `everywhere`, or without a node, they include
+    every scheduled pod.
     """
-    # In this order, a pod that is scheduled between the two requests is in the second list.
+    # In this order, a pod that is scheduled between the requests is in the last list.
     if node:
         first = await cluster.find(POD, namespace, fields=f"spec.nodeName!={node}", at_most=FEW)
     else:
         first = await unscheduled_pods(cluster, namespace)
     is_large = len(first) >= FEW
+    if is_large and node and claims:
+        first = [*first, *await unscheduled_pods(cluster, namespace)]
     if is_large and not everywhere:
         everywhere = not all(await gather(*(_is_on_one_node(cluster, namespace, each) for each in claims)))
     where = "spec.nodeName!=" if not node or (is_large and everywhere) else f"spec.nodeName={node}"

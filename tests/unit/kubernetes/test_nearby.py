@@ -73,7 +73,7 @@ async def test_small_namespace_is_read_completely(node):
 )
 async def test_pods_on_other_nodes_are_not_read_if_they_cannot_mount_the_volume(volume):
     cluster = with_pods(MANY, volume)
-    assert await names_around(cluster) == {"etcd-0", "beside", "repelled"}
+    assert await names_around(cluster) == {"etcd-0", "beside", "repelled", "waiting"}
     assert cluster.returned < MANY
     assert "elsewhere" in await names_around(cluster, everywhere=True)
 
