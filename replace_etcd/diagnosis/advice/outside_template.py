@@ -61,6 +61,12 @@ ACTIONS = (
     *((f"cannot {verb} resource", GRANT_EXEC) for verb in ("get", "create")),
     *((sign, ALLOW_EXEC) for sign in ("admission webhook", "ValidatingAdmissionPolicy")),
     ("is not valid for", "set tls-server-name in the kubeconfig to a name in the API server's certificate"),
+    ("failed calling webhook", "bring back the admission webhook that the error names"),
+    ("error dialing backend", "check the kubelet of the pod's node, and the API server's connection to it"),
+    *(
+        (f"exec was refused with {status}", "wait until the API server accepts requests again")
+        for status in (429, 500, 503, 504)
+    ),
     (
         "exec was refused",
         "let any proxy before the API server pass WebSockets, or bypass that proxy with NO_PROXY",

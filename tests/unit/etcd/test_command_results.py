@@ -100,6 +100,19 @@ def test_exec_errors_are_classified_and_have_a_remedy(
     assert str(remedy) in str(remedy_to_ask([str(error)]))
 
 
+@pytest.mark.parametrize(
+    ("refusal", "action"),
+    [
+        ("429: Too many requests", "wait until the API server"),
+        ("500: etcdserver: request timed out", "wait until the API server"),
+        ("503: error dialing backend: No agent available", "check the kubelet"),
+        ('500: Internal error occurred: failed calling webhook "a.example"', "admission webhook"),
+    ],
+)
+def test_server_error_of_an_exec_is_not_blamed_on_a_proxy(refusal: str, action: str) -> None:
+    assert action in remedy_to_ask([f"exec was refused with {refusal}"]).action
+
+
 def test_plain_error_message_is_kept():
     assert error_message("  Error: etcdserver: permission denied\n") == "Error: etcdserver: permission denied"
 

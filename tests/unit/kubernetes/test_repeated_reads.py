@@ -161,6 +161,25 @@ async def test_last_error_names_the_request_and_has_a_remedy():
     assert remedy_for_failed_check(caught.value).commands == ["kubectl get --raw=/readyz"]
 
 
+@pytest.mark.parametrize(
+    ("read", "status", "message", "action"),
+    [
+        ("dry run", 500, 'Internal error occurred: failed calling webhook "a.example": refused', "webhook"),
+        ("exec", 500, 'Internal error occurred: failed calling webhook "a.example": refused', "webhook"),
+        ("exec", 500, "error dialing backend: dial tcp 192.0.2.1:10250: i/o timeout", "kubelet"),
+        ("exec", 503, "error dialing backend: No agent available", "kubelet"),
+        ("log", 500, 'Get "https://192.0.2.1:10250/containerLogs/shop/a/etcd": EOF', "kubelet"),
+        ("exec", 500, "etcdserver: request timed out", "wait until the API server"),
+        ("exec", 429, "Too many requests", "wait until the API server"),
+    ],
+)
+async def test_remedy_is_for_the_server_that_has_failed(read, status, message, action):
+    async with client_of(Server(*[status] * 99, message=message).handle) as cluster:
+        with pytest.raises(ReplacementError) as caught:
+            await READS[read](cluster)
+    assert action in str(remedy_for_failed_check(caught.value))
+
+
 async def test_read_ends_after_a_silence_and_not_after_a_total_time(monkeypatch):
     """The test moves the loop's clock: each part of the body takes half of the limit."""
     loop, skipped, arrived = asyncio.get_running_loop(), [0.0], asyncio.Event()
