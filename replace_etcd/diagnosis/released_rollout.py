@@ -130,9 +130,13 @@ def check_strategy(stateful_set: StatefulSet) -> list[Check]:
 
 
 def remedy_to_stop(stateful_set: StatefulSet, rollout: Rollout, then: str = "diagnose again") -> Remedy:
-    """Return the patch that sets `OnDelete`. It notes the former strategy only if `recover` may finish that rollout."""
+    """Return the patch that sets `OnDelete`. It notes the former strategy only if `recover` may finish that rollout.
+
+    `recover` restarts every outdated pod, also below a partition.
+    """
     command, last = kubectl_commands.stop_rollouts(stateful_set), KEEP_STOPPED
-    if unknown_strategy(stateful_set) or kubectl_commands.is_without_claims(stateful_set):
+    is_staged = bool(stateful_set.update_strategy.partition)
+    if is_staged or unknown_strategy(stateful_set) or kubectl_commands.is_without_claims(stateful_set):
         last = KEEP_STOPPED if rollout.damage else kubectl_commands.strategy_afterwards(stateful_set)
     elif not rollout.damage:
         namespace, name = stateful_set.namespace, stateful_set.name

@@ -110,7 +110,8 @@ def strategy_afterwards(stateful_set: StatefulSet) -> str:
         return ""
     if is_without_claims(stateful_set):
         return f"keep updateStrategy OnDelete, because {LOSES_DATA}"
-    return f"set updateStrategy back to {strategy.type} once every member is healthy"
+    partition = f" with partition {strategy.partition}" if strategy.partition else ""
+    return f"set updateStrategy back to {strategy.type}{partition} once every member is healthy"
 
 
 def _replace_strategy(strategy: Object) -> Object:

@@ -52,6 +52,13 @@ def test_only_pods_that_the_strategy_reaches_count(strategy, restarted):
     assert stops_rollout(lost.next.remedy) is bool(restarted)
 
 
+def test_staged_rollout_is_not_left_to_a_repair_which_would_pass_its_partition():
+    observed = upgraded(OLD, OLD, DAMAGED, strategy=ROLLING | {"rollingUpdate": {"partition": 1}})
+    remedy = assess(observed, procedure=InPlace()).next.remedy
+    assert (stops_rollout(remedy), FORMER in remedy.commands[0]) == (True, False)
+    assert "back to RollingUpdate with partition 1 once" in remedy.advice.steps[-1].text
+
+
 @pytest.mark.parametrize(
     ("observed", "why"),
     [
