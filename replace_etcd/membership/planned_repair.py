@@ -2,11 +2,13 @@
 
 from collections.abc import Sequence
 
+from replace_etcd.cluster import POD
 from replace_etcd.diagnosis.repair.decision import as_changed
+from replace_etcd.errors import Conflict, Forbidden, Invalid
 from replace_etcd.kubernetes.nearby import nodes_around
 from replace_etcd.membership.planned_stops import check_memory
 from replace_etcd.membership.successors import why_successors_are_refused, why_successors_cannot_start
-from replace_etcd.models.plan import Check, Judged
+from replace_etcd.models.plan import SNAPSHOT, Check, Judged
 from replace_etcd.models.recovery import RecoveryTarget
 from replace_etcd.models.repair import Edit, Repair
 from replace_etcd.observation.reading import if_permitted
@@ -14,6 +16,8 @@ from replace_etcd.observation.value import Observation
 from replace_etcd.recovery.planned_template import with_planned_template
 from replace_etcd.recovery.repair.memory import with_limit_that_fits
 from replace_etcd.recovery.repair.plan import checks_of, further_permissions, with_repair
+from replace_etcd.recovery.volumes.pod import pod_for_dry_run, source_for_repair
+from replace_etcd.snapshot.room import why_snapshot_exceeds_limit
 from replace_etcd.toolbox import Toolbox
 
 
@@ -37,7 +41,26 @@ async def with_planned_repair(
     )
     repair, of_memory = await with_limit_that_fits(observed, repair, nodes, why_refused)
     target, of_template = with_planned_template(with_repair(target, repair), observed)
-    return Judged(target, [*of_memory, *await check_memory(tools, observed, target), *of_template])
+    checks = [*of_memory, *await check_memory(tools, observed, target), *of_template]
+    return Judged(target, [*checks, *await _check_limit_of_pod(tools, observed, target, repair)])
+
+
+async def _check_limit_of_pod(
+    tools: Toolbox, observed: Observation, target: RecoveryTarget, repair: Repair
+) -> list[Check]:
+    """Refuse a snapshot that the recovery Pod may not write. Members may restart before that snapshot is taken."""
+    if not repair.space or tools.settings.snapshot_dir is None:
+        return []
+    source = source_for_repair(target.members[0], tools.settings)
+    pod = pod_for_dry_run(target, observed.stateful_set.template, tools.settings, source)
+    try:
+        pod = await tools.cluster.create(POD, pod, observed.namespace, dry_run=True)
+    except (Conflict, Forbidden, Invalid):  # the check of the Pod's admission judges these
+        return []
+    failure = why_snapshot_exceeds_limit(pod, observed.health.database_size or repair.space.quota)
+    if failure is None:
+        return []
+    return [Check.refuse(SNAPSHOT, failure.statements, failure.remedies[0].then_start_again())]
 
 
 async def why_not_admitted(tools: Toolbox, target: RecoveryTarget, edits: Sequence[Edit] = ()) -> str:

@@ -14,7 +14,7 @@ from contextlib import suppress
 from datetime import UTC, datetime
 from urllib.parse import urlsplit
 
-from replace_etcd.cluster import CONFIG_MAP, POD, SERVICE
+from replace_etcd.cluster import POD, SERVICE
 from replace_etcd.diagnosis.advice.cautions import reasons_against_restart
 from replace_etcd.diagnosis.changes.owners import check_pause, check_upgrades, refuse_active
 from replace_etcd.diagnosis.changes.safe_start import before_a_start, has_option, pods_with_option
@@ -27,7 +27,7 @@ from replace_etcd.kubernetes.edits.field_owners import appliers
 from replace_etcd.kubernetes.edits.headless_service import is_ours_to_restore
 from replace_etcd.kubernetes.kubectl_commands import stop_rollouts
 from replace_etcd.kubernetes.nearby import nodes_to_place
-from replace_etcd.kubernetes.objects import ConfigMap, Container, NotFound, Object, PodTemplate, Service
+from replace_etcd.kubernetes.objects import Container, NotFound, Object, PodTemplate, Service
 from replace_etcd.kubernetes.pods.new_pod import new_pod, try_admission
 from replace_etcd.kubernetes.pods.utility_image import (
     NOT_ADMITTED,
@@ -55,7 +55,7 @@ from replace_etcd.recovery.clients import find_clients
 from replace_etcd.recovery.peer_urls.plan import check_advertised
 from replace_etcd.recovery.replicas import describe_members
 from replace_etcd.recovery.volumes.in_place import UNKNOWN_DIGEST, stopped_pod
-from replace_etcd.recovery.volumes.pod import LABEL, recovery_pod, source_for_repair
+from replace_etcd.recovery.volumes.pod import LABEL, pod_for_dry_run, source_for_repair
 from replace_etcd.settings import PUBLIC_UTILITY_IMAGE, Settings
 from replace_etcd.toolbox import Toolbox
 
@@ -388,9 +388,6 @@ async def _with_admitted_recovery_pod(
     copy of the data keeps etcd's limits.
     """
     template, settings = observed.stateful_set.template, tools.settings
-    # The run's record, the ConfigMap that is its lock, owns each recovery Pod. A placeholder serves for the dry run.
-    metadata = {"name": settings.record, "uid": "dry-run"}
-    record = ConfigMap({"apiVersion": "v1", "kind": CONFIG_MAP.kind, "metadata": metadata})
     etcd_limits = resource_choices(template, observed.container)[0].get("limits", {})
 
     def with_resources(resources: Object) -> RecoveryTarget:
@@ -398,9 +395,7 @@ async def _with_admitted_recovery_pod(
         return changed(target, resources=resources, etcd_resources=etcd_resources)
 
     async def refusal_of(resources: Object) -> str:
-        manifest = recovery_pod(
-            with_resources(resources), target.members[0], template, settings, record, source=source
-        )
+        manifest = pod_for_dry_run(with_resources(resources), template, settings, source)
         try:
             with suppress(Conflict):  # admitted, but an earlier run has left the Pod
                 await tools.cluster.create(POD, manifest, observed.namespace, dry_run=True)

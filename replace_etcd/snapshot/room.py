@@ -14,7 +14,7 @@ from replace_etcd.snapshot.file import space_needed
 WITHOUT_LIMIT = Remedy.of(
     "exempt that Pod from the policy that limits its emptyDir or its ephemeral storage",
     why="REPLACE_ETCD_POD_LABELS gives the Pod labels by which a policy can recognise it",
-)
+).otherwise("if a LimitRange sets that limit, raise its default for ephemeral-storage")
 
 
 def scratch_limit(pod: PodTemplate) -> int:

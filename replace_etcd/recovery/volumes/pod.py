@@ -11,6 +11,7 @@ the plan's data that every step gets. The *record* is the ConfigMap that is the 
 
 from urllib.parse import urlsplit
 
+from replace_etcd.cluster import CONFIG_MAP
 from replace_etcd.etcd.etcdctl import is_address
 from replace_etcd.kubernetes.objects import ConfigMap, Object, Pod, PodTemplate, Resource, StatefulSet, Volume
 from replace_etcd.kubernetes.placement.scheduling import HOSTNAME
@@ -129,6 +130,15 @@ def recovery_pod(
     name = recovery_pod_name(member, settings)
     labels = {LABEL: target.stateful_set}
     return pod_manifest(name, target, settings, spec, labels=labels, ownerReferences=[owner_of(record)])
+
+
+def pod_for_dry_run(
+    target: RecoveryTarget, template: PodTemplate, settings: Settings, source: Object | None
+) -> Pod:
+    """Return the first member's recovery Pod. A placeholder owns the Pod, since the record may not exist yet."""
+    metadata = {"name": settings.record, "uid": "dry-run"}
+    record = ConfigMap({"apiVersion": "v1", "kind": CONFIG_MAP.kind, "metadata": metadata})
+    return recovery_pod(target, target.members[0], template, settings, record, source=source)
 
 
 def _image_after_repair(target: RecoveryTarget, image: str) -> str:

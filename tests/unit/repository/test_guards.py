@@ -28,6 +28,7 @@ REFUSALS = {
 PREDICTED = {
     # guard: (the function that both call, the plan's check)
     "activities/repair_space:_must_allow_defragmentation": ("danger_to", "_dangers_of_defragmentation"),
+    "activities/repair_space:keep_history": ("space_needed", "with_planned_repair"),
     "activities/new_volume:_runbook_must_keep_pod_off": ("volume_fits", "_check_runbook"),
     "activities/snapshot:_begin": ("why_snapshot_exceeds_limit", "admit_own_pods"),
     "snapshot/on_worker:reserve": ("directory_problem", "ask_survivors"),

@@ -9,6 +9,8 @@ import pytest
 from activities import snapshot
 from replace_etcd.errors import PreconditionFailed, SnapshotRefused
 from replace_etcd.kubernetes.pods.utility_pod import SCRATCH, utility_pod
+from replace_etcd.membership.planned_repair import with_planned_repair
+from replace_etcd.models.repair import Repair, Space
 from replace_etcd.preflight.trials.admission import admit_own_pods
 from replace_etcd.recovery.volumes.volume import MemberVolume
 from replace_etcd.settings import Settings
@@ -17,6 +19,7 @@ from tests.support.doubles.planning import attempt_on, planning
 from tests.support.etcd.scripted_etcd import ScriptedEtcd
 from tests.support.kubernetes.webhooks import kyverno
 from tests.support.scripted.script import TARGET
+from tests.unit.diagnosis.installed import Installed, serves
 from tests.unit.membership.cluster import target_with
 
 MIB = 2**20
@@ -72,6 +75,21 @@ async def test_plan_refuses_the_snapshot_that_the_step_would_refuse(tmp_path, si
         attempt, situation.manifest, situation.procedure, target, joins_only=False
     )
     assert (check.verdict, "may write 100" in check.evidence) == (verdict, verdict == "refuse")
+
+
+@pytest.mark.parametrize(
+    ("size", "has_directory", "is_refused"), [(200, True, True), (1, True, False), (200, False, False)]
+)
+async def test_plan_of_a_repair_refuses_that_snapshot_before_any_restart(
+    tmp_path, size, has_directory, is_refused
+):
+    settings = Settings(snapshot_dir=tmp_path if has_directory else None)
+    tools = replace(UnderKyverno().tools(), settings=settings)
+    observed = Installed().observation(*[serves(db_size=size * MIB)] * 3)
+    repair = Repair(sentence="free space", space=Space(quota=size * MIB))
+    _, checks = await with_planned_repair(tools, observed, target_with(), repair)
+    refusals = [check for check in checks if check.verdict == "refuse"]
+    assert ["may write 100" in check.evidence for check in refusals] == [True] * is_refused
 
 
 async def test_step_begins_no_snapshot_beyond_the_limit(monkeypatch):
