@@ -34,6 +34,7 @@ def no_patience(monkeypatch):
 def under(webhook, *, is_outdated=False, **etcd):
     """Three pods that have passed the webhook. If they are outdated, the template has since lost `etcd`'s fields."""
     cluster = Cluster()
+    cluster.template["containers"][0]["command"] = ["etcd", "--data-dir=/data"]
     template = deepcopy(cluster.stateful_set["spec"]["template"])
     cluster.template["containers"][0] |= etcd
     for name in PODS:
