@@ -88,7 +88,7 @@ def _as_started(member: MemberEvidence, observed: Observation) -> Container:
 
 def _may_be_deleted(member: MemberEvidence, observed: Observation) -> bool:
     """A member that may answer may have data that its files lack, and a preStop hook may remove a running member."""
-    if not member.pod or member.pod.is_terminating or why_not_deleted(member):
+    if not member.pod or member.pod.is_terminating or why_not_deleted(member, observed):
         return False
     if not isinstance(states_in(observed)[member.name], Down):
         return False

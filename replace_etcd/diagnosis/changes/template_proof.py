@@ -95,7 +95,7 @@ def repair_of_unproved_template(observed: Observation, findings: Mapping[str, Fi
         for name, pod in failed.items()
         if pod.revision != own
         and findings[name].cause is not Cause.NODE_DOWN
-        and not why_not_deleted(observed.member(name))
+        and not why_not_deleted(observed.member(name), observed)
     ]
     why = "a replacement has to wait, because no member has run with the pod template"
     return Repair.of(

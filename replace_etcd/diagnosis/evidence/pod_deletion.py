@@ -3,19 +3,27 @@
 from replace_etcd.etcd.etcdctl import etcdctl
 from replace_etcd.kubernetes.objects import Pod, StatefulSet
 from replace_etcd.kubernetes.shapes import probes
-from replace_etcd.kubernetes.shapes.data_directory import data_ends_with_pod
+from replace_etcd.kubernetes.shapes.data_directory import data_ends_with_pod, may_be_in_empty_dir
 from replace_etcd.models.commands import EtcdctlInPod
 from replace_etcd.observation.value import MemberEvidence, Observation
 
 COMMAND_SECONDS = 600
 
 
-def why_not_deleted(member: MemberEvidence) -> str:
-    """Return why the member's pod has to stay; empty if its data outlives the pod."""
+def why_not_deleted(member: MemberEvidence, observed: Observation | None = None) -> str:
+    """Return why the member's pod has to stay; empty if its data outlives the pod.
+
+    Behind a start script, only what was `observed` shows the data directory.
+    """
     if any(claim.is_terminating for claim in member.claims):
         return "its claim is being deleted"
-    if not member.claims or (member.own_container and data_ends_with_pod(member.pod, member.container)):
+    pod = member.pod if member.own_container else None
+    if pod and observed:
+        pod = observed.as_started(pod)
+    if not member.claims or data_ends_with_pod(pod, member.container):
         return "its data would be deleted with it"
+    if pod and may_be_in_empty_dir(pod, member.container):
+        return "it is not known whether its data is in an emptyDir"
     return ""
 
 

@@ -111,7 +111,7 @@ def _instead_of_raising(
 ) -> Iterator[str]:
     """Yield what a person has to do, for each reason for which no run can raise the quota."""
     for member in observed.members:
-        if member.pod and not member.is_only_ready and (why := why_not_deleted(member)):
+        if member.pod and not member.is_only_ready and (why := why_not_deleted(member, observed)):
             yield f"move the data to an etcd with lasting volumes (no pod may restart, because {why})"
     if quota is None:
         yield "raise --quota-backend-bytes where it is set, and disarm the alarm (that value cannot be read)"

@@ -186,7 +186,7 @@ def _with_memory_of_members(observed: Observation, repair: Repair) -> Repair:
 
 def _data_outlives_pods(observed: Observation) -> bool:
     """Whether every member that answers would keep its data if its pod were deleted."""
-    return not any(why_not_deleted(member) for member in observed.members if member.status)
+    return not any(why_not_deleted(member, observed) for member in observed.members if member.status)
 
 
 def _why_working_pods_must_stay(
@@ -267,14 +267,14 @@ def _repair_of_failed_members(observed: Observation, findings: Findings) -> Repa
         starting = [
             pod for pod, finding in to_cure.items() if finding.cause is Cause.STARTING and pod not in idle
         ]
-        idle += [pod for pod in starting if not why_not_deleted(observed.member(pod))]
+        idle += [pod for pod in starting if not why_not_deleted(observed.member(pod), observed)]
     return _repair_from_changes([*changes.values()], failed=[*changes, *idle]) if changes else None
 
 
 def _is_stuck_in_start_script(member: MemberEvidence, observed: Observation) -> bool:
     """Whether a restarted container's start script has not reached etcd yet, and the pod may be deleted."""
     case = Case(member, observed.now)
-    has_failed = member.container_status.restarts and not why_not_deleted(member)
+    has_failed = member.container_status.restarts and not why_not_deleted(member, observed)
     return bool(has_failed and case.stage is PodStage.SILENT and case.has_only_script_log)
 
 
@@ -307,7 +307,7 @@ def _repair_of_full_database(observed: Observation, findings: Findings) -> Repai
     """
     repair = repair_of_space(observed)
     damaged = [pod for pod, finding in findings.items() if finding.cause is Cause.DAMAGED_DATA]
-    staying = [pod for pod in observed.following if why_not_deleted(observed.member(pod))]
+    staying = [pod for pod in observed.following if why_not_deleted(observed.member(pod), observed)]
     if repair is None:
         return None
     failed = [pod for pod in repair.failed if pod not in (*damaged, *staying)]
@@ -365,7 +365,9 @@ def _with_precautions(
     space = repair.space
     hook_harm = "" if has_never_formed(observed) else harm_of_hook(observed)
     down = [pod for pod in findings if pod not in repair.failed]
-    crashing = [pod for pod in down if _crashes_on_damaged_data(observed.member(pod), findings[pod])]
+    crashing = [
+        pod for pod in down if _crashes_on_damaged_data(observed.member(pod), findings[pod], observed)
+    ]
 
     # A probe that may kill members before the space is freed has to be suspended first, which takes restarts.
     probe_removals = _removals_of_killing_probes(observed, repair) if space and may_restart else []
@@ -430,10 +432,10 @@ def _probe_outruns_restarts(observed: Observation, hook_harm: str) -> bool:
     return False
 
 
-def _crashes_on_damaged_data(member: MemberEvidence, finding: Finding) -> bool:
+def _crashes_on_damaged_data(member: MemberEvidence, finding: Finding, observed: Observation) -> bool:
     """Whether the member crashes on damaged data that outlives its pod, so that a new pod would crash, too."""
     has_crashed = member.container_status.restarts and not member.status
-    return bool(has_crashed and finding.cause is Cause.DAMAGED_DATA and not why_not_deleted(member))
+    return bool(has_crashed and finding.cause is Cause.DAMAGED_DATA and not why_not_deleted(member, observed))
 
 
 def _suspensions(
@@ -526,7 +528,7 @@ def _obstacles_to(observed: Observation, repair: Repair) -> Iterator[Remedy]:
         would_be_deleted = (
             member.pod and member.name in to_restart and not (member.is_only_ready or repair.has_no_data)
         )
-        if would_be_deleted and (why := why_not_deleted(member)):
+        if would_be_deleted and (why := why_not_deleted(member, observed)):
             yield Remedy.of(f"do not delete {member.name}, because {why}")
     if why := why_members_would_not_return(observed, repair):
         yield Remedy.of(BY_NO_RUN, why=why)

@@ -85,7 +85,9 @@ def repair_of_names(observed: Observation, findings: Mapping[str, Finding]) -> R
         if not each.is_own_cause or each.cause is Cause.PROBE
     ]
     stuck = [
-        each.name for each in idle if not each.pod or (each.is_in_back_off and not why_not_deleted(each))
+        each.name
+        for each in idle
+        if not each.pod or (each.is_in_back_off and not why_not_deleted(each, observed))
     ]
     has_own_causes = len(idle) < len(findings)
     if not (stuck or has_own_causes or has_option(observed)):

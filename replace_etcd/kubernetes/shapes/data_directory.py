@@ -103,6 +103,13 @@ def data_ends_with_pod(pod: PodTemplate | None, container_name: str) -> bool:
         return False
 
 
+def may_be_in_empty_dir(pod: PodTemplate, container_name: str) -> bool:
+    """Whether the data directory is not known, and etcd's container may write to an emptyDir."""
+    container = pod.container_spec(container_name)
+    writable = [pod.volume(mount.name) for mount in container.mounts if not mount.is_read_only]
+    return data_directory(container) is None and any(volume.is_empty_dir for volume in writable)
+
+
 def data_directory_in_container(pod: PodTemplate, container_name: str) -> str:
     """Return the data directory's path in the etcd container; raise `NotFound` if it is not known."""
     container = pod.container_spec(container_name)

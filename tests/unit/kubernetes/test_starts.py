@@ -5,14 +5,16 @@ import json
 import os
 import shutil
 import subprocess
+from dataclasses import replace
 from types import SimpleNamespace
 
 import pytest
 
 from replace_etcd.cluster import CommandResult
 from replace_etcd.diagnosis.changes.quota import quota_of
+from replace_etcd.diagnosis.evidence.pod_deletion import why_not_deleted
 from replace_etcd.errors import Forbidden
-from replace_etcd.kubernetes.objects import NotFound, Pod, StatefulSet
+from replace_etcd.kubernetes.objects import Claim, NotFound, Pod, StatefulSet
 from replace_etcd.kubernetes.pods.new_pod import new_pod
 from replace_etcd.kubernetes.shapes.config_maps import ConfigMaps
 from replace_etcd.kubernetes.shapes.container_options import etcd_options
@@ -275,3 +277,23 @@ async def test_a_pod_shows_an_etcd_of_which_the_manifest_has_no_sign(tmp_path, f
     members = Members(tmp_path, called_store(image="kv"), flags=flags)
     assert read_etcd(members.made) is None
     assert await container_with_etcd(members, members.made.template, members.pods) == container
+
+
+@pytest.mark.parametrize(
+    ("flags", "said"),
+    [
+        (FLAGS, ""),
+        (f"{FLAGS} --data-dir /scratch/data", "its data would be deleted with it"),
+        ("", "it is not known whether its data is in an emptyDir"),
+    ],
+)
+async def test_a_pod_with_a_claim_and_an_empty_dir_is_deleted_only_if_etcd_has_shown_the_claim(
+    tmp_path, flags, said
+):
+    made = stateful_set(command=["sh", "-c", SCRIPT])
+    spec = made["spec"]["template"]["spec"]
+    spec["volumes"] = [{"name": "tmp", "emptyDir": {}}]
+    spec["containers"][0]["volumeMounts"].append({"name": "tmp", "mountPath": "/scratch"})
+    observed = await Members(tmp_path, made, flags=flags).observed()
+    member = replace(observed.members[0], claims=[Claim({"metadata": {"name": "disk-kube-etcd-0"}})])
+    assert why_not_deleted(member, observed) == said

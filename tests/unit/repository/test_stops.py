@@ -56,6 +56,8 @@ EXEMPT = {
         "kubernetes/pods/lifecycle:discard",
         "kubernetes/pods/next_volume:_delete",
         "recovery/volumes/pods:_with_image_of_etcd",
+        "utility/rehearsal:_delete_pod",
+        "utility/rehearsal:_run",
         "recovery/volumes/pods:mount",
         "utility/pod_of_run:delete_pod_of_run",
     ],
