@@ -3,14 +3,13 @@
 import os
 import subprocess
 from contextlib import ExitStack
-from functools import partial
-from types import SimpleNamespace
+from datetime import UTC, datetime
 
 import pytest
 
 from lab.binaries import distributed_etcd_folder, etcd_assets
 from replace_etcd.etcd.etcdctl import ENDPOINT_STATUS, etcdctl
-from replace_etcd.kubernetes.objects import Container
+from replace_etcd.kubernetes.objects import Container, StatefulSet
 from replace_etcd.kubernetes.shapes.etcdctl_access import accesses, without_env
 from replace_etcd.models.target import EtcdctlAccess
 from replace_etcd.observation import peers
@@ -71,8 +70,8 @@ def member(request, tmp_path_factory):
 
 
 def as_peer(container):
-    observed = SimpleNamespace(container=Container(container), namespace="space")
-    observed.option_of = partial(Observation.option_of, observed)
+    made = StatefulSet({"metadata": {"name": "etcd", "namespace": "space"}})
+    observed = Observation(made, [], datetime.now(UTC), container=Container(container))
     return peers._as_peer(EtcdctlAccess(endpoint=""), observed, "etcd-0")
 
 

@@ -378,10 +378,13 @@ def of_bitnami(name: str, value: str) -> Object:
     return made
 
 
+WITHOUT_SCRIPT = changed(sets.K0SMOTRON, EMPTY_DIR)
+WITHOUT_SCRIPT["spec"]["template"]["spec"]["containers"][0]["command"] = ["etcd", "--data-dir=/data"]
 CONDITIONS = {
+    "which only `plan` asks etcd": changed(sets.K0SMOTRON, EMPTY_DIR),
     "the image has the start scripts": changed(sets.BITNAMI, EMPTY_DIR),
     "no start script that restores": of_bitnami("ETCD_START_FROM_SNAPSHOT", "yes"),
-    "you first remove the failed member": changed(sets.K0SMOTRON, EMPTY_DIR),
+    "you first remove the failed member": WITHOUT_SCRIPT,
     "no other pod on the node": changed(sets.KAMAJI, HOST_PATH),
 }
 
