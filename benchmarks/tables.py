@@ -8,7 +8,7 @@ from pathlib import Path
 
 from benchmarks.diagnose import Diagnoses
 from benchmarks.fleet import REAL, Fleets
-from benchmarks.models import RESULTS, Comparison, Machine, Spread, Timing
+from benchmarks.models import RESULTS, Comparison, Crowded, Machine, Spread, Timing, WithErrors
 from lab.options import parse_size
 
 DOCUMENT = Path(__file__).parent.parent / "docs" / "contributors" / "benchmarks.md"
@@ -91,6 +91,30 @@ def _client_cell(timing: Timing) -> str:
     return seconds if timing.lost_leases is None else f"{seconds}; leases lost: {timing.lost_leases}"
 
 
+def crowd(result: Crowded) -> str:
+    """Return the bytes and the memory of each command, in the small lab and in the crowd."""
+    rows = []
+    for name, small in result.small.items():
+        large = result.large[name]
+        sizes = [_number(each.received_bytes / 10**6) for each in (small, large)]
+        peaks = [f"{each.peak_mib:.0f}" for each in (small, large)]
+        ratios = large.received_bytes / small.received_bytes, large.peak_mib / small.peak_mib
+        rows.append([f"`{name}`", *sizes, f"**{ratios[0]:.2f}**", *peaks, f"**{ratios[1]:.2f}**"])
+    head = ["command", "small, MB", "large, MB", "ratio", "small, MiB", "large, MiB", "ratio"]
+    return f"The large cluster has {result.crowd}.\n\n{table(head, rows)}"
+
+
+def errors(result: WithErrors) -> str:
+    """Return the time of a replacement without and with failing requests."""
+    rows = []
+    if (without := result.without_errors) and (ours := result.with_errors):
+        ratio = f"**{ours.seconds.median / without.seconds.median:.2f}**"
+        times = [shown(without.seconds), shown(ours.seconds), ratio]
+        rows.append([f"{result.share:.0%}", *times, str(ours.seconds.runs), _largest_parts(ours)])
+    head = ["failing requests", "without, s", "with, s", "ratio", "runs", "largest steps, s"]
+    return f"The machine's load was {result.machine.load:.0f} before the first run.\n\n{table(head, rows)}"
+
+
 def diagnoses(result: Diagnoses) -> str:
     """Return the times of `diagnose`."""
     rows = [[case, shown(seconds), str(seconds.runs)] for case, seconds in result.seconds.items()]
@@ -127,7 +151,10 @@ def conditions(machines: Mapping[str, Machine]) -> str:
     results = defaultdict[str, list[str]](list)
     for name, each in machines.items():
         hardware = f"{each.processor}, {each.cores} cores, {each.memory_gib:.0f} GiB"
-        results[f"{hardware}, Python {each.python}, {each.temporal}"].append(f"{name} (`{each.commit}`)")
+        etcd = f"etcd {each.etcd}" if each.etcd else "etcd's release not recorded"
+        results[f"{hardware}, Python {each.python}, {each.temporal}"].append(
+            f"{name} (`{each.commit}`, {etcd})"
+        )
     return table(("machine", "results"), [[machine, "; ".join(names)] for machine, names in results.items()])
 
 
@@ -142,10 +169,14 @@ def blocks(results: Path = RESULTS) -> dict[str, str]:
     recoveries = by_size("recovery")
     diagnosed = Diagnoses.model_validate_json((results / "diagnose.json").read_text())
     fleets = Fleets.model_validate_json((results / "fleet.json").read_text())
+    crowds = [Crowded.model_validate_json(file.read_text()) for file in results.glob("crowd.json")]
+    with_errors = WithErrors.model_validate_json((results / "errors.json").read_text())
     return {
         "summary": summary(replacements),
         "replacement": comparisons(replacements),
         "writes": writes(replacements),
+        "crowd": "".join(map(crowd, crowds)) or "No result is stored.",
+        "errors": errors(with_errors),
         "recovery": comparisons(recoveries),
         "diagnose": diagnoses(diagnosed),
         "fleet": fleet(fleets),
@@ -153,6 +184,8 @@ def blocks(results: Path = RESULTS) -> dict[str, str]:
             {
                 **{f"replacement, {_size_of(each)}": each.machine for each in replacements},
                 **{f"recovery, {_size_of(each)}": each.machine for each in recoveries},
+                **{"large cluster": each.machine for each in crowds},
+                "failing requests": with_errors.machine,
                 "diagnosis": diagnosed.machine,
                 "many replacements": fleets.machine,
             }
