@@ -184,7 +184,7 @@ def blocks(results: Path = RESULTS) -> dict[str, str]:
             {
                 **{f"replacement, {_size_of(each)}": each.machine for each in replacements},
                 **{f"recovery, {_size_of(each)}": each.machine for each in recoveries},
-                **{"large cluster": each.machine for each in crowds},
+                **({"large cluster": crowds[0].machine} if crowds else {}),
                 "failing requests": with_errors.machine,
                 "diagnosis": diagnosed.machine,
                 "many replacements": fleets.machine,
