@@ -12,6 +12,7 @@ from replace_etcd.kubernetes.objects import Container
 from replace_etcd.kubernetes.shapes.etcd_options import (
     CONFIG_FILE,
     KEPT,
+    SWITCHES,
     UNKNOWN,
     EtcdOptions,
     Source,
@@ -54,7 +55,8 @@ def in_manifest(container: Container) -> EtcdOptions:
             values[name] = f"$({reference.name})"
         elif reference or (container.env_from and not values[name]):
             del values[name]
-    return replace(options, values=values)
+    switches = {name: expand(values[name], container, "", "") for name in SWITCHES & values.keys()}
+    return replace(options, values=values | switches)
 
 
 def has_etcd_image(container: Container) -> bool:
