@@ -7,7 +7,6 @@ from replace_etcd.errors import NotYet, OutcomeUnknown
 from replace_etcd.etcd.client import output_of
 from replace_etcd.kubernetes.objects import Container, NotFound, Pod
 from replace_etcd.kubernetes.pods.wrapper import Programs, Wrapper
-from replace_etcd.kubernetes.shapes.config_maps import config_file_in
 from replace_etcd.kubernetes.shapes.known_shapes import has_start_scripts
 from replace_etcd.models.plan import Member
 from replace_etcd.models.recovery import Target
@@ -51,11 +50,11 @@ async def wrapper_for(
     """Return the wrapper for a member and its next pod; None if no script starts its etcd.
 
     Raises `NotFound` if something starts etcd whose options no wrapper can see. With `skips_scripts`, a script of ours
-    takes the place of the image's, and needs the wrapper only for a config file.
+    takes the place of the image's.
     """
     etcd = own.container_spec(target.container)
-    is_certain = bool(config_file_in(etcd)) if skips_scripts else is_behind_script(etcd)
-    if not is_certain and (skips_scripts or etcd.command):
+    is_certain = skips_scripts or is_behind_script(etcd)
+    if not is_certain and etcd.command:
         return None
     pod = await _running_member(tools, target, etcd, besides=own.name)
     try:
@@ -66,7 +65,7 @@ async def wrapper_for(
         if NO_SHELL not in str(error):
             raise
         if is_certain:
-            raise NotFound(f"{etcd.command_line[0]} starts etcd, and the image has no shell") from error
+            raise NotFound("another program starts etcd, and the image has no shell") from error
         return None
     found: dict[str, list[str]] = {}
     for line in output_of(f"looking for etcd's programs in {pod}", answer).splitlines():

@@ -18,7 +18,7 @@ from replace_etcd.kubernetes.pods.wrapper import Wrapper
 from replace_etcd.kubernetes.shapes.config_maps import config_file_in
 from replace_etcd.kubernetes.shapes.container_options import in_manifest
 from replace_etcd.kubernetes.shapes.etcd_options import variable_of
-from replace_etcd.kubernetes.shapes.known_shapes import MEMBER_ID_FILE, RUN_ETCD
+from replace_etcd.kubernetes.shapes.known_shapes import MEMBER_ID_FILE, RUN_ETCD, SCRIPTS
 from replace_etcd.kubernetes.shapes.pod_template import expand, owner_reference
 from replace_etcd.models.plan import Member
 from replace_etcd.models.recovery import Target
@@ -29,9 +29,12 @@ OWN_NAME = '"fieldPath": "metadata.name"'
 MEMBERS_NAME = '''"fieldPath": "metadata.labels['statefulset.kubernetes.io/pod-name']"'''
 REVISION = "controller-revision-hash"
 ON_CORDONED_NODE = {"key": "node.kubernetes.io/unschedulable", "operator": "Exists", "effect": "NoSchedule"}
+ENVIRONMENT = f"{SCRIPTS}/etcd-env.sh"
+"""Sets the scripts' data directory, which a template need not name."""
 _LEAVE_ID = (
-    f'mkdir -p -m 700 "$ETCD_DATA_DIR"; echo "$1" >"$ETCD_DATA_DIR{MEMBER_ID_FILE}";'
-    ' echo "ETCD_INITIAL_CLUSTER=$ETCD_INITIAL_CLUSTER" >"$ETCD_DATA_DIR/new_member_envs"'  # else run.sh guesses
+    f'data=$([ ! -f {ENVIRONMENT} ] || . {ENVIRONMENT} >/dev/null; echo "$ETCD_DATA_DIR");'
+    f' mkdir -p -m 700 "$data"; echo "$1" >"$data{MEMBER_ID_FILE}";'
+    ' echo "ETCD_INITIAL_CLUSTER=$ETCD_INITIAL_CLUSTER" >"$data/new_member_envs"'  # else run.sh guesses
 )
 _RUN_ETCD = "unset ETCD_ROOT_PASSWORD; exec etcd"
 WITHOUT_SCRIPTS = f"{_LEAVE_ID}; [ ! -x {RUN_ETCD} ] || exec {RUN_ETCD}; {_RUN_ETCD}"
@@ -81,7 +84,7 @@ def copy_of_member(
     """Return the Pod for the pod `own` that the StatefulSet would create, which no webhook has changed yet.
 
     The `held` pod is the owner, so the Pod cannot outlive the hold. `members` is the value of `--initial-cluster`. A
-    `script_id` is the new member's ID, if the image has start scripts that the Pod skips. Any other script needs a
+    `script_id` is the new member's ID, if the image has start scripts that the Pod skips. Every script needs a
     `wrapper`.
     """
     name = held.name

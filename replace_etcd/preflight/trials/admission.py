@@ -106,7 +106,8 @@ def _pods_of_run(
         own = new_pod(manifest.stateful_set, target.replica)
         held = manifest.pods[target.replica].with_fields({"status": {"phase": "Failed"}})
         on_own_claim = target.model_copy(update={"volume_to_leave": ""})
-        wrapper = ANY_WRAPPER if is_behind_script(own.container_spec(target.container)) else None
+        has_script = target.has_start_scripts or is_behind_script(own.container_spec(target.container))
+        wrapper = ANY_WRAPPER if has_script else None
         gated = GatedPod(own, held, on_own_claim, settings, "dry-run", 0, wrapper=wrapper)
         pods.append(gated.manifests()[arrangement])
     if not (target.has_one_pod or joins_only):

@@ -26,3 +26,16 @@ def test_the_image_does_not_guess_the_members(tmp_path):
         timeout=60,
     )
     assert (said, (data / "member_id").read_text()) == (f"{listed}\n", "abc\n")
+
+
+def test_the_id_is_left_in_the_data_directory_of_the_scripts_if_the_template_names_none(tmp_path):
+    run, environment, data = tmp_path / "run.sh", tmp_path / "etcd-env.sh", tmp_path / "data"
+    environment.write_text(f"export ETCD_DATA_DIR={data}\n")
+    run.write_text(RUN.replace("joined=", f". {environment}; joined="))
+    run.chmod(0o755)
+    script = WITHOUT_SCRIPTS.replace(RUN_ETCD, str(run)).replace(ENVIRONMENT, str(environment))
+    variables = {"PATH": os.defpath, "ETCD_INITIAL_CLUSTER": "a=b"}
+    said = subprocess.check_output(
+        ["/bin/bash", "-c", script, "bash", "abc"], env=variables, text=True, timeout=60
+    )
+    assert (said, (data / "member_id").read_text()) == ("a=b\n", "abc\n")
