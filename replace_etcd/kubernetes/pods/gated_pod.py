@@ -41,9 +41,10 @@ _RUN = (
 _RUN_ONCE = f"[ ! -e {STOPPED} ] || exit 0; {_RUN}"
 _VACATED = "VACATED_DIRECTORY"
 _OLD_ID, _PARENT = "REMOVED_MEMBER_ID", "PARENT_DIRECTORY"
+# A directory of another user stays, because a script that changes the user may be unable to create it.
 FORBID_WIPES = f"""
 : >{STOPPED} || exit
-[ -z "${{{_VACATED}:-}}" ] || rmdir "${_VACATED}" 2>/dev/null || :
+[ ! -O "${{{_VACATED}:-}}" ] || rmdir "${_VACATED}" 2>/dev/null || :
 [ -z "${{{_OLD_ID}:-}}" ] || for file in "${_PARENT}"/* "${_PARENT}"/.[!.]*; do
   [ -f "$file" ] && [ "$(head -c 64 "$file")" = "${_OLD_ID}" ] && rm -f "$file" || :
 done

@@ -29,7 +29,7 @@ _DISCOVERY = ("discovery", "discovery-srv", "discovery-srv-name", "discovery-end
 _UNSET = "rehearses='' name='' urls=''"
 """The line of the wrapper in which each Pod has its own values."""
 
-WRAPPER = rf"""#!/bin/sh
+WRAPPER = rf"""
 {_UNSET}
 dir={DIRECTORY} program=${{0##*/}}
 read -r _ _ _ _ _ session _ </proc/self/stat
@@ -232,7 +232,7 @@ class Wrapper:
         }
         head = " ".join(f"{key}={shlex.quote(value)}" for key, value in settings.items())
         with_programs = {mount.path: mount.json for path in paths if (mount := mount_of_file(etcd, path))}
-        command = ["/bin/sh", "-c", INSTALL, "sh", WRAPPER.replace(_UNSET, head, 1), *paths]
+        command = ["/bin/sh", "-c", INSTALL, "sh", "#!/bin/sh" + WRAPPER.replace(_UNSET, head, 1), *paths]
         return {
             "name": NAME,
             **etcd.only("image", "imagePullPolicy", "securityContext", "resources"),

@@ -3,7 +3,7 @@
 import os
 import subprocess
 
-from replace_etcd.kubernetes.pods.learner_pod import WITHOUT_SCRIPTS
+from replace_etcd.kubernetes.pods.learner_pod import ENVIRONMENT, WITHOUT_SCRIPTS
 from replace_etcd.kubernetes.shapes.known_shapes import RUN_ETCD
 
 RUN = """#!/bin/bash

@@ -21,11 +21,13 @@ INTENDED = {
     "SC2016": "a script is quoted for another shell",
 }
 INTENDED_IN_PYTHON = {
+    "SC1091": "the file is in etcd's image",
     "SC2015": "`A && B || stop` stops if either fails",
     "SC2034": "a preamble sets variables for all scripts",
     "SC2174": "only the data directory itself needs its mode",
     "SC2317": "a preamble defines functions for all scripts",
     "SC2329": "a preamble defines functions for all scripts",
+    "SC3045": "`read -d` runs only in an image without `tr`, whose shell is bash",
     "SC3067": "dash, bash and BusyBox have `test -O`",
 }
 
