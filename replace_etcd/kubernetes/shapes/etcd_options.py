@@ -29,7 +29,7 @@ KEPT = SWITCHES | {
     *("discovery", "discovery-srv", "discovery-endpoints"),
     *("quota-backend-bytes", "auto-compaction-mode", "auto-compaction-retention", "snapshot-count"),
     *("heartbeat-interval", "election-timeout", "max-request-bytes", "max-txn-ops"),
-    *("peer-cert-allowed-cn", "peer-cert-allowed-hostname"),
+    *("peer-cert-allowed-cn", "peer-cert-allowed-hostname", "peer-crl-file"),
     *_TLS_FILES,
     *(f"peer-{name}" for name in _TLS_FILES),
 }
