@@ -173,6 +173,17 @@ class Rehearsal:
             f"change the script so that it starts etcd as member {self.target.member_name} on an empty volume",
             why=KEEP_SURVIVORS,
         )
+        target = self.input.target
+        if others := ", ".join(name for name in target.replicas if name != self.target.replica):
+            remedy = remedy.because(
+                f"the script must not wait for {others}, because a stopped pod has no DNS name"
+            )
+        # The plan refuses a template that no pod has run. Further failed pods keep the survivors' template, because
+        # a held pod has no log that shows its options.
+        if not (target.is_removed or target.trial_claim):
+            remedy = remedy.then(
+                f"delete pod {target.replica} if you have edited the pod template, so that it runs the new script"
+            )
         return final_error(self.target, failure.with_remedies(remedy.then_start_again()))
 
     def _unseen(self, why: Failure) -> ReplacementError:
