@@ -7,7 +7,11 @@ from replace_etcd.errors import NotYet, OutcomeUnknown
 from replace_etcd.etcd.client import output_of
 from replace_etcd.kubernetes.objects import Container, NotFound, Pod
 from replace_etcd.kubernetes.pods.wrapper import Programs, Wrapper
-from replace_etcd.kubernetes.shapes.known_shapes import has_start_scripts
+from replace_etcd.kubernetes.shapes.known_shapes import (
+    DIRECTORY_OF_SCRIPTS,
+    MEMBER_ID_FILE,
+    has_start_scripts,
+)
 from replace_etcd.models.plan import Member
 from replace_etcd.models.recovery import Target
 from replace_etcd.runtime.gather import gather
@@ -35,6 +39,7 @@ for process in /proc/[0-9]*; do
   break
 done 2>/dev/null
 """
+HAS_ID_FILE = f'{DIRECTORY_OF_SCRIPTS}; [ ! -e "$data{MEMBER_ID_FILE}" ] || echo yes'
 
 
 def is_behind_script(etcd: Container) -> bool:
@@ -76,7 +81,16 @@ async def wrapper_for(
     if not (is_certain or "script" in found):
         return None
     programs = Programs(found["etcd"][0], tuple(found.get("other", ())), found["path"][0])
-    return Wrapper(programs, member.name, member.peer_urls, member.id)
+    leaves_id = skips_scripts and await _has_id_file(tools, target, pod)
+    return Wrapper(programs, member.name, member.peer_urls, member.id, leaves_id=leaves_id)
+
+
+async def _has_id_file(tools: Toolbox, target: Target, pod: str) -> bool:
+    """The new member's own pod should find the files with which a running member would restart."""
+    answer = await tools.cluster.execute(
+        target.user_cluster, pod, target.container, ReadOnly(["bash", "-c", HAS_ID_FILE]), seconds=ASK_SECONDS
+    )
+    return bool(output_of(f"looking for the member's ID in {pod}", answer).strip())
 
 
 async def _running_member(tools: Toolbox, target: Target, etcd: Container, *, besides: str) -> str:

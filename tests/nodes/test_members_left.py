@@ -30,6 +30,7 @@ async def left_by_the_hook(product, **options):
     chart = await Chart(product).install(**options)
     await chart.leave(PODS[2])
     await chart.leave(PODS[1])
+    await chart.kubectl("exec", PODS[0], "--", "touch", "/disk/db/member_id")  # as the original scripts do
     return chart
 
 

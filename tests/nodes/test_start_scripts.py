@@ -12,6 +12,8 @@ pytestmark = [*ON_REAL_NODES, pytest.mark.tier("all")]
 
 async def test_in_place_the_scripts_are_skipped_and_start_the_new_member_later(product):
     chart = await Chart(product).install()
+    for pod in ("vault-0", "vault-2"):  # as the original scripts do at their first start
+        await chart.kubectl("exec", pod, "--", "touch", "/disk/db/member_id")
     await chart.damage("hang")  # the container still runs, so the deletion runs its hook
     result = await chart.replace()
     assert result.plan.target.in_place

@@ -18,7 +18,7 @@ from replace_etcd.kubernetes.pods.wrapper import Wrapper
 from replace_etcd.kubernetes.shapes.config_maps import config_file_in
 from replace_etcd.kubernetes.shapes.container_options import in_manifest
 from replace_etcd.kubernetes.shapes.etcd_options import variable_of
-from replace_etcd.kubernetes.shapes.known_shapes import MEMBER_ID_FILE, RUN_ETCD, SCRIPTS
+from replace_etcd.kubernetes.shapes.known_shapes import DIRECTORY_OF_SCRIPTS, MEMBER_ID_FILE, RUN_ETCD
 from replace_etcd.kubernetes.shapes.pod_template import expand, owner_reference
 from replace_etcd.models.plan import Member
 from replace_etcd.models.recovery import Target
@@ -29,11 +29,8 @@ OWN_NAME = '"fieldPath": "metadata.name"'
 MEMBERS_NAME = '''"fieldPath": "metadata.labels['statefulset.kubernetes.io/pod-name']"'''
 REVISION = "controller-revision-hash"
 ON_CORDONED_NODE = {"key": "node.kubernetes.io/unschedulable", "operator": "Exists", "effect": "NoSchedule"}
-ENVIRONMENT = f"{SCRIPTS}/etcd-env.sh"
-"""Sets the scripts' data directory, which a template need not name."""
 _LEAVE_ID = (
-    f'data=$([ ! -f {ENVIRONMENT} ] || . {ENVIRONMENT} >/dev/null; echo "$ETCD_DATA_DIR");'
-    f' mkdir -p -m 700 "$data"; echo "$1" >"$data{MEMBER_ID_FILE}";'
+    f'{DIRECTORY_OF_SCRIPTS}; mkdir -p -m 700 "$data"; [ -z "$1" ] || echo "$1" >"$data{MEMBER_ID_FILE}";'
     ' echo "ETCD_INITIAL_CLUSTER=$ETCD_INITIAL_CLUSTER" >"$data/new_member_envs"'  # else run.sh guesses
 )
 _RUN_ETCD = "unset ETCD_ROOT_PASSWORD; exec etcd"
@@ -92,7 +89,8 @@ def copy_of_member(
     _disarm_probes_and_hooks(spec, own.container_index(target.container))
     pod = Pod({"spec": spec})
     if script_id:
-        pod = pod.with_container(_skipping_scripts(pod.container_spec(target.container), script_id))
+        left_id = "" if wrapper and not wrapper.leaves_id else script_id
+        pod = pod.with_container(_skipping_scripts(pod.container_spec(target.container), left_id))
     if script_id or not wrapper:
         pod = pod.with_container(_joining(pod.container_spec(target.container), members))
     if wrapper:

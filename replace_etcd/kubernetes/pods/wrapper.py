@@ -192,6 +192,8 @@ class Wrapper:
     peer_urls: list[str]
     member_id: str
     rehearses: bool = False
+    leaves_id: bool = True
+    """Whether the image's skipped scripts get the member's ID in a file. With that file they take another branch."""
 
     def around_etcd(self, pod: Pod, container: str, members: str) -> Pod:
         """Return the Pod in which this container's etcd starts with `members` as its `--initial-cluster`."""

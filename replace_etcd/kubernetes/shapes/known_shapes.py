@@ -39,6 +39,10 @@ ENTRYPOINT = (
     RUN_ETCD,
     f"{SCRIPTS}/etcd/healthcheck.sh",
 )
+DIRECTORY_OF_SCRIPTS = (
+    f'data=$([ ! -f {SCRIPTS}/etcd-env.sh ] || . {SCRIPTS}/etcd-env.sh >/dev/null; echo "$ETCD_DATA_DIR")'
+)
+"""In bash, sets `data` to the data directory of those scripts, which a template need not name."""
 CONFIG_FILE_OF_SCRIPTS = "/opt/bitnami/etcd/conf/etcd.yaml"
 """The scripts start etcd with this file if it exists."""
 VARIABLES_OF_SCRIPTS = ("ETCD_ON_K8S", "ETCD_DISASTER_RECOVERY", "ETCD_START_FROM_SNAPSHOT")
