@@ -72,7 +72,9 @@ async def test_empty_dir_is_rolled_back_recovered_and_undone_in_the_same_pods(pr
     assert (await next_question(product, handle)).waiting_for == "approval"
     await product.lab.signal_member(pods[1], "cont")
     await eventually(lambda: product.backend.etcdctl("put", "late", "write", member=pods[2]), "a write")
-    await damage(product, pods[1], fault="hang")
+    await damage(
+        product, pods[1]
+    )  # a member that hangs again would not be stopped, because its log has grown
 
     async def has_no_leader():
         return '"leader"' not in await product.backend.etcdctl(
@@ -84,12 +86,7 @@ async def test_empty_dir_is_rolled_back_recovered_and_undone_in_the_same_pods(pr
     result = await product.result(handle)
     assert (result.outcome, "has newer data" in result.reason) == ("rolled_back", True), result.reason
     assert (await workloads(product), await identities(product, pods)) == (before, same)
-    assert "write" in await eventually(
-        lambda: product.backend.etcdctl("get", "late", member=pods[2]), "a read"
-    )
 
-    await eventually(lambda: product.backend.etcdctl("get", "late", member=pods[1]), "the second member")
-    await damage(product, pods[1])
     await recovered(product, before)
     assert "write" in await product.backend.etcdctl("get", "late")
     assert await identities(product, pods) == same

@@ -140,7 +140,8 @@ async def test_survivor_comes_back_voter_stays_until_its_pod_can_start_and_a_del
             await is_gone(product, kind, name)
 
         # What a killed command leaves in a namespace whose deletion has taken the record.
-        metadata = {"name": FAILED, "finalizers": [FINALIZER]}
+        labels = {"statefulset.kubernetes.io/pod-name": FAILED}
+        metadata = {"name": FAILED, "labels": labels, "finalizers": [FINALIZER]}
         spec = {"containers": [{"name": "etcd", "image": "etcd"}], "schedulerName": "none"}
         await product.cluster.create(
             POD, {"apiVersion": "v1", "kind": "Pod", "metadata": metadata, "spec": spec}, NAMESPACE
