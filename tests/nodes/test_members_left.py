@@ -65,13 +65,16 @@ async def test_a_learner_that_cannot_start_is_rolled_back_and_the_next_run_adds_
     assert await chart.spec() == chart.before
 
 
-async def test_a_rollout_that_stands_continues_only_after_the_members_are_back(product):
-    """The rollout waits for the last pod, and goes on as soon as that pod is Ready. The claims are exclusive."""
+async def test_a_rollout_that_stands_is_halted_before_the_members_come_back(product):
+    """The rollout waits for the last pod, and would go on once that pod is Ready. The claims are exclusive."""
     chart = await left_by_the_hook(product, edit=exclusive)
     readiness = {"exec": {"command": ["etcdctl", "get", "key"]}, "periodSeconds": 1, "timeoutSeconds": 5}
     change = [{"op": "add", "path": "/spec/template/spec/containers/0/readinessProbe", "value": readiness}]
     await chart.kubectl("patch", "statefulset", "vault", "--type=json", "-p", json.dumps(change))
+    refused = await recover(product, "vault", "vault")
+    await carry_out(refused.plan, "no rollout", product.lab.kubeconfig, product.directory)
     before = await chart.spec()
+    assert before["updateStrategy"] == {"type": "OnDelete"}
 
     result = await recover(product, "vault", "vault")
     assert result.outcome == "recovered", result.reason
