@@ -30,6 +30,7 @@ _DENIED = re.compile(
 )
 """The errors of etcd's authentication. The prefix is `auth` where a release does not translate the error for gRPC."""
 PASSWORD_REJECTED = "authentication failed, invalid user ID or password"  # noqa: S105 - an error
+NO_PROGRAM = "executable file not found"
 _NO_CONTAINER = re.compile(r"container not found|container is not running|is not created or running")
 
 

@@ -5,6 +5,7 @@ import posixpath
 from replace_etcd.cluster import POD, ReadOnly
 from replace_etcd.errors import NotYet, OutcomeUnknown
 from replace_etcd.etcd.client import output_of
+from replace_etcd.etcd.command_results import NO_PROGRAM
 from replace_etcd.kubernetes.objects import Container, NotFound, Pod
 from replace_etcd.kubernetes.pods.wrapper import Programs, Wrapper
 from replace_etcd.kubernetes.shapes.known_shapes import (
@@ -18,7 +19,6 @@ from replace_etcd.runtime.gather import gather
 from replace_etcd.toolbox import Toolbox
 
 ASK_SECONDS = 10.0
-NO_SHELL = "executable file not found"
 # Every shell exports PWD or SHLVL, so either shows an entrypoint of the image that the manifest does not name.
 FIND_PROGRAMS = r"""
 read -r own </proc/self/mountinfo
@@ -67,7 +67,7 @@ async def wrapper_for(
             target.user_cluster, pod, etcd.name, ReadOnly(["sh", "-c", FIND_PROGRAMS]), seconds=ASK_SECONDS
         )
     except OutcomeUnknown as error:
-        if NO_SHELL not in str(error):
+        if NO_PROGRAM not in str(error):
             raise
         if is_certain:
             raise NotFound("another program starts etcd, and the image has no shell") from error

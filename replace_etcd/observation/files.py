@@ -8,6 +8,7 @@ from dataclasses import dataclass, replace
 
 from replace_etcd.cluster import NETWORK_POLICY, AdminCluster, ReadOnly
 from replace_etcd.errors import ClusterError, NotSent, NotStarted, OutcomeUnknown, ReplacementError
+from replace_etcd.etcd.command_results import NO_PROGRAM
 from replace_etcd.kubernetes.objects import Container, Resource
 from replace_etcd.kubernetes.pods.wipe import TOOLS
 from replace_etcd.kubernetes.shapes.config_maps import in_template
@@ -31,7 +32,6 @@ from replace_etcd.runtime.gather import gather
 from replace_etcd.toolbox import Toolbox
 
 READ_SECONDS = 10.0
-NO_PROGRAM = "executable file not found"
 OPTIONS = ("cert-file", "peer-cert-file", "client-cert-file", "trusted-ca-file", "peer-trusted-ca-file")
 _BY_SHELL = (
     'for file; do [ ! -e "$file" ] || while IFS= read -r line || [ -n "$line" ]; do printf "%s\\n" "$line"; done'

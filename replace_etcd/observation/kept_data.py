@@ -10,6 +10,7 @@ from dataclasses import dataclass, field
 
 from replace_etcd.cluster import CommandResult, ReadOnly
 from replace_etcd.errors import OutcomeUnknown, ReplacementError
+from replace_etcd.etcd.command_results import NO_PROGRAM
 from replace_etcd.etcd.etcdctl import belongs_to
 from replace_etcd.etcd.first_ids import DEFAULT_TOKEN, first_member_id
 from replace_etcd.kubernetes.objects import NotFound
@@ -28,7 +29,7 @@ from replace_etcd.kubernetes.shapes.config_maps import spec_as_started
 from replace_etcd.kubernetes.shapes.data_directory import data_directory_in_container, locate_data
 from replace_etcd.models.data_volume import DataVolume
 from replace_etcd.models.kept_data import KeptDirectory
-from replace_etcd.observation.files import NO_PROGRAM, READ_SECONDS
+from replace_etcd.observation.files import READ_SECONDS
 from replace_etcd.observation.value import MemberEvidence, Observation
 from replace_etcd.runtime.gather import gather
 from replace_etcd.toolbox import Toolbox

@@ -140,7 +140,7 @@ async def _of_process(cluster: AdminCluster, pod: Pod, container: str) -> EtcdOp
 
 async def _run(cluster: AdminCluster, pod: Pod, container: str, script: str, argument: str) -> str | None:
     """Return the output; None without a shell, a permission or a running container."""
-    command = ReadOnly(ReadOnly(["sh", "-c", script, "sh", argument]))
+    command = ReadOnly(["sh", "-c", script, "sh", argument])
     answer = await answer_of(
         partial(cluster.execute, pod.namespace, pod.name, container, command, seconds=READ_SECONDS)
     )

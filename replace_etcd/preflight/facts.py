@@ -7,6 +7,7 @@ from typing import Any, Self
 
 from replace_etcd.diagnosis.evidence.pod_deletion import in_pod
 from replace_etcd.etcd.client import BY_HAND_SECONDS
+from replace_etcd.etcd.command_results import NO_PROGRAM
 from replace_etcd.etcd.etcdctl import MemberStatus
 from replace_etcd.kubernetes.kubectl_commands import strategy_afterwards
 from replace_etcd.kubernetes.objects import (
@@ -32,7 +33,6 @@ from replace_etcd.models.record import Record
 from replace_etcd.models.remedy import Remedy
 from replace_etcd.models.steps import LONG_AGO
 from replace_etcd.models.target import OtherMember, ReplacementTarget, Survivor
-from replace_etcd.observation.files import NO_PROGRAM
 from replace_etcd.observation.value import Observation, of_objects
 from replace_etcd.preflight.failed_check import remedy_for_failed_check
 from replace_etcd.settings import Settings

@@ -19,7 +19,7 @@ from replace_etcd.kubernetes.ordinals import ordinal_of
 from replace_etcd.kubernetes.shapes import probes
 from replace_etcd.kubernetes.shapes.config_maps import spec_as_started
 from replace_etcd.kubernetes.shapes.container_options import etcd_options
-from replace_etcd.kubernetes.shapes.etcd_options import UNKNOWN
+from replace_etcd.kubernetes.shapes.etcd_options import DEFAULT_PEER_URL, UNKNOWN
 from replace_etcd.kubernetes.shapes.etcdctl_access import LOOPBACK
 from replace_etcd.kubernetes.shapes.known_shapes import accepts_learners
 from replace_etcd.models.commands import ours
@@ -28,7 +28,6 @@ from replace_etcd.models.remedy import Remedy
 from replace_etcd.models.repair import Repair
 from replace_etcd.observation.value import Observation
 
-DEFAULT_PEER_URL = "http://localhost:2380"
 WHICH_DATA = Remedy.of(
     "make sure that the remaining members have the right data, if they were started anew or with --force-new-cluster",
     why="etcd has a quorum, so restore nothing",

@@ -14,6 +14,7 @@ from typing import Any, Final, Self
 import yaml
 
 CONFIG_FILE = "config-file"
+DEFAULT_PEER_URL = "http://localhost:2380"
 _TLS_FILES = ("cert-file", "key-file", "client-cert-file", "client-key-file", "trusted-ca-file")
 SWITCHES = frozenset(
     {

@@ -10,6 +10,7 @@ from replace_etcd.kubernetes.shapes.container_options import OBSERVED
 from replace_etcd.kubernetes.shapes.data_directory import locate_data
 from replace_etcd.kubernetes.shapes.etcd_options import (
     CONFIG_FILE,
+    DEFAULT_PEER_URL,
     UNKNOWN,
     EtcdOptions,
     flags_in,
@@ -17,7 +18,6 @@ from replace_etcd.kubernetes.shapes.etcd_options import (
 )
 from replace_etcd.models.target import ReplacementTarget
 
-DEFAULT_PEER_URL = "http://localhost:2380"
 _LOOPBACK = ("localhost", "127.0.0.1", "::1")
 
 
