@@ -7,6 +7,8 @@ So the HTTP API leaves a receipt in the database for each name that it has verif
 event as verified only if that receipt exists.
 """
 
+from datetime import timedelta
+
 from activities import Activities
 from replace_etcd.audit.receipts import ONLY_OF_THE_API, with_provenance
 from replace_etcd.models import changed
@@ -18,7 +20,11 @@ from replace_etcd.step import step
 class AuditActivities(Activities):
     """Steps that use the audit database."""
 
-    @step(attempt=10, total=20, waits=True)
+    @step(
+        start_to_close_timeout=timedelta(seconds=10),
+        schedule_to_close_timeout=timedelta(seconds=20),
+        waits=True,
+    )
     async def append_audit_events(self, input: AuditInput) -> StepResult:
         """Append the events that the database does not have yet. Idempotent: each event of a run has a unique key."""
         if self._tools.audit is None:
@@ -32,7 +38,11 @@ class AuditActivities(Activities):
         appended = await self._tools.audit.append(events)
         return StepResult(note=f"{appended} of {len(input.events)} events were new")
 
-    @step(attempt=5, total=8, only_reads=True)
+    @step(
+        start_to_close_timeout=timedelta(seconds=5),
+        schedule_to_close_timeout=timedelta(seconds=8),
+        only_reads=True,
+    )
     async def check_approval(self, approval: AuditEvent) -> ApprovalChecked:
         """Find out whether the HTTP API has verified the name in an approval, or in another answer."""
         if self._tools.audit is None:

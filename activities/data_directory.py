@@ -11,6 +11,8 @@ that locks the etcd, and `check_before_change` fails if a later attempt has take
 pod that our finalizer keeps stopped, and so does not use its volume.
 """
 
+from datetime import timedelta
+
 from temporalio import activity
 
 from activities import Activities
@@ -84,7 +86,11 @@ def _summary(input: UtilityPodInput) -> str:
 class DataDirectoryActivities(Activities):
     """The step that wipes the data directory."""
 
-    @step(_summary, attempt=400, total=1800)
+    @step(
+        _summary,
+        start_to_close_timeout=timedelta(seconds=400),
+        schedule_to_close_timeout=timedelta(minutes=30),
+    )
     async def clean_data_directory(self, input: UtilityPodInput) -> LeftInPlace:
         """Empty the data directory, including dot files, and verify that it is empty.
 
@@ -198,7 +204,12 @@ def belongs_to_member(log: bytes, member_id: str) -> bool:
 class OldDataActivities(Activities):
     """Deletes the old data at the end of a replacement. The wipe keeps that data if the failure's cause is unknown."""
 
-    @step("delete the old data on {target.claim}", attempt=240, total=MONTH, waits=True)
+    @step(
+        "delete the old data on {target.claim}",
+        start_to_close_timeout=timedelta(minutes=4),
+        schedule_to_close_timeout=MONTH,
+        waits=True,
+    )
     async def delete_old_data(self, input: StepInput) -> LeftInPlace:
         """Delete the directory with the old data.
 

@@ -13,6 +13,7 @@ The *target* has the pod and the node as the plan has seen them, and its `user_c
 """
 
 import time
+from datetime import timedelta
 
 from activities import Activities
 from replace_etcd.cluster import CLAIM, LEASE, NODE, POD, Kind, Patch
@@ -55,7 +56,11 @@ TERMINATED_SECONDS = 30.0
 class DeadNodeActivities(Activities):
     """The steps that act on a dead node and its pod."""
 
-    @step("taint {target.node} as out of service", attempt=60, total=400)
+    @step(
+        "taint {target.node} as out of service",
+        start_to_close_timeout=timedelta(minutes=1),
+        schedule_to_close_timeout=timedelta(seconds=400),
+    )
     async def taint_dead_node(self, input: NodeDownInput) -> StepResult:
         """Set the out-of-service taint, with an annotation that says who needs it and why. Done if the node has it.
 
@@ -78,7 +83,11 @@ class DeadNodeActivities(Activities):
             return StepResult(note=f"somebody else has set the taint {KEY}, which stays")
         return StepResult(note=f"{target.node} has the taint {KEY} until {target.replica} has started")
 
-    @step(attempt=240, total=600, waits=True)
+    @step(
+        start_to_close_timeout=timedelta(minutes=4),
+        schedule_to_close_timeout=timedelta(minutes=10),
+        waits=True,
+    )
     async def delete_pod_of_dead_node(self, input: NodeDownInput) -> StepResult:
         """Force-delete the failed pod, and wait until the re-created pod is scheduled.
 
@@ -111,8 +120,8 @@ class DeadNodeActivities(Activities):
 
     @step(
         "wait until {target.replica} has started on another node",
-        attempt=TURN_SECONDS + 60,
-        total=900,
+        start_to_close_timeout=timedelta(seconds=TURN_SECONDS + 60),
+        schedule_to_close_timeout=timedelta(minutes=15),
         waits=True,
         interruptible=True,
         only_reads=True,
@@ -229,7 +238,12 @@ class VolumeClaimActivities(Activities):
     (https://kubernetes.io/docs/concepts/storage/persistent-volumes/#retain).
     """
 
-    @step("keep {target.volume_to_leave}, and recreate {target.claim}", attempt=180, total=1800, waits=True)
+    @step(
+        "keep {target.volume_to_leave}, and recreate {target.claim}",
+        start_to_close_timeout=timedelta(minutes=3),
+        schedule_to_close_timeout=timedelta(minutes=30),
+        waits=True,
+    )
     async def release_volume_claim(self, input: StepInput) -> LeftInPlace:
         """Retain the old volume, reserve the new one, delete the claim, and wait until the new pod is scheduled.
 

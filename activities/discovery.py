@@ -5,6 +5,8 @@ StatefulSets. For one namespace (`user_cluster`), the result can include an unfi
 read from the ConfigMap that locks the etcd.
 """
 
+from datetime import timedelta
+
 from activities import Activities
 from replace_etcd.kubernetes.cluster_identity import identify
 from replace_etcd.models import changed
@@ -22,7 +24,12 @@ MOST_TO_COMPARE = 20
 class DiscoveryActivities(Activities):
     """The step that finds etcd StatefulSets."""
 
-    @step(attempt=30, total=60, priority=FIRST, only_reads=True)
+    @step(
+        start_to_close_timeout=timedelta(seconds=30),
+        schedule_to_close_timeout=timedelta(minutes=1),
+        priority=FIRST,
+        only_reads=True,
+    )
     async def discover_etcd(self, request: DiscoveryRequest) -> DiscoveryResult:
         """List the etcd StatefulSets, and report where the worker lacks the permission to search."""
         # `describe` recognises an etcd by its manifest, and says why no member of it could be replaced, if so.

@@ -10,6 +10,7 @@ import asyncio
 import os
 from collections.abc import AsyncIterator
 from contextlib import suppress
+from datetime import timedelta
 
 from activities import Activities
 from replace_etcd.cluster import STATEFUL_SET
@@ -62,7 +63,12 @@ MEMBERS_SECONDS = 20.0
 class DoctorActivities(Activities):
     """The activity that checks the worker's own setup."""
 
-    @step(attempt=30, total=60, priority=FIRST, only_reads=True)
+    @step(
+        start_to_close_timeout=timedelta(seconds=30),
+        schedule_to_close_timeout=timedelta(minutes=1),
+        priority=FIRST,
+        only_reads=True,
+    )
     async def diagnose(self, request: DoctorRequest) -> DoctorResult:
         """Run every check of the worker's setup. An error in a check is reported as a refusal, and the others run."""
         user_cluster = request.user_cluster or ""

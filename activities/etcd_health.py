@@ -5,6 +5,8 @@ an etcd with Ready pods may still refuse every write, so the result counts such 
 request names one namespace (`user_cluster`), the members there are always asked.
 """
 
+from datetime import timedelta
+
 from activities import Activities
 from replace_etcd.kubernetes.cluster_identity import identify_for_plan
 from replace_etcd.models.survey import SurveyRequest, SurveyResult
@@ -19,7 +21,12 @@ NARROW = "ask for one namespace, one node, or only the failed"
 class SurveyActivities(Activities):
     """The step that finds failed members."""
 
-    @step(attempt=45, total=70, priority=FIRST, only_reads=True)
+    @step(
+        start_to_close_timeout=timedelta(seconds=45),
+        schedule_to_close_timeout=timedelta(seconds=70),
+        priority=FIRST,
+        only_reads=True,
+    )
     async def survey_etcd(self, request: SurveyRequest) -> SurveyResult:
         """List the etcd clusters that match the request's filters, with their health, the most endangered first."""
         tools = self._tools

@@ -15,6 +15,7 @@ attempt's lease. The runbook's procedure edits the StatefulSet to `OnDelete` and
 `guarded_edit` makes that edit again if somebody reverts it, because a rollout would restart survivors.
 """
 
+from datetime import timedelta
 from functools import partial
 
 from temporalio import activity
@@ -90,7 +91,9 @@ class EtcdMemberActivities(Activities):
     """Activities that change the etcd membership, or wait for a change to take effect."""
 
     @step(
-        "remove member {target.member_id} ({target.member_name})", attempt=MONTH, total=400, reads_data=True
+        "remove member {target.member_id} ({target.member_name})",
+        start_to_close_timeout=MONTH,
+        retry_for=timedelta(seconds=400),
     )
     async def remove_member(self, input: RemovalInput) -> MemberRemoved:
         """Remove the member with the target's ID. Idempotent: done if no survivor lists that ID.
@@ -259,7 +262,11 @@ class EtcdMemberActivities(Activities):
         except (OutcomeUnknown, Unreachable) as error:
             report_progress(error.failure.prefixed("member remove gave no answer"))
 
-    @step("disarm the alarm of the removed member", attempt=MONTH, total=900, reads_data=True)
+    @step(
+        "disarm the alarm of the removed member",
+        start_to_close_timeout=MONTH,
+        retry_for=timedelta(minutes=15),
+    )
     async def disarm_alarm_of_removed_member(self, input: StepInput) -> StepResult:
         """Disarm the alarms of the removed member, which keep etcd from accepting writes. Done if no alarm is active.
 
@@ -290,7 +297,7 @@ class EtcdMemberActivities(Activities):
             output_of("etcdctl alarm disarm", await self._survivors.run_in_any(target, ["alarm", "disarm"]))
         return StepResult(note=str(alarms[0]))
 
-    @step("check whether a removal was sent", attempt=120, priority=FIRST)
+    @step("check whether a removal was sent", start_to_close_timeout=timedelta(minutes=2), priority=FIRST)
     async def settle_removal(self, input: StepInput) -> RemovalSettled:
         """Find out whether a removal may have taken effect or still may, after all attempts to remove have ended.
 
@@ -316,7 +323,9 @@ class EtcdMemberActivities(Activities):
         listed = await removal.is_still_listed(self._survivors, input.target) if may_be_sent else None
         return RemovalSettled(may_be_sent=may_be_sent, is_removed=listed is False)
 
-    @step("find the changes from before the reset", attempt=120, priority=FIRST)
+    @step(
+        "find the changes from before the reset", start_to_close_timeout=timedelta(minutes=2), priority=FIRST
+    )
     async def recall_what_was_begun(self, input: StepInput) -> EarlierChanges:
         """After a workflow reset, find what the earlier run changed and whether it can be rolled back. Read-only.
 
@@ -355,7 +364,7 @@ class EtcdMemberActivities(Activities):
         with reporting(LATE_REMOVAL):
             return await removal.determine_outcome(self._survivors, target)
 
-    @step(_summary_of_addition, attempt=MONTH, total=900, reads_data=True)
+    @step(_summary_of_addition, start_to_close_timeout=MONTH, retry_for=timedelta(minutes=15))
     async def add_member(self, input: StepInput) -> MemberAdded:
         """Add the new member with the old member's peer URLs, or wait until the etcd image has added it.
 
@@ -393,7 +402,12 @@ class EtcdMemberActivities(Activities):
             await attempt.write_down(new_member_id=added.member_id)
         return added
 
-    @step("promote {new_member_id} when in sync", attempt=MONTH, total=MONTH, waits=True)
+    @step(
+        "promote {new_member_id} when in sync",
+        start_to_close_timeout=MONTH,
+        schedule_to_close_timeout=MONTH,
+        waits=True,
+    )
     async def promote_member(self, input: NewMemberInput) -> StepResult:
         """Wait until the learner is in sync, and promote it. Done if the new member is a voter.
 
@@ -429,7 +443,12 @@ class EtcdMemberActivities(Activities):
             )
         return done
 
-    @step("wait for voter {new_member_id}", attempt=MONTH, total=MONTH, waits=True)
+    @step(
+        "wait for voter {new_member_id}",
+        start_to_close_timeout=MONTH,
+        schedule_to_close_timeout=MONTH,
+        waits=True,
+    )
     async def wait_for_voter(self, input: NewMemberInput) -> MembersSeen:
         """Wait until the new member is a healthy voter of a quorum, in a Ready pod with `existing`.
 

@@ -13,6 +13,7 @@ change.
 """
 
 import time
+from datetime import timedelta
 
 from activities import Activities
 from replace_etcd.cluster import POD, STATEFUL_SET
@@ -53,10 +54,9 @@ class InPlaceActivities(Activities):
 
     @step(
         lambda input: f"stop {', '.join(input.target.replicas)}",
-        attempt=MONTH,
-        total=400,
+        start_to_close_timeout=MONTH,
+        retry_for=timedelta(seconds=400),
         interruptible=True,
-        reads_data=True,
     )
     async def hold_failed_pod(self, input: WatchInput) -> StepResult:
         """Stop the failed pods, and keep the StatefulSet from creating them again. Done if they are held.
@@ -82,7 +82,11 @@ class InPlaceActivities(Activities):
             await gather(*(self._hold(attempt, each) for each in target.each_replica))
         return StepResult(note=f"the finalizer {held_pod.FINALIZER} keeps the pod")
 
-    @step("remove the other failed members", attempt=120, total=900)
+    @step(
+        "remove the other failed members",
+        start_to_close_timeout=timedelta(minutes=2),
+        schedule_to_close_timeout=timedelta(minutes=15),
+    )
     async def remove_other_members(self, input: StepInput) -> StepResult:
         """etcd adds no member while another is disconnected. Idempotent: done if no survivor lists these IDs."""
         target = input.target
@@ -104,7 +108,12 @@ class InPlaceActivities(Activities):
             note=", ".join(f"{each.member_id} ({each.replica})" for each in target.other_members)
         )
 
-    @step("run the new member in a Pod of ours, until it is a voter", attempt=MONTH, total=MONTH, waits=True)
+    @step(
+        "run the new member in a Pod of ours, until it is a voter",
+        start_to_close_timeout=MONTH,
+        schedule_to_close_timeout=MONTH,
+        waits=True,
+    )
     async def run_learner(self, input: NewMemberInput) -> StepResult:
         """Start the new member in the learner Pod, and promote the member once it serves. Done if it is a voter.
 
@@ -130,7 +139,12 @@ class InPlaceActivities(Activities):
             await wait_until(reached, f"the new member {new_id}", tools=self._tools, seconds=seconds)
         return StepResult(note=f"{new_id} is a voter")
 
-    @step("hand over to the StatefulSet's pod {target.replica}", attempt=120, total=900, waits=True)
+    @step(
+        "hand over to the StatefulSet's pod {target.replica}",
+        start_to_close_timeout=timedelta(minutes=2),
+        schedule_to_close_timeout=timedelta(minutes=15),
+        waits=True,
+    )
     async def hand_over_member(self, input: HandOverInput) -> StepResult:
         """Delete the learner Pod, and release the member's own pod. Done if neither exists.
 
@@ -145,14 +159,25 @@ class InPlaceActivities(Activities):
             creation = await hand_over(learner)
         return StepResult(note=str(creation))
 
-    @step("restore Service {target.service_to_widen}", attempt=90, total=900, gives_back=True)
+    @step(
+        "restore Service {target.service_to_widen}",
+        start_to_close_timeout=timedelta(seconds=90),
+        schedule_to_close_timeout=timedelta(minutes=15),
+        restores=True,
+    )
     async def restore_service(self, input: StepInput) -> StepResult:
         """Let the Service publish only Ready pods again. Done unless the Service has our annotation."""
         async with fenced(self._tools, input, defer=True) as attempt:
             await restore_headless_service(self._tools, attempt, input.target)
         return StepResult()
 
-    @step("let {target.replica} start again", attempt=90, total=900, gives_back=True, priority=FIRST)
+    @step(
+        "let {target.replica} start again",
+        start_to_close_timeout=timedelta(seconds=90),
+        schedule_to_close_timeout=timedelta(minutes=15),
+        restores=True,
+        priority=FIRST,
+    )
     async def release_failed_pod(self, input: StepInput) -> StepResult:
         """Undo `hold_failed_pod`. Idempotent: only our finalizer and our edit of the Service are removed."""
         target = input.target

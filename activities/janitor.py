@@ -74,7 +74,12 @@ WITHOUT_PLAN = Failure(
 class JanitorActivities(Activities):
     """Steps of `RestoreInterruptedReplacement`."""
 
-    @step(attempt=60, total=180, priority=FIRST, only_reads=True)
+    @step(
+        start_to_close_timeout=timedelta(minutes=1),
+        schedule_to_close_timeout=timedelta(minutes=3),
+        priority=FIRST,
+        only_reads=True,
+    )
     async def find_interrupted_replacements(self, search: Search) -> RecordsFound:
         """Read every record, and ask Temporal for the state of the record's run.
 
@@ -98,7 +103,11 @@ class JanitorActivities(Activities):
             ),
         )
 
-    @step(attempt=150, total=900, priority=FIRST)
+    @step(
+        start_to_close_timeout=timedelta(seconds=150),
+        schedule_to_close_timeout=timedelta(minutes=15),
+        priority=FIRST,
+    )
     async def take_over_record(self, input: TakeOverInput) -> TakenOver:
         """Take over the record by compare-and-swap, after the lease of its last holder has expired.
 
@@ -133,7 +142,11 @@ class JanitorActivities(Activities):
         note = f"nodes may not be read, so if the run has tainted {target.node} as out of service, that taint stays"
         return changed(target, node_uid=UNSEEN), note
 
-    @step(attempt=150, total=900, priority=FIRST)
+    @step(
+        start_to_close_timeout=timedelta(seconds=150),
+        schedule_to_close_timeout=timedelta(minutes=15),
+        priority=FIRST,
+    )
     async def take_over_recovery(self, input: TakeOverInput) -> RecoveryTakenOver:
         """Like `take_over_record`, for the record of a recovery."""
         record = await self._of_recoveries._take(input)
@@ -154,7 +167,11 @@ class JanitorActivities(Activities):
             typed_failure=state,
         )
 
-    @step(attempt=30, total=60, priority=FIRST)
+    @step(
+        start_to_close_timeout=timedelta(seconds=30),
+        schedule_to_close_timeout=timedelta(minutes=1),
+        priority=FIRST,
+    )
     async def protect_stuck_replacement(self, input: ProtectInput) -> StepResult:
         """Log an error about a stuck replacement, and re-create its PodDisruptionBudget if that is missing.
 

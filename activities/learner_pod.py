@@ -13,6 +13,7 @@ made from it. `fenced` takes the run's lock, a ConfigMap, so that a stale attemp
 """
 
 from dataclasses import replace
+from datetime import timedelta
 
 from activities import Activities
 from replace_etcd.cluster import POD
@@ -57,11 +58,10 @@ class LearnerPodActivities(Activities):
 
     @step(
         "start the new member's Pod with {target.claim}, but not yet its etcd",
-        attempt=MONTH,
-        total=400,
+        start_to_close_timeout=MONTH,
+        retry_for=timedelta(seconds=400),
         waits=True,
         interruptible=True,
-        reads_data=True,
     )
     async def create_learner_pod(self, input: StepInput) -> UtilityPodReady:
         """Rehearse a start script, create the Pod, wait until only the gate stops its etcd, and test the wipe.
@@ -103,7 +103,14 @@ class LearnerPodActivities(Activities):
             await note_history(attempt, input, ready)
         return ready
 
-    @step("delete the new member's Pod", attempt=120, total=900, waits=True, gives_back=True, priority=FIRST)
+    @step(
+        "delete the new member's Pod",
+        start_to_close_timeout=timedelta(minutes=2),
+        schedule_to_close_timeout=timedelta(minutes=15),
+        waits=True,
+        restores=True,
+        priority=FIRST,
+    )
     async def delete_learner_pod(self, input: StepInput) -> LeftInPlace:
         """Undo `create_learner_pod`. Idempotent: the Pod is deleted by UID, and a missing Pod counts as deleted."""
         for name in map(rehearsal_pod_name, input.target.replicas):

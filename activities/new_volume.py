@@ -9,6 +9,8 @@ the run's lock, a ConfigMap, so that a stale attempt changes nothing. No retry f
 back or, after the removal, waits for a person.
 """
 
+from datetime import timedelta
+
 from activities import Activities
 from replace_etcd.cluster import CLAIM, NODE, POD, VOLUME
 from replace_etcd.errors import Forbidden, Invalid, NotYet, PreconditionFailed
@@ -54,8 +56,8 @@ class NewVolumeActivities(Activities):
 
     @step(
         "try a new volume for {target.replica}",
-        attempt=300,
-        total=400,
+        start_to_close_timeout=timedelta(minutes=5),
+        schedule_to_close_timeout=timedelta(seconds=400),
         waits=True,
         interruptible=True,
     )
@@ -110,10 +112,10 @@ class NewVolumeActivities(Activities):
 
     @step(
         "delete the trial of the new volume",
-        attempt=200,
-        total=900,
+        start_to_close_timeout=timedelta(seconds=200),
+        schedule_to_close_timeout=timedelta(minutes=15),
         waits=True,
-        gives_back=True,
+        restores=True,
         priority=FIRST,
     )
     async def discard_new_volume(self, input: StepInput) -> StepResult:
@@ -125,7 +127,11 @@ class NewVolumeActivities(Activities):
             typed_is_idle=not freed,
         )
 
-    @step("move the leadership away from {target.replica}", attempt=60, total=300)
+    @step(
+        "move the leadership away from {target.replica}",
+        start_to_close_timeout=timedelta(minutes=1),
+        schedule_to_close_timeout=timedelta(minutes=5),
+    )
     async def move_leadership(self, input: StepInput) -> StepResult:
         """Make another member the leader, because the removal of a leader stalls writes. Done if another leads."""
         target = input.target

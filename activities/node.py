@@ -19,7 +19,7 @@ import time
 from collections.abc import Callable
 from contextlib import suppress
 from dataclasses import replace
-from datetime import UTC, datetime
+from datetime import UTC, datetime, timedelta
 from functools import partial
 
 from temporalio import activity
@@ -81,7 +81,7 @@ from replace_etcd.record.template_guard import (
     guarded_while_waiting,
 )
 from replace_etcd.runtime.gather import gather
-from replace_etcd.step import FIRST, MONTH, report_progress, step
+from replace_etcd.step import FIRST, MONTH, RequestLimit, report_progress, step
 
 EVICTED_SECONDS = 45.0
 WATCH_SECONDS = 60.0
@@ -94,9 +94,8 @@ class NodeActivities(Activities):
 
     @step(
         "lock node {target.node}",
-        attempt=0,
-        total=0,
-        limit="hold",
+        start_to_close_timeout=RequestLimit("hold"),
+        schedule_to_close_timeout=RequestLimit("hold"),
         waits=True,
         interruptible=True,
     )
@@ -141,7 +140,11 @@ class NodeActivities(Activities):
                     )
         return NodeTaken(waited=waited, note="waited for another replacement" if waited else "")
 
-    @step("cordon {target.node}", attempt=60, total=400)
+    @step(
+        "cordon {target.node}",
+        start_to_close_timeout=timedelta(minutes=1),
+        schedule_to_close_timeout=timedelta(seconds=400),
+    )
     async def cordon_node(self, input: StepInput) -> StepResult:
         """Cordon the node, and annotate this user cluster as a holder of the cordon. Done if it is a holder.
 
@@ -154,7 +157,13 @@ class NodeActivities(Activities):
         released = [f"released from {each.user_cluster}: {each.why}" for each in gone]
         return StepResult(note=as_line(note, *released))
 
-    @step("uncordon {target.node}", attempt=90, total=900, gives_back=True, priority=FIRST)
+    @step(
+        "uncordon {target.node}",
+        start_to_close_timeout=timedelta(seconds=90),
+        schedule_to_close_timeout=timedelta(minutes=15),
+        restores=True,
+        priority=FIRST,
+    )
     async def uncordon_node(self, input: UncordonInput) -> StepResult:
         """Remove this user cluster as a holder of the cordon. The last holder restores the node's schedulability.
 
@@ -180,7 +189,12 @@ class NodeActivities(Activities):
             others = await self._release_others(attempt, input.target) if is_continued else []
         return StepResult(note=as_line(note, *others), typed_is_idle=not (was_held or others))
 
-    @step("let survivors start on {target.node}", attempt=MONTH, total=MONTH, waits=True)
+    @step(
+        "let survivors start on {target.node}",
+        start_to_close_timeout=MONTH,
+        schedule_to_close_timeout=MONTH,
+        waits=True,
+    )
     async def let_survivors_start(self, input: NodeGuardInput) -> StepResult:
         """Until the step is cancelled, lift this replacement's cordon whenever a survivor's pod waits for a node.
 
@@ -206,7 +220,11 @@ class NodeActivities(Activities):
         return StepResult()
 
     @step(
-        "check that {target.replica} still fails", attempt=120, total=400, interruptible=True, only_reads=True
+        "check that {target.replica} still fails",
+        start_to_close_timeout=timedelta(minutes=2),
+        schedule_to_close_timeout=timedelta(seconds=400),
+        interruptible=True,
+        only_reads=True,
     )
     async def watch_failed_member(self, input: WatchInput) -> StepResult:
         """Probe the failed member several times, while the PodDisruptionBudget still exists. Read-only.
@@ -231,11 +249,10 @@ class NodeActivities(Activities):
 
     @step(
         "evict {target.replica} from {target.node}, if it still fails",
-        attempt=MONTH,
-        total=400,
+        start_to_close_timeout=MONTH,
+        retry_for=timedelta(seconds=400),
         interruptible=True,
         priority=FIRST,
-        reads_data=True,
     )
     async def evict_failed_pod(self, input: EvictionInput) -> StepResult:
         """Probe the failed member once more, then evict its pod by UID. Done when the eviction is accepted.
@@ -302,7 +319,12 @@ class NodeActivities(Activities):
                 ) from None
             return Eviction(admitted=True, gone=True)
 
-    @step(attempt=0, total=0, limit="drain", waits=True, interruptible=True)
+    @step(
+        start_to_close_timeout=RequestLimit("drain"),
+        schedule_to_close_timeout=RequestLimit("drain"),
+        waits=True,
+        interruptible=True,
+    )
     async def drain_node(self, input: DrainInput) -> StepResult:
         """Evict the other pods on the node by the rules of `kubectl drain`. Idempotent: pods that are gone are skipped.
 
@@ -316,8 +338,8 @@ class NodeActivities(Activities):
 
     @step(
         "wait until {target.replica} has terminated",
-        attempt=90,
-        total=400,
+        start_to_close_timeout=timedelta(seconds=90),
+        schedule_to_close_timeout=timedelta(seconds=400),
         waits=True,
         interruptible=True,
         only_reads=True,

@@ -8,6 +8,7 @@ such as `approve`. A choice that `needs_token` gets no command, because the run 
 HTTP API, which verifies the person's name.
 """
 
+from datetime import timedelta
 from urllib.parse import quote
 
 from temporalio import activity
@@ -21,7 +22,7 @@ from replace_etcd.models.failure import as_line
 from replace_etcd.models.notice import Notice
 from replace_etcd.models.steps import NoticeInput, StepResult
 from replace_etcd.runs.answers import command, needing_token
-from replace_etcd.step import HOUR, Checkpoint, report_progress, step
+from replace_etcd.step import Checkpoint, report_progress, step
 
 Done = dict[str, str]
 """Each receiver that is not asked again, with its error if it was given up."""
@@ -30,7 +31,9 @@ Done = dict[str, str]
 class NotificationActivities(Activities):
     """The step that notifies people."""
 
-    @step(attempt=30, total=HOUR, waits=True)
+    @step(
+        start_to_close_timeout=timedelta(seconds=30), schedule_to_close_timeout=timedelta(hours=1), waits=True
+    )
     async def send_notification(self, input: NoticeInput) -> StepResult:
         """Send the notice to every receiver. Fails, and is retried, if a receiver had a temporary error."""
         if self._tools.messenger is None:

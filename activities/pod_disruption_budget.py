@@ -12,7 +12,7 @@ made it strict.
 
 from collections.abc import Callable
 from contextlib import suppress
-from datetime import UTC, datetime
+from datetime import UTC, datetime, timedelta
 
 from activities import Activities
 from replace_etcd.cluster import PDB, Patch
@@ -60,7 +60,11 @@ FRESH_SECONDS = 10.0
 class PodDisruptionBudgetActivities(Activities):
     """Activities that act on the PodDisruptionBudget of the etcd pods."""
 
-    @step("back up PodDisruptionBudget {target.pdb}", attempt=30, total=400)
+    @step(
+        "back up PodDisruptionBudget {target.pdb}",
+        start_to_close_timeout=timedelta(seconds=30),
+        schedule_to_close_timeout=timedelta(seconds=400),
+    )
     async def back_up_pod_disruption_budget(self, input: StepInput) -> BackedUp:
         """Return a backup of the PodDisruptionBudget without its server-set fields, and store it in the record.
 
@@ -81,7 +85,12 @@ class PodDisruptionBudgetActivities(Activities):
         )
         return BackedUp(backup=backup, note=note)
 
-    @step("delete PodDisruptionBudget {target.pdb}", attempt=60, total=180, priority=BEFORE_OTHERS)
+    @step(
+        "delete PodDisruptionBudget {target.pdb}",
+        start_to_close_timeout=timedelta(minutes=1),
+        schedule_to_close_timeout=timedelta(minutes=3),
+        priority=BEFORE_OTHERS,
+    )
     async def delete_pod_disruption_budget(self, input: BudgetDeletionInput) -> BudgetDeleted:
         """Delete the backed-up PodDisruptionBudget, by UID and resourceVersion. Done if it is gone.
 
@@ -100,7 +109,12 @@ class PodDisruptionBudgetActivities(Activities):
             seen_to_fail_at=seen,
         )
 
-    @step("protect the survivors from eviction", attempt=60, total=180, priority=FIRST)
+    @step(
+        "protect the survivors from eviction",
+        start_to_close_timeout=timedelta(minutes=1),
+        schedule_to_close_timeout=timedelta(minutes=3),
+        priority=FIRST,
+    )
     async def protect_survivors(self, input: BudgetInput) -> StepResult:
         """Ensure a PodDisruptionBudget that allows no eviction. Done if this temporary PDB exists.
 
@@ -124,7 +138,13 @@ class PodDisruptionBudgetActivities(Activities):
             return await self._tools.cluster.create(PDB, manifest, input.target.user_cluster)
         return await self._patch(attempt, input, lambda found: strict_patch(found, input), budget)
 
-    @step("restore PodDisruptionBudget {target.pdb}", attempt=90, total=900, gives_back=True, priority=FIRST)
+    @step(
+        "restore PodDisruptionBudget {target.pdb}",
+        start_to_close_timeout=timedelta(seconds=90),
+        schedule_to_close_timeout=timedelta(minutes=15),
+        restores=True,
+        priority=FIRST,
+    )
     async def restore_pod_disruption_budget(self, input: BudgetInput) -> LeftInPlace:
         """Restore the PodDisruptionBudget from its backup. A PDB that somebody else has changed is left as it is.
 

@@ -8,6 +8,7 @@ can approve. Where an experiment is more reliable than a prediction, a check sta
 """
 
 from dataclasses import replace
+from datetime import timedelta
 
 from temporalio import activity
 
@@ -25,7 +26,7 @@ from replace_etcd.step import MONTH, step
 class PreflightActivities(Activities):
     """The preflight step. Its only changes to the cluster are trial Pods, which it deletes again."""
 
-    @step(attempt=MONTH, total=600, interruptible=True, only_reads=True, reads_data=True)
+    @step(start_to_close_timeout=MONTH, retry_for=timedelta(minutes=10), interruptible=True, only_reads=True)
     async def preflight(self, request: ReplacementRequest) -> PreflightResult:
         """Run every check, and return the plan. The plan has a target only if no check refuses.
 

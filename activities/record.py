@@ -10,6 +10,7 @@ lease. A step's `input.fence` identifies its run and its phase, and lists the ea
 contradict that health.
 """
 
+from datetime import timedelta
 from functools import partial
 
 from activities import Activities, RecoveryActivities
@@ -46,8 +47,8 @@ class RecordActivities(Activities):
 
     @step(
         "claim the record of {target.user_cluster}",
-        attempt=60,
-        total=400,
+        start_to_close_timeout=timedelta(minutes=1),
+        schedule_to_close_timeout=timedelta(seconds=400),
     )
     async def claim_replacement_record(self, input: StepInput) -> StepResult:
         """Create the record, or take it over from an earlier run that this run resumes.
@@ -57,7 +58,7 @@ class RecordActivities(Activities):
         """
         return StepResult(note=await _claim(self._tools, input))
 
-    @step("write the reason into the record", attempt=90, priority=FIRST)
+    @step("write the reason into the record", start_to_close_timeout=timedelta(seconds=90), priority=FIRST)
     async def close_replacement_record(self, input: ClosingInput) -> StepResult:
         """Write the outcome and its reason into the record, and release the record for a run that resumes it.
 
@@ -68,7 +69,11 @@ class RecordActivities(Activities):
         return StepResult(note=input.reason, typed_excerpt=input.typed_excerpt, etcd=etcd)
 
     @step(
-        "delete the record of {target.user_cluster}", attempt=90, total=900, gives_back=True, priority=FIRST
+        "delete the record of {target.user_cluster}",
+        start_to_close_timeout=timedelta(seconds=90),
+        schedule_to_close_timeout=timedelta(minutes=15),
+        restores=True,
+        priority=FIRST,
     )
     async def delete_replacement_record(self, input: StepInput) -> StepResult:
         """Delete the record, once no earlier attempt of this run can change anything.
@@ -97,12 +102,16 @@ class RecordActivities(Activities):
 class RecoveryRecordActivities(RecoveryActivities):
     """Steps that act on the record of a recovery."""
 
-    @step("claim the record of the recovery", attempt=60, total=400)
+    @step(
+        "claim the record of the recovery",
+        start_to_close_timeout=timedelta(minutes=1),
+        schedule_to_close_timeout=timedelta(seconds=400),
+    )
     async def claim_recovery_record(self, input: RecoveryInput) -> StepResult:
         """Create the record, or take it over from an unfinished run. Idempotent: the record names its run."""
         return StepResult(note=await _claim(self._tools, input))
 
-    @step("write the reason into the record", attempt=90, priority=FIRST)
+    @step("write the reason into the record", start_to_close_timeout=timedelta(seconds=90), priority=FIRST)
     async def note_recovery_reason(self, input: ReasonInput) -> StepResult:
         """Write why the run holds; with an outcome, release the record for the next run. A retry writes the same."""
         if input.outcome:
@@ -116,7 +125,13 @@ class RecoveryRecordActivities(RecoveryActivities):
             etcd=await self._survivors.health_now(input.target),
         )
 
-    @step("delete the record of the recovery", attempt=300, total=900, gives_back=True, priority=FIRST)
+    @step(
+        "delete the record of the recovery",
+        start_to_close_timeout=timedelta(minutes=5),
+        schedule_to_close_timeout=timedelta(minutes=15),
+        restores=True,
+        priority=FIRST,
+    )
     async def delete_recovery_record(self, input: RecoveryInput) -> StepResult:
         """Delete the record, once no earlier attempt can change anything. A missing record counts as deleted."""
         is_verified = input.fence.phase is Phase.RESTORING and input.target.action is Action.RESTORE

@@ -12,6 +12,7 @@ attempt changes nothing; a change counts as in flight from `check_before_change`
 import asyncio
 import time
 from dataclasses import replace
+from datetime import timedelta
 
 from activities import RecoveryActivities
 from replace_etcd.cluster import CLAIM, POD, STATEFUL_SET, VOLUME
@@ -67,7 +68,12 @@ KEY = "/replace-etcd/recovery"
 class RecoveryMemberActivities(RecoveryActivities):
     """The step that observes the members."""
 
-    @step("check the members' nodes and claims", attempt=120, total=400, only_reads=True)
+    @step(
+        "check the members' nodes and claims",
+        start_to_close_timeout=timedelta(minutes=2),
+        schedule_to_close_timeout=timedelta(seconds=400),
+        only_reads=True,
+    )
     async def observe_members(self, input: RecoveryInput) -> MembersObserved:
         """Find the members without their node or volume; after the switch, also those that do not serve.
 
@@ -152,7 +158,12 @@ class RecoveryMemberActivities(RecoveryActivities):
 class RecoveryVerificationActivities(RecoveryActivities):
     """The step that verifies a recovery."""
 
-    @step("verify the recovered cluster", attempt=MONTH, total=3 * START_SECONDS, waits=True, reads_data=True)
+    @step(
+        "verify the recovered cluster",
+        start_to_close_timeout=MONTH,
+        retry_for=timedelta(seconds=3 * START_SECONDS),
+        waits=True,
+    )
     async def verify_recovery(self, input: RecoveryInput) -> Verified:
         """Check members, cluster ID, hashes, alarms and one write. Idempotent: the key is deleted again."""
         async with fenced(self._tools, input) as attempt:

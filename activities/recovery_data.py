@@ -16,6 +16,7 @@ import asyncio
 from collections.abc import Sequence
 from contextlib import AsyncExitStack
 from dataclasses import replace
+from datetime import timedelta
 from functools import partial
 
 from activities import RecoveryActivities
@@ -95,7 +96,7 @@ from replace_etcd.recovery.volumes.search import Searched, search
 from replace_etcd.recovery.volumes.volume import RUNNING, SOURCE, MemberVolume, kept_by
 from replace_etcd.runtime.gather import gather
 from replace_etcd.snapshot.file import mebibytes
-from replace_etcd.step import FIRST, HOUR, MONTH, report_progress, step
+from replace_etcd.step import FIRST, MONTH, report_progress, step
 
 
 class RecoverySourceActivities(RecoveryActivities):
@@ -103,11 +104,10 @@ class RecoverySourceActivities(RecoveryActivities):
 
     @step(
         "examine the data of each member",
-        attempt=MONTH,
-        total=2 * HOUR,
+        start_to_close_timeout=MONTH,
+        retry_for=timedelta(hours=2),
         interruptible=True,
         only_reads=True,
-        reads_data=True,
     )
     async def examine_data(self, input: ExaminationInput) -> TargetUpdated:
         """Open every candidate, choose the source, and leave its snapshot in the recovery Pods.
@@ -247,8 +247,8 @@ class RecoverySourceActivities(RecoveryActivities):
 
     @step(
         "look for the data that runs have kept",
-        attempt=300,
-        total=600,
+        start_to_close_timeout=timedelta(minutes=5),
+        schedule_to_close_timeout=timedelta(minutes=10),
         interruptible=True,
         only_reads=True,
     )
@@ -272,8 +272,8 @@ class RecoverySourceActivities(RecoveryActivities):
 
     @step(
         "search the volumes for earlier data",
-        attempt=600,
-        total=1200,
+        start_to_close_timeout=timedelta(minutes=10),
+        schedule_to_close_timeout=timedelta(minutes=20),
         interruptible=True,
         only_reads=True,
     )
@@ -311,7 +311,13 @@ class RecoverySourceActivities(RecoveryActivities):
         except (CommandFailed, NoProgress) as error:
             return Searched(why_not=str(error))
 
-    @step("check that the quorum is still lost", attempt=60, total=300, interruptible=True, only_reads=True)
+    @step(
+        "check that the quorum is still lost",
+        start_to_close_timeout=timedelta(minutes=1),
+        schedule_to_close_timeout=timedelta(minutes=5),
+        interruptible=True,
+        only_reads=True,
+    )
     async def confirm_lost_quorum(self, input: RecoveryInput) -> StepResult:
         """Fail if members may have a quorum by now, unless the plan gives its data up. Idempotent: it only reads."""
         target = input.target
@@ -323,11 +329,10 @@ class RecoverySourceActivities(RecoveryActivities):
 
     @step(
         "check that no volume has newer data",
-        attempt=MONTH,
-        total=2 * HOUR,
+        start_to_close_timeout=MONTH,
+        retry_for=timedelta(hours=2),
         interruptible=True,
         only_reads=True,
-        reads_data=True,
     )
     async def confirm_source(self, input: PodsInput) -> SourceConfirmed:
         """Now that every member is stopped, open again the data that has changed or could not be examined before.
@@ -379,10 +384,9 @@ class RecoveryDataActivities(RecoveryActivities):
 
     @step(
         "copy the snapshot of the source out of the cluster",
-        attempt=MONTH,
-        total=2 * HOUR,
+        start_to_close_timeout=MONTH,
+        retry_for=timedelta(hours=2),
         interruptible=True,
-        reads_data=True,
     )
     async def keep_source_snapshot(self, input: SnapshotsInput) -> TargetUpdated:
         """Store the snapshots outside the cluster. Idempotent: each attempt writes its own files."""
@@ -408,10 +412,9 @@ class RecoveryDataActivities(RecoveryActivities):
 
     @step(
         lambda input: f"restore the snapshot beside the data of {', '.join(input.pods)}",
-        attempt=MONTH,
-        total=2 * HOUR,
+        start_to_close_timeout=MONTH,
+        retry_for=timedelta(hours=2),
         interruptible=True,
-        reads_data=True,
     )
     async def restore_beside_old_data(self, input: PodsInput) -> TargetUpdated:
         """Restore each member of the new cluster into a directory of its own; no member uses that directory yet.
@@ -431,7 +434,11 @@ class RecoveryDataActivities(RecoveryActivities):
         restored = target.with_members([volume.member for volume in volumes])
         return TargetUpdated(target=restored, note=f"token {target.token}")
 
-    @step("look for volumes that are switched already", attempt=300, total=600)
+    @step(
+        "look for volumes that are switched already",
+        start_to_close_timeout=timedelta(minutes=5),
+        schedule_to_close_timeout=timedelta(minutes=10),
+    )
     async def find_switched_volumes(self, input: PodsInput) -> SwitchedVolumes:
         """If there is none, set the record back to before the switch, so that every later run may roll back, too.
 
@@ -448,7 +455,11 @@ class RecoveryDataActivities(RecoveryActivities):
             pods=pods, unprepared=unprepared, note=", ".join(pods) or "there is none", typed_is_idle=not pods
         )
 
-    @step("switch the data on every volume", attempt=300, total=600)
+    @step(
+        "switch the data on every volume",
+        start_to_close_timeout=timedelta(minutes=5),
+        schedule_to_close_timeout=timedelta(minutes=10),
+    )
     async def switch_data(self, input: SwitchInput) -> LeftInPlace:
         """Move the present data aside, and the restored data (for `undo`, the old data) into its place.
 
@@ -479,7 +490,12 @@ class RecoveryDataActivities(RecoveryActivities):
             note=f"{what} is in {kept_by(target, 'POD', aside).path}",
         )
 
-    @step("delete the restored data, which was not used", attempt=300, gives_back=True, priority=FIRST)
+    @step(
+        "delete the restored data, which was not used",
+        start_to_close_timeout=timedelta(minutes=5),
+        restores=True,
+        priority=FIRST,
+    )
     async def discard_restored_data(self, input: PodsInput) -> LeftInPlace:
         """Undo `restore_beside_old_data`. Idempotent. A volume that cannot be mounted must not block the rollback."""
         target = input.target
@@ -507,7 +523,11 @@ class RecoveryDataActivities(RecoveryActivities):
             await gather(*(discard(pod) for pod in input.pods if pod not in in_use))
         return LeftInPlace.of(*left)
 
-    @step("delete the data that runs have kept", attempt=600, total=900)
+    @step(
+        "delete the data that runs have kept",
+        start_to_close_timeout=timedelta(minutes=10),
+        schedule_to_close_timeout=timedelta(minutes=15),
+    )
     async def delete_kept_data(self, input: PodsInput) -> StepResult:
         """Delete the kept data that the plan lists. Idempotent: a missing directory counts as deleted.
 

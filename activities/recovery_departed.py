@@ -16,6 +16,7 @@ keeps failing.
 """
 
 from contextlib import AsyncExitStack, suppress
+from datetime import timedelta
 from functools import partial
 
 from temporalio import activity
@@ -101,7 +102,7 @@ from replace_etcd.recovery.volumes.pod import recovery_pod_name
 from replace_etcd.recovery.volumes.pods import ATTEMPTS, mount, with_few_attempts
 from replace_etcd.recovery.volumes.volume import WAL_BYTES, MemberVolume, kept_by
 from replace_etcd.runtime.gather import gather
-from replace_etcd.step import FIRST, HOUR, MONTH, step
+from replace_etcd.step import FIRST, MONTH, step
 
 READY_SECONDS = 300.0
 
@@ -111,11 +112,10 @@ class RecoveryDepartedActivities(RecoveryActivities):
 
     @step(
         "examine the data of the members that have left",
-        attempt=MONTH,
-        total=2 * HOUR,
+        start_to_close_timeout=MONTH,
+        retry_for=timedelta(hours=2),
         interruptible=True,
         only_reads=True,
-        reads_data=True,
     )
     async def examine_departed_data(self, input: RecoveryInput) -> TargetUpdated:
         """Compare each volume with the voters' data, and check that learners can join. It writes to no volume.
@@ -150,8 +150,8 @@ class RecoveryDepartedActivities(RecoveryActivities):
 
     @step(
         lambda input: f"stop {', '.join(input.pods)}",
-        attempt=400,
-        total=600,
+        start_to_close_timeout=timedelta(seconds=400),
+        schedule_to_close_timeout=timedelta(minutes=10),
         interruptible=True,
     )
     async def stop_departed_pods(self, input: PodsInput) -> StepResult:
@@ -173,11 +173,10 @@ class RecoveryDepartedActivities(RecoveryActivities):
 
     @step(
         "check that no volume has newer data by now",
-        attempt=MONTH,
-        total=2 * HOUR,
+        start_to_close_timeout=MONTH,
+        retry_for=timedelta(hours=2),
         interruptible=True,
         only_reads=True,
-        reads_data=True,
     )
     async def confirm_departed_data(self, input: RecoveryInput) -> StepResult:
         """Compare the data that has changed since the plan, or that could not be mounted beside its pod.
@@ -203,7 +202,13 @@ class RecoveryDepartedActivities(RecoveryActivities):
         note = f"{len(written)} of {counted(len(volumes), 'volume')} had changed and had to be read again"
         return StepResult(note=note)
 
-    @step("let the held pods start again", attempt=900, total=1800, gives_back=True, priority=FIRST)
+    @step(
+        "let the held pods start again",
+        start_to_close_timeout=timedelta(minutes=15),
+        schedule_to_close_timeout=timedelta(minutes=30),
+        restores=True,
+        priority=FIRST,
+    )
     async def release_departed_pods(self, input: RecoveryInput) -> LeftInPlace:
         """Hand over every member that has joined, release the other pods, and restore the Service.
 
@@ -262,7 +267,12 @@ class RecoveryDepartedActivities(RecoveryActivities):
 class RecoveryLearnerActivities(RecoveryActivities):
     """Steps that change the members of the running cluster."""
 
-    @step("add {pod} as a learner", attempt=600, total=900, interruptible=True)
+    @step(
+        "add {pod} as a learner",
+        start_to_close_timeout=timedelta(minutes=10),
+        schedule_to_close_timeout=timedelta(minutes=15),
+        interruptible=True,
+    )
     async def add_learner(self, input: LearnerInput) -> LeftInPlace:
         """Move the old data aside while the pod is held, and add the learner.
 
@@ -290,7 +300,12 @@ class RecoveryLearnerActivities(RecoveryActivities):
                 await lifecycle.delete(tools, attempt, found, grace=0)
         return LeftInPlace(note=f"learner {learner.id}", kept=kept)
 
-    @step("start the learner of {pod} in a Pod of ours", attempt=400, total=600, interruptible=True)
+    @step(
+        "start the learner of {pod} in a Pod of ours",
+        start_to_close_timeout=timedelta(seconds=400),
+        schedule_to_close_timeout=timedelta(minutes=10),
+        interruptible=True,
+    )
     async def start_learner(self, input: LearnerInput) -> StepResult:
         """Create the learner Pod. Idempotent: the Pod has a fixed name."""
         async with with_few_attempts(), fenced(self._tools, input) as attempt:
@@ -305,8 +320,8 @@ class RecoveryLearnerActivities(RecoveryActivities):
 
     @step(
         "promote the learner of {pod} when in sync",
-        attempt=MONTH,
-        total=MONTH,
+        start_to_close_timeout=MONTH,
+        schedule_to_close_timeout=MONTH,
         waits=True,
         interruptible=True,
     )
@@ -328,10 +343,9 @@ class RecoveryLearnerActivities(RecoveryActivities):
 
     @step(
         "hand over to the StatefulSet's pod {pod}",
-        attempt=MONTH,
-        total=4 * READY_SECONDS,
+        start_to_close_timeout=MONTH,
+        retry_for=timedelta(seconds=4 * READY_SECONDS),
         waits=True,
-        reads_data=True,
     )
     async def hand_over_added_member(self, input: LearnerInput) -> StepResult:
         """Move the new voter from the learner Pod into its own pod. Idempotent: a voter in that pod stays."""
@@ -341,12 +355,11 @@ class RecoveryLearnerActivities(RecoveryActivities):
 
     @step(
         "verify the members",
-        attempt=MONTH,
-        total=3 * READY_SECONDS,
+        start_to_close_timeout=MONTH,
+        retry_for=timedelta(seconds=3 * READY_SECONDS),
         waits=True,
         interruptible=True,
         only_reads=True,
-        reads_data=True,
     )
     async def verify_added_members(self, input: RecoveryInput) -> Verified:
         """Wait until each added member is a Ready, healthy voter of a quorum with the same data. It changes nothing."""
@@ -379,7 +392,12 @@ class RecoveryLearnerActivities(RecoveryActivities):
             members=health.members, note=note, etcd=voters.etcd if voters.etcd.failed else None
         )
 
-    @step("remove the learner, and put its old data back", attempt=600, gives_back=True, priority=FIRST)
+    @step(
+        "remove the learner, and put its old data back",
+        start_to_close_timeout=timedelta(minutes=10),
+        restores=True,
+        priority=FIRST,
+    )
     async def remove_learner(self, input: RecoveryInput) -> LeftInPlace:
         """Undo `add_learner` for a member that is no voter. Idempotent: marker files show each volume's state.
 

@@ -15,6 +15,7 @@ attempt changes nothing.
 import asyncio
 import time
 from dataclasses import replace
+from datetime import timedelta
 from functools import partial
 
 from activities import RecoveryActivities
@@ -57,10 +58,9 @@ class RecoveryHeldBackActivities(RecoveryActivities):
 
     @step(
         "start the pods that OrderedReady holds back",
-        attempt=MONTH,
-        total=1800,
+        start_to_close_timeout=MONTH,
+        retry_for=timedelta(minutes=30),
         interruptible=True,
-        reads_data=True,
     )
     async def start_held_back_pods(self, input: RecoveryInput) -> QuorumReached:
         """Create the pods, the newest log first, and wait for the quorum. Idempotent: a name exists only once."""
@@ -88,7 +88,12 @@ class RecoveryHeldBackActivities(RecoveryActivities):
             diagnosis=diagnosis, members=observed.majority.members or [], note=diagnosis.summary
         )
 
-    @step("restore the Service of the members", attempt=90, gives_back=True, priority=FIRST)
+    @step(
+        "restore the Service of the members",
+        start_to_close_timeout=timedelta(seconds=90),
+        restores=True,
+        priority=FIRST,
+    )
     async def restore_service_of_members(self, input: RecoveryInput) -> StepResult:
         """Let the Service hide pods that are not Ready again. Idempotent: only an annotated Service is changed."""
         async with fenced(self._tools, input) as attempt:

@@ -19,6 +19,7 @@ import asyncio
 import time
 from collections.abc import AsyncIterator, Collection
 from dataclasses import replace
+from datetime import timedelta
 
 from activities import RecoveryActivities
 from replace_etcd.cluster import POD
@@ -95,7 +96,7 @@ from replace_etcd.recovery.volumes.root_password import (
 )
 from replace_etcd.recovery.volumes.volume import MemberVolume
 from replace_etcd.runtime.gather import gather
-from replace_etcd.step import FIRST, HOUR, MONTH, report_progress, step
+from replace_etcd.step import FIRST, MONTH, report_progress, step
 
 START_SECONDS = 360.0
 """Longer than the kubelet's longest back-off."""
@@ -115,11 +116,10 @@ class RecoveryPasswordPlanActivities(_PasswordActivities):
 
     @step(
         "try root's password",
-        attempt=MONTH,
-        total=2 * HOUR,
+        start_to_close_timeout=MONTH,
+        retry_for=timedelta(hours=2),
         interruptible=True,
         only_reads=True,
-        reads_data=True,
     )
     async def examine_password(self, input: ExaminationInput) -> TargetUpdated:
         """Try the password at the members, or else on copies of their data, and choose how to set it.
@@ -243,9 +243,8 @@ class RecoveryPasswordActivities(_PasswordActivities):
 
     @step(
         "set root's password",
-        attempt=MONTH,
-        total=1200,
-        reads_data=True,
+        start_to_close_timeout=MONTH,
+        retry_for=timedelta(minutes=20),
     )
     async def set_root_password(self, input: RecoveryInput) -> StepResult:
         """Set the password, and log in with it. Idempotent: a password that works is not set again."""
@@ -256,7 +255,12 @@ class RecoveryPasswordActivities(_PasswordActivities):
                 return StepResult(note=await self._set_in_own_pod(attempt, target, objects))
             return StepResult(note=await self._set_in_maintenance_pod(attempt, target, objects))
 
-    @step("delete the markers of preStop hooks", attempt=300, gives_back=True, priority=FIRST)
+    @step(
+        "delete the markers of preStop hooks",
+        start_to_close_timeout=timedelta(minutes=5),
+        restores=True,
+        priority=FIRST,
+    )
     async def delete_removal_markers(self, input: RecoveryInput) -> LeftInPlace:
         """Keep the start scripts from deleting the data of a stopped member. Idempotent: no marker, no change."""
         target = input.target
@@ -266,7 +270,12 @@ class RecoveryPasswordActivities(_PasswordActivities):
             )
         return LeftInPlace.of(*filter(None, left))
 
-    @step("restart the pods that have the old password", attempt=HOUR, gives_back=True, priority=FIRST)
+    @step(
+        "restart the pods that have the old password",
+        start_to_close_timeout=timedelta(hours=1),
+        restores=True,
+        priority=FIRST,
+    )
     async def restart_with_password(self, input: RecoveryInput) -> LeftInPlace:
         """Restart etcd's container in one pod after the other, so that it reads the Secret again.
 
@@ -296,10 +305,9 @@ class RecoveryPasswordActivities(_PasswordActivities):
 
     @step(
         "verify the logins of the pods",
-        attempt=MONTH,
-        total=3 * START_SECONDS,
+        start_to_close_timeout=MONTH,
+        retry_for=timedelta(seconds=3 * START_SECONDS),
         waits=True,
-        reads_data=True,
         only_reads=True,
     )
     async def verify_password(self, input: RecoveryInput) -> LeftInPlace:

@@ -12,6 +12,7 @@ that ConfigMap.
 
 import asyncio
 import time
+from datetime import timedelta
 from functools import partial
 
 from activities import RecoveryActivities
@@ -51,7 +52,11 @@ true
 class RecoveryPeerUrlActivities(RecoveryActivities):
     """Steps for members that are listed at stale peer URLs."""
 
-    @step("give the members their new peer URLs", attempt=120, total=300)
+    @step(
+        "give the members their new peer URLs",
+        start_to_close_timeout=timedelta(minutes=2),
+        schedule_to_close_timeout=timedelta(minutes=5),
+    )
     async def update_peer_urls(self, input: RecoveryInput) -> Verified:
         """Run `member update` through the leader. Idempotent: only a member at its old URL is changed."""
         target = input.target
@@ -68,8 +73,8 @@ class RecoveryPeerUrlActivities(RecoveryActivities):
 
     @step(
         "end etcd in its pods, before their preStop hooks run",
-        attempt=300,
-        total=600,
+        start_to_close_timeout=timedelta(minutes=5),
+        schedule_to_close_timeout=timedelta(minutes=10),
     )
     async def block_etcd(self, input: PodsInput) -> StepResult:
         """Keep etcd from starting on each volume, and end its process. Idempotent: the block is a directory.
@@ -85,7 +90,12 @@ class RecoveryPeerUrlActivities(RecoveryActivities):
             await gather(*(self._end_etcd(attempt, target, pod) for pod in input.pods))
         return StepResult(note=", ".join(input.pods))
 
-    @step("let etcd start on its volumes again", attempt=300, gives_back=True, priority=FIRST)
+    @step(
+        "let etcd start on its volumes again",
+        start_to_close_timeout=timedelta(minutes=5),
+        restores=True,
+        priority=FIRST,
+    )
     async def unblock_etcd(self, input: PodsInput) -> LeftInPlace:
         """Undo `block_etcd`. Idempotent: a volume without the block is not changed.
 

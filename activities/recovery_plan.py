@@ -16,7 +16,7 @@ import asyncio
 import time
 from contextlib import AsyncExitStack
 from dataclasses import replace
-from datetime import UTC, datetime
+from datetime import UTC, datetime, timedelta
 from functools import partial
 
 from temporalio import activity
@@ -122,7 +122,7 @@ class RecoveryPlanActivities:
         self._replacement_record = tools.settings.record
         self._tools = for_recovery(tools)
 
-    @step(attempt=MONTH, total=300, interruptible=True, only_reads=True, reads_data=True)
+    @step(start_to_close_timeout=MONTH, retry_for=timedelta(minutes=5), interruptible=True, only_reads=True)
     async def plan_recovery(self, request: RecoveryRequest) -> PreflightResult:
         """Return a plan whose data is not examined yet, or the plan of an unfinished recovery. It only reads."""
         plan, checks = await self.check_unfinished(request)
@@ -299,11 +299,10 @@ class RepairPlanActivities(RecoveryActivities):
 
     @step(
         "ask the members as root",
-        attempt=MONTH,
-        total=400,
+        start_to_close_timeout=MONTH,
+        retry_for=timedelta(seconds=400),
         interruptible=True,
         only_reads=True,
-        reads_data=True,
     )
     async def examine_repair(self, input: ExaminationInput) -> TargetUpdated:
         """Derive the repair from what the members tell a client Pod.
@@ -348,7 +347,13 @@ class RecoveryConfirmationActivities(RecoveryActivities):
         self._planning = RecoveryPlanActivities(tools)
         self._repairs = RepairPlanActivities(tools)
 
-    @step("plan again", attempt=MONTH, total=400, interruptible=True, only_reads=True, reads_data=True)
+    @step(
+        "plan again",
+        start_to_close_timeout=MONTH,
+        retry_for=timedelta(seconds=400),
+        interruptible=True,
+        only_reads=True,
+    )
     async def confirm_recovery_plan(self, input: ConfirmationInput) -> PlanConfirmed:
         """Return why the approval no longer applies, or else the members that serve. No volume is examined."""
         if input.resume:

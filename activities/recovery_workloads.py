@@ -13,6 +13,7 @@ scaled back.
 """
 
 from contextlib import suppress
+from datetime import timedelta
 from functools import partial
 
 from activities import RecoveryActivities
@@ -69,7 +70,12 @@ def _summary_of_stop(input: RecoveryInput) -> str:
 class RecoveryWorkloadActivities(RecoveryActivities):
     """Steps that stop and start pods."""
 
-    @step("stop etcd's clients", attempt=300, total=600, interruptible=True)
+    @step(
+        "stop etcd's clients",
+        start_to_close_timeout=timedelta(minutes=5),
+        schedule_to_close_timeout=timedelta(minutes=10),
+        interruptible=True,
+    )
     async def stop_clients(self, input: RecoveryInput) -> StepResult:
         """Scale each client to 0, and wait for its pods. Idempotent: a stopped client keeps its noted size.
 
@@ -90,7 +96,7 @@ class RecoveryWorkloadActivities(RecoveryActivities):
             typed_is_idle=not input.target.clients,
         )
 
-    @step("start etcd's clients", attempt=120, gives_back=True, priority=FIRST)
+    @step("start etcd's clients", start_to_close_timeout=timedelta(minutes=2), restores=True, priority=FIRST)
     async def start_clients(self, input: RecoveryInput) -> StepResult:
         """Scale each client back, and restore the Service. Idempotent: only an annotated workload is changed."""
         async with fenced(self._tools, input) as attempt:
@@ -104,7 +110,11 @@ class RecoveryWorkloadActivities(RecoveryActivities):
             typed_is_idle=not (input.target.clients or input.target.service_to_widen),
         )
 
-    @step(_summary_of_stop, attempt=240, total=600)
+    @step(
+        _summary_of_stop,
+        start_to_close_timeout=timedelta(minutes=4),
+        schedule_to_close_timeout=timedelta(minutes=10),
+    )
     async def stop_members(self, input: RecoveryInput) -> StepResult:
         """Scale etcd to 0, and wait until its pods are gone. Idempotent: the noted size stays.
 
@@ -160,7 +170,12 @@ class RecoveryWorkloadActivities(RecoveryActivities):
             typed_is_idle=not pods and input.fence.phase is Phase.SWITCHING,
         )
 
-    @step("start the members of {target.stateful_set}", attempt=240, gives_back=True, priority=FIRST)
+    @step(
+        "start the members of {target.stateful_set}",
+        start_to_close_timeout=timedelta(minutes=4),
+        restores=True,
+        priority=FIRST,
+    )
     async def start_members(self, input: RecoveryInput) -> LeftInPlace:
         """Create the pods, scale etcd back, and hand the pods to the StatefulSet.
 
@@ -199,7 +214,11 @@ class RecoveryWorkloadActivities(RecoveryActivities):
         note = ", ".join(each.pod for each in stopped) or "none was stopped"
         return LeftInPlace.of(*filter(None, problems), *filter(None, [of_template]), note=note)
 
-    @step("create new claims, and keep the lost volumes", attempt=240, total=600)
+    @step(
+        "create new claims, and keep the lost volumes",
+        start_to_close_timeout=timedelta(minutes=4),
+        schedule_to_close_timeout=timedelta(minutes=10),
+    )
     async def renew_lost_volumes(self, input: RecoveryInput) -> LeftInPlace:
         """Retain each volume on a lost node, and create its claim anew.
 
@@ -227,7 +246,13 @@ class RecoveryWorkloadActivities(RecoveryActivities):
         left = [f"PersistentVolume {name} is kept, with the old data: see its annotation" for name in kept]
         return LeftInPlace.of(*left, note=", ".join(str(each.volume) for each in members))
 
-    @step("delete the recovery Pods", attempt=180, total=900, gives_back=True, priority=FIRST)
+    @step(
+        "delete the recovery Pods",
+        start_to_close_timeout=timedelta(minutes=3),
+        schedule_to_close_timeout=timedelta(minutes=15),
+        restores=True,
+        priority=FIRST,
+    )
     async def delete_recovery_pods(self, input: RecoveryPodsInput) -> StepResult:
         """Delete the Pods, so that the members can mount their volumes. Idempotent: only existing Pods are deleted.
 

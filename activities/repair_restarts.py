@@ -19,6 +19,7 @@ takes the run's lock, a ConfigMap, so that a stale attempt changes nothing.
 
 from collections.abc import Sequence
 from dataclasses import replace
+from datetime import timedelta
 
 from activities import RecoveryActivities
 from replace_etcd.cluster import POD
@@ -61,11 +62,10 @@ class RepairRestartActivities(RecoveryActivities):
 
     @step(
         "restart the pods that do not serve",
-        attempt=MONTH,
-        total=3 * START_SECONDS,
+        start_to_close_timeout=MONTH,
+        retry_for=timedelta(seconds=3 * START_SECONDS),
         waits=True,
         interruptible=True,
-        reads_data=True,
     )
     async def restart_stuck_members(self, input: RestartInput) -> Restarted:
         """Delete the stale pods whose members do not serve, and wait for those members.
@@ -104,11 +104,10 @@ class RepairRestartActivities(RecoveryActivities):
 
     @step(
         "restart {pod}",
-        attempt=MONTH,
-        total=3 * START_SECONDS,
+        start_to_close_timeout=MONTH,
+        retry_for=timedelta(seconds=3 * START_SECONDS),
         waits=True,
         interruptible=True,
-        reads_data=True,
     )
     async def restart_member(self, input: MemberRestartInput) -> Restarted:
         """Delete one stale pod once etcd can spare its member, and wait until that member serves or has left.
@@ -129,7 +128,12 @@ class RepairRestartActivities(RecoveryActivities):
         served, departed = ([pod], []) if state.serves(pod) else ([], [pod])
         return Restarted(pods=[pod], served=served, departed=departed, note=pod)
 
-    @step("plan the addition of the members that have left", attempt=120, total=300, only_reads=True)
+    @step(
+        "plan the addition of the members that have left",
+        start_to_close_timeout=timedelta(minutes=2),
+        schedule_to_close_timeout=timedelta(minutes=5),
+        only_reads=True,
+    )
     async def plan_return_of_members(self, input: RecoveryInput) -> TargetUpdated:
         """Plan to add the members again that their preStop hooks have removed. It only reads.
 
@@ -144,11 +148,10 @@ class RepairRestartActivities(RecoveryActivities):
 
     @step(
         "verify the repair",
-        attempt=MONTH,
-        total=3 * START_SECONDS,
+        start_to_close_timeout=MONTH,
+        retry_for=timedelta(seconds=3 * START_SECONDS),
         waits=True,
         only_reads=True,
-        reads_data=True,
     )
     async def verify_repair(self, input: RecoveryInput) -> QuorumReached:
         """Wait until the serving members are Ready, diagnose etcd, and say what is not cured. It changes no key."""

@@ -7,7 +7,6 @@ its member, so it passes the same guard as a stop of that member. It is *dangero
 probe could end the member meanwhile, or if a blocked leader would let leases expire. A recovery Pod beside the member
 mounts its volume, to take the snapshot and to measure the disk.
 
-A step that `reads_data` takes as long as the database's size requires: `total` ends its retries, not a running attempt.
 
 These steps belong to a *repair*, a recovery that restores no data. The *target* has what the plan has fixed, such as
 the quota. The *guard* lets a member stop only while the other voters keep the quorum. A *recovery Pod* is a Pod of
@@ -16,6 +15,7 @@ ours. `fenced` takes the run's lock, a ConfigMap, so that a stale attempt change
 
 import asyncio
 import math
+from datetime import timedelta
 from functools import partial
 
 from activities import RecoveryActivities
@@ -65,7 +65,7 @@ from replace_etcd.recovery.volumes.serving_disk import ServingDisk
 from replace_etcd.recovery.volumes.volume import RUNNING
 from replace_etcd.runtime.read_time import seconds_to_read
 from replace_etcd.snapshot.file import mebibytes
-from replace_etcd.step import HOUR, MONTH, reporting, step
+from replace_etcd.step import MONTH, reporting, step
 
 COMPACTED = "required revision has been compacted"
 NAME_SECONDS = 120.0
@@ -81,10 +81,9 @@ class RepairSpaceActivities(RecoveryActivities):
 
     @step(
         "take a snapshot of a member",
-        attempt=MONTH,
-        total=2 * HOUR,
+        start_to_close_timeout=MONTH,
+        retry_for=timedelta(hours=2),
         interruptible=True,
-        reads_data=True,
     )
     async def keep_history(self, input: RecoveryInput) -> TargetUpdated:
         """Store a snapshot outside the cluster, with the history. Idempotent: each attempt writes its own file.
@@ -124,7 +123,7 @@ class RepairSpaceActivities(RecoveryActivities):
         note = f"{mebibytes(snapshot.size)} at {snapshot.host}:{snapshot.path}"
         return TargetUpdated(target=target, snapshot=snapshot, note=note)
 
-    @step("discard the history", attempt=MONTH, total=HOUR, reads_data=True)
+    @step("discard the history", start_to_close_timeout=MONTH, retry_for=timedelta(hours=1))
     async def compact_history(self, input: RecoveryInput) -> CompactionDone:
         """Compact at the newest revision that every member has. Idempotent: a compacted revision counts as done."""
         target = input.target
@@ -142,7 +141,7 @@ class RepairSpaceActivities(RecoveryActivities):
                     output_of("etcdctl compact", answer)
         return CompactionDone(pods=[*members], note=f"before revision {revision}")
 
-    @step("defragment {pod}", attempt=MONTH, total=2 * HOUR, reads_data=True)
+    @step("defragment {pod}", start_to_close_timeout=MONTH, retry_for=timedelta(hours=2))
     async def defragment_member(self, input: MemberInput) -> Defragmented:
         """Defragment one member, if that is useful, has room, and is not dangerous. Idempotent: no key changes."""
         target, pod = input.target, input.pod
@@ -165,7 +164,11 @@ class RepairSpaceActivities(RecoveryActivities):
         note = f"{pod}, from {in_mebibytes(status.db_size)} to {in_mebibytes(size)}"
         return Defragmented(pod=pod, size=size, note=note)
 
-    @step("disarm the alarm", attempt=120, total=600)
+    @step(
+        "disarm the alarm",
+        start_to_close_timeout=timedelta(minutes=2),
+        schedule_to_close_timeout=timedelta(minutes=10),
+    )
     async def disarm_space_alarm(self, input: RecoveryInput) -> StepResult:
         """Disarm NOSPACE. Idempotent: without an alarm the command does nothing."""
         target = input.target

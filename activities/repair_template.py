@@ -17,6 +17,7 @@ gives up our managed fields, so that a later server-side apply, as by Helm, has 
 
 from collections.abc import Sequence
 from contextlib import suppress
+from datetime import timedelta
 from functools import partial
 
 from activities import RecoveryActivities
@@ -73,7 +74,11 @@ RETURN_SECONDS = 120.0
 class RepairTemplateActivities(RecoveryActivities):
     """Steps that edit the StatefulSet."""
 
-    @step("change the pod template of {target.stateful_set}", attempt=120, total=400)
+    @step(
+        "change the pod template of {target.stateful_set}",
+        start_to_close_timeout=timedelta(minutes=2),
+        schedule_to_close_timeout=timedelta(seconds=400),
+    )
     async def change_template(self, input: ChangeInput) -> TemplateChanged:
         """Stop rollouts, make the edits, and list the pods that have to restart. Idempotent: a made edit is skipped."""
         tools, target = self._tools, input.target
@@ -95,13 +100,23 @@ class RepairTemplateActivities(RecoveryActivities):
         assert found.update_revision is not None  # noqa: S101 - the controller has observed the edit
         return TemplateChanged(edits=input.edits, revision=found.update_revision, stale=stale, note=note)
 
-    @step("restore the update strategy", attempt=120, gives_back=True, priority=FIRST)
+    @step(
+        "restore the update strategy",
+        start_to_close_timeout=timedelta(minutes=2),
+        restores=True,
+        priority=FIRST,
+    )
     async def resume_rollouts(self, input: RecoveryInput) -> Resumed:
         """Restore the update strategy unless that would restart a pod. Idempotent: done if no annotation is left."""
         async with fenced(self._tools, input) as attempt:
             return await self._resume(attempt, input.target)
 
-    @step("take the change of the pod template back", attempt=600, gives_back=True, priority=FIRST)
+    @step(
+        "take the change of the pod template back",
+        start_to_close_timeout=timedelta(minutes=10),
+        restores=True,
+        priority=FIRST,
+    )
     async def take_change_back(self, input: RecoveryInput) -> Resumed:
         """Compensation: end the suspensions, and undo the change unless it has helped. No serving member stops.
 

@@ -11,6 +11,8 @@ node: `recreate_on_node` puts that selector into the template, and `unpin_when_c
 `existing` again if somebody reverts them.
 """
 
+from datetime import timedelta
+
 from activities import Activities
 from replace_etcd.cluster import POD, Patch
 from replace_etcd.errors import NotYet, PreconditionFailed
@@ -37,7 +39,11 @@ from replace_etcd.step import step
 class ReplicaPodActivities(Activities):
     """Steps that act on the pod of a replica without a claim."""
 
-    @step("set updateStrategy to OnDelete", attempt=90, total=400)
+    @step(
+        "set updateStrategy to OnDelete",
+        start_to_close_timeout=timedelta(seconds=90),
+        schedule_to_close_timeout=timedelta(seconds=400),
+    )
     async def stop_rollouts(self, input: StepInput) -> StepResult:
         """Set the update strategy to `OnDelete`, and leave the flag as it is. Done if the strategy is set.
 
@@ -58,7 +64,12 @@ class ReplicaPodActivities(Activities):
             await publish_all_pods(self._tools, attempt, target)
         return StepResult(note="OnDelete")
 
-    @step("re-create pod {target.replica} on {target.node}", attempt=300, total=900, waits=True)
+    @step(
+        "re-create pod {target.replica} on {target.node}",
+        start_to_close_timeout=timedelta(minutes=5),
+        schedule_to_close_timeout=timedelta(minutes=15),
+        waits=True,
+    )
     async def recreate_failed_pod(self, input: StepInput) -> StepResult:
         """Delete the removed member's pod, and leave a pod with `existing` that waits for the cordoned node.
 
@@ -94,7 +105,11 @@ class ReplicaPodActivities(Activities):
                 f"pod {target.replica} may be joining as member {target.added_member_id}, so it was not deleted"
             )
 
-    @step("label pod {target.replica} with the template's revision", attempt=150, total=900)
+    @step(
+        "label pod {target.replica} with the template's revision",
+        start_to_close_timeout=timedelta(seconds=150),
+        schedule_to_close_timeout=timedelta(minutes=15),
+    )
     async def adopt_replaced_pod(self, input: StepInput) -> LeftInPlace:
         """Label the new pod with the restored template's revision, so that the original strategy does not restart it.
 

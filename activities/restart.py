@@ -19,6 +19,7 @@ pod.
 
 import asyncio
 import time
+from datetime import timedelta
 
 from activities import Activities
 from replace_etcd.cluster import CLAIM, POD
@@ -60,7 +61,9 @@ ALL_VOTERS_SECONDS = 240.0
 class RestartActivities(Activities):
     """Activities that restart etcd pods, one at a time."""
 
-    @step("restart {target.replica}", attempt=MONTH, total=1800, waits=True, reads_data=True)
+    @step(
+        "restart {target.replica}", start_to_close_timeout=MONTH, retry_for=timedelta(minutes=30), waits=True
+    )
     async def restart_replaced_pod(self, input: NewMemberInput) -> LeftInPlace:
         """Delete each pod that has `existing` from this run, by UID, and wait until its member votes in a quorum.
 
@@ -143,9 +146,9 @@ class RestartActivities(Activities):
 
     @step(
         "restart {target.replica} with its original flag",
-        attempt=180,
+        start_to_close_timeout=timedelta(minutes=3),
         waits=True,
-        gives_back=True,
+        restores=True,
         priority=FIRST,
     )
     async def replace_pod_with_wrong_flag(self, input: StepInput) -> LeftInPlace:

@@ -11,6 +11,7 @@ objects that the plan has fixed.
 
 import asyncio
 import time
+from datetime import timedelta
 
 from temporalio import activity
 from temporalio.client import Client, WorkflowExecution
@@ -43,13 +44,18 @@ class RunActivities(Activities):
     by the update `abort` would be listed as failed instead of cancelled.
     """
 
-    @step(attempt=30, priority=FIRST)
+    @step(start_to_close_timeout=timedelta(seconds=30), priority=FIRST)
     async def request_cancellation(self, question: RunReference) -> StepResult:
         """Request the cancellation of this run. Idempotent: Temporal ignores a second request."""
         await self._tools.runs.cancel(question.workflow_id, question.run_id)
         return StepResult()
 
-    @step(attempt=90, total=300, priority=FIRST, only_reads=True)
+    @step(
+        start_to_close_timeout=timedelta(seconds=90),
+        schedule_to_close_timeout=timedelta(minutes=5),
+        priority=FIRST,
+        only_reads=True,
+    )
     async def examine_reset(self, question: ResetQuestion) -> ResetExamined:
         """Find a request to stop that the reset has left out, and how far the run had come."""
         info = activity.info()
@@ -101,7 +107,11 @@ class ReplacementRunActivities:
         self._admin_cluster = admin_cluster
         self._needs_verified_approval = needs_verified_approval
 
-    @step(attempt=30, total=120, only_reads=True)
+    @step(
+        start_to_close_timeout=timedelta(seconds=30),
+        schedule_to_close_timeout=timedelta(minutes=2),
+        only_reads=True,
+    )
     async def find_running_replacements(self, question: RunningQuery) -> RunningReplacements:
         """Find the replacements of these user clusters that are running now, whatever their workflow ids are."""
         query = f"WorkflowType = '{kinds.REPLACEMENT.workflow_type}' AND ExecutionStatus = 'Running'"
@@ -130,7 +140,7 @@ class ReplacementRunActivities:
             needs_verified_approval=self._needs_verified_approval,
         )
 
-    @step(attempt=2 * TURN_SECONDS, waits=True)
+    @step(start_to_close_timeout=timedelta(seconds=2 * TURN_SECONDS), waits=True)
     async def wait_for_replacement(self, question: RunReference) -> ReplacementEnded:
         """Wait until a replacement has ended, which may take as long as its approval or hold.
 

@@ -15,7 +15,7 @@ import asyncio
 import json
 from collections.abc import Iterator
 from contextlib import AbstractAsyncContextManager, contextmanager
-from datetime import UTC, datetime
+from datetime import UTC, datetime, timedelta
 from functools import partial
 from pathlib import Path
 from typing import NoReturn
@@ -63,7 +63,7 @@ from replace_etcd.snapshot.on_worker import (
 )
 from replace_etcd.snapshot.room import why_snapshot_exceeds_limit
 from replace_etcd.snapshot.transfer import Meter
-from replace_etcd.step import HOUR, MONTH, report_progress, step
+from replace_etcd.step import MONTH, report_progress, step
 from replace_etcd.toolbox import Toolbox
 
 ATTEMPTS = 5
@@ -80,11 +80,10 @@ class SnapshotActivities(Activities):
 
     @step(
         "take a snapshot of a survivor",
-        attempt=MONTH,
-        total=4 * HOUR,
+        start_to_close_timeout=MONTH,
+        retry_for=timedelta(hours=4),
         waits=True,
         interruptible=True,
-        reads_data=True,
     )
     async def take_snapshot(self, input: SnapshotInput) -> SnapshotTaken:
         """Save a survivor's snapshot in the utility Pod, and copy it to this worker unless that can wait.
@@ -116,11 +115,10 @@ class SnapshotActivities(Activities):
 
     @step(
         "copy the snapshot from pod {pod} out of the cluster",
-        attempt=MONTH,
-        total=MONTH,
+        start_to_close_timeout=MONTH,
+        retry_for=MONTH,
         waits=True,
         only_reads=True,
-        reads_data=True,
     )
     async def copy_snapshot(self, input: SnapshotToCopy) -> SnapshotTaken:
         """Copy a snapshot for which etcd does not wait. The step needs no fence, because it only reads.

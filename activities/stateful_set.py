@@ -14,6 +14,7 @@ The *target* has the original flag and strategy, as the plan has seen them. A *s
 which a hold does not change.
 """
 
+from datetime import timedelta
 from functools import partial
 
 from temporalio import activity
@@ -43,7 +44,7 @@ from replace_etcd.models.target import ReplacementTarget
 from replace_etcd.models.variants import ON_DELETE
 from replace_etcd.record.fence import Attempt, fenced
 from replace_etcd.record.template_guard import guarded_edit
-from replace_etcd.step import FIRST, report_progress, step
+from replace_etcd.step import FIRST, RequestLimit, report_progress, step
 
 SERVICE_TRIES = 5
 
@@ -53,8 +54,8 @@ class StatefulSetActivities(Activities):
 
     @step(
         "set the flag to existing and the strategy to OnDelete",
-        attempt=90,
-        total=400,
+        start_to_close_timeout=timedelta(seconds=90),
+        schedule_to_close_timeout=timedelta(seconds=400),
     )
     async def join_existing_on_delete(self, input: StepInput) -> StepResult:
         """Set the flag to `existing` and the update strategy to `OnDelete` in one patch. Done if both are set.
@@ -73,7 +74,12 @@ class StatefulSetActivities(Activities):
         edit = target.joining.describe_edit(target.flag, "OnDelete")
         return StepResult(note=target.edit_policy.describe_edit(edit))
 
-    @step("restore {target.flag.original}", attempt=90, total=900, gives_back=True)
+    @step(
+        "restore {target.flag.original}",
+        start_to_close_timeout=timedelta(seconds=90),
+        schedule_to_close_timeout=timedelta(minutes=15),
+        restores=True,
+    )
     async def restore_initial_cluster_state(self, input: StepInput) -> StepResult:
         """Restore the flag, and keep the strategy `OnDelete` so that no pod restarts. Done if the flag is restored.
 
@@ -89,9 +95,9 @@ class StatefulSetActivities(Activities):
 
     @step(
         lambda input: f"restore updateStrategy {UpdateStrategy(input.target.update_strategy).type}",
-        attempt=90,
-        total=900,
-        gives_back=True,
+        start_to_close_timeout=timedelta(seconds=90),
+        schedule_to_close_timeout=timedelta(minutes=15),
+        restores=True,
     )
     async def restore_update_strategy(self, input: StepInput) -> LeftInPlace:
         """Restore the update strategy unless that would restart a pod, then the Service. Done if both are restored."""
@@ -112,7 +118,10 @@ class StatefulSetActivities(Activities):
         return LeftInPlace.of(*left, note=left or in_words(target.update_strategy))
 
     @step(
-        "restore {target.flag.original} and the update strategy", attempt=120, gives_back=True, priority=FIRST
+        "restore {target.flag.original} and the update strategy",
+        start_to_close_timeout=timedelta(minutes=2),
+        restores=True,
+        priority=FIRST,
     )
     async def restore_flag_and_strategy(self, input: StepInput) -> LeftInPlace:
         """Compensation: restore the flag, then the update strategy unless that would restart a survivor.
@@ -166,14 +175,23 @@ class StatefulSetActivities(Activities):
 class GuardActivities(Activities):
     """Steps of a replacement on hold. A reverted edit would restart survivors, and so lose the quorum."""
 
-    @step("record the reason for the hold", attempt=90, total=400, priority=FIRST)
+    @step(
+        "record the reason for the hold",
+        start_to_close_timeout=timedelta(seconds=90),
+        schedule_to_close_timeout=timedelta(seconds=400),
+        priority=FIRST,
+    )
     async def note_hold(self, input: HoldInput) -> StepResult:
         """Write the reason for the hold into the record. Idempotent: a retry writes the same text."""
         async with fenced(self._tools, input) as attempt:
             await attempt.write_down(reason=input.reason, typed_excerpt=input.typed_excerpt)
         return StepResult(etcd=await self._survivors.health_now(input.target))
 
-    @step("guard the survivors against a restart", attempt=600, limit="hold", waits=True)
+    @step(
+        "guard the survivors against a restart",
+        start_to_close_timeout=RequestLimit("hold", plus=timedelta(minutes=10)),
+        waits=True,
+    )
     async def stand_guard(self, input: StepInput) -> StepResult:
         """Apply the edit of the StatefulSet again whenever somebody reverts it, until the step is cancelled.
 

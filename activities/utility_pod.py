@@ -12,6 +12,8 @@ so that a stale attempt changes nothing. Only a first attempt in an undisturbed 
 its first change, and no earlier attempt can have created the Pod.
 """
 
+from datetime import timedelta
+
 from activities import Activities
 from replace_etcd.cluster import POD
 from replace_etcd.errors import PreconditionFailed
@@ -39,11 +41,10 @@ class UtilityPodActivities(Activities):
 
     @step(
         "create the utility Pod with {target.claim}",
-        attempt=MONTH,
-        total=400,
+        start_to_close_timeout=MONTH,
+        retry_for=timedelta(seconds=400),
         waits=True,
         interruptible=True,
-        reads_data=True,
     )
     async def create_utility_pod(self, input: StepInput) -> UtilityPodReady:
         """Create the utility Pod, wait until it is Ready, and check that the wipe would succeed.
@@ -76,7 +77,14 @@ class UtilityPodActivities(Activities):
             await note_history(attempt, input, ready)
         return ready
 
-    @step("delete the utility Pod", attempt=120, total=900, waits=True, gives_back=True, priority=FIRST)
+    @step(
+        "delete the utility Pod",
+        start_to_close_timeout=timedelta(minutes=2),
+        schedule_to_close_timeout=timedelta(minutes=15),
+        waits=True,
+        restores=True,
+        priority=FIRST,
+    )
     async def delete_utility_pod(self, input: StepInput) -> LeftInPlace:
         """Delete this run's utility Pod, and wait until it is gone, so that the member can start on the volume.
 

@@ -10,6 +10,7 @@ result also says whether the snapshot from before the removal is gone (`loss`), 
 """
 
 from collections.abc import Collection, Sequence
+from datetime import timedelta
 
 from temporalio import activity
 
@@ -42,10 +43,9 @@ class VerificationActivities(Activities):
 
     @step(
         "verify: {target.voters} voters, one keyspace, nothing left behind",
-        attempt=MONTH,
-        total=900,
+        start_to_close_timeout=MONTH,
+        retry_for=timedelta(minutes=15),
         only_reads=True,
-        reads_data=True,
     )
     async def verify_replacement(self, input: NewMemberInput) -> MembersSeen:
         """Verify that the new member is a healthy voter of a quorum, and that the temporary changes are undone.

@@ -29,7 +29,7 @@ from replace_etcd.models.target import ReplacementTarget
 from replace_etcd.record.letting_go import find_deleted, let_go
 from replace_etcd.record.unfinished_replacement import bring_back_survivors, readable_record
 from replace_etcd.runtime.gather import first_of
-from replace_etcd.step import FIRST, HOUR, MONTH, report_progress, step
+from replace_etcd.step import FIRST, MONTH, report_progress, step
 
 TURN_SECONDS = 300.0
 """After this long the guard gives up its slot of the worker for a moment: a step of the same run may need a slot."""
@@ -40,7 +40,12 @@ NEXT_TURN = timedelta(milliseconds=100)
 class WholeEtcdActivities(Activities):
     """The guard that runs beside the steps in place, and the step that follows if that guard ends."""
 
-    @step("look after the survivors of {target.stateful_set}", attempt=HOUR, total=12 * MONTH, waits=True)
+    @step(
+        "look after the survivors of {target.stateful_set}",
+        start_to_close_timeout=timedelta(hours=1),
+        schedule_to_close_timeout=12 * MONTH,
+        waits=True,
+    )
     async def look_after_etcd(self, input: NodeGuardInput) -> Deletion:
         """Create each survivor's pod that the StatefulSet holds back. Returns only if the etcd is being deleted.
 
@@ -58,7 +63,12 @@ class WholeEtcdActivities(Activities):
             next_retry_delay=NEXT_TURN,
         )
 
-    @step("let go of the etcd in {user_cluster}", attempt=60, total=300, priority=FIRST)
+    @step(
+        "let go of the etcd in {user_cluster}",
+        start_to_close_timeout=timedelta(minutes=1),
+        schedule_to_close_timeout=timedelta(minutes=5),
+        priority=FIRST,
+    )
     async def let_go_of_deleted_etcd(self, search: Search) -> Deletion:
         """Release the pods that keep a deletion from ending. Idempotent, and changes nothing of an etcd that stays."""
         namespace = search.user_cluster or ""
@@ -72,7 +82,7 @@ class WholeEtcdActivities(Activities):
     async def _until_deleted(self, target: ReplacementTarget) -> str:
         """Only the pods are watched: every deletion of the etcd begins with them."""
         namespace = target.user_cluster
-        watch = partial(self._tools.cluster.wait_for, POD, seconds=HOUR)
+        watch = partial(self._tools.cluster.wait_for, POD, seconds=3600)
         revisions: dict[str, str] = {}
         is_lost = partial(_is_lost, revisions=revisions)
         while True:

@@ -14,8 +14,8 @@ from collections.abc import AsyncIterator, Awaitable, Callable, Iterator
 from contextlib import asynccontextmanager, contextmanager, suppress
 from contextvars import ContextVar
 from dataclasses import dataclass
-from datetime import UTC, datetime
-from typing import Any, ParamSpec, TypeVar
+from datetime import UTC, datetime, timedelta
+from typing import Any, Literal, ParamSpec, TypeVar
 
 from pydantic import BaseModel
 
@@ -23,14 +23,15 @@ from replace_etcd.errors import Defect, LockLost, ReplacementError
 from replace_etcd.models import heartbeat
 from replace_etcd.models.ending import excerpt_of
 from replace_etcd.models.failure import Failure
+from replace_etcd.models.request import Limits
 from replace_etcd.models.shortening import shortened
 from replace_etcd.models.steps import Fence, StepResult
 from replace_etcd.models.transfer import TransferProgress
 from replace_etcd.runtime import defects
 
 HEARTBEAT_SECONDS = 2.0
-HOUR = 3600.0
-MONTH = 30 * 24 * HOUR  # for steps that end by themselves when there is no progress
+MONTH = timedelta(days=30)
+"""Temporal requires a timeout. This one is for steps that end by themselves when there is no progress."""
 FIRST, BEFORE_OTHERS, IN_TURN = 1, 2, 3
 """Priorities, which matter when more steps are due than a worker has slots, as with hundreds of replacements.
 
@@ -58,33 +59,48 @@ _progress: ContextVar[list[Report]] = ContextVar("progress")
 
 
 @dataclass(frozen=True)
+class RequestLimit:
+    """A timeout that the request sets, in the field `name` of its `limits`."""
+
+    name: Literal["hold", "drain"]
+    plus: timedelta = timedelta()
+
+    def of(self, limits: Limits) -> timedelta:
+        """Return the timeout for one request."""
+        limit: timedelta = getattr(limits, self.name)
+        return limit + self.plus
+
+
+Timeout = timedelta | RequestLimit
+
+
+@dataclass(frozen=True)
 class StepOptions:
     """The options of a step, from which the workflow builds the call of the activity."""
 
     input: type[BaseModel]
     """The model of the step's input."""
-    attempt: float
-    """Seconds that one attempt may take; a month if the step `reads_data`."""
-    total: float | None = None
-    """Seconds for all attempts together, including a minute or more to wait for a free worker; None means no limit.
+    start_to_close_timeout: Timeout
+    """The time for one attempt."""
+    schedule_to_close_timeout: Timeout | None = None
+    """The time for all attempts together, including a minute or more to wait for a free worker; None means no limit.
 
     A step that runs as a compensation is always retried without limit."""
-    limit: str = ""
-    """The field of the request's `limits` that is added to both `attempt` and `total`."""
+    retry_for: timedelta | None = None
+    """Replaces `schedule_to_close_timeout` if the step's duration depends on the size of the database.
+
+    It ends the retries, but never a running attempt. Each read of the database has its own timeout, which grows with
+    the size or counts from the last progress."""
     waits: bool = False
     """Whether the step waits for another replacement, a PodDisruptionBudget, a node or a person. Such steps have their
     own task queue, so that they cannot occupy all of a worker's slots."""
     interruptible: bool = False
     """Whether a request to stop cancels the step; other steps are short, and run to their end."""
-    gives_back: bool = False
+    restores: bool = False
     """Whether the step restores something that the replacement had removed or changed."""
     priority: int = IN_TURN
     summary: Summary = ""
     """The step's line in the history and in `watch`: a format string for the fields of its input, or a function."""
-    reads_data: bool = False
-    """Whether the step's duration depends on the size of the database. `total` then only ends the retries.
-
-    Each read has its own limit, which grows with the size or counts from the last progress."""
 
     def summary_of(self, input: BaseModel) -> str:
         """Return the summary for one input."""
@@ -94,20 +110,19 @@ class StepOptions:
 def step(
     summary: Summary = "",
     *,
-    attempt: float,
-    total: float | None = None,
-    limit: str = "",
+    start_to_close_timeout: Timeout,
+    schedule_to_close_timeout: Timeout | None = None,
+    retry_for: timedelta | None = None,
     waits: bool = False,
     interruptible: bool = False,
-    gives_back: bool = False,
+    restores: bool = False,
     priority: int = IN_TURN,
     only_reads: bool = False,
-    reads_data: bool = False,
 ) -> Callable[[Callable[P, Awaitable[R]]], Callable[P, Awaitable[R]]]:
     """Declare a method as an activity that heartbeats, and whose result carries its times and attempts.
 
-    A defect of ours in a step that `only_reads` is not retried, so no compensation may be such a step. A step that
-    changes something is retried all the same, because it may have to finish its change.
+    `StepOptions` describes the options. A defect of ours in a step that `only_reads` is not retried, so no compensation
+    may be such a step. A step that changes something is retried all the same, because it may have to finish its change.
     """
     from temporalio import activity  # noqa: PLC0415
 
@@ -119,7 +134,7 @@ def step(
                 async with _heartbeats(function.__name__):
                     return _with_times(await function(*args, **kwargs))
             except ReplacementError as error:
-                is_last = reads_data and total is not None and _seconds_since_first_attempt() > total
+                is_last = retry_for is not None and _time_since_first_attempt() > retry_for
                 raise _for_temporal(error, is_last=is_last) from None
             except Exception as error:
                 # A worker that stops closes its clients under the step, and another worker can still succeed.
@@ -131,15 +146,14 @@ def step(
         input = takes[0] if takes else BaseModel
         options = StepOptions(
             input=input,
-            attempt=attempt,
-            total=total,
-            limit=limit,
+            start_to_close_timeout=start_to_close_timeout,
+            schedule_to_close_timeout=schedule_to_close_timeout,
+            retry_for=retry_for,
             waits=waits,
             interruptible=interruptible,
-            gives_back=gives_back,
+            restores=restores,
             priority=priority,
             summary=summary,
-            reads_data=reads_data,
         )
         setattr(run, "step_options", options)  # noqa: B010 - mypy knows no such attribute of a function
         return activity.defn(name=function.__name__)(run)
@@ -164,11 +178,11 @@ def _must_not_be_from_before_a_reset(arguments: tuple[object, ...]) -> None:
             raise LockLost("the workflow was reset, so this step of the earlier run is not repeated")
 
 
-def _seconds_since_first_attempt() -> float:
+def _time_since_first_attempt() -> timedelta:
     from temporalio import activity  # noqa: PLC0415
 
     info = activity.info()
-    return (info.current_attempt_scheduled_time - info.scheduled_time).total_seconds()
+    return info.current_attempt_scheduled_time - info.scheduled_time
 
 
 def _with_times(result: R) -> R:

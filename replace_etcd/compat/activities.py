@@ -1,6 +1,8 @@
 """The released names of the activities, the models, and the code that the activities share."""
 
+import functools
 import re
+from datetime import timedelta
 from importlib import import_module
 from typing import Any
 
@@ -64,10 +66,10 @@ def _is_needless(plan: Any) -> bool:
     return remedies == ["nothing is to be replaced: every member answers"]
 
 
-def _options_with_undo(init: Function) -> Function:
-    """Up to 0.3.0 the options of a step named its compensations. Now a workflow declares them."""
+def _options_in_seconds(init: Function) -> Function:
+    """The options of a step had seconds, and up to 0.3.0 they named its compensations."""
 
-    def adapted(  # noqa: PLR0917 - the released order
+    def released(  # noqa: PLR0917 - the released order
         self: Any,
         input: Any,
         attempt: float,
@@ -79,24 +81,25 @@ def _options_with_undo(init: Function) -> Function:
         priority: int = 3,
         undo: tuple[str, ...] = (),
         summary: Any = "",
-        reads_data: bool = False,
     ) -> None:
-        init(
-            self,
-            input,
-            attempt,
-            total,
-            limit,
-            waits,
-            interruptible,
-            gives_back,
-            priority,
-            summary,
-            reads_data,
-        )
+        def timeout(seconds: float) -> Any:
+            duration = timedelta(seconds=seconds)
+            return import_module("replace_etcd.step").RequestLimit(limit, duration) if limit else duration
+
+        timeouts = timeout(attempt), None if total is None else timeout(total), None
+        init(self, input, *timeouts, waits, interruptible, gives_back, priority, summary)
         vars(self)["undo"] = undo
 
+    @functools.wraps(released)
+    def adapted(self: Any, *args: Any, **kwargs: Any) -> None:
+        (init if "start_to_close_timeout" in kwargs else released)(self, *args, **kwargs)
+
     return adapted
+
+
+def _seconds(timeout: Any) -> float | None:
+    """The seconds of a step's timeout, without the request's limit."""
+    return None if timeout is None else getattr(timeout, "plus", timeout).total_seconds()
 
 
 NAMES = OldNames(
@@ -357,8 +360,13 @@ NAMES = OldNames(
         "replace_etcd.snapshot.on_worker.Transfers": {"refusal": renaming(arrival="transfer")(_refusal)},
         "replace_etcd.step.StepOptions": {
             "order": "input",
+            "attempt": property(lambda self: _seconds(self.start_to_close_timeout)),
+            "total": property(lambda self: _seconds(self.retry_for or self.schedule_to_close_timeout)),
+            "limit": property(lambda self: getattr(self.start_to_close_timeout, "name", "")),
+            "gives_back": property(lambda self: self.restores),
             "undo": property(lambda self: vars(self)["undo"]),
         },
+        "workflows.engine.activities.Timeouts": {"attempt": "start_to_close", "total": "schedule_to_close"},
     },
     classes_with_keywords=(
         "activities.audit_log.AuditActivities",
@@ -393,6 +401,6 @@ NAMES = OldNames(
             "KubernetesCluster.__init__": renaming(configuration="target")
         },
         "replace_etcd.models.failed_replicas": {"digest": renaming(pins="target")},
-        "replace_etcd.step": {"StepOptions.__init__": _options_with_undo},
+        "replace_etcd.step": {"StepOptions.__init__": _options_in_seconds},
     },
 )

@@ -16,7 +16,7 @@ from replace_etcd.cluster import CommandResult, ReadOnly, Sink
 from replace_etcd.errors import CommandFailed, OutcomeUnknown, ReplacementError, SnapshotDamaged
 from replace_etcd.models.transfer import TransferProgress
 from replace_etcd.runtime.gather import first_of
-from replace_etcd.step import HOUR, reporting
+from replace_etcd.step import reporting
 
 T = TypeVar("T")
 Stream = Callable[[list[str], Sink], Awaitable[CommandResult]]
@@ -29,7 +29,7 @@ PAUSES = (0.0, 1.0, 2.0, 4.0, 8.0, 15.0, 15.0, 15.0)
 LOOK_SECONDS = 5.0
 LOOKS_WITHOUT_GROWTH = 36
 """etcdctl flushes a snapshot at its end, which can take minutes on a busy disk."""
-UNLIMITED_SECONDS = 24 * HOUR
+UNLIMITED_SECONDS = 24 * 3600.0
 """For a command that is watched instead. This limit ends only a command whose worker is gone."""
 RATE_SECONDS = 10.0
 PIECE_BYTES = 2**20

@@ -2,6 +2,7 @@
 
 from contextlib import nullcontext
 from dataclasses import replace
+from datetime import timedelta
 
 import pytest
 from temporalio.api.failure.v1 import Failure
@@ -37,7 +38,7 @@ RUN = RunReference(workflow_id="replace-etcd.a", run_id="1")
 async def failure_of(error, *, only_reads=False, final=(), converter=DataConverter.default):
     """What Temporal records for a step that raises this error."""
 
-    @step(attempt=1, only_reads=only_reads)
+    @step(start_to_close_timeout=timedelta(seconds=1), only_reads=only_reads)
     async def failing(input: RunReference) -> StepResult:
         raise error from TimeoutError()
 
@@ -149,7 +150,7 @@ async def test_an_error_of_the_surroundings_in_a_step_that_only_reads_is_retried
 
 
 async def test_a_step_that_fails_while_its_worker_stops_is_left_to_another_worker():
-    @step(attempt=1, only_reads=True)
+    @step(start_to_close_timeout=timedelta(seconds=1), only_reads=True)
     async def reading(input: RunReference) -> StepResult:
         raise RuntimeError("Session is closed")
 
@@ -161,7 +162,7 @@ async def test_a_step_that_fails_while_its_worker_stops_is_left_to_another_worke
 
 @pytest.mark.parametrize("summary", ["cancel {workflow_id}", lambda input: f"cancel {input.workflow_id}"])
 def test_the_summary_is_filled_from_the_input(summary):
-    @step(summary, attempt=1)
+    @step(summary, start_to_close_timeout=timedelta(seconds=1))
     async def cancel(input: RunReference) -> StepResult:
         return StepResult()
 
@@ -172,7 +173,7 @@ def test_the_summary_is_filled_from_the_input(summary):
 async def test_a_step_does_not_act_on_an_input_from_before_a_reset(run_id):
     acted = []
 
-    @step(attempt=1)
+    @step(start_to_close_timeout=timedelta(seconds=1))
     async def changing(input: StepInput) -> StepResult:
         acted.append(input)
         return StepResult()

@@ -1,9 +1,4 @@
-"""Turns the declared options of a step (`replace_etcd.step`) into Temporal's timeouts, retry policy and task queue.
-
-A *step* is an activity whose decorator `@step` declares how many seconds one `attempt` may take, and all attempts in
-`total`. A step that `reads_data` takes longer with a larger database. A step that `waits`, as for a node or a person,
-has a task queue of its own, so that such steps cannot occupy all of a worker's slots.
-"""
+"""Turns the declared options of a step (`replace_etcd.step`) into Temporal's timeouts, retry policy and task queue."""
 
 from collections.abc import Awaitable, Callable, Sequence
 from dataclasses import dataclass
@@ -19,7 +14,7 @@ with workflow.unsafe.imports_passed_through():
     from replace_etcd.errors import FINAL
     from replace_etcd.models.request import Limits
     from replace_etcd.models.steps import StepResult
-    from replace_etcd.step import BEFORE_OTHERS, options_of
+    from replace_etcd.step import BEFORE_OTHERS, RequestLimit, Timeout, options_of
     from replace_etcd.temporal.task_queues import waits_of
 
 HEARTBEAT = timedelta(seconds=10)
@@ -36,25 +31,29 @@ Activity = Callable[[Any, InputT], Awaitable[ResultT]]
 
 @dataclass(frozen=True)
 class Timeouts:
-    """The time limits of one attempt of a step, and of all its attempts together; None means no limit."""
+    """The timeouts of one call of a step, and its number of attempts; None means no limit."""
 
-    attempt: timedelta
-    total: timedelta | None = None
-    attempts: int = 0
-    """The maximum number of attempts; 0 means no limit."""
+    start_to_close: timedelta
+    schedule_to_close: timedelta | None = None
+    maximum_attempts: int | None = None
 
 
 def timeouts_of(activity: Activity[InputT, ResultT], limits: Limits | None = None) -> Timeouts:
-    """Return the declared timeouts of a step, extended by the request's limit if the step waits for the cluster."""
+    """Return the declared timeouts of a step, for a request with these limits."""
+
+    def duration(timeout: Timeout) -> timedelta:
+        return timeout.of(limits or Limits()) if isinstance(timeout, RequestLimit) else timeout
+
     options = options_of(activity)
-    if options.reads_data and options.total is not None:
-        # Temporal's total limit would interrupt a read, so the step ends its retries itself. An attempt that
-        # crashes cannot do that, and is limited by the number of retries that fit into the total.
-        attempts = EARLY_ATTEMPTS + timedelta(seconds=options.total) // MAXIMUM_RETRY_INTERVAL
-        return Timeouts(timedelta(seconds=options.attempt), attempts=attempts)
-    more: timedelta = getattr(limits or Limits(), options.limit) if options.limit else timedelta()
-    total = None if options.total is None else timedelta(seconds=options.total) + more
-    return Timeouts(timedelta(seconds=options.attempt) + more, total)
+    total = options.schedule_to_close_timeout
+    # The step enforces `retry_for` itself. An attempt that crashes cannot do that, so the attempts are also limited to
+    # the number that fits into that time.
+    retry_for = options.retry_for
+    return Timeouts(
+        duration(options.start_to_close_timeout),
+        None if total is None else duration(total),
+        None if retry_for is None else EARLY_ATTEMPTS + retry_for // MAXIMUM_RETRY_INTERVAL,
+    )
 
 
 def start(
@@ -95,13 +94,13 @@ def config_of(
             priority_key=min(options.priority, BEFORE_OTHERS) if is_urgent else options.priority
         ),
         summary=summary,
-        start_to_close_timeout=timeouts.attempt,
-        schedule_to_close_timeout=timeouts.total,
+        start_to_close_timeout=timeouts.start_to_close,
+        schedule_to_close_timeout=timeouts.schedule_to_close,
         heartbeat_timeout=HEARTBEAT,
         retry_policy=RetryPolicy(
             initial_interval=INITIAL_RETRY_INTERVAL,
             maximum_interval=MAXIMUM_RETRY_INTERVAL,
-            maximum_attempts=timeouts.attempts,
+            maximum_attempts=timeouts.maximum_attempts or 0,  # Temporal's value for no limit
             non_retryable_error_types=final,
         ),
         cancellation_type=cancellation,

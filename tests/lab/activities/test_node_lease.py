@@ -2,6 +2,7 @@
 
 import asyncio
 import dataclasses
+from datetime import timedelta
 
 import pytest
 from temporalio.exceptions import ApplicationError, ApplicationErrorCategory
@@ -85,7 +86,7 @@ async def test_node_is_uncordoned_at_once_but_unlocked_later_when_going_forward(
     assert not found["spec"].get("unschedulable")
     assert await holder(harness) == harness.target.user_cluster
 
-    @step(attempt=60)
+    @step(start_to_close_timeout=timedelta(minutes=1))
     async def give_it_up(input: StepInput) -> StepResult:
         async with fenced(harness.tools, input) as attempt:
             await release_node(harness.tools, attempt, input.target)

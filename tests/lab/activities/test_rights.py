@@ -2,6 +2,7 @@
 
 import asyncio
 from collections.abc import Callable
+from datetime import timedelta
 
 import pytest
 from temporalio.testing import ActivityEnvironment
@@ -50,7 +51,7 @@ async def checked(
     objects = ExaminedObjects(Manifest.of(StatefulSet(stateful_set), SETTINGS), PlannedRunbook(flag=flag))
     checks = []
 
-    @step(attempt=60)
+    @step(start_to_close_timeout=timedelta(minutes=1))
     async def activity() -> StepResult:
         checks.extend(await examine_rights(PreflightAttempt(tools, request), objects))
         return StepResult()

@@ -22,11 +22,12 @@ pytestmark = [pytest.mark.needs("namespaces"), pytest.mark.timeout(600)]
 BEFORE, AFTER = "kube-etcd-1/eviction", "member add"
 LIMIT = 45
 WITH_SHORT_LIMIT = """
+from datetime import timedelta
 import worker
 from replace_etcd.cli.app import kubectl_main
 (step,) = [getattr(kind, "{step}") for kind in worker.STEPS if hasattr(kind, "{step}")]
-object.__setattr__(step.step_options, "total", {seconds})
-object.__setattr__(step.step_options, "reads_data", False)  # or Temporal would not enforce the limit
+object.__setattr__(step.step_options, "schedule_to_close_timeout", timedelta(seconds={seconds}))
+object.__setattr__(step.step_options, "retry_for", None)
 kubectl_main()
 """
 

@@ -2,6 +2,7 @@
 
 from contextlib import AsyncExitStack
 from dataclasses import dataclass
+from datetime import timedelta
 from typing import Any
 
 from temporalio.testing import ActivityEnvironment
@@ -97,7 +98,7 @@ async def check_request(etcd, stateful_set, request, record=None, **settings):
     objects = objects_of(etcd, stateful_set, record)
     results = []
 
-    @step(attempt=60)
+    @step(start_to_close_timeout=timedelta(minutes=1))
     async def activity() -> StepResult:
         async with AsyncExitStack() as until_the_end:
             found = await examine_members(attempt, objects, until_the_end)

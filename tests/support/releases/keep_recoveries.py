@@ -35,8 +35,10 @@ from tests.support.remedies.diagnosing import ETCDCTL
 NAME = "kube-etcd"
 PODS = [f"{NAME}-{ordinal}" for ordinal in range(3)]
 IMPATIENT_WORKER = """
+from datetime import timedelta
 import worker
-object.__setattr__(worker.RecoveryDataActivities.switch_data.step_options, "total", 30)
+options = worker.RecoveryDataActivities.switch_data.step_options
+object.__setattr__(options, "schedule_to_close_timeout", timedelta(seconds=30))
 worker.main()
 """
 """A switch that fails would be retried for ten minutes before the run holds."""

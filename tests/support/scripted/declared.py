@@ -1,5 +1,7 @@
 """The `@step` options of all activities, by activity name."""
 
+from datetime import timedelta
+
 import worker
 from replace_etcd.step import StepOptions, options_of
 from workflows.recovery.steps import saga as saga_of_recovery
@@ -29,7 +31,12 @@ OF_RECOVERY = {"take_over_recovery"} | {
     if hasattr(kind, name)
 }
 WAITS = {name for name, options in DECLARED.items() if options.waits}
-COMPENSATIONS = {name for name, options in DECLARED.items() if options.total is None and not options.limit}
+COMPENSATIONS = {
+    name
+    for name, options in DECLARED.items()
+    if isinstance(options.start_to_close_timeout, timedelta)
+    and not (options.schedule_to_close_timeout or options.retry_for)
+}
 """The activities that only roll back or close a run."""
 REPORTING = {"append_audit_events", "send_notification"}
 JANITOR = {"find_interrupted_replacements", "take_over_record", "protect_stuck_replacement"}

@@ -4,6 +4,7 @@ import importlib
 import os
 import subprocess
 import sys
+from datetime import timedelta
 from unittest.mock import AsyncMock
 
 import pytest
@@ -79,7 +80,7 @@ def test_a_remedy_is_still_a_way_out():
 
 async def test_an_activity_takes_its_input_by_the_old_keyword():
     class Activities:
-        @step(attempt=1)
+        @step(start_to_close_timeout=timedelta(seconds=1))
         async def cordon(self, input: Order) -> Done:
             raise MoreToPutBack(input.target.node)
 
@@ -114,6 +115,12 @@ async def test_a_run_fills_the_input_for_a_caller_that_omits_a_required_field():
 def test_the_options_of_a_step_still_take_the_names_of_compensations():
     options = StepOptions(Order, 1, None, "", False, False, False, 3, ("uncordon_node",), "cordon")
     assert (options.undo, options.summary) == (("uncordon_node",), "cordon")
+
+
+@pytest.mark.parametrize(("total", "limit"), [(None, ""), (90, ""), (0, "hold")])
+def test_the_options_of_a_step_still_take_and_give_seconds(total, limit):
+    options = StepOptions(order=Order, attempt=30, total=total, limit=limit, gives_back=True)
+    assert (options.attempt, options.total, options.limit, options.gives_back) == (30, total, limit, True)
 
 
 def test_a_subclass_of_the_protocol_asker_takes_no_arguments():

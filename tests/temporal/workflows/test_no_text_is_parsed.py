@@ -3,7 +3,7 @@
 import asyncio
 import inspect
 import io
-from datetime import UTC, datetime
+from datetime import UTC, datetime, timedelta
 
 import pytest
 from rich.console import Console
@@ -70,7 +70,7 @@ def plugin_without_parsers(monkeypatch):
 async def as_step(work, environment=None):
     """Return the result or the error of a real step that does this work."""
 
-    @step(attempt=1)
+    @step(start_to_close_timeout=timedelta(seconds=1))
     async def working() -> StepResult:
         return work() or StepResult()
 

@@ -1,5 +1,7 @@
 """The diagnosis of a pod that cannot start reaches the hold as a value: cause, Kubernetes' words, and the remedy."""
 
+from datetime import timedelta
+
 import pytest
 from temporalio.testing import ActivityEnvironment
 
@@ -45,7 +47,7 @@ def cluster(monkeypatch):
 async def error_of(work):
     """Return what a step raises for Temporal if it does this work."""
 
-    @step(attempt=1)
+    @step(start_to_close_timeout=timedelta(seconds=1))
     async def failing() -> StepResult:
         await work()
         return StepResult()

@@ -63,7 +63,7 @@ async def restarted(cluster: FakeAdminCluster) -> LeftInPlace:
     target = TARGET.model_copy(update={"flag": FLAG, "node": NODE_OF_FAILED})
     running = cluster.of(POD, FAILED)
 
-    @step(attempt=60)
+    @step(start_to_close_timeout=timedelta(minutes=1))
     async def restarting() -> LeftInPlace:
         return await activities._restart_if_safe(attempt, target, running)  # type: ignore[arg-type]
 
@@ -153,7 +153,7 @@ async def test_running_member_that_cannot_be_queried_counts_as_serving(
     found = pod(FAILED, state=state.partition(",")[0])
     found["status"]["conditions"][0]["status"] = str("not Ready" not in state)
 
-    @step(attempt=60)
+    @step(start_to_close_timeout=timedelta(minutes=1))
     async def asking() -> LeftInPlace:
         may = await Survivors(cluster.tools()).may_serve(TARGET, found)
         return LeftInPlace(note=str(may))
@@ -166,7 +166,7 @@ async def test_query_that_was_not_sent_is_raised_for_a_retry() -> None:
     cluster = FakeAdminCluster()
     cluster.error = NotSent("the rate limit has no turn")
 
-    @step(attempt=60)
+    @step(start_to_close_timeout=timedelta(minutes=1))
     async def asking() -> LeftInPlace:
         return LeftInPlace(
             note=str(await Survivors(cluster.tools()).may_serve(TARGET, pod(FAILED, state="running")))

@@ -1,6 +1,7 @@
 """A wait needs only its own member and a quorum, names the other members that are down, and ends if it is in vain."""
 
 from contextlib import nullcontext
+from datetime import timedelta
 from types import SimpleNamespace
 from unittest.mock import AsyncMock, Mock
 
@@ -107,7 +108,7 @@ def etcd(monkeypatch):
 async def in_step(work):
     found = []
 
-    @step(attempt=1)
+    @step(start_to_close_timeout=timedelta(seconds=1))
     async def working() -> StepResult:
         found.append(await work)
         return StepResult()

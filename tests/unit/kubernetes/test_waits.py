@@ -1,6 +1,7 @@
 """A wait says in the step's heartbeats what it waits for and why, and only as long as it lasts."""
 
 import asyncio
+from datetime import timedelta
 from types import SimpleNamespace
 
 import pytest
@@ -46,7 +47,7 @@ async def test_heartbeats_name_the_wait_until_it_ends(monkeypatch, pod, why):
         while await beats.get() != text:
             pass
 
-    @step.step(attempt=1)
+    @step.step(start_to_close_timeout=timedelta(seconds=1))
     async def delete(input: RunReference) -> StepResult:
         tools = showing(pod, lambda: hear(f"waiting until Pod etcd-0 is gone{why}"))
         await until_gone(tools, POD, "etcd-0", "tenant", "1", seconds=1)

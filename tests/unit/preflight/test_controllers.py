@@ -2,6 +2,7 @@
 
 from __future__ import annotations
 
+from datetime import timedelta
 from types import SimpleNamespace
 from typing import Any
 from unittest.mock import AsyncMock, patch
@@ -65,7 +66,7 @@ async def examined(
     """Run the first stage as an activity; `found` is the record of a run that has ended."""
     results = []
 
-    @step(attempt=60)
+    @step(start_to_close_timeout=timedelta(minutes=1))
     async def activity() -> StepResult:
         results.append(
             await examine_objects(

@@ -7,6 +7,7 @@ import copy
 import re
 from collections.abc import AsyncIterator, Callable
 from dataclasses import dataclass
+from datetime import timedelta
 from typing import Any
 
 import pytest
@@ -174,7 +175,7 @@ async def answers_of(cluster: AdminCluster) -> Answers:
     ]
     checks = []
 
-    @step(attempt=60)
+    @step(start_to_close_timeout=timedelta(minutes=1))
     async def first_stage() -> StepResult:
         request = ReplacementRequest(user_cluster="tenant", procedure="auto")
         checks.extend((await examine_objects(PreflightAttempt(tools, request))).checks)

@@ -106,4 +106,4 @@ def test_each_compensation_has_the_name_of_an_activity_that_restores(saga):
     names = [compensation.__name__ for compensation in saga.compensations]
     assert names
     assert len(names) == len(set(names))
-    assert [name for name in names if name not in ACTIVITIES or not DECLARED[name].gives_back] == []
+    assert [name for name in names if name not in ACTIVITIES or not DECLARED[name].restores] == []

@@ -8,10 +8,11 @@ import pytest
 from temporalio.testing import ActivityEnvironment
 
 from replace_etcd.errors import NotYet
+from replace_etcd.models.request import Limits
 from replace_etcd.models.steps import StepResult
-from replace_etcd.step import MONTH, step
+from replace_etcd.step import MONTH, RequestLimit, step
 from tests.support.scripted.declared import DECLARED
-from workflows.engine.activities import MAXIMUM_RETRY_INTERVAL, timeouts_of
+from workflows.engine.activities import MAXIMUM_RETRY_INTERVAL, Timeouts, timeouts_of
 
 HASH_OR_COMPARE = {
     *("preflight", "hold_failed_pod", "evict_failed_pod", "create_learner_pod", "create_utility_pod"),
@@ -21,18 +22,29 @@ HASH_OR_COMPARE = {
 
 
 @pytest.mark.parametrize(
-    "name", sorted(HASH_OR_COMPARE | {name for name, options in DECLARED.items() if options.reads_data})
+    "name", sorted(HASH_OR_COMPARE | {name for name, options in DECLARED.items() if options.retry_for})
 )
 def test_only_the_retries_of_a_step_that_reads_data_are_limited(name):
     options = DECLARED[name]
     timeouts = timeouts_of(SimpleNamespace(step_options=options))
-    assert (timeouts.attempt.total_seconds(), timeouts.total) == (MONTH, None)
-    assert timeouts.attempts * MAXIMUM_RETRY_INTERVAL.total_seconds() > options.total
+    assert (timeouts.start_to_close, timeouts.schedule_to_close) == (MONTH, None)
+    assert timeouts.maximum_attempts * MAXIMUM_RETRY_INTERVAL > options.retry_for
+
+
+def test_timeouts_follow_the_limits_of_the_request():
+    @step(
+        start_to_close_timeout=RequestLimit("drain"),
+        schedule_to_close_timeout=RequestLimit("hold", plus=timedelta(minutes=10)),
+    )
+    async def waiting() -> StepResult: ...
+
+    limits = Limits(drain=timedelta(minutes=7), hold=timedelta(hours=1))
+    assert timeouts_of(waiting, limits) == Timeouts(timedelta(minutes=7), timedelta(minutes=70))
 
 
 @pytest.mark.parametrize(("seconds", "is_last"), [(59, False), (61, True)])
-async def test_attempt_that_begins_after_the_total_is_the_last(seconds, is_last):
-    @step(attempt=MONTH, total=60, reads_data=True)
+async def test_attempt_that_begins_after_the_time_for_retries_is_the_last(seconds, is_last):
+    @step(start_to_close_timeout=MONTH, retry_for=timedelta(minutes=1))
     async def failing() -> StepResult:
         raise NotYet("no leader")
 
