@@ -8,7 +8,6 @@ import tempfile
 from dataclasses import dataclass
 from importlib.util import find_spec
 from pathlib import Path
-from typing import NoReturn
 
 from rich.console import Console
 from rich.markup import escape
@@ -35,7 +34,7 @@ from replace_etcd.models.request import Choice, Resolution
 from replace_etcd.models.result import Outcome, Progress
 from replace_etcd.models.step_words import STEP_WORDS
 from replace_etcd.runs.answers import APPROVAL
-from replace_etcd.runtime.waiting import waiting_for_a_person
+from replace_etcd.runtime.waiting import waiting_for, waiting_for_a_person
 from replace_etcd.temporal import replacements
 
 NAME = "replace-etcd demo"
@@ -103,6 +102,7 @@ async def run_demo(options: DemoOptions) -> int:
             code = await _recover(facts.stateful_set, options, system, narrator)
         elif options.team:
             await _play_team(replica, options.fault, system, narrator)
+            return Exit.OK
         else:
             failed = await _destroy(replica, options.fault, system, narrator)
             code = await _replace(failed, options, system, narrator)
@@ -178,10 +178,11 @@ async def _fetch_programs(options: DemoOptions) -> None:
     programs = ["temporal"] if options.lab.kubernetes == "simulated" else ["kubernetes", "temporal"]
     command = [sys.executable, "-m", "replace_etcd.programs", "fetch", "--optional", *programs]
     fetcher = await asyncio.create_subprocess_exec(*command)
-    await fetcher.wait()
+    with waiting_for(f"the download of {' and '.join(programs)}"):
+        await fetcher.wait()
 
 
-async def _play_team(replica: str, fault: FaultName, system: DemoSystem, narrator: Narrator) -> NoReturn:
+async def _play_team(replica: str, fault: FaultName, system: DemoSystem, narrator: Narrator) -> None:
     async with team.running_api(system) as api:
         failed = await _destroy(replica, fault, system, narrator, writes=False)
         await team.play(system, api, failed, fault, narrator)
@@ -193,9 +194,10 @@ async def _destroy(
     if writes:
         await system.lab.start_traffic()
         narrator.say("writing to etcd without a pause")
-    name, _ = await asyncio.gather(
-        system.lab.destroy(replica, fault), system.while_worker_lives(system.until_worker_polls())
-    )
+    with waiting_for(f"the fault {fault} to take effect"):
+        name, _ = await asyncio.gather(
+            system.lab.destroy(replica, fault), system.while_worker_lives(system.until_worker_polls())
+        )
     leader = " (the leader)" if replica == LEADER else ""
     narrator.say(f"{name}{leader} is destroyed: {fault}")
     return name
@@ -275,8 +277,9 @@ async def _follow(
     """Follow the run to its end, stop the writes, and make the report."""
     with ProgressView(narrator, workflow_id=run.id) as view:
         ending = await system.while_worker_lives(follow(run, view, on_progress))
-    await system.lab.stop_traffic()
-    described, lab = await run.describe(), await system.lab.report()
+    with waiting_for("the lab to read every write back"):
+        await system.lab.stop_traffic()
+        described, lab = await run.describe(), await system.lab.report()
     written = report.build(
         outcome=ending.outcome,
         workflow_id=run.id,

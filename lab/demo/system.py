@@ -26,6 +26,7 @@ from replace_etcd.cli.exits import CliError, Exit
 from replace_etcd.cli.render.progress import Narrator
 from replace_etcd.models import kinds
 from replace_etcd.runtime.gather import first_of, gather
+from replace_etcd.runtime.waiting import reported_by, waiting_for
 from replace_etcd.temporal import replacements
 from replace_etcd.temporal.encryption import Encryption, data_converter
 
@@ -69,9 +70,10 @@ class DemoSystem:
     async def until_worker_polls(self) -> None:
         """Wait until the worker polls its task queue."""
         try:
-            async with asyncio.timeout(START_TIMEOUT):
-                while not await replacements.has_worker(self.client, self.task_queue):  # noqa: ASYNC110
-                    await asyncio.sleep(POLL_SECONDS)
+            with waiting_for("the worker to start"):
+                async with asyncio.timeout(START_TIMEOUT):
+                    while not await replacements.has_worker(self.client, self.task_queue):  # noqa: ASYNC110
+                        await asyncio.sleep(POLL_SECONDS)
         except TimeoutError:
             raise CliError(
                 f"the worker does not poll its task queue; {self._end_of_log()}", Exit.FAILED
@@ -104,10 +106,11 @@ async def running_system(
     with tempfile.TemporaryDirectory(prefix="replace-etcd-demo-") as name:
         directory = Path(name)
         async with AsyncExitStack() as stack:
-            temporal, lab = await gather(
-                stack.enter_async_context(_announced_temporal(directory, narrator)),
-                stack.enter_async_context(running_lab(options, directory / "lab", progress=narrator.say)),
-            )
+            with waiting_for("the lab to start"):
+                temporal, lab = await gather(
+                    stack.enter_async_context(_announced_temporal(directory, narrator)),
+                    stack.enter_async_context(running_lab(options, directory / "lab", progress=narrator.say)),
+                )
             module: list[str | Path] = ["lab.demo.team_worker"] if is_for_team else []
             if failing_step:
                 module = [
@@ -123,7 +126,11 @@ async def running_system(
             await worker.start()
             converter = data_converter(Encryption(None), encrypts=False)
             client = await Client.connect(temporal.address, data_converter=converter)
-            yield DemoSystem(temporal, client, lab, worker, task_queue)
+            try:
+                yield DemoSystem(temporal, client, lab, worker, task_queue)
+            finally:
+                with reported_by(lambda: None):  # the verdict stays the last line
+                    await stack.aclose()
 
 
 def audit_url(directory: Path) -> str:
@@ -202,7 +209,9 @@ def _with_environment(
 
 @asynccontextmanager
 async def _announced_temporal(directory: Path, narrator: Narrator) -> AsyncIterator[TemporalServer]:
-    async with running_temporal(directory) as temporal:
+    async with AsyncExitStack() as stack:
+        with waiting_for("Temporal to start"):
+            temporal = await stack.enter_async_context(running_temporal(directory))
         narrator.say(f"Temporal answers; its Web UI: {list_of_runs(temporal.ui)}")
         yield temporal
 

@@ -8,7 +8,7 @@ import json
 import shlex
 import sys
 from collections.abc import AsyncIterator
-from contextlib import asynccontextmanager
+from contextlib import asynccontextmanager, suppress
 from dataclasses import dataclass
 from datetime import UTC, datetime
 from pathlib import Path
@@ -38,7 +38,7 @@ from replace_etcd.models import kinds
 from replace_etcd.models.request import ReplacementRequest
 from replace_etcd.models.result import Progress
 from replace_etcd.runs.answers import APPROVAL
-from replace_etcd.runtime.waiting import waiting_for_a_person
+from replace_etcd.runtime.waiting import waiting_for, waiting_for_a_person
 from replace_etcd.temporal import replacements
 
 PERSON = "on-call"
@@ -70,7 +70,8 @@ class Api:
 async def running_api(system: DemoSystem) -> AsyncIterator[Api]:
     """Run the API during the block; it may not be listening yet."""
     file = system.directory / "tokens"
-    secrets = {name: await _new_token(name, file) for name in ROLES}
+    with waiting_for("the API's tokens to be created"):
+        secrets = {name: await _new_token(name, file) for name in ROLES}
     process = api_process(system, file)
     try:
         await process.start()
@@ -104,9 +105,10 @@ async def _new_token(name: str, file: Path) -> str:
     return command.last_words(1)
 
 
-async def play(system: DemoSystem, api: Api, failed: str, fault: str, narrator: Narrator) -> NoReturn:
-    """Send the alert, say where to approve, follow the run, and keep everything running until Ctrl-C."""
-    url = await api.url()
+async def play(system: DemoSystem, api: Api, failed: str, fault: str, narrator: Narrator) -> None:
+    """Send the alert, say where to approve, and follow the run. Returns at Ctrl-C, the usual end of this demo."""
+    with waiting_for("the API to start"):
+        url = await api.url()
     run_id = await _send_alert(url, api.secrets[ALERTMANAGER], failed)
     narrator.say(f"sent the alert {ALERT} to {url}, which has started a replacement")
     run = replacements.handle(system.client, _workflow_id(), run_id)
@@ -121,12 +123,14 @@ async def play(system: DemoSystem, api: Api, failed: str, fault: str, narrator: 
             with view.paused():
                 _print(narrator, _how_to_approve(system, run, page, sign_in))
 
-    with ProgressView(narrator, workflow_id=run.id) as view:
-        ending = await system.while_worker_lives(follow(run, view, invite, only_approval=True))
-    print_ending(narrator.console, ending)
-    _print(narrator, [*_how_to_audit(system, url, page, sign_in), "", *_how_to_start(system, failed, fault)])
-    with waiting_for_a_person():
-        await system.while_worker_lives(asyncio.Future[NoReturn]())
+    with suppress(asyncio.CancelledError):
+        with ProgressView(narrator, workflow_id=run.id) as view:
+            ending = await system.while_worker_lives(follow(run, view, invite, only_approval=True))
+        print_ending(narrator.console, ending)
+        audit, start = _how_to_audit(system, url, page, sign_in), _how_to_start(system, failed, fault)
+        _print(narrator, [*audit, "", *start])
+        with waiting_for_a_person():
+            await system.while_worker_lives(asyncio.Future[NoReturn]())
 
 
 async def _send_alert(url: str, secret: str, failed: str) -> str:

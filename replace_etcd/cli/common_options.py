@@ -24,7 +24,7 @@ from replace_etcd.cli.exits import CliError, print_message
 from replace_etcd.cli.invocation import KUBECONFIG_OPTIONS
 from replace_etcd.cli.options import Reach
 from replace_etcd.models.durations import EXAMPLES, parse_duration
-from replace_etcd.runtime.waiting import waiting_for
+from replace_etcd.runtime.waiting import waiting_for, working
 
 SERVERS = ("worker", "api")
 """These commands write their warnings into their logs, which may be JSON."""
@@ -92,7 +92,7 @@ def with_common_options(command: Command, *, name: str, is_kubectl: bool) -> Com
             given["wide" if output == "wide" else "as_json"] = True
         for key, options in groups.items():
             given[key] = declared[key].annotation(**{each: given[each] for each in options})
-        with waiting_for(KUBERNETES_WAIT if reach is Reach.KUBERNETES else "this command's own work"):
+        with waiting_for(KUBERNETES_WAIT) if reach is Reach.KUBERNETES else working():
             command(**{name: given[name] for name in declared})
 
     wrapped.__signature__ = inspect.Signature(list(parameters.values()))  # type: ignore[attr-defined]

@@ -33,6 +33,7 @@ NAMES = frozenset(
         "typed_impact",
         "typed_is_idle",
         "typed_is_in_doubt",
+        "typed_is_rollback",
         "typed_is_worker",
         "typed_leaves_changes",
         "typed_left",

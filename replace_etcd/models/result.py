@@ -70,6 +70,8 @@ class Step(Message):
     """What the step has done. Empty in a step of a release up to 0.4.0, and for a replica among many."""
     typed_is_idle: Internal[bool] = False
     """Whether the step has found nothing to do."""
+    typed_is_rollback: Internal[bool] = False
+    """Whether the step is a compensation that a rollback has run. False in releases up to 0.8.0."""
 
     @property
     def is_news(self) -> bool:

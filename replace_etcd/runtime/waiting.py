@@ -18,7 +18,9 @@ from replace_etcd.runtime.control_characters import escaped
 
 SILENT_SECONDS = 4.0
 DETAIL_SECONDS = 0.5
-"""A report takes at most this long, so that no silence lasts five seconds."""
+"""A report takes at most this long, so that a wait is named within five seconds."""
+REPEAT_SECONDS = 30.0
+"""A wait of which nothing has changed is reported again only after this time."""
 
 Detail = Callable[[], Coroutine[Any, Any, str]]
 _reports: list[Callable[[], None]] = []
@@ -36,18 +38,30 @@ def reported_by(report: Callable[[], None]) -> Iterator[None]:
 
 def waiting_for(what: str, detail: Detail | None = None) -> AbstractContextManager[None]:
     """Name the wait of a block. `detail` says how far the wait has come, and runs only for a report."""
+    return _described(f"waiting for {what}", detail)
+
+
+def working() -> AbstractContextManager[None]:
+    """Let a block that waits for nothing in particular report that it still runs."""
+    return _described("still working")
+
+
+def _described(state: str, detail: Detail | None = None) -> AbstractContextManager[None]:
     began, loop = time.monotonic(), asyncio.get_running_loop() if detail else None
+    reported_detail, reported_at = "", -math.inf
 
     def report() -> None:
+        nonlocal reported_detail, reported_at
         more = ""
         if detail and loop:
             asked = asyncio.run_coroutine_threadsafe(detail(), loop)
             with suppress(Exception):  # the wait is reported without its detail
                 more = f": {asked.result(DETAIL_SECONDS)}"
             asked.cancel()
-        if report in _reports:
-            line = f"replace-etcd: waiting for {what} ({time.monotonic() - began:.0f} s so far){more}\n"
-            sys.stderr.write(escaped(line))
+        now = time.monotonic()
+        if report in _reports and (more != reported_detail or now - reported_at >= REPEAT_SECONDS):
+            reported_detail, reported_at = more, now
+            sys.stderr.write(escaped(f"replace-etcd: {state} ({now - began:.0f} s so far){more}\n"))
 
     return reported_by(report)
 

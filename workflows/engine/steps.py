@@ -140,6 +140,12 @@ class StepRunner:
         return self._point_of_no_return.can_roll_back
 
     @property
+    def _reverts_changes(self) -> bool:
+        """Whether the run rolls back. A recovery that has only examined the volumes just deletes its own Pods."""
+        has_only_examined = self.furthest is Phase.EXAMINING and not self._previous_run_ids
+        return self.phase is Phase.ROLLING_BACK and not has_only_examined
+
+    @property
     def leftovers(self) -> list[Failure]:
         """What the steps have deliberately left in place. Of two steps that report the same, the first counts."""
         found = dict[str, Failure]()
@@ -388,6 +394,7 @@ class StepRunner:
             typed_excerpt=result.typed_excerpt,
             typed_words=result.typed_words or words,
             typed_is_idle=result.typed_is_idle,
+            typed_is_rollback=self._reverts_changes,
         )
         self._note(step, result)
         # An earlier observation stays valid only in the last phases, in which etcd already serves again.
@@ -414,6 +421,7 @@ class StepRunner:
             error=str(failure),
             typed_failure=failure,
             typed_words=words,
+            typed_is_rollback=self._reverts_changes,
         )
         self._note(step, None)
         self._publish(step_ended=True)

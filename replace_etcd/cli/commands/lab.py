@@ -12,7 +12,7 @@ import shlex
 import sys
 import time
 from collections.abc import AsyncIterator, Callable
-from contextlib import asynccontextmanager, suppress
+from contextlib import AsyncExitStack, asynccontextmanager, suppress
 from dataclasses import asdict
 from importlib.util import find_spec
 from pathlib import Path
@@ -99,8 +99,7 @@ async def lab_errors() -> AsyncIterator[None]:
     from lab.client import LabError
 
     try:
-        with waiting_for("the lab"):
-            yield
+        yield
     except (LabError, MissingBinary) as error:
         raise CliError(str(error)) from None
 
@@ -112,7 +111,8 @@ async def _connect(directory: Path) -> AsyncIterator[LabClient]:
     from lab.client import LabClient
 
     async with lab_errors(), LabClient(directory) as lab:
-        yield lab
+        with waiting_for("an answer of the lab"):
+            yield lab
 
 
 @_command("up", "stopping the lab")
@@ -137,8 +137,10 @@ async def run_lab(
     options = lab_options(choice).model_copy(
         update={**ROOM_ELSEWHERE, "nodes": nodes, "spare_nodes": spare_nodes}
     )
-    async with lab_errors(), running_lab(options, directory, progress=narrator.say) as lab:
-        status = await lab.status()
+    async with lab_errors(), AsyncExitStack() as stack:
+        with waiting_for("the lab to start"):
+            lab = await stack.enter_async_context(running_lab(options, directory, progress=narrator.say))
+            status = await lab.status()
         narrator.say(f"the lab is ready: etcd {status.etcd}, Kubernetes {status.kubernetes}")
         narrator.console.print(usage(lab.layout, options), markup=False, soft_wrap=True)
         with suppress(asyncio.CancelledError), waiting_for_a_person():

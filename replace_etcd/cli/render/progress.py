@@ -9,7 +9,7 @@ import time
 from collections.abc import Callable, Iterator, Mapping, Sequence
 from contextlib import ExitStack, contextmanager
 from dataclasses import replace
-from datetime import UTC, datetime, timedelta
+from datetime import UTC, datetime
 from textwrap import shorten
 from typing import Self
 
@@ -42,18 +42,19 @@ from replace_etcd.models.step_words import STEP_WORDS, doing
 from replace_etcd.models.transfer import TransferProgress
 from replace_etcd.runs.answers import APPROVAL, command, question_of, with_token
 from replace_etcd.runs.view import without_brief_retry
-from replace_etcd.runtime.waiting import reported_by
+from replace_etcd.runtime.waiting import REPEAT_SECONDS, reported_by
 from replace_etcd.temporal.replacements import AttemptStatus
 
 OVERDUE_HEARTBEAT_SECONDS = 6.0
 """A heartbeat older than this is shown as overdue; three times the heartbeat interval."""
-REPEAT_AFTER = timedelta(seconds=30)
 LONGEST_ERROR = 100
 """The error of a finished step is shortened to this many characters."""
 NO_PROGRESS = "waiting for the run to report its progress"
 WIDE_TERMINAL = 110
 """From this width on, a terminal shows the steps in columns, with their durations."""
 BAR_WIDTH = 24
+ROLLING_BACK = "[bold yellow]rolling back:[/]"
+"""The heading of the compensations, which are indented below it."""
 ReplicaProgress = tuple[Progress, AttemptStatus | None]
 
 
@@ -117,6 +118,7 @@ class ProgressView:
         self._attempt: AttemptStatus | None = None
         self._worker_answers = True
         self._printed_steps = 0
+        self._is_in_rollback = False
         self._questions: dict[str, Progress] = {}
         self._printed_advice: set[tuple[str, ...]] = set()
         self._replicas: dict[str, ReplicaProgress] = {}
@@ -204,6 +206,9 @@ class ProgressView:
         compact = console.is_terminal and console.width < WIDE_TERMINAL
         new = [each for each in steps[self._printed_steps :] if each.finished_at >= self._since]
         for step in (each for each in new if self._verbose or each.is_news):
+            if step.typed_is_rollback and not self._is_in_rollback:
+                self._narrator.markup(ROLLING_BACK)
+            self._is_in_rollback = step.typed_is_rollback
             self._narrator.markup(step_line(step, compact=compact, verbose=self._verbose), clip=True)
         self._printed_steps = max(self._printed_steps, len(steps))
 
@@ -246,12 +251,13 @@ class ProgressView:
         unnumbered = attempt and replace(attempt, number=0)
         content, now = (progress.current_since, attempt_note(unnumbered)), self._now()
         printed, at = self._step_lines.get(about, (None, now))
-        if content != printed or now - at >= REPEAT_AFTER:
+        if content != printed or (now - at).total_seconds() >= REPEAT_SECONDS:
             self._step_lines[about] = content, now
             seconds = self._seconds_in_step(progress)
             so_far = "" if seconds is None else f" ({seconds:.0f} s so far)"
             doing = _activity(progress, verbose=self._verbose)
-            self._narrator.markup(f"{about}… {doing}{so_far}{attempt_note(attempt, now)}")
+            indent = "  " if self._is_in_rollback and progress.phase is Phase.ROLLING_BACK else ""
+            self._narrator.markup(f"{indent}{about}… {doing}{so_far}{attempt_note(attempt, now)}")
 
     def _close_question(self, workflow_id: str, progress: Progress, about: str = "") -> None:
         """Say when a printed question is no longer open, so that nobody answers it again."""
@@ -325,8 +331,9 @@ def step_line(step: Step, *, compact: bool = False, verbose: bool = False) -> st
     summary = step.summary if verbose or step.name not in STEP_WORDS else ""
     words = step.name if verbose else step.words
     note = _literal(news or error or shown_values.note_of(step) or summary)
-    name = words if compact else f"{words:<{32 if verbose else 46}}{seconds:6.2f} s"
-    return f"{state} {name}{attempts}  [{'green' if news else 'dim'}]{note}[/]"
+    indent = "  " if step.typed_is_rollback else ""
+    name = words if compact else f"{words:<{(32 if verbose else 46) - len(indent)}}{seconds:6.2f} s"
+    return f"{indent}{state} {name}{attempts}  [{'green' if news else 'dim'}]{note}[/]"
 
 
 def transfer_line(transfer: TransferProgress, *, ascii_only: bool = False) -> Text:

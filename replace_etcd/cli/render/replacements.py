@@ -5,6 +5,7 @@ from __future__ import annotations
 from collections.abc import Sequence
 from dataclasses import replace
 from datetime import UTC, datetime
+from itertools import groupby
 
 from rich.console import Console
 from rich.table import Table
@@ -20,7 +21,7 @@ from replace_etcd.cli.render.plan import (
     print_plan,
     print_plan_to_approve,
 )
-from replace_etcd.cli.render.progress import attempt_note, print_question, step_line
+from replace_etcd.cli.render.progress import ROLLING_BACK, attempt_note, print_question, step_line
 from replace_etcd.cli.render.text import (
     lines_of_failure,
     lines_of_remedy,
@@ -119,8 +120,12 @@ def print_status(
 
 def print_steps(console: Console, steps: Sequence[Step], *, verbose: bool = False) -> None:
     """Print one line for each finished step that a person would have done by hand; with `verbose`, for all."""
-    for step in (each for each in steps if verbose or each.is_news):
-        console.print(step_line(step, verbose=verbose), soft_wrap=True)
+    shown = (each for each in steps if verbose or each.is_news)
+    for is_rollback, group in groupby(shown, key=lambda step: step.typed_is_rollback):
+        if is_rollback:
+            console.print(ROLLING_BACK)
+        for step in group:
+            console.print(step_line(step, verbose=verbose), soft_wrap=True)
 
 
 def print_ending(console: Console, ending: Ending, *, verbose: bool = False) -> None:

@@ -11,6 +11,7 @@ from pathlib import Path
 import pytest
 
 from lab.binaries import default_control_plane
+from lab.demo.run import ROLLED_BACK
 from tests.support.clients.demo import Demo, demo, interrupted_cleanly, leaves_nothing, marked_processes
 from tests.support.clients.demo_report import holds
 from tests.support.repository.documents import CODE_BLOCK, ROOT
@@ -56,6 +57,9 @@ async def test_failed_step_shows_the_rollback_that_the_readme_shows(demo: Demo) 
         block for block in CODE_BLOCK.findall((ROOT / "README.md").read_text()) if "during" in block[:60]
     )
     assert [line for line in shown.splitlines() if line not in demo.text] == [], demo.text
+    assert re.search(r"failed draining the node.*\n.* s  rolling back:\n", demo.text), demo.text
+    assert re.search(r" s    done +uncordoning the node", demo.text), demo.text
+    assert demo.text.rstrip().endswith(ROLLED_BACK)
     leaves_nothing(demo)
 
 

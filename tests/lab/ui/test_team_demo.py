@@ -71,4 +71,4 @@ async def test_person_approves_watches_and_reads_the_audit(demo):
         await expect(page.get_by_role("link", name="a-janitor")).to_have_count(0)
         await page.goto(printed(demo, "Watch in Temporal"))
         await expect(page.get_by_text("Completed").first).to_be_visible()
-    await interrupted_cleanly(demo)
+    await interrupted_cleanly(demo, code=0)

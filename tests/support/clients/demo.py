@@ -126,9 +126,9 @@ def leaves_nothing(demo: Demo) -> None:
     assert list(demo.directory.iterdir()) == []
 
 
-async def interrupted_cleanly(demo: Demo) -> None:
+async def interrupted_cleanly(demo: Demo, code: int = 130) -> None:
     """Assert that Ctrl-C ends the demo with one line of output, and leaves nothing behind."""
-    assert await demo.interrupt() == 130
+    assert await demo.interrupt() == code
     assert "interrupted; stopping everything" in demo.text
     assert "Traceback" not in demo.text
     leaves_nothing(demo)

@@ -15,6 +15,7 @@ from temporalio.api.workflow.v1 import PendingActivityInfo
 from temporalio.converter import DataConverter
 
 from replace_etcd.cli.render.progress import Narrator, ProgressView
+from replace_etcd.cli.render.replacements import print_steps
 from replace_etcd.models.failure import Failure
 from replace_etcd.models.phase import Phase
 from replace_etcd.models.plan import Check, Verdict
@@ -118,6 +119,26 @@ def test_a_step_that_failed_says_why() -> None:
     )
     assert "failed draining the node" in printed
     assert "[blocked] by x" in printed
+
+
+def test_compensations_are_indented_under_one_heading() -> None:
+    undone = [
+        step(name).model_copy(update={"typed_is_rollback": True})
+        for name in ("uncordon_node", "restore_pod_disruption_budget")
+    ]
+    steps = [step("cordon_node"), step("drain_node", error="blocked"), *undone]
+    states = [Progress(phase=Phase.ROLLING_BACK, steps=steps[:count]) for count in (2, 3, 4)]
+    followed = [line.partition(" s  ")[2] for line in Screen().show(*states).splitlines()]
+    assert [line[:14] for line in followed] == [
+        "done   cordoni",
+        "failed drainin",
+        "rolling back:",
+        "  done   uncor",
+        "  done   putti",
+    ]
+    status = io.StringIO()
+    print_steps(Console(file=status, width=120), steps)
+    assert status.getvalue().splitlines() == followed
 
 
 def after_a_silence(screen: Screen, *states: Progress | None, attempt: AttemptStatus | None = None) -> str:

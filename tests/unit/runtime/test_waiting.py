@@ -9,6 +9,7 @@ from typer.testing import CliRunner
 
 from replace_etcd.cli import app
 from replace_etcd.cli.commands import diagnose
+from replace_etcd.cli.commands.lab import lab_errors
 from replace_etcd.cli.exits import CliError
 from replace_etcd.runtime import waiting
 from replace_etcd.runtime.waiting import SilenceTimer, waiting_for, waiting_for_a_person
@@ -42,6 +43,22 @@ def test_the_newest_open_wait_is_reported_once_on_standard_error(capsys):
     out, err = capsys.readouterr()
     said = [line.partition(" (")[0] for line in err.splitlines()]
     assert (out, said) == ("", ["replace-etcd: waiting for a worker", "replace-etcd: waiting for Temporal"])
+
+
+def test_unchanged_wait_is_repeated_only_after_a_long_time(capsys, monkeypatch):
+    with waiting_for("the lab to start"):
+        for _ in range(16):
+            silent_for(4).check()
+        assert capsys.readouterr().err.count("the lab to start") == 1
+        monkeypatch.setattr(waiting, "REPEAT_SECONDS", 0)
+        silent_for(4).check()
+        assert capsys.readouterr().err.count("the lab to start") == 1
+
+
+async def test_block_that_only_translates_errors_of_the_lab_names_no_wait(capsys):
+    async with lab_errors():
+        silent_for(4).check()
+    assert capsys.readouterr().err == ""
 
 
 def test_output_ends_a_silence_but_an_empty_write_does_not(capsys):

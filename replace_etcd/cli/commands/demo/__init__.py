@@ -8,6 +8,7 @@ import typer
 from replace_etcd.cli import options
 from replace_etcd.cli.commands.lab import require_lab
 from replace_etcd.cli.exits import async_command
+from replace_etcd.runtime.waiting import waiting_for
 
 Replica = Annotated[str | None, "The member to destroy. Default: the second, kube-etcd-1.", "POD|leader"]
 Fault = Annotated[
@@ -58,7 +59,8 @@ async def demo(
     everything is as it was before.
     """
     require_lab()
-    from lab.demo import run  # noqa: PLC0415 - only now importable
+    with waiting_for("Python to load the demo"):
+        from lab.demo import run  # noqa: PLC0415 - only now importable
 
     usual: options.FaultName = "hang" if lab.shape == "bitnami" else "corrupt-wal"
     chosen = run.DemoOptions(
