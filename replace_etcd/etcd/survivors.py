@@ -1,4 +1,4 @@
-"""Queries the survivors (the healthy members of an etcd cluster), and probes the failed member through them.
+"""Queries the survivors, and probes the failed member through them.
 
 A member list counts only if the survivors agree on it: `member list` is not linearizable in 3.4, and a removal that
 timed out may be applied seconds later (docs/reference/contract.md#phases).

@@ -1,4 +1,4 @@
-"""A healer is a tool or a controller that applies the StatefulSet by itself, and so reverts a run's edits."""
+"""What a plan knows about a healer, such as Argo CD, that would revert a run's edits."""
 
 from replace_etcd.models import Message
 

@@ -1,6 +1,6 @@
 """The value behind a heartbeat that has a remedy with a command, or the progress of a transfer. No I/O.
 
-Released clients and workflows read a heartbeat only if it has exactly one detail, a string. So the value travels in the
+Released clients and workflows read a heartbeat only if it has exactly one detail, a string. So the value is sent in the
 metadata of that detail's payload, which they ignore, and which is encrypted with the payload.
 """
 

@@ -1,7 +1,8 @@
-"""Fields that carry values between our own processes, beside the released strings that are rendered from them.
+"""Fields with the structured values from which the released strings are rendered.
 
-They travel through Temporal and into the audit. They are left out of `--json` and of the HTTP API, so that no program
-comes to depend on them. Only the audit's export as JSON Lines has them, because its hashes have to be reproducible.
+Temporal and the audit store them, under names that begin with `typed_`. They are left out of `--json` and of the HTTP
+API, so that no program comes to depend on them. Only the audit's export as JSON Lines has them, because its hashes have
+to be reproducible.
 """
 
 from typing import Annotated, Any, TypeVar

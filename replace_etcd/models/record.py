@@ -1,7 +1,6 @@
-"""The record of a replacement: a ConfigMap in the namespace of the etcd cluster.
+"""The record of a replacement, as it is stored in its ConfigMap.
 
-The record is the lock against a second replacement, the state of the fence against stale attempts, and the instructions
-for a person if Temporal is lost.
+Besides the lock and the state of the fence, the record has the instructions for a person if Temporal is lost.
 """
 
 import json

@@ -1,6 +1,6 @@
 """Recognises a member that has recovered by itself, which is good news although the run is refused or rolled back.
 
-No I/O. What releases up to 0.4.0 have stored lacks the typed fields, so `stored_news` reads the texts instead.
+No I/O. What releases up to 0.4.0 have stored lacks the internal fields, so `stored_news` reads the texts instead.
 """
 
 from replace_etcd.models import stored_news

@@ -1,7 +1,6 @@
 """The inputs and results of the steps of a repair.
 
-A *stale* pod has to restart after an edit of the pod template. A *suspension* is an edit that is taken back once every
-member serves.
+A *stale* pod has to restart after an edit of the pod template.
 """
 
 from pydantic import Field

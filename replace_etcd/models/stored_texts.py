@@ -1,7 +1,8 @@
 """Finds the commands in the texts that releases up to 0.4.0 have stored, or that a worker of such a release sends.
 
 Those releases wrote a remedy as a sentence, a colon, and commands separated by semicolons. Only `shown_values` and
-`stored_failures` call this module, and only for a value that lacks its typed field, which a current worker always sets.
+`stored_failures` call this module, and only for a value that lacks its internal field, which a current worker always
+sets.
 """
 
 import re

@@ -1,9 +1,5 @@
 """The logic behind `RecoverEtcd`, the workflow that restores or repairs an etcd (docs/concepts/recovery.md).
 
-A recovery first builds its *target*: the members, volumes and other facts that every step gets. The *examination* then
-completes the plan, as by reading the volumes, and a person approves that plan. A run's *record* is the ConfigMap that
-is the run's lock and has its progress.
-
 Each procedure has a folder: `restore`, `kept_data` (undo and deletion), `repair`, `members`, `password`, `peer_urls`
 and `held_back`. In each, `__init__` names the files, the activities and the workflow's file, `plan` makes the checks
 and the lines of the plan, and `verdicts` has the decisions that the activities make between their reads.

@@ -1,9 +1,6 @@
 """The lines that the plans of several procedures share. No I/O.
 
 A plan is a list of clauses that follow the word "will". A person reads that list before the approval.
-
-The *target* has the objects on which the recovery acts. Its `user_cluster` is etcd's namespace, and its `clients` are
-the workloads that use etcd and that the run scales to 0.
 """
 
 from replace_etcd.models.recovery import RecoveryTarget

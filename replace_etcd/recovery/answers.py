@@ -1,8 +1,7 @@
 """Asks the members for their status during a recovery, and decides which of them have a quorum.
 
-The steps of a recovery use these fresh reads, because etcd may have changed since the plan was made. The *target* has
-what that plan has fixed, such as the StatefulSet's UID and the members. A member on a *lost* node, which is not Ready
-or was deleted, is not asked.
+The steps use these fresh reads, because etcd may have changed since the plan was made. A member on a lost node is not
+asked.
 """
 
 from collections.abc import Mapping

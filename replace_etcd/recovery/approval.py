@@ -1,13 +1,8 @@
 """Decides whether the approval of a recovery still covers a plan that was made later. No I/O.
 
-etcd may change while a run waits for a person, so the run plans again before it acts. Each plan has a *target*, with
-the objects and the changes that the plan has fixed. This module reduces the approved target and the new target to their
-*effects*: a purpose, clauses that complete "the plan would …", and the identities of objects. Any difference between
-the effects is reported as a statement for that person.
-
-A *repair* edits the pod template or a ConfigMap, restarts members, or frees `space` in a full database. Its `failed`
-pods are those that the repair cures, and its `down` pods do not serve for another reason. Its `suspended` edits last
-only until every member serves.
+etcd may change while a run waits for a person, so the run plans again before it acts. This module reduces the approved
+target and the new target to their *effects*: a purpose, clauses that complete "the plan would …", and the identities of
+objects. Each difference between the effects becomes a statement for that person.
 """
 
 from collections.abc import Callable, Collection, Iterable, Iterator

@@ -3,11 +3,6 @@
 A request that names no other action asks for a restore, which stops etcd and replaces every member's data. So every
 procedure that could turn into a restore makes these checks, and refuses with the milder action that the diagnosis
 advises.
-
-The *diagnosis* is derived from the *observation*, all that was read about the etcd. Its `cure` is the kind of action
-that etcd needs, and its `next` is the action that `diagnose` advises. A `cluster_cause` or a `root_cause` is a problem
-of the whole etcd, and `failed` has the cause of each failed member. The *examination* is the later step that reads the
-volumes.
 """
 
 from replace_etcd.diagnosis.advice.unknown_members import objection_to_stop

@@ -1,12 +1,10 @@
 """Judges the records that other runs have left in the namespace, for the plan of a recovery. No I/O.
 
-A run keeps its *record*, a ConfigMap, until it has finished. A recovery continues an earlier recovery that has ended
-unfinished. It is refused while another recovery, or a replacement that does not hold, is still running.
+A run keeps its record until it has finished. A recovery continues an earlier recovery that has ended unfinished. It is
+refused while another recovery, or a replacement that does not hold, is still running.
 
-A run *holds* while it waits for a person. `record.furthest` is the furthest phase that the run has reached, even if it
-has held or rolled back since. The `IRREVERSIBLE` phases begin with the *switch*, which puts other data in place of the
-members' data. From then on, that switch has to be finished before anything else. The record also has the run's
-*target*: the members, the volumes and the source that its plan has fixed.
+`record.furthest` is the furthest phase that the run has reached, even if it has held or rolled back since. The
+`IRREVERSIBLE` phases begin with the switch, which has to be finished before anything else.
 """
 
 from typing import NamedTuple

@@ -2,9 +2,9 @@
 
 A pod that is created again gets the present template. So the plan warns of *pending* changes, which the template has
 and a pod lacks, and stores digests of the template and of the ConfigMaps with etcd's options. Later steps compare these
-digests, which the *target*, the plan's data that every step gets, has in `template`.
+digests.
 
-A *repair* edits the template or a ConfigMap itself, and its own edits must not count as somebody else's change. So
+A repair edits the template or a ConfigMap itself, and its own edits must not count as somebody else's change. So
 `_digest` leaves those fields out of the template, while `_digest_of` hashes any JSON value as it is.
 """
 

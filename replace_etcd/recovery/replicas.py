@@ -1,11 +1,10 @@
 """Describes each replica for a recovery: its name and URLs from the pod template, and where its volume is.
 
-This is the first part of a recovery's plan. etcd may be down, so the description comes from Kubernetes objects. A
-*lost* node is not Ready or was deleted. An *exclusive* volume can be mounted by a recovery Pod only after the member
-has stopped. A member whose volume is missing, or tied to a lost node, needs a new volume.
+This is the first part of a recovery's plan. etcd may be down, so the description comes from Kubernetes objects. An
+*exclusive* volume can be mounted by a recovery Pod only after the member has stopped. A member whose volume is missing,
+or tied to a lost node, needs a new volume.
 
-A *recovery Pod* is the run's own Pod, which mounts one member's volume to read and restore its data. Here, `NotFound`
-carries the reason why a replica cannot be recovered, and the caller turns that reason into a refusal.
+Here, `NotFound` has the reason why a replica cannot be recovered, and the caller turns that reason into a refusal.
 """
 
 from replace_etcd.cluster import CLAIM, LEASE, STORAGE_CLASS, VOLUME, AdminCluster

@@ -1,13 +1,10 @@
 """Chooses the least invasive procedure that helps, in the preflight of a recovery. No I/O.
 
-`Options` has what each procedure could do for the observed etcd, and `choose` decides between the options. The
-*target*, the plan's data that every step gets, stores the choice. The *examination* follows, and may read the volumes
-or log in as root. It may still change the choice, through the functions at the end.
+`Options` has what each procedure could do for the observed etcd, and `choose` decides between the options. The target
+stores the choice. The examination follows, and may still change the choice, through the functions at the end.
 
-A *repair* edits the pod template, restarts members or frees space. A *renaming* updates peer URLs, and an *addition*
-adds members that have left to the remaining quorum. A new member first runs in a *learner Pod*, which the run creates,
-and is then *handed over* to its own pod. The *suspension* turns a chart's ETCD_DISASTER_RECOVERY off during a restore,
-because with that variable a starting pod may delete the restored data.
+A chart's ETCD_DISASTER_RECOVERY is suspended during a restore, because with that variable a starting pod may delete the
+restored data.
 """
 
 from collections.abc import Sequence
@@ -155,8 +152,7 @@ def undo_of_unfinished(
 ) -> RecoveryTarget | None:
     """Return the target of an `--undo` after a restore that has switched every volume, and has not finished.
 
-    `furthest` is the furthest phase that the restore has reached. To *switch* a volume is to put the restored data in
-    place of its old data.
+    `furthest` is the furthest phase that the restore has reached.
     """
     is_switched = furthest in IRREVERSIBLE and furthest is not Phase.SWITCHING
     if not (request.action is Action.UNDO and unfinished.procedure is Procedure.RESTORE and is_switched):

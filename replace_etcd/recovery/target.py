@@ -1,13 +1,8 @@
 """Builds the target of a recovery from the observation, and makes the checks that need no access to the data.
 
-The *target* has the members, volumes, credentials and other facts that the plan fixes, and every step gets it. The
-*observation* is all that was read about the etcd. This part of the preflight is common to all procedures, and precedes
-the reading of the volumes. Pods are created only in dry runs. `Impact.X.concerns(...)` marks checks that count only if
-the chosen procedure has that impact, such as stopping all members.
-
-A *recovery Pod* is the run's own Pod that mounts one member's volume. A *repair* restores nothing, but edits the pod
-template or restarts members. A *healer* is a tool, such as Argo CD, that applies the StatefulSet by itself, and so
-reverts our edits. A *shape* describes how a product or a chart deploys etcd. A run *holds* while it waits for a person.
+This part of the preflight is common to all procedures, and precedes the reading of the volumes. Pods are created only
+in dry runs. `Impact.X.concerns(...)` marks checks that count only if the chosen procedure has that impact, such as
+stopping all members.
 """
 
 from contextlib import suppress

@@ -1,4 +1,4 @@
-"""Reads one piece of evidence after another, until the members differ or the budget is spent.
+"""Compares members by samples of their keys, until the members differ or the budget of bytes is spent.
 
 A difference is certain, because every read names its revision. An agreement proves only what was read, and says so.
 """

@@ -1,7 +1,7 @@
-"""Puts the same small question about keys to several members. A value is reduced to its digest at once.
+"""Reads the same few keys from several members, and reduces each value to its digest.
 
-That happens in the pod if its image has the tools. Otherwise the values cross the network, so every answer is cut off
-where it would exceed the budget, and the keys are then read without their values.
+The digest is computed in the pod if its image has the tools. Otherwise the values cross the network, so every answer is
+cut off where it would exceed the budget, and the keys are then read without their values.
 """
 
 import base64

@@ -1,7 +1,6 @@
 """The start of the pods that `OrderedReady` holds back, each with its own data, in place of a restore.
 
-With that policy, a StatefulSet creates no pod while a pod with a lower ordinal is not Ready. The missing pods may have
-the data for a quorum, so the recovery creates those pods itself.
+The missing pods may have the data for a quorum, so the recovery creates those pods itself.
 
 `plan` selects the pods for `examine_data` (activities/recovery_data.py), and describes the procedure for the approval.
 workflows/recovery/start_pods.py has the order of the steps. activities/recovery_held_back.py creates the pods, and asks

@@ -1,12 +1,8 @@
 """Decides whether starting the pods that `OrderedReady` holds back helps, and writes that plan. No I/O.
 
 The StatefulSet waits for a pod that is not Ready, while the pods that it has not created may have the data for a
-quorum. The examination of a restore asks this module once it has read the volumes; a *candidate* is what it has found
-on one volume. If the pods help, nothing is restored.
-
-Data is *sound* if it is not damaged, and `unsound` names pods that are already known not to count toward a quorum. Two
-candidates have different *histories* if neither continues the other's writes. A candidate with `Reading.SERVING`
-belongs to a member of a running quorum. The result goes into the *target*, the plan's data that every step gets.
+quorum. The examination of a restore asks this module once it has read the volumes. If the pods help, nothing is
+restored.
 """
 
 from collections.abc import Collection, Mapping, Sequence

@@ -1,8 +1,6 @@
 """The decisions that the start of held-back pods makes between its observations of etcd. No I/O.
 
-With `OrderedReady`, a StatefulSet *holds back* a pod while a pod with a lower ordinal is not Ready. A recovery creates
-the held-back pods itself, and then waits until etcd has settled. `HeldBack.pods` are the pods to create, and
-`HeldBack.sound` are all pods with undamaged data. A member `denies_status` if it answers, but rejects our login.
+A recovery creates the held-back pods one after another, and then waits until etcd has settled.
 """
 
 from replace_etcd.etcd.etcdctl import alarms_in

@@ -1,10 +1,7 @@
 """Plans the two runs that act on kept data: the return to it with `--undo`, and its deletion. No I/O.
 
-*Kept data* is the old data that a run has moved aside on a member's volume. A recovery's *token* names the directory
-with its kept data, and begins with the time, so the greatest token is that of the last recovery.
-
-Each planning function returns its checks together with the *target*, the plan's data that every step gets. The `of_…`
-functions return the plan for a person, as clauses that follow the word "will".
+A recovery's token names the directory with its kept data. The token begins with the time, so the greatest token is that
+of the last recovery.
 """
 
 from collections.abc import Mapping, Sequence
@@ -26,8 +23,7 @@ NOTHING_TO_DO = "do nothing"
 def check_mountable(target: RecoveryTarget) -> list[Check]:
     """Refuse unless a recovery Pod can mount the volume of every member now.
 
-    A recovery Pod is the run's own Pod, which lists and moves the data. It cannot mount a lost or missing volume
-    (`needs_volume`), or a volume that only the member's running pod may use (`is_exclusive`).
+    It cannot mount a lost or missing volume (`needs_volume`), or one that only one pod may use (`is_exclusive`).
     """
     if pods := [member.pod for member in target.members if member.needs_volume or member.is_exclusive]:
         remedy = Remedy.of("bring each lost node back").otherwise(

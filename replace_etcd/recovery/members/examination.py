@@ -1,10 +1,6 @@
 """Reads what the plan of an addition needs: etcd's member list, the nodes, and the start scripts of etcd's image.
 
-An *addition* joins each replica without a voting member to the remaining voters, as a learner. Nothing is changed here,
-and `plan.py` judges what was read.
-
-Such a replica has *departed*. Its learner runs in a Pod that the run creates, and is *handed over* to the replica's own
-pod after the promotion. The findings go into the *target*, the plan's data that every step gets.
+Nothing is changed here, and `plan.py` judges what was read.
 """
 
 from dataclasses import replace

@@ -1,12 +1,7 @@
 """The reads and changes that several activities of an addition share.
 
-An *addition* joins each *departed* replica, which has no voting member, to the remaining voters. These operations read
-the member list from the voters, and remove *leftovers*: listed members that are still learners, or have never started.
-They also keep a departed replica's pod stopped while its learner uses the volume from a Pod of ours.
-
-`attempt` is the activity attempt's lock on the run's *record*, the ConfigMap with the run's progress.
-`attempt.check_before_change()` raises if a later attempt has taken the record, so that a stale attempt changes nothing.
-`attempt.settled()` notes that the change is no longer in flight. `target` has the plan's members and volumes.
+They read the member list from the voters, and remove *leftovers*: listed members that are still learners, or have never
+started. They also keep a departed replica's pod stopped while its learner Pod uses the volume.
 """
 
 from replace_etcd.cluster import CLAIM, POD

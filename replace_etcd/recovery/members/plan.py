@@ -1,14 +1,10 @@
 """Decides whether a recovery adds members instead of restoring, checks that they can join, and writes the plan. No I/O.
 
-A replica has *departed* if it has no voting member. If the remaining *voters* have a quorum, an *addition* joins each
-departed replica as a learner, and promotes it. The learner runs in a *learner Pod*, a Pod of ours on the replica's
-volume. The *hand-over* then moves the new voter into the replica's own pod. A replica has *joined* if an earlier run
-has left its voter in a learner Pod, so that only the hand-over remains. A *candidate* is the data on the volume of a
-departed replica.
+If the remaining voters have a quorum, each departed replica joins as a learner, and is promoted. A replica has *joined*
+if an earlier run has left its voter in a learner Pod, so that only the hand-over remains.
 
-The *target* is the plan's data that every step gets; its `addition` names the voters and the departed replicas. A
-candidate `has_other_history` if it has writes that the voters lack. The run then adds members only if the request has
-named a voter with `--source` (`trusts_voters`).
+The volume of a departed replica may have writes that the voters lack (`has_other_history`). The run then adds members
+only if the request has named a voter with `--source` (`trusts_voters`).
 """
 
 from collections.abc import Mapping, Sequence

@@ -1,10 +1,7 @@
 """The decisions that the activities of an addition make between their reads. No I/O.
 
-An *addition* joins each *departed* replica, which has no voting member, to the remaining voters. It adds a learner, and
-promotes that learner. A *leftover* is a listed member whose join did not finish: it is still a learner, or has never
-started. The *record* is the ConfigMap in which a run notes each learner that it adds. A learner first runs in a
-*learner Pod*, which the run creates on the replica's volume. A *candidate* is the old data on that volume, and
-`has_other_history` if it has writes that the voters lack.
+A *leftover* is a listed member whose join did not finish: it is still a learner, or has never started. A run notes each
+learner that it adds in its record.
 """
 
 from collections.abc import Mapping, Sequence

@@ -1,11 +1,8 @@
 """Tries to log in to etcd as root, with the Secret's password and with each pod's own credentials.
 
 etcd stores root's password in its data, and a container keeps the password with which it has started, so both can
-differ from the Secret. A login is tried with `etcdctl user list`, which changes nothing. The answers decide whether
-and how the password is set. A *recovery Pod* is a Pod of ours that mounts a member's volume, and reads the Secret anew.
-
-An *access* (`EtcdctlAccess`) says how `etcdctl` is called: its endpoint, certificates and login. A `MemberVolume` runs
-commands in a recovery Pod, and the *target* has the members and the access that the plan has found.
+differ from the Secret. A recovery Pod reads the Secret anew. A login is tried with `etcdctl user list`, which changes
+nothing. The answers decide whether and how the password is set.
 """
 
 from collections.abc import Collection, Sequence

@@ -5,11 +5,8 @@ trusts. In a maintenance Pod the member has its own ID, log and peers, but liste
 trusts only a certificate for root that ends with the Pod. Its changes reach the other members through Raft.
 
 A recovery uses these Pods to set root's password when no pod can log in any more. A maintenance Pod is derived from the
-*recovery Pod*, which mounts a member's volume and has a shell and etcd's image. `MaintainedMember` inherits the
-certificate and the `etcdctl` commands of `OpenedCopy`, which runs etcd on a scratch copy of data.
-
-`objects` has the StatefulSet and its ConfigMaps as they were read, and `target` has the plan's members. The `record` is
-the ConfigMap that is the run's lock. It owns the Pod, so that Kubernetes deletes both together.
+recovery Pod, and `MaintainedMember` inherits the certificate and the `etcdctl` commands of `OpenedCopy`. The record
+owns the Pod, so that Kubernetes deletes both together.
 """
 
 import asyncio

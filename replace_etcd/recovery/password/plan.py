@@ -1,8 +1,7 @@
 """Decides whether a recovery gives root the password of the Secret, and how, and writes the plan. No I/O.
 
 etcd stores root's password in its data, so a changed Secret locks the pods out. `plan_password_change` decides whether
-to try the Secret's password. The *examination*, a step before the approval, tries the logins, and `choose_change` picks
-a method from the results. The choice goes into the *target*, the plan's data that every step gets.
+to try the Secret's password. The examination tries the logins, and `choose_change` picks a method from the results.
 
 There are three methods, and the first that is possible is chosen:
 

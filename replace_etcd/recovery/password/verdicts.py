@@ -4,9 +4,8 @@ etcd stores root's password in its data, and a container keeps the password with
 from the password that the Secret has now. So each member is tried with the Secret's password, and with the *own*
 password of its container.
 
-A login is `REJECTED` if its password is wrong, and `DENIED` if it has no password or is not root's. The *examination*
-is the step before the approval that tries the logins. For a member that does not run, it starts etcd on a scratch copy
-of the member's data. The *target* has the plan's members, and `user_cluster` is their namespace.
+A login is `REJECTED` if its password is wrong, and `DENIED` if it has no password or is not root's. For a member that
+does not run, the examination tries the login on an opened copy of the member's data.
 """
 
 import re

@@ -7,9 +7,6 @@ restored.
 
 A *listed* URL is in etcd's member list, an *advertised* URL is in the pod template, and a listed URL is *stale* if it
 matches no advertised URL of its pod. A *renaming* lists the old and the new URLs of each member with a stale URL.
-
-`observed.following` has the status of each pod that follows the leader. The *target* is the plan's data that every step
-gets, and has each member's advertised URL as `peer_url`.
 """
 
 from collections.abc import Mapping

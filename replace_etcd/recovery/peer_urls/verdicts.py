@@ -1,8 +1,7 @@
 """The decisions that the update of peer URLs makes between its reads. No I/O.
 
-A *renaming* lists the old and the new peer URLs of each member, and the ID of the cluster for which it was planned
-(`quorum_of`). If the volumes are copies, the original cluster may still run at the old URLs under the same member IDs.
-A follower would forward `member update` to a leader there, so the update goes only to a leader in this StatefulSet.
+If the volumes are copies, the original cluster may still run at the old URLs under the same member IDs. A follower
+would forward `member update` to a leader there, so the update goes only to a leader in this StatefulSet.
 """
 
 from collections.abc import Mapping

@@ -4,10 +4,8 @@ Members also find no data if `--data-dir`, a mount or a claim was changed by mis
 would then give the clients an empty etcd. So a step before the approval searches the volumes, and this module judges
 the result, without I/O. A *trace* is a path at which the search has found etcd's files.
 
-A *repair* edits the pod template and restarts the members. It `has_no_data` if the cluster seems never to have formed.
-The *earlier directory* is the data directory of an earlier pod template. *Kept data* is old data that a run has moved
-aside on a volume. Where a person has to decide, `question_about` gives the refusal two remedies: one for the earlier
-data, and one for an empty cluster.
+The *earlier directory* is the data directory of an earlier pod template. Where a person has to decide, `question_about`
+gives the refusal two remedies: one for the earlier data, and one for an empty cluster.
 """
 
 import posixpath

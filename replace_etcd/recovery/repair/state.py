@@ -1,7 +1,6 @@
 """Reads the StatefulSet, its pods and the members' statuses: the value over which a repair decides between its steps.
 
-A *repair* is a recovery that restores nothing, but edits the pod template, restarts members or frees space. Unlike the
-full observation of the diagnosis, this state has no events and few logs, so a step can read it every second.
+Unlike the full observation of the diagnosis, this state has no Events and few logs, so a step can read it every second.
 
 `serving` has the members' answers. Its `pods` are the voters that follow the leader, and `listed` is the member list.
 In its `health`, a member is `denied` if it rejects our login, and `silent` if it gave no status.

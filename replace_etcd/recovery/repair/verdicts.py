@@ -1,18 +1,8 @@
 """The decisions that the steps of a repair make between their reads. No I/O.
 
 They come in the order of a run: the edit of the pod template, the restarts, the full database, the verification, and
-the rollback. A member *serves* if it is a voter that follows the leader. A *stale* pod has to restart; `stale` maps
-its name to its UID. The plan calls a pod *failed* if the repair is to cure its member, and *down* if its member does
-not serve for another reason. A *suspension* is an edit that lasts only until every member serves, such as a removed
-probe. A *healer* is a tool, such as Argo CD, that reverts edits of the StatefulSet.
-
-Further fields of the `Repair`:
-
-- `left_alone` are the down pods that keep their template: all but those that crash because of their data.
-- `rolls_out` says that serving members with an earlier template restart, too.
-- `hook` describes a preStop hook that may remove its member, and `space` is set if the database is full.
-- `pod_uids` has the pods that the plan has seen, so a pod with another UID is *newer than the plan*.
-- `served` are the pods that the run has seen serve with its latest change.
+the rollback. `stale` maps the name of each pod that has to restart to its UID. The plan calls a pod *failed* if the
+repair is to cure its member, and *down* if its member does not serve for another reason.
 """
 
 from collections.abc import Collection, Iterable, Mapping, Sequence

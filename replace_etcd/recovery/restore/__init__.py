@@ -1,7 +1,5 @@
 """The restore: every member starts again as a new cluster, from the newest data that any volume still has.
 
-The *source* is the data that is chosen for the restore, and the *target* is the plan's data that every step gets.
-
 `examination` reads the volumes (through `source`, `soundness`, `logged_values` and `witness`), `usable_volumes` finds
 those that have to be replaced, `renaming` finds stale peer URLs, and `ranking` chooses the source. `plan` checks the
 need and the loss, and writes the plan. `source_snapshot` saves the source, `postponed_copy` decides when the worker

@@ -5,15 +5,12 @@ copies, groups the volumes by history, and checks each group's databases for dam
 data from which etcd could be restored. From those follow the `source` to restore, or else the `question` for a person
 who has to choose, and the `loss`.
 
-Two volumes have one *history* if the writes of one are a beginning of the other's. A *replay* is a database with the
-log entries that etcd has to apply to it, possibly from other volumes; its *host* is the volume in whose Pod that
-happens. To *open* a replay is to start etcd on a scratch copy of it. `reader` does that I/O, and `reader.used` has the
-opened replay of each candidate. Data is *sound* if it is not damaged, and *confirmed* if independent data has the same
-rows. *Kept* data is old data that an earlier run has moved aside on a volume.
+`reader` opens the replays, and `reader.used` has the opened replay of each candidate. Data is *confirmed* if
+independent data has the same rows.
 
 The first pass is cheap: it skips the log entries that every database has applied, and if it is *lazy*, it opens only
 the best data and a second copy that confirms that data. If a loss or a doubt remains, a second pass reads everything.
-A member is *serving* if it is part of a quorum. Data is *offered* by making it a candidate.
+Data is *offered* by making it a candidate.
 
 Nothing here knows of Kubernetes, so that the tests that simulate power cuts run the same code on directories.
 """

@@ -4,9 +4,6 @@ etcd's database has no checksums over its values, but its write-ahead log has. A
 detect a damaged value, and to correct the value in a copy.
 
 A put in a log is only a request. So the only proof is a put that cannot have failed, and that no other put follows.
-
-A `Part` is a range of consecutive log entries on one volume, and a *chain* joins such parts. A *row* is one put or
-deletion in the database. `LocalDatabase` is the worker's copy of the database file.
 """
 
 from collections.abc import AsyncIterator, Mapping, Sequence

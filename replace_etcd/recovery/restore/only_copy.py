@@ -1,9 +1,8 @@
 """Compares, before a replacement wipes a volume, the data on that volume with the data of the survivors.
 
-The *survivors* are the healthy voters that are not being replaced. Two wiped members can form a new cluster under the
-old ID, beside a failed member that has the only real data. The wipe would destroy that data, so the replacement asks
-here whether the volume has writes that the survivors lack. No etcd is started: the volume's files answer through a
-`VolumeWitness`, and the survivors through `etcdctl`.
+Two wiped members can form a new cluster under the old ID, beside a failed member that has the only real data. The wipe
+would destroy that data, so the replacement asks here whether the volume has writes that the survivors lack. No etcd is
+started: the volume's files answer through a `VolumeWitness`, and the survivors through `etcdctl`.
 """
 
 from contextlib import AsyncExitStack

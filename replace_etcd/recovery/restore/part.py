@@ -1,9 +1,7 @@
 """The restore's own part of the target, and its conversion from and to the stored form.
 
-The *target* (`RecoveryTarget`) is the plan's data that every step gets. It stores these values as flat fields of the
-same names, so that the payloads of earlier releases stay readable. The *examination* reads each volume through a
-*recovery Pod*, the run's own Pod that mounts the volume. It finds the *candidates*, the data that could be restored.
-The *source* is the data from which all members are restored. A member *serves* if it is part of a quorum.
+`RecoveryTarget` stores these values as flat fields of the same names, so that the payloads of earlier releases stay
+readable.
 """
 
 from dataclasses import dataclass, field

@@ -1,13 +1,7 @@
 """The plan of a restore: whether the examined data needs a restore, what may be lost, and the plan's lines. No I/O.
 
-A restore stops etcd and replaces every member's data, so `check_need` refuses it whenever a milder action helps. A
-*candidate* is data that the examination has found, and the *source* is the chosen candidate. A member *serves* if it
-is part of a quorum. Candidates have different *histories* if neither continues the other's writes. If a person has to
-choose the source, the refusal gives one command for each choice.
-
-The *examination* is the step that has read the volumes, and has stored its results in the *target*, the plan's data
-that every step gets. Data is *sound* if it is not damaged. *Kept data* is old data that an earlier run has moved aside
-on a volume. A member `is_exclusive` if its volume can be read only after the member has stopped.
+A restore stops etcd and replaces every member's data, so `check_need` refuses it whenever a milder action helps. If a
+person has to choose the source, the refusal gives one command for each choice.
 """
 
 from collections.abc import Collection

@@ -1,9 +1,8 @@
 """Decides whether the source's snapshot may be copied to the worker later, so that the restore need not wait.
 
-The *source* is the data from which all members are restored. Its snapshot is first saved in a *recovery Pod*, the run's
-own Pod that mounts a member's volume. The transfer to the worker's snapshot directory takes time, during which etcd
-would stay down. The transfer is not postponed if the Pod with the snapshot is about to be replaced. Nor is it postponed
-if old data will not stay on its volume (`gives_data_up`), so that only the worker's copy would keep it.
+The snapshot is first saved in a recovery Pod. The transfer to the worker's snapshot directory takes time, during which
+etcd would stay down. The transfer is not postponed if the Pod with the snapshot is about to be replaced. Nor is it
+postponed if old data will not stay on its volume (`gives_data_up`), so that only the worker's copy would keep it.
 """
 
 import asyncio

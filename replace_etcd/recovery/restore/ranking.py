@@ -1,10 +1,8 @@
 """Chooses the source of a restore among the examined candidates, and says why. No I/O.
 
-A *candidate* is data that could be restored: that of a member, data that an earlier run has *kept* on a volume, or a
-snapshot file. The *source* is the chosen candidate. Candidates have the same `history` number if the writes of one are
-a beginning of the other's; 0 stands for no history. `reading` says how the data was read, and is `NONE` if no usable
-copy was made. `relation` compares a further history with the first; `SAME` there means that the logs agree, but the
-databases differ. Data is *sound* if it is not damaged, and *confirmed* if independent data has the same rows.
+Candidates of one history have the same `history` number; 0 stands for no history. `reading` says how the data was read,
+and is `NONE` if no usable copy was made. `relation` compares a further history with the first; `SAME` there means that
+the logs agree, but the databases differ. Data is *confirmed* if independent data has the same rows.
 
 Raft orders the members of one history. Nothing orders two histories: a chatty client of an empty cluster, or the
 `--bump-revision` of an earlier restore, raises the revision above that of real data. So only a person chooses between

@@ -3,9 +3,6 @@
 etcd dials the peer URLs that are stored in its data. They are *stale* if the pods have other addresses now, as after
 the volumes were copied to another namespace. Without a quorum the list cannot be updated, so even sound data needs a
 restore. A *renaming* lists the old and the new URL of each such member.
-
-The *examination* is the step before the approval that reads the volumes. The *target* has the plan's members, each with
-the peer URL that its pod template advertises. `Listed` has, by pod, the member's ID and the URLs in etcd's member list.
 """
 
 from collections.abc import Collection, Mapping, Sequence

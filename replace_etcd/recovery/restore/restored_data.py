@@ -1,12 +1,7 @@
 """Brings the source's snapshot to each volume, and restores it there beside the member's data.
 
-The *source* is the data from which all members are restored. Each volume is mounted by a *recovery Pod* of the run. One
-of those Pods has the source's snapshot at the path `SOURCE`, and the worker may have a copy. A volume is *prepared*
-once it has the complete restored directory. No member uses that directory before the *switch*, a later step that
-renames it into the place of the old data.
-
-`attempt` is the activity attempt's lock on the run. `attempt.check_before_change()` raises if a later attempt has taken
-over, and `attempt.settled()` notes that the change is no longer in flight.
+One recovery Pod has the source's snapshot at the path `SOURCE`, and the worker may have a copy. A volume is *prepared*
+once it has the complete restored directory. No member uses that directory before the switch.
 """
 
 import asyncio

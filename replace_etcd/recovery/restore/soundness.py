@@ -4,16 +4,10 @@ A database is called damaged only on proof: its structure is broken, etcd's own 
 has another value at the same key and revision and is shown to be right. A difference that nothing settles is left to a
 person. Members can apply one log to different data, as after restores from different snapshots; that is no damage.
 
-A recovery runs these checks before it chooses the *source*, the data to restore, because a restore copies any damage to
-every member. A copy is *confirmed* if independent data, from another volume or from the log alone, has the same rows.
-Of two copies that differ, each in turn is the *suspect*. A *mended* database is a copy whose wrong values were replaced
-from the log.
-
-Volumes have one *history* if the writes of one are a beginning of the other's. A *replay* is a database, or none, with
-the log entries that etcd has to apply to it. Its `host` is the volume in whose Pod that happens, and its `end` is the
-term and the index of its last entry. To *open* a replay is to start etcd on it in a scratch directory, which gives a
-*copy*. A *witness* is a copy with which another copy is compared, and a *row* is one put or deletion in a database. A
-database's *previous state* is the data under the older of bbolt's two meta pages.
+A recovery runs these checks before it chooses the source, because a restore copies any damage to every member. A copy
+is *confirmed* if independent data, from another volume or from the log alone, has the same rows. Of two copies that
+differ, each in turn is the *suspect*, and the other the *witness*. A *mended* database is a copy whose wrong values
+were replaced from the log. A database's *previous state* is the data under the older of bbolt's two meta pages.
 """
 
 from collections.abc import Sequence

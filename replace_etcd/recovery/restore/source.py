@@ -1,13 +1,7 @@
 """Opens the data of a member, or of a file, as a candidate for the restore. No member's files are changed.
 
-To *open* data is to build a scratch data directory in a recovery Pod, and to start etcd on that directory. So etcd
-itself replays the log, and shows whether the data is usable and which revision it reaches. The examination decides
-which data to open and to restore; `Reader` does the I/O, and remembers the results.
-
-A *candidate* is data that could be restored, and the *source* is the chosen candidate. A *recovery Pod* is the run's
-own Pod that mounts one member's volume. `DataFiles` is the parsed content of one data directory. A *replay* is a
-database, or none, with the log entries that etcd has to apply to it; its *host* is the volume in whose Pod the replay
-is opened. Data is *sound* if it is not damaged.
+etcd itself replays the log, and so shows whether the data is usable and which revision it reaches. The examination
+decides which data to open and to restore; `Reader` does the I/O, and remembers the results.
 """
 
 import asyncio

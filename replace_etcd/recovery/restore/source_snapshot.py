@@ -1,12 +1,10 @@
 """Saves the snapshot that every member is restored from in a recovery Pod, and checks that it has room.
 
-A *recovery Pod* is the run's own Pod that mounts one member's volume. The *examination*, which reads the volumes for
-the plan, has started etcd on a scratch copy of the *source*, the chosen data. Only that *opened copy* is changed here,
-never a member's data. If members serve, a snapshot of their data is kept, too.
+Only the opened copy of the source is changed here, never a member's data. If members serve, a snapshot of their data is
+kept, too.
 
 In a Pod, `SOURCE` is the path of the source's snapshot, and `RUNNING` that of the serving members' snapshot. `DATA` is
-the member's volume, and `SCRATCH` is temporary space. The results go into the *target*, the plan's data that every step
-gets. A restore `is_provisional` if the volumes are read again after the members have stopped.
+the member's volume, and `SCRATCH` is temporary space.
 """
 
 import asyncio

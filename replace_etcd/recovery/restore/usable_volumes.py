@@ -1,8 +1,8 @@
 """Finds the volumes that cannot be mounted, read or written. Their members get new volumes; the old ones stay.
 
-This is a part of the plan of a restore, which has to write to every member's volume. Each volume is tried from a
-*recovery Pod*, the run's own Pod that mounts it. The new volumes are only planned here: the *target*, the plan's data
-that every step gets, marks the member with `needs_volume`, and names the old PersistentVolume in `volume_to_keep`.
+A restore has to write to every member's volume, so its plan tries each volume from a recovery Pod. The new volumes are
+only planned here: the target marks the member with `needs_volume`, and names the old PersistentVolume in
+`volume_to_keep`.
 """
 
 from collections.abc import Mapping, Sequence

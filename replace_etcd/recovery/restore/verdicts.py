@@ -1,11 +1,8 @@
 """The decisions that the restore's activities make between their reads, in the order of the restore. No I/O.
 
-A *candidate* is data that could be restored, and the *source* is the chosen candidate. A member *serves* if it is part
-of a quorum. The *switch* puts the restored data in place of a member's data. A `must_…` function returns if the
-restore may continue, and otherwise raises the error that stops or retries the step.
+A `must_…` function returns if the restore may continue, and otherwise raises the error that stops or retries the step.
 
-The *examination* reads the volumes for the plan, and the *target* is the plan's data that every step gets. If the data
-may still change (`is_provisional`), the examination is repeated after the members have stopped. A restore
+If the data may still change (`is_provisional`), the examination is repeated after the members have stopped. A restore
 `overrides_quorum` if the request has named a source although members serve.
 """
 

@@ -1,13 +1,8 @@
 """Lets the files on a volume answer questions about their history, without starting etcd.
 
-Two sets of data have one *history* if the writes of one are a beginning of the other's. To decide that,
 `etcd.histories.compare` questions two *witnesses*, each a running member or the files on a volume. A recovery does that
 to choose its data, and a replacement before it wipes a volume. Only the pages and entries that a question needs are
 fetched. Files that cannot answer raise `NoProof`, so that damage is not mistaken for another history.
-
-`DataFiles` is the parsed content of a data directory. Its `stretches` are runs of consecutive undamaged log entries,
-and a `Part` is a range of one stretch. A database file has up to two *states*, one under each of bbolt's meta pages. A
-*row* is one put or deletion in a database.
 """
 
 from collections.abc import AsyncIterator, Collection, Sequence

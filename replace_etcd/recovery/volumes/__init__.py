@@ -1,5 +1,4 @@
 """The recovery Pods, and what their commands read and write on a member's volume.
 
-The worker cannot reach a volume. So a recovery creates one *recovery Pod* for each member, which mounts that member's
-volume, and runs its commands there.
+The worker cannot reach a volume, so a recovery runs its commands in one recovery Pod for each member.
 """

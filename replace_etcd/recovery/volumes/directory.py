@@ -1,10 +1,8 @@
 """Builds the data directory of a replay in a recovery Pod, so that etcd can start on this copy of the data.
 
-A *replay* is a database, or none, with the ranges of log entries (`parts`) that etcd has to apply to it. Its `host` is
-the volume whose *recovery Pod*, the run's own Pod on that volume, gets the directory. A member's newest writes may be
-only in a write-ahead log. So `snapshot restore` turns the replay's database into a cluster without peers, and the
-replay's entries are appended to that cluster's log. At its start etcd itself applies those entries, whichever volumes
-they come from.
+A member's newest writes may be only in a write-ahead log. So `snapshot restore` turns the replay's database into a
+cluster without peers, and the replay's entries (`parts`) are appended to that cluster's log. At its start etcd itself
+applies those entries, whichever volumes they come from.
 
 The log ends with requests that keep every lease from expiring: the copy becomes a leader, and would otherwise delete
 the keys of clients that cannot reach it.

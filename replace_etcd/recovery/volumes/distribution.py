@@ -1,10 +1,8 @@
 """Brings the source's snapshot into each recovery Pod that lacks it, before a restore prepares the volumes.
 
-The *source* is the data from which all members are restored. A *recovery Pod* is the run's own Pod that mounts one
-member's volume, and keeps the snapshot at the path `SOURCE`. The snapshot goes from Pod to Pod if possible. The images
-may have no network tool but etcd, so a Pod that has the snapshot *opens* it: the Pod starts etcd on a scratch copy, and
-the other Pods take their snapshots of that copy. If that fails, as under a NetworkPolicy, the worker uploads its own
-file through the API server.
+Each recovery Pod keeps the snapshot at the path `SOURCE`. The snapshot goes from Pod to Pod if possible. The images may
+have no network tool but etcd, so a Pod that has the snapshot opens it, and the other Pods take their snapshots of that
+copy. If that fails, as under a NetworkPolicy, the worker uploads its own file through the API server.
 
 The *state* of a snapshot is its `DataIdentity`, which shows whether a Pod has the right data.
 """

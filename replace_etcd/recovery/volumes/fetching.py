@@ -1,7 +1,6 @@
 """Copies a snapshot from a recovery Pod to the worker's snapshot directory.
 
-A *recovery Pod* is the run's own Pod that mounts one member's volume, and its temporary space ends with the Pod. The
-worker's copy stays as a backup, and can be sent to a new Pod.
+A Pod's temporary space ends with the Pod. The worker's copy stays as a backup, and can be sent to a new Pod.
 
 `SOURCE` is the path of the snapshot from which all members are restored; any other snapshot is of the members that
 still run. `target.token` names this recovery, and ends with the last 8 characters of the run's ID.

@@ -1,15 +1,14 @@
 """Reads a volume's databases and write-ahead log into `DataFiles`, from which a recovery chooses the data to restore.
 
-No etcd is started, and nothing on the volume changes. Every byte travels through an exec in the run's own Pod that
-mounts the volume, so the reading has three stages: `read_databases` fetches a few pages, `read_log` indexes the entries
-that matter, and `requests_of` gets their requests once etcd is to replay them. A member in a crash loop may write to
-the files meanwhile.
+No etcd is started, and nothing on the volume changes. Every byte is fetched through an exec in the recovery Pod, so the
+reading has three stages: `read_databases` fetches a few pages, `read_log` indexes the entries that matter, and
+`requests_of` gets their requests once etcd is to replay them. A member in a crash loop may write to the files
+meanwhile.
 
 A *state* of a database is the data under one of bbolt's two meta pages: the newest, or the previous. An *original* is
 a `.wal.broken` file, which etcd keeps when it cuts a torn record off its log.
 
-A *stretch* is a run of consecutive undamaged log entries, and a `Part` is a range of one stretch. The shell scripts get
-the member's data directory as `$data`, and its log directory as `$log`.
+The shell scripts get the member's data directory as `$data`, and its log directory as `$log`.
 """
 
 import asyncio

@@ -4,9 +4,7 @@ A recovery normally scales the StatefulSet to zero. That would destroy data in a
 revert the scaling. Here a suffix makes the name of etcd's image invalid instead, since the image is the only field of
 a container that may change. The kubelet then stops the container, contacts no registry, and keeps the pod's volumes.
 
-The *target* is the plan's data that every step gets; its `stop_suffix` is empty unless a policy denies the usual
-suffix. `attempt` is the activity attempt's lock on the run. Each change, as by `guarded_patch`, first checks that lock,
-so that a stale attempt changes nothing.
+The target's `stop_suffix` is empty unless a policy denies the usual suffix.
 """
 
 from contextlib import suppress

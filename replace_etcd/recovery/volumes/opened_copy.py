@@ -4,9 +4,8 @@ Only etcd itself can apply the write-ahead log, where the newest writes are. The
 is made for this purpose and names root, so it can be administered even if nobody has root's password.
 
 A recovery opens copies, through `opened`, to compare the members' data by revision and hash, and to make the snapshot
-from which it restores. A *recovery Pod* is the run's own Pod that mounts one member's volume, and `MemberVolume` runs
-commands there. The Pod's container `ETCD` has etcd's image, `SHELL` has a shell, and the copies lie in the temporary
-space `SCRATCH`.
+from which it restores. The Pod's container `ETCD` has etcd's image, `SHELL` has a shell, and the copies lie in the
+temporary space `SCRATCH`.
 """
 
 import asyncio

@@ -1,12 +1,7 @@
 """The manifests of a recovery's Pods; no I/O.
 
-The worker cannot reach a volume, so a recovery creates a *recovery Pod* for each member. That Pod mounts the member's
-volume twice: in the *utility image*, for its shell and tools, and in etcd's own image, because only the release that
-will run on the data may open and restore the data.
-
-In that second container the run also starts etcd on scratch copies of the data, the *opened copies*. The *target* is
-the plan's data that every step gets. The *record* is the ConfigMap that is the run's lock and has its progress. A
-*repair* is a recovery that restores nothing, but edits the pod template, restarts members or frees space.
+A recovery Pod mounts the member's volume twice: in the utility image, for its shell and tools, and in etcd's own image,
+because only the release that will run on the data may open and restore the data.
 """
 
 from urllib.parse import urlsplit

@@ -1,13 +1,8 @@
 """Starts the recovery Pods, and limits the attempts at their commands.
 
-A *recovery Pod* is the run's own Pod that mounts one member's volume. Its container `SHELL` runs the *utility image*,
-which has a shell and tools, and its container `ETCD` runs etcd's image. A step that needs a member's files calls
-`mount`, which reuses the recovery Pod of an earlier step or creates a Pod. So a run survives the loss of a Pod. If a
-Pod does not start, the error quotes the reason that Kubernetes gives.
-
-The *target* is the plan's data that every step gets. `attempt` is the activity attempt's lock on the run's *record*, a
-ConfigMap, and is checked before a Pod is created or deleted. The record owns the Pods. A *lost* node is not Ready or
-was deleted.
+A step that needs a member's files calls `mount`, which reuses the recovery Pod of an earlier step or creates a Pod. So
+a run survives the loss of a Pod. If a Pod does not start, the error quotes the reason that Kubernetes gives. The record
+owns the Pods.
 """
 
 from collections.abc import AsyncIterator, Awaitable, Callable

@@ -4,9 +4,6 @@ The password is in no command line, and no script prints it, except `read_passwo
 
 etcd stores the password in its data, so that password can differ from the password that the pods have, as after the
 restore of an old snapshot. The pods' own logins then fail.
-
-A *recovery Pod* is a Pod that the run creates on a member's volume. `MemberVolume` runs commands in that Pod, and
-`SHELL` is its container with a shell.
 """
 
 from enum import Enum, auto

@@ -2,8 +2,7 @@
 
 A hash says only that two databases differ, and needs the same compaction on both sides. Before it chooses the data to
 restore, a recovery has to know where they differ, to tell damage from different writes, so the worker fetches both
-files. A *row* is one put or deletion in bbolt's bucket `key`: `row.key` encodes its revision, and `row.write.key` is
-the client's key.
+files. `row.key` encodes the row's revision, and `row.write.key` is the client's key.
 """
 
 import asyncio

@@ -3,9 +3,8 @@
 A defragmentation writes such a copy, and the member serves nobody meanwhile. So the repair that frees space first
 asks whether the copy fits, and how long the writing would take.
 
-etcd's image may have no tools, so the run also has a *recovery Pod* for the member, in which `volume` runs commands.
-That Pod mounts the member's volume at `DATA`. If it cannot, it has an empty directory there, and `volume.has_data` is
-false.
+etcd's image may have no tools, so `volume` runs the commands in a recovery Pod, which mounts the member's volume at
+`DATA`. If that Pod cannot mount the volume, it has an empty directory there, and `volume.has_data` is false.
 """
 
 from dataclasses import dataclass

@@ -1,13 +1,11 @@
 """The commands of a recovery on one member's volume, which run in that member's recovery Pod.
 
-The worker cannot reach a volume, so the run creates a *recovery Pod* for each member, and a `MemberVolume` reads,
-restores and moves the data there. The Pod's container `SHELL` has a shell and tools, and `ETCD` has etcd's image. The
-Pod mounts the volume at `DATA`, and has temporary space for snapshots and copies at `SCRATCH`.
+A `MemberVolume` reads, restores and moves the data. The Pod's container `SHELL` has a shell and tools, and `ETCD` has
+etcd's image. The Pod mounts the volume at `DATA`, and has temporary space for snapshots and copies at `SCRATCH`.
 
 Beside the data directory, each recovery has a *work directory* with `new` (restored, not in use yet), `old` (the data
-before the switch) and `undone` (the restored data after `--undo`). `prepare` fills `new`, and `exchange` is the
-*switch*, which only renames data and deletes none. Data that a run has moved aside is *kept data*. The *target* is the
-plan's data that every step gets, and its `token` names both the work directory and the new cluster.
+before the switch) and `undone` (the restored data after `--undo`). `prepare` fills `new`, and `exchange` is the switch,
+which only renames data and deletes none. The target's `token` names both the work directory and the new cluster.
 
 The *marker* is a file with which a chart's preStop hook records that it has removed the member. The chart's start
 script deletes the data if it finds that file.
@@ -219,7 +217,7 @@ class MemberVolume:
         self.database_bytes = 0
         """The largest size that was seen of a database in this Pod, or that its copies need."""
         self.fetched = dict[str, IO[bytes]]()
-        """By path, the worker's copies of log files, so that their requests need not travel again."""
+        """By path, the worker's copies of log files, so that their requests are not fetched again."""
         self._settings = tools.settings
         self._cluster = tools.cluster
         self._target = target

@@ -1,12 +1,11 @@
 """Verifies a database against a log that begins with the cluster's first entry, without fetching that log.
 
-Before a restore, a recovery uses this shortcut when there is no second database to compare with. In the run's own Pod
-that mounts the volume, etcd starts on a copy of the log alone, verifies every checksum, and builds a second database.
-Only an equal hash counts. Any other outcome says nothing about the data, which the worker then fetches and examines
-itself.
+Before a restore, a recovery uses this shortcut when there is no second database to compare with. In the recovery Pod,
+etcd starts on a copy of the log alone, verifies every checksum, and builds a second database. Only an equal hash
+counts. Any other outcome says nothing about the data, which the worker then fetches and examines itself.
 
-The `source` is an etcd that runs on a scratch copy of the database to verify. A *stretch* is a run of consecutive
-undamaged log entries. `files.originals` are the `.broken` files that etcd keeps when it cuts a torn log.
+The `source` is the opened copy of the database to verify. `files.originals` are the `.broken` files that etcd keeps
+when it cuts a torn log.
 """
 
 import posixpath
