@@ -3,13 +3,12 @@
 The handlers take any data and validate it themselves, because the SDK would reject invalid data with a traceback. A
 signal passes the update's checks. Its sender hears no rejection, so the run shows the rejection and audits it.
 
-An answer belongs to the run's open question: a plan to approve, a failure to `resolve` by `retry` or `abandon`, or a
-node to confirm as off. Any client of Temporal can write any name into an answer. So a worker may insist on *verified*
-answers, which the HTTP API has noted in the audit database after the sender signed in.
+Any client of Temporal can write any name into an answer. So a worker may insist on *verified* answers, which the HTTP
+API has noted in the audit database after the sender signed in.
 """
 
+import asyncio
 from collections.abc import Callable, Mapping, Sequence
-from functools import partial
 from typing import Any, ClassVar, TypeVar
 
 from pydantic import BaseModel, ValidationError
@@ -75,20 +74,6 @@ class Rejections:
         self._changed()
 
 
-def update(name: str) -> Any:
-    """Define the update for one of the answers in a workflow's `ANSWERS`."""
-
-    async def handle(self: Any, data: Any = None, *_: Any) -> None:
-        await self.take_update(name, data)
-
-    def validate(self: Any, data: Any = None, *_: Any) -> None:
-        self.validate_update(name, data)
-
-    handler = workflow.update(name=name)(handle)
-    handler.validator(validate)
-    return handler
-
-
 def _choice_of(name: str, answer: Input) -> str:
     return f"{name} {answer.choice.value}" if isinstance(answer, Resolution) else name
 
@@ -103,14 +88,77 @@ class TakesAnswers:
         "confirm_node_down": NodeDown,
     }
     """The data of each update, and of the signal with the same name."""
-    approve = update("approve")
-    decline = update("decline")
-    resolve = update("resolve")
-    confirm_node_down = update("confirm_node_down")
 
     def __init__(self, asker: Asker, rejections: Rejections) -> None:
         self._asker = asker
         self._rejections = rejections
+        self._is_listening = False
+        self._early_signals: list[tuple[str, Any]] = []
+
+    @workflow.update
+    async def approve(self, data: Any = None, *_: Any) -> None:
+        """Approve the plan."""
+        await self._take_update("approve", data)
+
+    @approve.validator
+    def _validate_approve(self, data: Any = None, *_: Any) -> None:
+        self.validate_update("approve", data)
+
+    @workflow.signal(name="approve")
+    def _approve_by_signal(self, data: Any = None, *_: Any) -> None:
+        self._take_signal("approve", data)
+
+    @workflow.update
+    async def decline(self, data: Any = None, *_: Any) -> None:
+        """Decline the plan."""
+        await self._take_update("decline", data)
+
+    @decline.validator
+    def _validate_decline(self, data: Any = None, *_: Any) -> None:
+        self.validate_update("decline", data)
+
+    @workflow.signal(name="decline")
+    def _decline_by_signal(self, data: Any = None, *_: Any) -> None:
+        self._take_signal("decline", data)
+
+    @workflow.update
+    async def resolve(self, data: Any = None, *_: Any) -> None:
+        """End a hold, by `retry` or `abandon`."""
+        await self._take_update("resolve", data)
+
+    @resolve.validator
+    def _validate_resolve(self, data: Any = None, *_: Any) -> None:
+        self.validate_update("resolve", data)
+
+    @workflow.signal(name="resolve")
+    def _resolve_by_signal(self, data: Any = None, *_: Any) -> None:
+        self._take_signal("resolve", data)
+
+    @workflow.update
+    async def confirm_node_down(self, data: Any = None, *_: Any) -> None:
+        """Confirm that the machine of a node that is not Ready is off."""
+        await self._take_update("confirm_node_down", data)
+
+    @confirm_node_down.validator
+    def _validate_confirm_node_down(self, data: Any = None, *_: Any) -> None:
+        self.validate_update("confirm_node_down", data)
+
+    @workflow.signal(name="confirm_node_down")
+    def _confirm_node_down_by_signal(self, data: Any = None, *_: Any) -> None:
+        self._take_signal("confirm_node_down", data)
+
+    @workflow.update(dynamic=True)
+    def _unknown_update(self, name: str, _: Sequence[RawValue]) -> None:
+        """Reject the update, with the names of the known answers."""
+        self.validate_update(name, None)
+
+    @_unknown_update.validator
+    def _validate_unknown_update(self, name: str, _: Sequence[RawValue]) -> None:
+        self.validate_update(name, None)
+
+    @workflow.signal(dynamic=True)
+    def _unknown_signal(self, name: str, _: Sequence[RawValue]) -> None:
+        self._take_signal(name, None)
 
     @property
     def only_verified(self) -> bool:
@@ -118,11 +166,11 @@ class TakesAnswers:
         raise NotImplementedError
 
     def listen(self) -> None:
-        """Take signals from now on, also those that have arrived already."""
-        for name in self.ANSWERS:
-            workflow.set_signal_handler(name, partial(self._receive, name))
-        workflow.set_dynamic_signal_handler(self._receive_unknown)
-        workflow.set_dynamic_update_handler(self._reject_unknown, validator=self._reject_unknown)
+        """Take signals from now on. The SDK delivers the signals of the first task before the run has its input."""
+        self._is_listening = True
+        for name, data in self._early_signals:
+            # Not at once: the histories have these signals' commands after those of the workflow's `run`.
+            asyncio.get_running_loop().call_soon(self._take_signal, name, data)
 
     def validate_update(self, name: str, data: Any) -> None:
         """Reject an update that fails a check."""
@@ -137,7 +185,7 @@ class TakesAnswers:
                 error.message, type=error.type, non_retryable=error.non_retryable
             ) from None
 
-    async def take_update(self, name: str, data: Any) -> None:
+    async def _take_update(self, name: str, data: Any) -> None:
         """Accept a validated update. The proof of a sender's name lies in a database, so it takes an activity."""
         answer = self.read_answer(name, data)
         if self._must_be_verified(name, answer):
@@ -170,10 +218,20 @@ class TakesAnswers:
     def accept_answer(self, name: str, answer: Input) -> None:
         """Act on an answer that has passed the checks."""
         self._rejections.last = ""
-        # The asker keeps the open question, and has one method for each name in `ANSWERS`.
-        getattr(self._asker, name)(answer)
+        match name, answer:
+            case "approve", Approval():
+                self._asker.approve(answer)
+            case "decline", Approval():
+                self._asker.decline(answer)
+            case "resolve", Resolution():
+                self._asker.resolve(answer)
+            case "confirm_node_down", NodeDown():
+                self._asker.confirm_node_down(answer)
 
-    def _receive(self, name: str, data: Any = None, *_: Any) -> None:
+    def _take_signal(self, name: str, data: Any) -> None:
+        if not self._is_listening:
+            self._early_signals.append((name, data))
+            return
         if not versions.signals_are_answers():
             return
         by = ""
@@ -187,9 +245,3 @@ class TakesAnswers:
             self._rejections.note(name, by, error.message)
         else:
             self.accept_answer(name, answer)
-
-    def _receive_unknown(self, name: str, _: Sequence[RawValue]) -> None:
-        self._receive(name)
-
-    def _reject_unknown(self, name: str, _: Sequence[RawValue]) -> None:
-        self.validate_update(name, None)

@@ -44,7 +44,7 @@ class Question:
 
 
 class Asker:
-    """The questions of a run. It also has a method that accepts each answer, with the answer's name."""
+    """The open question of a workflow, and the answers that were given."""
 
     def __init__(self, audit: AuditTrail, changed: Callable[[], None]) -> None:
         self._audit = audit
@@ -68,6 +68,14 @@ class Asker:
         An answer is verified if its sender has signed in to the HTTP API.
         """
         return await self._audit.why_not_verified(KIND_OF_UPDATE[name], answer, current_update_id())
+
+    def approve(self, approval: Approval) -> None:
+        """Accept an approval, and add it to the audit."""
+        raise NotImplementedError
+
+    def confirm_node_down(self, reason: NodeDown) -> None:
+        """Accept the confirmation that the machine is off, and add it to the audit."""
+        raise NotImplementedError
 
     def decline(self, approval: Approval) -> None:
         """Accept that the plan is declined, and add that answer to the audit."""

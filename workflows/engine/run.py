@@ -23,7 +23,7 @@ from temporalio.exceptions import ApplicationError
 
 from workflows.engine import versions
 from workflows.engine.activities import Activity, InputT, ResultT
-from workflows.engine.answers import TakesAnswers, update
+from workflows.engine.answers import TakesAnswers
 from workflows.engine.audit import AuditTrail
 from workflows.engine.errors import GIVES_UP, WasReset
 from workflows.engine.questions import Questions
@@ -140,7 +140,6 @@ class RunWorkflow(TakesAnswers):
     """The base of the workflows that change one etcd."""
 
     ANSWERS = MappingProxyType({**TakesAnswers.ANSWERS, "abort": SignedReason})
-    abort = update("abort")
     CLAIM: ClassVar[str]
     """The name of the step that creates the run's record."""
 
@@ -157,17 +156,36 @@ class RunWorkflow(TakesAnswers):
         """Whether the worker that made the latest plan insists on verified answers."""
         return self._base.report.only_verified
 
-    @workflow.query(name="progress")
+    @workflow.update
+    async def abort(self, data: Any = None, *_: Any) -> None:
+        """Stop the run. It rolls back before the point of no return; later it continues."""
+        await self._take_update("abort", data)
+
+    @abort.validator
+    def _validate_abort(self, data: Any = None, *_: Any) -> None:
+        self.validate_update("abort", data)
+
+    @workflow.signal(name="abort")
+    def _abort_by_signal(self, data: Any = None, *_: Any) -> None:
+        self._take_signal("abort", data)
+
+    @workflow.query
     def progress(self) -> Progress:
         """Return the phase, the steps so far, and the open question."""
         return self._base.report.progress()
 
     def check_answer(self, name: str, answer: Input) -> None:
-        """`abort` needs no open question. It rolls back before the point of no return; later the run continues."""
+        """`abort` needs no open question."""
         if name != "abort":
             super().check_answer(name, answer)
         elif outcome := self._base.report.outcome:
             raise ApplicationError(f"this {self._base.report.kind.noun} has ended: {outcome.value}")
+
+    def accept_answer(self, name: str, answer: Input) -> None:
+        """Also accept `abort`."""
+        super().accept_answer(name, answer)
+        if name == "abort" and isinstance(answer, SignedReason):
+            self._base.questions.abort(answer)
 
     async def _confirm_outdated_plan(self) -> None:
         """An approval is for one plan. Every step passes here, so no procedure can leave that promise out."""

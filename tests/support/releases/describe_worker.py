@@ -53,7 +53,7 @@ def describe_workflow(kind):
         described["takes"] = [schema(getattr(module, model[1]))]
     for sort in ("queries", "signals", "updates"):
         handlers = getattr(definition, sort)
-        described[sort] = {str(name): types_of(handler) for name, handler in handlers.items()}
+        described[sort] = {name: types_of(handler) for name, handler in handlers.items() if name}
     for name, argument in getattr(kind, "ANSWERS", {}).items():  # these validate their data themselves, too
         described["updates"][name]["takes"] = [schema(argument)]
     return str(definition.name), described | {"task_queues": []}

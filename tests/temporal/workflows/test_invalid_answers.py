@@ -43,7 +43,7 @@ async def test_every_update_says_what_to_send(scripted, kind):
     runner = UnsandboxedWorkflowRunner()
     async with Worker(scripted.client, task_queue=queue, workflows=[kind], workflow_runner=runner):
         handle = await scripted.client.start_workflow(definition.name, request, id="any", task_queue=queue)
-        for name in definition.updates:
+        for name in filter(None, definition.updates):  # None is the handler of unknown names
             for data, why in INVALID:
                 message = await rejection(handle, name, *data)
                 assert why in message

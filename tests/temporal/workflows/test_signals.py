@@ -1,6 +1,7 @@
 """Answers that arrive as signals, as `tctl` and the Web UI send them."""
 
 import pytest
+from temporalio.client import WorkflowFailureError
 
 from replace_etcd.models.audit import EventKind
 from replace_etcd.models.request import ReplacementRequest
@@ -57,6 +58,23 @@ async def test_rejected_signal_shows_in_the_progress_the_page_and_the_audit(scri
         True,
         ["preflight"],
     )
+
+
+async def test_signal_that_arrives_with_the_start_waits_for_the_input(scripted):
+    handle = await scripted.client.start_workflow(
+        "ReplaceEtcdReplica",
+        {"user_cluster": "user-cluster-1", "require_approval": True},
+        id=f"replace-etcd.{scripted.queue}",
+        task_queue=scripted.queue,
+        start_signal="approve",
+        start_signal_args=[{"approver": "ann"}],
+    )
+    assert "does not wait for approve" in await rejection(handle)
+    await waiting(handle)
+    await handle.signal("abort", {"by": "bob"})
+    with pytest.raises(WorkflowFailureError):
+        await handle.result()
+    assert (await replacements.progress(handle)).outcome is Outcome.CANCELLED
 
 
 async def test_signal_approves_a_recovery_only_with_the_name(scripted, script):

@@ -100,7 +100,7 @@ class TestContract:
         documented = {
             one.partition("{")[0]: one.partition("{")[2].strip("}") for one in quoted(text) if "{" in one
         }
-        assert set(documented) == set(definition().updates)
+        assert {*documented, None} == set(definition().updates) == set(definition().signals)
         for name, taken in ReplaceEtcdReplica.ANSWERS.items():
             fields = re.sub(r": [^,]+", "", documented[str(name)]).split(", ")
             assert fields == list(TypeAdapter(taken).json_schema()["properties"])
