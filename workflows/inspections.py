@@ -2,9 +2,6 @@
 
 They are workflows, and not commands with their own kubeconfig, because the answer depends on the worker's identity,
 network and settings.
-
-In a result, `not_seen` says what the worker could not read. `accept` validates the input, and `start` runs an activity
-with the timeouts that the activity declares.
 """
 
 from typing import Any

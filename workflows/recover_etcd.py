@@ -1,13 +1,10 @@
 """`RecoverEtcd`: examine the data, wait for approval, restore, and roll back or hold when a step fails.
 
-The plan selects one of the procedures in `recovery/procedures.py`, such as a restore or a repair. Its *target*
-describes etcd and what is to be done; an *examination* completes the target, as by reading the volumes. A restore's
-point of no return is the *switch* of the first volume to the restored data. Past the switch, a failed step makes the
-run *hold*: it waits for a person.
+The plan selects one of the procedures in `recovery/procedures.py`. The procedure's examination then completes the
+target, for example by reading the volumes.
 
-The run's *record* is the ConfigMap that locks the etcd, and says how far the run has come. If an earlier run has left
-its record, the plan has a `resume`, and this run rolls that run back first; past the switch, this run finishes it
-instead.
+If an earlier run has left its record, the plan has a `resume`, and this run rolls that run back first. Past the switch,
+this run finishes that run instead.
 """
 
 from types import MappingProxyType
@@ -147,7 +144,6 @@ class RecoverEtcd(RunWorkflow):
     def _is_still_approved(self) -> bool:
         """Whether an approval from before a reset covers the new plan. A new examination may find another loss."""
         run = self._run
-        # `shown` is the target about which people were asked.
         if not (run.shown and run.questions.approved):
             return False
         if not run.steps.can_roll_back:

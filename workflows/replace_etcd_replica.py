@@ -1,12 +1,7 @@
 """`ReplaceEtcdReplica`: plan, wait for approval, run a procedure, and roll back or hold when a step fails.
 
-The point of no return is the removal of the member. Before it, a failure or a stop rolls back. After it, the run
-*holds*: it leaves a safe state, and waits for `resolve`. After `retry`, the run plans again and repeats its procedure,
-which skips what is done.
-
-The plan fixes the *target*: the failed member with its pod, node and volume, and any `other_members` to replace next.
-The run's *record* is the ConfigMap that locks the etcd, and says how far the run has come. The *utility Pod* mounts the
-failed member's volume, to save a snapshot and to wipe the data. *Survivors* are the other, healthy members.
+The point of no return is the removal of the member. Before it, a failure or a stop rolls back. After it, the run leaves
+a safe state and holds. After `retry`, the run plans again and repeats its procedure, which skips what is done.
 
 The procedures are `replacement/in_place.py` and `runbook.py`. The updates and signals are in `engine/answers.py`.
 """
@@ -96,7 +91,7 @@ class ReplaceEtcdReplica(RunWorkflow):
             await release_deleted_etcd(run, str(deletion))
 
     async def _plan_and_approve(self, parent: Parent | None) -> ReplacementResult | None:
-        """Returns only if the replacement may begin, or with the result of a dry run."""
+        """Return the result of a dry run, or None if the replacement may begin. Otherwise end the workflow."""
         run = self._run
         try:
             await planning.make_plan(run)

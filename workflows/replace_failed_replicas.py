@@ -2,11 +2,10 @@
 
 The workflow finds the replicas, makes a plan for each, asks for approval once, and starts a `ReplaceEtcdReplica` for
 each, the most endangered etcd first. These children run to their end even if this workflow is cancelled or terminated.
+After too many failures, or while a node is not Ready, the workflow holds and starts no further child.
 
-The *admin cluster* is the Kubernetes cluster, and each *user cluster* is a namespace with an etcd. Each failed replica
-is one *row* of the state, which survives a continue-as-new. The workflow *holds*, and starts no child until a person
-answers, after too many failures or while a node is not Ready. `fitted` builds a payload from the rows, and shortens
-their texts until Temporal's size limit is met. The *audit* is the database of what runs have done.
+Each failed replica is one row of the state, which survives a continue-as-new. Every payload with rows is built by
+`fitted`, which shortens their texts to Temporal's size limit.
 """
 
 import asyncio
@@ -217,7 +216,7 @@ class ReplaceFailedReplicas(TakesAnswers):
         )
 
     def _situation(self) -> Situation:
-        """While a question is open, only the end of a replacement brings news of an etcd."""
+        """During a question, etcd's health dates from that question or from the latest end of a child."""
         question = self._approval.open
         state = self._replicas.state
         situation = (question and question.situation) or self._ending

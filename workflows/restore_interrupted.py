@@ -1,13 +1,10 @@
 """`RestoreInterruptedReplacement`: the janitor, for replacements and recoveries that were ended from outside.
 
-A terminated workflow runs no compensation, but leaves its *record*: the ConfigMap that locks the etcd, and has the
-run's *target* (the objects that it acts on), the original settings, and the `furthest` phase that it has reached. So a
-Schedule starts this workflow every minute. It reads every record, and asks Temporal about the record's run, which gives
-the `verdict`.
+A terminated workflow runs no compensation, but leaves its record. So a Schedule starts this workflow every minute. It
+reads every record, and asks Temporal about the record's run, which gives the `verdict`.
 
-For each interrupted run, the workflow starts itself as a child with that namespace (`user_cluster`). The child takes
-the record over and rolls back. Past the point of no return, which is a replacement's removal of the member or a
-recovery's *switch* to the restored data, the child leaves a safe state for the next run instead. Only a recovery's
+For each interrupted run, the workflow starts itself as a child for that namespace. The child takes the record over and
+rolls back. Past the point of no return, the child leaves a safe state for the next run instead. Only a recovery's
 record has an `action`.
 """
 
@@ -113,10 +110,7 @@ class RestoreInterruptedReplacement:
         return RestoreResult(records=self._records, let_go=released)
 
     async def _release_deleted_etcd(self, namespace: str) -> str:
-        """Release the held pods of an etcd that is being deleted. A run that is still open then ends by itself.
-
-        A *held* pod has our finalizer, which would keep the deletion from ending.
-        """
+        """Remove our finalizers, which would block the deletion of an etcd. An open run then ends by itself."""
         search = Search(user_cluster=namespace)
         done = await start(WholeEtcd.let_go_of_deleted_etcd, search, f"let go of the etcd in {namespace}")
         self._records = [
@@ -177,7 +171,7 @@ class RestoreInterruptedReplacement:
     async def _take_over(
         self, step: Activity[TakeOverInput, ResultT], found: Restored, by_hand: str | None
     ) -> ResultT:
-        """Make this run the record's holder. The *fence* names this run, so that the earlier run can change nothing."""
+        """Make this run the record's owner, so that the earlier run can change nothing."""
         info = workflow.info()
         fence = Fence(
             workflow_id=info.workflow_id,

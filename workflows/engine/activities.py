@@ -64,10 +64,7 @@ def start(
     timeouts: Timeouts | None = None,
     final: Sequence[str] = FINAL,
 ) -> workflow.ActivityHandle[ResultT]:
-    """Start an activity outside a run's sequence of steps: it gets no *fence*, and the result does not list it.
-
-    The fence is the part of a step's input by which a stale attempt is kept from changing the cluster.
-    """
+    """Start an activity outside a run's sequence of steps: it gets no fence, and the result does not list it."""
     config = config_of(activity, summary, timeouts or timeouts_of(activity), final)
     return workflow.start_activity_method(activity, input, **config)
 

@@ -1,9 +1,5 @@
 """Collects the audit events of one run, and delivers them and the notifications in the background.
 
-The *audit* is the database of what runs have done, and of who has requested and answered them. A *notice* is a
-notification for people, about a question or an outcome. Its *situation* says how etcd is, what has happened, and what
-is left to do.
-
 Events stay in the workflow until the audit database has them, so an unreachable database delays no step. Delivery is
 attempted at the start, at the point of no return, when a question is asked or answered, and at the end.
 """
@@ -282,10 +278,7 @@ class AuditTrail:
 
 
 def of_interrupted(restored: Restored, etcd: EtcdNow | None = None) -> tuple[list[AuditEvent], list[Notice]]:
-    """Return the events and the notification that the janitor delivers on behalf of an interrupted run.
-
-    The *janitor* is the scheduled workflow that cleans up after a terminated run; `restored` is its report.
-    """
+    """Return the events and the notification that the janitor delivers on behalf of an interrupted run."""
     info = workflow.info()
     now = workflow.now()
     replica = restored.replica if kinds.of_action(restored.action).replaces_members else None

@@ -1,7 +1,6 @@
-"""Delivers audit events and notifications so that a failed delivery never blocks or fails a replacement.
+"""Delivers audit events and notifications so that a failed delivery never blocks or fails a run.
 
-Both go out through activities: events to the audit database, which says what runs have done, and notices to the
-receivers that alert people. What a run cannot deliver by its end goes to a child workflow that outlives the run.
+Both go out through activities. What a run cannot deliver by its end goes to a child workflow that outlives the run.
 """
 
 import asyncio

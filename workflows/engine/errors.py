@@ -1,9 +1,4 @@
-"""The exceptions that interrupt a run: a requested stop, a step that has failed for good, a halt, and a reset.
-
-A stop or a failed step leads to a rollback; past the point of no return, a failed step leads to a *hold*, a wait for a
-person. A `Failure` is an error as a value: its cause, what the tool has said, and the remedies. The *record* is the
-ConfigMap that locks the etcd for one run, and says how far that run has come.
-"""
+"""The exceptions that interrupt a run, and the conversion of Temporal's errors into a `Failure`."""
 
 from contextlib import suppress
 
@@ -52,8 +47,8 @@ class StepFailed(Exception):
 
     @property
     def lost_lock(self) -> bool:
-        """Whether another run or a later step holds the record, so that this run must not even compensate."""
-        # `RemovalForgotten`: the record shows a member's removal that a reset has taken out of the history.
+        """Whether another run or a later step owns the record, so that this run must not even compensate."""
+        # `RemovalForgotten`: the record shows a member's removal that a reset has removed from the history.
         return self.kind in ("LockLost", "RemovalForgotten")
 
     def explaining(self, consequence: str) -> Failure:

@@ -1,9 +1,7 @@
-"""A run *holds* when it cannot continue by itself: it leaves a safe state, and waits for a person's answer.
+"""The course of a hold, which is the same for every kind of run: leave a safe state, write the record, and ask people.
 
-A run holds after a step has failed past the point of no return, from which no rollback is possible, and for nodes that
-are not Ready. People answer with `retry` or `abandon`, or confirm that the nodes are off. The course is the same for
-every kind of run. A subclass says what *stays*, which is the state that the run leaves meanwhile. It also writes the
-reason into the run's *record*, the ConfigMap that locks the etcd and from which the next run continues.
+A run holds after a step has failed past the point of no return, and for nodes that are not Ready. People answer with
+`retry` or `abandon`, or confirm that the nodes are off. A subclass provides the safe state and the texts.
 """
 
 from abc import ABC, abstractmethod

@@ -1,8 +1,7 @@
 """The questions that a run asks people, and their answers, which `answers.py` receives.
 
-A run asks for the approval of its plan, for `retry` or `abandon` during a *hold* (a wait for a person after a failure),
-or whether a node that is not Ready is off. One question is open at a time, until its deadline. Each question and each
-answer is added to the audit, the database of what runs have done.
+A run asks for the approval of its plan, for `retry` or `abandon` during a hold, or whether a node that is not Ready is
+off. One question is open at a time, until its deadline. Each question and each answer is added to the audit.
 """
 
 from collections.abc import Callable
@@ -98,7 +97,7 @@ class Asker:
     async def _ask(
         self, waiting_for: str, choices: list[str], limit: timedelta, why: Why, until: Callable[[], bool]
     ) -> bool:
-        """Keep the question open until the condition holds; False if it did not hold in time."""
+        """Keep the question open until the condition is true; False if the time limit comes first."""
         now = workflow.now()
         reason = as_reason(why) if isinstance(why, Situation) else str(why)
         situation = why if isinstance(why, Situation) else Situation.of(why)
@@ -209,5 +208,4 @@ class Questions(Asker):
         """A halt or a reset also ends a wait, and so does a request to stop that is newer than the question."""
         steps = self._steps
         before = steps.stops
-        # A run is halted when nothing is left to act on, as after the deletion of the etcd.
         return lambda: answered() or steps.stops > before or steps.halted is not None or steps.is_reset()

@@ -1,8 +1,8 @@
 """Publishes a run's progress and outcome: the page in the Web UI, search attributes, query and result.
 
-All of them show the *situation*: how etcd is, what has happened, what *stays* (what the run has undone or leaves in
-place), and the remedies. etcd's health comes from the last step that has observed it, or else from the plan's
-diagnosis. A field named `typed_…` has the structured value behind a text, for our own processes only.
+All of them show one `Situation`: etcd's health, what has happened, what the run has undone or leaves in place
+(`stays`), and the remedies. etcd's health comes from the last step that has observed it, or else from the plan's
+diagnosis.
 """
 
 import asyncio
@@ -75,7 +75,7 @@ class RunReport(Generic[RequestT]):
         self._excerpt: Excerpt | None = None
         self._ending = Situation()
         self._why_down: Failure | None = None
-        """From the last step that has diagnosed members which the run did not wait for. Later steps only count."""
+        """Why members are down that the run did not wait for. Kept, because later steps report only their number."""
         audit.situation = self.situation
         audit.plan = lambda: self.plan
 
@@ -86,7 +86,7 @@ class RunReport(Generic[RequestT]):
 
     @property
     def only_verified(self) -> bool:
-        """Whether the worker that made the latest plan insists on answers from people signed in to the HTTP API."""
+        """Whether the worker that made the latest plan insists on verified answers."""
         return bool(self.plan and self.plan.needs_verified_approval)
 
     def begin(self, request: RequestT) -> None:
@@ -151,7 +151,7 @@ class RunReport(Generic[RequestT]):
             )
         if plan is None:
             return situation
-        # The plan's view of etcd is current only until the run changes something. `furthest` is the furthest phase.
+        # The plan's view of etcd is current only until the run changes something.
         has_just_planned = steps.done[-1].name == "preflight" and not steps.done[-1].error
         is_current = has_just_planned or steps.furthest in BEFORE_ANY_CHANGE
         situation = situations.with_plan(situation, plan, is_current=is_current)

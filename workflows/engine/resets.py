@@ -1,10 +1,7 @@
 """Notices that the workflow was reset, finds out what the run has forgotten, and adds that to the audit.
 
 A reset discards the end of the history, but the discarded steps have changed the cluster, and somebody may have stopped
-the run. The activity `examine_reset` reads both from the earlier history, and from the run's *record*: the ConfigMap
-that locks the etcd, and has the furthest phase that the run has reached.
-
-Each `versions.…()` is a `workflow.patched`: true in a new run, and false while an older history is replayed.
+the run. The activity `examine_reset` reads both from the earlier history and from the record.
 """
 
 import asyncio
@@ -88,7 +85,7 @@ def _wake(loop: asyncio.AbstractEventLoop) -> None:
 
 
 def _may_be_reset() -> bool:
-    """Ask a patch next. A replay has the ID of the newest run, or none, so only the patch's marker can decide then."""
+    """During a replay the run ID proves nothing, so the caller also checks a patch marker that a reset has left."""
     info = workflow.info()
     return info.run_id != info.original_execution_run_id or workflow.unsafe.is_replaying()
 

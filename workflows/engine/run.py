@@ -1,14 +1,8 @@
 """What a replacement and a recovery share: the state of one run, and the workflow around that run.
 
-`BaseRun` is what a *procedure*, the sequence of steps that a run has chosen, gets: it runs steps, and has the plan, the
-questions to people and the report. `RunWorkflow` is the base of the workflow classes. It turns a cancellation into a
-request to stop, starts the run again after a reset of the workflow, and delivers the audit at the end.
-
-A run's *record* is a ConfigMap beside etcd. It locks etcd against other runs, and says how far the run has come.
-
-Every step gets the *target*, the objects and facts that the plan has fixed, and the *fence*, the run's ID and the
-step's number by which the record rejects a stale attempt. A plan is *outdated* after any wait for a person, and is
-confirmed before the next step. Each `versions.…()` is a `workflow.patched`, and so true in a new run.
+Each procedure gets a `BaseRun`, which runs steps, and has the plan, the questions to people and the report.
+`RunWorkflow` is the base of the workflow classes. It turns a cancellation into a request to stop, starts the run again
+after a reset of the workflow, and delivers the audit at the end.
 """
 
 import asyncio

@@ -1,8 +1,8 @@
-"""The copy of a snapshot from a Pod of ours to the worker, for which etcd does not wait.
+"""Copies a snapshot from a Pod of ours to the worker, without making etcd wait.
 
-A run saves a snapshot of etcd in a Pod that the run has created. The transfer to the worker goes through the API
-server, and can be slow. So the run calls `begin` to start the transfer as an activity, continues with its steps, and
-calls `finish` before it deletes the Pod. The run's result names the copy, or warns that there is none.
+The transfer goes through the API server, and can be slow. So the run calls `begin` to start the transfer as an
+activity, continues with its steps, and calls `finish` before it deletes the Pod. The run's result names the copy, or
+warns that there is none.
 """
 
 import asyncio
@@ -52,7 +52,7 @@ class SnapshotCopy:
 
     @property
     def left(self) -> Failure | str:
-        """The same for a run that ends before the copy, with the command that fetches the file."""
+        """For a run that ends before the copy: where the snapshot is, and the command that fetches it."""
         source = self._source
         if not (source and self.whereabouts):
             return ""
@@ -90,7 +90,7 @@ class SnapshotCopy:
             self._resume(copying)
 
     async def _pause(self, source: SnapshotToCopy, stopped: Copying) -> None:
-        """A learner that takes longer than usual may be stuck, and a request to stop will end the copy at `finish`."""
+        """Resume the copy early if the learner takes longer than usual, or if somebody asks the run to stop."""
         seconds = LEARNER_START_SECONDS + usual_seconds(source.snapshot.size)
         with suppress(TimeoutError):
             await workflow.wait_condition(lambda: self._steps.stop_requested, timeout=seconds)

@@ -1,9 +1,7 @@
 """The questions that `ReplaceFailedReplicas` asks once for all replicas, and the answers.
 
-That workflow plans the replacements of many etcd clusters, and runs each as a child workflow. It asks for one approval
-of all plans. Later it *holds*, which means that it starts no further child until a person answers: after too many
-children have failed, or while a node is not Ready and may still run etcd. A child is *held* while it waits for a person
-itself, after a failure past its member's removal.
+The workflow asks for one approval of all plans. Later it holds after too many children have failed, or while a node is
+not Ready and may still run etcd. A child that holds counts as a failure.
 """
 
 from collections.abc import Callable
@@ -87,7 +85,7 @@ class FleetApproval(Asker):
         return self.why_declined(limit, is_answered=is_answered)
 
     async def why_stopped_by_failures(self, why: str) -> str:
-        """Hold until `retry`, or until the held children continue; returns why the remaining replicas are left."""
+        """Hold until `retry`, or until the children on hold continue; returns why the remaining replicas are left."""
         replicas = self._replicas
         state = self._replicas.state
         held = self._replicas.held

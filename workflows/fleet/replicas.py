@@ -1,13 +1,9 @@
 """Finds, plans and replaces the failed replicas of one `ReplaceFailedReplicas`, and counts the failures.
 
-Each etcd with a failed member has one *row* in the state that the workflow passes to its continue-as-new. That state
-has to fit into one Temporal payload, so the *room* of each row is counted in bytes. The *preflight*, an activity that
-checks one etcd, plans each row; a plan that is not refused has a *target*, the member with its pod, node and volume.
-After the one approval, a child workflow replaces each member.
+Each etcd with a failed member has one row in the state that the workflow passes to its continue-as-new. That state has
+to fit into one Temporal payload, so the room for each row is counted in bytes.
 
-A row's `lost_lease` is when its node last renewed its Lease, or None if the node is Ready. A child is *held* while it
-waits for a person. `not_seen` says what the search could not read. A field named `typed_…` has the structured value
-behind a text, and `after(…)` turns a failure into the `Situation` that people are shown.
+A row's `lost_lease` is when its node last renewed its Lease, or None if the node is Ready.
 """
 
 import asyncio
@@ -87,7 +83,7 @@ class FailedReplicas:
         self.starts_no_more = False
         self._ended = ended
         self._explained: dict[tuple[str, str], Situation] = {}
-        """By etcd, the values behind the reason of its row. They do not fit into the state of a continue-as-new."""
+        """For each etcd, its whole failure with the remedies. These do not fit into the state of a continue-as-new."""
 
     async def find(self) -> None:
         """List the failed replicas, the most endangered first, and note which already have a running replacement."""

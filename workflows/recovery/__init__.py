@@ -1,7 +1,5 @@
 """The procedures of `RecoverEtcd`: `procedures.py` has their table, and each has a module with its steps.
 
-A *procedure* is the sequence of steps for one kind of trouble, such as a restore or a repair. A step that fails raises.
-Before the point of no return, `rollback.py` then runs the procedure's `COMPENSATIONS`; afterwards, `holds.py` asks
-people. `run.py` has the state that the procedures share, and `compensations.py` the compensations that several
-procedures have.
+A step that fails raises. Before the point of no return, `rollback.py` then runs the procedure's `COMPENSATIONS`;
+afterwards, `holds.py` asks people. `run.py` has the state that the procedures share.
 """

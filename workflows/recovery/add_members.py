@@ -1,10 +1,7 @@
 """Adds the members that have left, while the others have a quorum; nothing is restored.
 
 A *departed* pod is one whose member has left the member list, as after a preStop hook. The plan's `addition` names
-those pods. Each is kept stopped while its new member runs as a learner in a *learner Pod* of ours, on the same volume.
-Once all are voters, each is *handed over*: our Pod ends, and the StatefulSet's pod starts on the same data. At the end
-the run deletes its *recovery Pods*, which have mounted the volumes, and its *record*, the ConfigMap that locks the
-etcd.
+those pods. Each is kept stopped while its new member runs in a learner Pod. Once all are voters, each is handed over.
 
 There is no point of no return: a failed step rolls back, and a promoted member stays. If etcd cannot safely spare a
 voter for its hand-over, that voter stays in its learner Pod, and the next recovery hands it over.

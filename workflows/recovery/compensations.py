@@ -1,12 +1,9 @@
 """The compensations that several procedures of a recovery have.
 
-Each procedure's module declares its further compensations, and lists all in the order of its rollback. A compensation
-is due once a step that it `undoes` is scheduled, and its activity undoes only the changes that it finds marked as a
-recovery's.
+Each procedure's module declares its further compensations, and lists all in the order of its rollback. A compensation's
+activity undoes only the changes that it finds marked as a recovery's.
 
-The *record* is the ConfigMap that locks the etcd for the run. The *target* says what the run is to do: it has a
-`repair` if the pod template may be edited, and an `addition` if *departed* members, which have left the member list,
-are added again. A *widened* Service also publishes the pods that are not Ready, so that the members find each other.
+The target has a `repair` if the pod template may be edited, and an `addition` if members are added again.
 """
 
 from temporalio import workflow
@@ -63,7 +60,7 @@ async def start_clients(steps: Steps) -> None:
 
 @saga.compensation(undoes=[Pods.start_held_back_pods, Database.keep_history])
 async def restore_service_of_members(steps: Steps) -> None:
-    """Restore the Service of the members, if a step has widened it."""
+    """Restore the Service of the members, if a step has let it publish pods that are not Ready."""
     await steps.run_compensation(Pods.restore_service_of_members)
 
 
@@ -83,6 +80,6 @@ async def remove_learner(steps: Steps) -> None:
 
 @saga.compensation(undoes=[Departed.stop_departed_pods])
 async def release_departed_pods(steps: Steps) -> None:
-    """Let the pods of the departed members start again."""
+    """Let the pods whose members had left the member list start again."""
     if steps.target.addition:
         await steps.run_compensation(Departed.release_departed_pods)

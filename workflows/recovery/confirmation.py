@@ -1,9 +1,7 @@
 """Confirms the approved plan of a recovery. The engine calls this after each wait for a person.
 
 An approval may be hours old. So one step plans again, without reading the volumes, and compares the result with the
-approved *target*, which describes etcd and what is to be done. `unexamined` is that target as it was before the volumes
-were read. `cure` is the kind of action that the diagnosis has asked for, `impacts` select the checks, and `resume` is
-set if the run continues an earlier run. The *switch* of the volumes to the restored data is the point of no return.
+approved target as it was before the volumes were read (`unexamined`).
 """
 
 from temporalio import workflow
@@ -33,7 +31,7 @@ async def confirm_plan(run: Run, reset: ResetExamined | None) -> None:
     if not run.questions.approved or run.is_switched:
         return
     if not run.steps.can_roll_back:
-        # `furthest` is the phase in the run's record, the ConfigMap that locks the etcd; None if that is gone.
+        # `furthest` is None if the run's record is gone.
         if reset and reset.furthest is None:
             run.report.fail(Outcome.REFUSED, "the recovery had ended before the reset", run.unchanged)
         return

@@ -1,9 +1,4 @@
-"""Deletes the data that earlier replacements and recoveries have kept. etcd keeps running.
-
-*Kept data* is an earlier data directory that a run has set aside on a member's volume, instead of deleting it. The
-approved plan lists those directories. The run reaches them through *recovery Pods*, which mount the volumes, and ends
-by deleting its *record*, the ConfigMap that locks the etcd.
-"""
+"""Deletes the kept data that the approved plan lists. etcd keeps running."""
 
 from temporalio import workflow
 

@@ -1,13 +1,7 @@
 """What a recovery asks people after its approval: whether lost nodes are off, and how to go on after a failure.
 
-The *switch* moves the restored data into the place of the old data, and is the point of no return. Before the switch, a
-question without an answer leads to a rollback. Afterwards the run *holds*, which means that it waits for `retry` or
-`abandon`. If it gives up, it leaves its *record*, the ConfigMap that locks the etcd and has the run's progress, for the
-next recovery.
-
-The *target* describes the members and what is to be done. A *healer* is a controller, such as Argo CD, that would
-revert the run's changes unless it is paused. `held(…)` builds the question from the failure, the state that *stays*
-meanwhile, and the alternatives.
+Before the switch, a question without an answer leads to a rollback. Afterwards, a run that gives up leaves its record
+for the next recovery.
 """
 
 from collections.abc import AsyncIterator, Awaitable, Callable, Sequence

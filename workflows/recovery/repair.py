@@ -1,18 +1,15 @@
 """Repairs an etcd whose data is sound: changes the pod template, restarts members, and frees space.
 
-The run's *target* has the planned `repair`. A repair has `edits` of the template, which stay, and `suspended` settings,
-such as a preStop hook that would remove a restarting member. Those settings are switched off during the restarts, and
-put back at the end, together with those that an earlier run has left off (`suspended_earlier`). `space` is set if the
-database has reached its quota.
+The target's `repair` has `edits` of the template, which stay, and `suspended` settings, such as a preStop hook that
+would remove a restarting member. Those settings are switched off during the restarts, and restored at the end, together
+with those that an earlier run has left off (`suspended_earlier`). `space` is set if the database has reached its quota.
 
 Of the pods that do not serve, the repair cures those in `failed`; those in `down` fail for other reasons. The pods in
 `restarted` restart even if they have the newest template. With `together`, old and new members cannot form one cluster,
 so all restart at once.
 
-There is no point of no return. A rollback stops no member that serves, and takes the change back unless it has helped.
-The run stops no further member, and *holds* for a person's answer, if somebody reverts the change, or while a
-controller that would revert it (a *healer*, such as Argo CD) is not paused. The run's *record* is the ConfigMap that
-locks the etcd, and its *recovery Pods* mount the members' volumes.
+There is no point of no return. A rollback stops no member that serves, and reverts the change unless it has helped. The
+run holds, and stops no further member, if somebody reverts the change, or while a healer is not paused.
 """
 
 from collections.abc import Sequence
@@ -169,7 +166,7 @@ async def suspend(run: Run) -> None:
 async def put_back(run: Run) -> None:
     """End the suspensions if every member serves, and restore the update strategy.
 
-    From here on the repair `is_final`: it has helped, so no rollback takes it back.
+    From here on the repair `is_final`: it has helped, so no rollback reverts it.
     """
     run.target = changed(run.target, repair=changed(repair_in(run.target), is_final=True))
     if edits := repair_in(run.target).to_put_back:

@@ -1,18 +1,17 @@
 """Restores the newest data as a new cluster. The point of no return is the first volume that is really switched.
 
-The *source* is the volume or the file with the chosen data. Its snapshot is restored beside the old data on each
-volume, through a *recovery Pod* that mounts the volume. Then the clients and the members stop, and the *switch* moves
-the restored data into place, and keeps the old data. Past the switch, a failed step makes the run *hold* for a person's
-`retry`. The run's *record*, the ConfigMap that locks the etcd, lets a later run `resume` the switch.
+The source's snapshot is restored beside the old data on each volume. Then the clients and the members stop, and each
+volume is switched. `Phase.RESTORING` comes after that, and restores the clients and the settings, not the data.
 
-The *target* describes the members and the source. It `is_provisional` if its source serves or a volume is in use, so
-that the data is examined again after the stop. It `keeps_pods` if etcd is stopped inside its pods, instead of by
-scaling to 0. It `copies_later` if the snapshot goes to the worker only once etcd serves again. It has a `repair` if the
-pod template has to change, so that the pods start and keep the restored data.
+The target says how:
 
-`run.with_volume` are the pods that keep their volumes; the others get new ones. A *fingerprint* changes whenever a
-member writes to its log, so the switch can refuse a volume that has changed since its check. `Phase.RESTORING` puts
-back the clients and the settings; the data is restored before that phase.
+- `is_provisional`: the source serves, or a volume is in use, so the data is examined again after the stop.
+- `keeps_pods`: etcd is stopped inside its pods, instead of by scaling to 0.
+- `copies_later`: the snapshot goes to the worker only once etcd serves again.
+- `repair`: the pod template has to change, so that the pods start and keep the restored data.
+
+A *fingerprint* changes whenever a member writes to its log, so the switch can refuse a volume that has changed since
+its check.
 """
 
 from temporalio import workflow
@@ -158,8 +157,7 @@ async def _prepare_stop(run: Run) -> None:
     """Confirm that the quorum is still lost, and make the planned edits of the template.
 
     One such edit turns off ETCD_DISASTER_RECOVERY, which makes a pod delete its data if the pod starts without healthy
-    peers. The run holds until each *healer*, a tool such as Argo CD that would revert the edits, is paused. The quorum
-    may return during that hold, so the check is repeated.
+    peers. The run holds until each healer is paused. The quorum may return during that hold, so the check is repeated.
     """
     while True:
         await run.step(Source.confirm_lost_quorum)

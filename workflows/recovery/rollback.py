@@ -1,12 +1,8 @@
 """Rolls a recovery back: its own run after a failure, the next run after an interruption, or the janitor.
 
-A rollback is possible until the *switch*, which moves the restored data into the place of the old data on a volume. The
-run's *procedure*, such as a restore or a repair, gives the order of the compensations. This module decides which are
-due after another run, and which outcome the run reports.
-
-Of another run, only its *record* is known: the ConfigMap that locks the etcd, and has that run's *target* (what it was
-to do) and the `furthest` phase that it has reached. The *janitor* is the scheduled workflow that cleans up after
-terminated runs. A *lasting* step, such as a compaction, has no compensation, so the result says what stays of it.
+The procedure gives the order of the compensations. This module decides which are due after another run, of which only
+the record is known, and which outcome the run reports. A *lasting* step, such as a compaction, has no compensation, so
+the result says what stays of that step.
 """
 
 from collections.abc import Sequence
@@ -115,7 +111,7 @@ def _forgotten_phase(run: Run) -> Phase | None:
 
 
 def _what_stays(run: Run) -> str:
-    """Say what stays of a step that has run, and that no compensation takes back."""
+    """Say what stays of a step that has run, and that no compensation undoes."""
     has_succeeded = {step.name: not step.error for step in run.steps.done}
     for lasting in filter(None, (each.lasting for each in PROCEDURES.values())):
         if (name := lasting.step.__name__) in has_succeeded:

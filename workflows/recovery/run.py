@@ -1,13 +1,7 @@
 """One run of `RecoverEtcd`: its plan, its target so far, and the engine that runs the steps.
 
-The *target* describes etcd and what the procedure is to do. Every step gets the target, and a step that examines the
-volumes returns a more complete one. The *switch* moves the restored data into the place of the old data on a volume,
-and is the point of no return. A procedure ends by returning `Success`, or by raising `Ended` or a step's error.
-
-A *procedure* is the sequence of steps for one kind of trouble, such as a restore. Past the point of no return, a failed
-step leads to a *hold*, a wait for a person. The *record* is the ConfigMap that locks the etcd for the run. A *healer*
-is a tool, such as Argo CD, that people pause so that it does not revert the run's edits. A field named `typed_…` has
-the structured value behind a text.
+Every step gets the target, and a step that examines the volumes returns a more complete target. A procedure ends by
+returning `Success`, or by raising `Ended` or a step's error.
 """
 
 from collections.abc import Collection, Sequence
@@ -121,7 +115,7 @@ class Run(BaseRun[RecoveryRequest, Steps, Report]):
         self.withheld_checks: list[Check] = []
         """The checks that apply only if an examination selects another procedure."""
         self.is_pause_stated = False
-        """Whether a person has stated, by `retry`, that the controllers which would revert an edit are paused."""
+        """Whether a person has stated, by `retry`, that the healers are paused."""
 
     @property
     def target(self) -> RecoveryTarget:

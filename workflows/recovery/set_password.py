@@ -5,8 +5,7 @@ any more, etcd has to stop in some pods for the change (`stopped`). Pods that ha
 afterwards (`restarted`). A stopped member's preStop hook may leave a *marker*, a file that says that the member was
 removed. The start scripts would then delete the member's data, so the markers are deleted before the members start.
 
-There is no point of no return. A rollback starts the members again, but cannot take the password back, and says so. The
-run's *record* is the ConfigMap that locks the etcd, and its *recovery Pods* mount the members' volumes.
+There is no point of no return. A rollback starts the members again, but cannot restore the old password, and says so.
 """
 
 from temporalio import workflow
@@ -47,7 +46,7 @@ def impacts(target: RecoveryTarget) -> list[Impact]:
 
 
 async def examine(run: Run) -> None:
-    """Try the password. If it is not what is wrong, the target loses its `password_change`."""
+    """Try the password. If the password is not the cause, the target loses its `password_change`."""
     await run.step(Planning.examine_password, pods=run.with_volume, request=run.request)
 
 

@@ -1,10 +1,7 @@
 """Starts the pods that `OrderedReady` holds back; nothing is restored, and no pod is stopped.
 
-With that policy, the StatefulSet creates no pod while a lower ordinal is not Ready. If the missing pods have sound
-data, creating them brings the quorum back. The run has read their volumes through *recovery Pods* before the approval,
-and ends by deleting its *record*, the ConfigMap that locks the etcd.
-
-There is no point of no return. A rollback leaves the created pods, because the StatefulSet wants them.
+If the missing pods have sound data, creating them brings the quorum back. The run has read their volumes before the
+approval. There is no point of no return. A rollback leaves the created pods, because the StatefulSet wants them.
 """
 
 from temporalio import workflow

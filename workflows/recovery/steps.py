@@ -1,9 +1,4 @@
-"""The steps of a recovery, whose point of no return is the switch of the first volume.
-
-The *switch* moves the restored data into the place of the old data. Past it, a failed step makes the run *hold*, which
-is a wait for a person. Every step gets the *target*, which describes the members and what is to be done. The *record*
-is the ConfigMap that locks the etcd, and says how far the run has come.
-"""
+"""The steps of a recovery, whose point of no return is the switch of the first volume."""
 
 from dataclasses import dataclass
 
@@ -44,7 +39,7 @@ class Steps(StepRunner):
         # Final errors are not retried. Unlike a replacement, a recovery waits for Pods and learners while it can
         # still roll back, so a lack of progress has to end the step.
         self.final_errors = [*FINAL, NoProgress.type_name]
-        # Nobody has service meanwhile, so a precondition that fails past the point of no return holds at once.
+        # etcd is down meanwhile, so past the point of no return the run holds at once if a precondition fails.
         self.final_errors_afterwards = [*ALWAYS_FINAL, PreconditionFailed.type_name]
 
     @property

@@ -1,12 +1,7 @@
 """Returns to the data that the last restore has kept. The data that is in use is set aside, and never deleted.
 
-A restore keeps each member's old data on its volume, in a directory named by that restore's `token`. An undo stops the
-clients and the members, *switches* each volume by moving that data back into place, and starts both again. The switch
-is the point of no return: a later failure makes the run *hold* until a person answers `retry`, and `_switch_and_start`
-then runs again.
-
-The run reaches the volumes through *recovery Pods*. Its *record*, the ConfigMap that locks the etcd, has the `furthest`
-phase, from which a later run can `resume`.
+The kept data is in a directory that is named by the restore's `token`. An undo stops the clients and the members,
+switches each volume to that data, and starts both again. After a hold, `_switch_and_start` runs again.
 """
 
 from temporalio import workflow

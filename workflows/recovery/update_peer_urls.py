@@ -1,8 +1,7 @@
-"""Gives members that have a quorum of their own new peer URLs; nothing is restored, and no pod is stopped.
+"""Gives new peer URLs to members that have a quorum; nothing is restored, and no pod is stopped.
 
 After a change of the namespace, the names, the port or the scheme, the member list has other peer URLs than the pods
-advertise. One step runs `etcdctl member update` for each such member. The run then deletes its *record*, the ConfigMap
-that locks the etcd.
+advertise. One step runs `etcdctl member update` for each such member.
 
 There is no point of no return. A rollback leaves the new URLs, because the members run there.
 """

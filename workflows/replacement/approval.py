@@ -1,11 +1,11 @@
 """Whether the approval of a replacement covers a later plan.
 
-A run plans again after each wait, and the cluster may have changed by then. A plan's *target* is the member with its
-pod, node and volume. Its *effects* are what the replacement does: the purpose, the actions, the harms, and the
-identities of the objects. An approval covers a later plan with the same actions on the same objects, and with no
-further harm or eviction. Once the run has begun, the plan may lack the actions that are done.
+A run plans again after each wait, and the cluster may have changed by then. A plan's *effects* are its purpose, its
+actions, its harms, and the identities of the objects. An approval covers a later plan with the same actions on the same
+objects, and with no further harm or eviction. Once the run has begun, the plan may lack the actions that are done.
 
-Up to release 0.7.0, a run compared the fields of two targets. The histories of those runs still replay that way.
+The functions `had_…` compare the fields of two targets instead. Histories up to release 0.7.0 need them, and so does
+`planning.confirm_plan`.
 """
 
 from temporalio import workflow
@@ -57,7 +57,7 @@ def _placed_like(now: ReplacementTarget, approved: ReplacementTarget) -> Replace
 
 
 def had_same_fields(approved: ReplacementTarget, now: ReplacementTarget) -> bool:
-    """For a replay: whether a later plan has the approved target, or differs only because the node was deleted.
+    """Whether a later plan has the approved target, or differs only because the node was deleted.
 
     `as_approved_in` ignores a new decision to keep the old data, and `allows` also ignores a deleted node.
     """
@@ -67,7 +67,7 @@ def had_same_fields(approved: ReplacementTarget, now: ReplacementTarget) -> bool
 def had_expected_fields(
     approved: ReplacementTarget | None, now: ReplacementTarget, *, pod_was_moved: bool
 ) -> bool:
-    """For a replay: like `had_same_fields`, but also with a node that is Ready again, or with a moved pod."""
+    """Like `had_same_fields`, but also with a node that is Ready again, or with a moved pod."""
     if approved is None:
         return False
     if had_same_fields(approved, now):

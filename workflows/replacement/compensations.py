@@ -1,12 +1,6 @@
 """The compensations that both procedures of a replacement have, and the choice between their rollbacks.
 
-`runbook.py` and `in_place.py` each declare their further compensations, and list all in the order of their rollback. A
-compensation is *due* once a step that it `undoes` is scheduled. A rollback is possible until the member's removal;
-afterwards the run only leaves a safe state, and *holds* for a person's answer.
-
-The *target* is what the plan has fixed: the member, its node and volume, and the procedure. The *record* is the
-ConfigMap that locks the etcd. The *utility Pod* mounts the failed member's volume, for the snapshot and the wipe. The
-*janitor* is the workflow that cleans up after terminated runs.
+`runbook.py` and `in_place.py` each declare their further compensations, and list all in the order of their rollback.
 """
 
 from collections.abc import Mapping, Sequence
@@ -56,7 +50,7 @@ async def uncordon_node(steps: Steps) -> None:
 
 @saga.compensation(undoes=[NewVolume.try_new_volume])
 async def discard_new_volume(steps: Steps) -> None:
-    """Give back the volume that `--new-volume` has bound and mounted on trial, through the `trial_claim`."""
+    """Release the volume that `--new-volume` has bound and mounted on trial, through the `trial_claim`."""
     if steps.target.trial_claim and versions.new_volume_is_tried():
         await steps.run_compensation(NewVolume.discard_new_volume)
 
@@ -80,7 +74,7 @@ async def try_to_delete_utility_pod(steps: Steps) -> StepFailed | None:
 
 
 class ProcedureRollback(Protocol):
-    """How a procedure takes its changes back. The modules `runbook` and `in_place` each have these names."""
+    """How a procedure reverts its changes. The modules `runbook` and `in_place` each have these names."""
 
     @property
     def COMPENSATIONS(self) -> Sequence[Compensation[Steps]]:  # noqa: N802 - a module's constant

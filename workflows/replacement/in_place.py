@@ -1,13 +1,10 @@
 """The procedure in place: the member is replaced, and no node, StatefulSet, ConfigMap or budget of others changes.
 
-The failed pod is *held*: it is deleted, but our finalizer keeps it from being created again. Meanwhile a Pod of ours,
-the *learner Pod*, wipes its volume and runs the new member there as a learner. Once the member is a voter, it is
-*handed over*: our Pod ends, and the StatefulSet's pod starts on the same data. A separate *utility Pod* for the
-snapshot and the wipe exists only with `--new-volume`, or in a run of an earlier release.
+The failed pod is deleted, and our finalizer keeps it stopped. Meanwhile the learner Pod wipes the volume and runs the
+new member there. Once the member is a voter, it is handed over to the StatefulSet's pod. A separate utility Pod exists
+only with `--new-volume`, or in a run of an earlier release.
 
-`run.target` is what the plan has fixed, with any `other_members` that have failed, too. `run.todo` says which parts are
-left. The *record* is the ConfigMap that locks the etcd, and has the run's progress. A step that fails raises.
-`ReplaceEtcdReplica` then rolls back, or past the removal calls `leave_safe_state` and waits for a person.
+A step that fails raises. `ReplaceEtcdReplica` then rolls back, or past the removal calls `leave_safe_state` and holds.
 """
 
 from temporalio import workflow
@@ -69,7 +66,7 @@ async def replace_member(run: Run) -> None:
         await run.step(Members.add_member)
     run.enter(Phase.REJOINING)
     if run.target.joining.workflow_adds_member:
-        with run.snapshot_copy.yielding():                        # the leader's data comes first
+        with run.snapshot_copy.yielding():                        # pauses the copy while the learner catches up
             await run.step(InPlace.run_learner, **run.new_member)  # never Ready, so no budget counts a learner
         await run.snapshot_copy.finish()                          # waits for the transfer; the member votes by now
         await run.step(InPlace.hand_over_member)
@@ -128,7 +125,7 @@ COMPENSATIONS = (
 async def leave_safe_state(steps: Steps, *, removed: bool) -> Failure | str:
     """Undo what is safe to undo once the removal is sent. Return what has failed, if anything.
 
-    The failed pod stays held. But an interrupted hand-over is finished, because it would leave a voter without a pod.
+    The failed pod stays stopped. But an interrupted hand-over is finished, so that no voter is left without a pod.
     """
     if stuck := await try_to_delete_utility_pod(steps):
         return stuck.explaining("the utility Pod is not gone")

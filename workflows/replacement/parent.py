@@ -2,10 +2,9 @@
 
 The parent asks people once for all replicas, and sends one notification when all replacements have ended.
 
-The replacement makes its own plan, whose *target* is the member with its pod, node and volume. The parent passes two
-hashes of the approved plan. `digest` is of the whole target. `digest_without_node` is of the plan's *effects*, which
-are what the replacement does, and stay the same if the pod is created again or the node is deleted. A parent up to
-release 0.7.0 has hashed the target without its node's fields there instead.
+The replacement makes its own plan, so the parent passes two hashes of the approved plan. `digest` is of the whole
+target. `digest_without_node` is of the plan's effects (`approval.py`), which stay the same if the pod is created again
+or the node is deleted. A parent up to release 0.7.0 has hashed the target without its node's fields there instead.
 """
 
 from temporalio import workflow

@@ -1,14 +1,7 @@
 """Runs the preflight: before the first change, after an approval, and whenever a run continues after a wait.
 
-The preflight is one activity that checks etcd and returns a plan. A plan that is not refused has a *target*: the
-member, its pod, node and volume, and the procedure. The run adopts that target for all later steps, unless people have
-approved a plan with other *effects*, which are the actions and their harms. `run.shown_plan` is the plan that people
-were asked about.
-
-A plan has a `resume` if it continues unfinished work, as found in the *record*, the ConfigMap that locks the etcd. A
-target `follows_earlier_removal` if the replacement has removed another member already, so that nothing can be rolled
-back. `report.fail` ends the workflow. "Moved" is the error type for a cluster that no longer matches the plan. Each
-`versions.…()` is a `workflow.patched`, and so true in a new run.
+A plan that is not refused has a target. The run adopts that target for all later steps, unless the approval does not
+cover the new plan (`approval.py`). "Moved" is the error type for a cluster that no longer matches the plan.
 """
 
 from datetime import timedelta
@@ -120,7 +113,11 @@ async def plan_again(run: Run, *, locked_node: str | None = None, pod_was_moved:
 
 
 async def confirm_plan(run: Run, reset: ResetExamined | None) -> None:
-    """For the replay of a reset in release 0.7.0, which checked everything, and then continued on the old plan."""
+    """Check everything again, and continue on the old plan.
+
+    A run comes here once a node is confirmed to be off, before its pod is deleted. So does a history of release 0.7.0
+    after a reset. After any other wait, the run has planned again before its next step.
+    """
     if not run.steps.can_roll_back or (reset and reset.furthest in IRREVERSIBLE):
         return
     followed = run.plan

@@ -1,14 +1,11 @@
 """Steps 2, 4, 5 and 6 of the runbook: free the data and remove the failed member, for each kind of volume.
 
 The vendor's runbook deletes the PodDisruptionBudget (2), drains the node (4), removes the member (5), and creates the
-*utility Pod* (6), which mounts the failed member's volume for the snapshot and the wipe. Here the budget is made
-*strict* instead: `protect_survivors` lets it admit no eviction of the *survivors*, the healthy members. The other
-procedure, in place, uses only `remove_member` and the two functions for `--new-volume`.
+utility Pod (6). Here `protect_survivors` makes the budget strict instead, so that it admits no eviction. The procedure
+in place uses only `remove_member` and the two functions for `--new-volume`.
 
-`run.target` is what the plan has fixed, and `run.todo` says which parts a resumed run has left. A target
-`moves_on_request` if a person wants its member on a new volume even if it answers. `run.silent_since` is since when the
-member has not answered; the steps that probe it fail the run if it answers again. `join_existing_on_delete` sets
-`--initial-cluster-state=existing` (the *flag*) and the update strategy `OnDelete`.
+A target `moves_on_request` if a person wants its member on a new volume even if the member answers. Otherwise, a step
+that gets `silent_since` fails the run if the member answers again.
 """
 
 from temporalio import workflow
@@ -141,7 +138,7 @@ async def remove_member_then_pod(run: Run) -> None:
 
     On a hostPath or in an emptyDir, the next pod may start without the data. Under the old member's ID it would rejoin
     without its votes, and no rollback could bring an emptyDir back. So nothing touches the failed pod, or the
-    template's flag, while a rollback is possible.
+    template's `--initial-cluster-state`, while a rollback is possible.
     """
     await run.step(Budget.protect_survivors, backup=run.backup)
     if run.todo.remove:

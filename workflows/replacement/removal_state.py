@@ -1,9 +1,7 @@
 """Whether the failed member is removed, which decides whether a run can still roll back.
 
-The removal is the point of no return. A command whose result was lost may still take effect, so it counts as sent until
-the *survivors*, the healthy members, show otherwise. A *preflight* is the activity that checks etcd and makes a plan;
-it runs again whenever a run continues. `follows_earlier_removal` means that the replacement has removed a member before
-the present one, which rules out a rollback.
+A command whose result was lost may still take effect, so it counts as sent until the survivors show otherwise.
+`follows_earlier_removal` means that the replacement has removed another member before, which rules out a rollback.
 
 Only this module changes that state. Other modules report events to a `MemberRemoval`, and read its properties.
 """

@@ -37,7 +37,7 @@ class Report(RunReport[ReplacementRequest]):
         return result
 
     def _explain(self, outcome: Outcome, reason: Failure | str, stays: Sequence[Statement]) -> Situation:
-        """Advise to resume the *healers*: tools such as Argo CD, which people pause so that our edits stay.
+        """Advise to resume the healers, which people have paused for this run.
 
         After a plan or a refusal, the pause is still needed for the run that follows.
         """

@@ -1,13 +1,10 @@
 """The beginning of a procedure: decide what is left to do and take the locks, before etcd's objects change.
 
-The first lock is the *record*, a ConfigMap that also says how far a replacement has come. The second lock is on the
-node, and keeps the replacements of other etcd clusters from disturbing that node at the same time. A plan has a
-`resume` if the *preflight*, the activity that checks etcd and plans, found the work of an earlier run, or of this run
-before a *hold*, which is a wait for a person.
+The first lock is the record. The second lock is on the node, and keeps the replacements of other etcd clusters from
+disturbing that node at the same time. A plan has a `resume` if the preflight has found the work of an earlier run, or
+of this run before a hold.
 
-`run.target` is what the plan has fixed. With `--new-volume` it has a `volume_to_leave`, and a `trial_claim` through
-which the new volume is tried. `versions.…()` is true in a new run, and `versions.mark_…()` only writes a patch marker
-that older histories have.
+With `--new-volume`, the target has a `volume_to_leave`, and a `trial_claim` through which the new volume is tried.
 """
 
 from temporalio import workflow

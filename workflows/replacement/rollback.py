@@ -1,15 +1,11 @@
 """Handles a replacement whose step has failed, or that was stopped: rolls back, holds, or leaves it incomplete.
 
 Before the member's removal every change is rolled back. After the removal the best outcome is to finish, so the run
-*holds*: it restores what is safe to restore, says what *stays*, and waits for `retry` or `abandon`
-(docs/contributors/safety.md#stop-and-resume, rules 2 to 4). The reason goes into the run's *record*, the ConfigMap that
-locks the etcd, and from which the next run resumes. A run that has lost that lock changes nothing any more.
+restores what is safe to restore, and holds (docs/contributors/safety.md#stop-and-resume, rules 2 to 4). A run that has
+lost its record changes nothing any more.
 
 A run also holds while the failed member's node is not Ready, because etcd may still run there. The pod on that node is
 deleted by force only after a person has confirmed that the machine is off.
-
-The *target* is what the plan has fixed: the member, its pod, node and volume. The `parent` is the workflow that
-replaces many members, if that has started this run. `report.fail` raises, and so ends the workflow.
 """
 
 from collections.abc import AsyncIterator, Sequence

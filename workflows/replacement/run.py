@@ -1,9 +1,6 @@
 """One run of `ReplaceEtcdReplica`: its plan, the results of its steps so far, and the engine that runs the steps.
 
-A *procedure*, in place or the vendor's runbook, gets this object, runs each step through `step`, and takes the values
-for a step's input from here. The *preflight* is the activity that checks etcd and makes the plan. The plan's *target*
-is the member with its pod, node and volume, and its `resume` says where unfinished work continues. The *record* is the
-ConfigMap that locks the etcd, and has the run's progress and the original settings.
+A procedure gets this object, runs each step through `step`, and takes the values for a step's input from here.
 """
 
 from collections.abc import Mapping

@@ -1,11 +1,8 @@
-"""The steps of a replacement: each has the plan's target, and the point of no return is the member's removal.
+"""The steps of a replacement, whose point of no return is the member's removal.
 
-A removal whose step has failed may have reached etcd all the same. So the run may roll back only once the *survivors*,
-the other members, show that the removal was not sent.
-
-The *target* is the member with its pod, node and volume. It `follows_earlier_removal` if the replacement has removed
-another member already, which rules out a rollback. The *record* is the ConfigMap that locks the etcd, and has the run's
-phase and the original settings. Each step's input has the phase that the step writes there.
+A removal whose step has failed may have reached etcd all the same. So the run may roll back only once the survivors
+show that the removal was not sent. No rollback is possible if the target `follows_earlier_removal`, which means that
+the replacement has removed another member already.
 """
 
 import asyncio
@@ -46,7 +43,7 @@ class Steps(StepRunner):
         self.member_removal = MemberRemoval()
         super().__init__(self.member_removal, saga.compensations_of, changed, noted)
         self.backup: Backup | None = None
-        """The original PodDisruptionBudget, once it is backed up. An empty backup stands for that in the record."""
+        """The original PodDisruptionBudget, once it is backed up. If this is empty, the record has the backup."""
 
     def bind(
         self,
@@ -117,8 +114,8 @@ class Steps(StepRunner):
     async def survivors_guarded(self) -> AsyncIterator[None]:
         """Within this block, repeat the edit of the StatefulSet if somebody reverts it, so that no survivor restarts.
 
-        The edit sets `--initial-cluster-state=existing` and the update strategy `OnDelete`. The *guard* that repeats it
-        is an activity in the background, and is not listed among the steps.
+        The edit sets `--initial-cluster-state=existing` and the update strategy `OnDelete`. A background activity
+        repeats the edit, and is not listed among the steps.
         """
         guard, publishing = self._start_guard(Guard.stand_guard)
         yield
@@ -137,7 +134,7 @@ class Steps(StepRunner):
         return guard, asyncio.create_task(self._publish_end_of(guard))
 
     async def _publish_end_of(self, guard: workflow.ActivityHandle[Any]) -> None:
-        """Follow the guard's end with a command, so that a replay does not merge that workflow task with the next."""
+        """Follow the activity's end with a command, so that a replay does not merge its workflow task with the next."""
         await workflow.wait([guard])
         versions.mark_command_after_background_task()
         self._publish(step_ended=True)

@@ -1,9 +1,8 @@
-"""What a replacement in place does beside its steps: it guards the survivors, and releases a deleted etcd.
+"""What a replacement in place does beside its steps: it creates held-back pods, and releases a deleted etcd.
 
-In place, the failed pod is *held*: it is deleted, but our finalizer keeps it from being created again. Under
-`OrderedReady`, the StatefulSet may then create no pod for a *survivor*, a healthy member, that loses its own. So the
-*guard*, an activity beside the steps, creates such pods. The guard returns only if somebody deletes the namespace or
-the StatefulSet. The run then removes its finalizers, which would keep the deletion from ending.
+Our finalizer keeps the failed pod stopped. Under `OrderedReady`, the StatefulSet may then create no pod for a survivor
+that loses its own. So a background activity creates such pods. That activity returns only if somebody deletes the
+namespace or the StatefulSet. The run then removes its finalizers, which would block the deletion.
 """
 
 from collections.abc import Iterator
@@ -29,7 +28,7 @@ with workflow.unsafe.imports_passed_through():
 
 @contextmanager
 def guarding_etcd(run: Run) -> Iterator[None]:
-    """Guard the survivors' pods during the block. If the etcd is deleted, the block's step or wait raises `Halted`."""
+    """Run the background activity during the block. If the etcd is deleted, a step or a wait raises `Halted`."""
     target = run.steps.target
     if not (target.procedure.holds_pod and versions.etcd_is_guarded()):
         yield
@@ -57,7 +56,7 @@ def guarding_etcd(run: Run) -> Iterator[None]:
 
 
 async def release_deleted_etcd(run: Run, why: str) -> NoReturn:
-    """Release the held pods of an etcd that is being deleted, and end the run."""
+    """Remove our finalizers from the pods of an etcd that is being deleted, and end the run."""
     namespace = run.target.user_cluster
     search = Search(user_cluster=namespace)
     try:
