@@ -178,6 +178,7 @@ def api_process(system: DemoSystem, tokens_file: Path) -> Component:
         "REPLACE_ETCD_API_LISTEN": "127.0.0.1:0",
         "REPLACE_ETCD_API_TOKENS_FILE": tokens_file,
         "REPLACE_ETCD_API_ALERT_ACTION": "require_approval",
+        "REPLACE_ETCD_API_WEB_UI_URL": system.temporal.ui,
     }
     command = _with_environment(
         system.directory, system.temporal.address, system.task_queue, own, "REPLACE_ETCD_API_"

@@ -57,6 +57,11 @@ class ApiSettings(BaseSettings):
         description="addresses of Temporal's Web UI that may use the codec, such as https://temporal.example, separated"
         " by commas",
     )
+    web_ui_url: str = Field(
+        default="",
+        description="address of Temporal's Web UI, to which the page of a run links; without it, the first of"
+        " REPLACE_ETCD_API_WEB_UI_ORIGINS",
+    )
     admin_clusters: Annotated[list[AdminClusterName], NoDecode] = Field(
         default=[],
         description="names of the clusters that this API serves besides REPLACE_ETCD_ADMIN_CLUSTER, separated"
@@ -143,6 +148,13 @@ class ApiSettings(BaseSettings):
     def _split(cls, value: Any) -> Any:
         return [each.strip() for each in value.split(",")] if isinstance(value, str) else value
 
+    @field_validator("web_ui_url")
+    @classmethod
+    def _check_web_ui_url(cls, value: str) -> str:
+        if value and not re.fullmatch(r"https?://[^/?#\s][^?#\s]*", value):
+            raise ValueError("is not an address such as https://temporal.example")
+        return value
+
     @field_validator("pagerduty_title")
     @classmethod
     def _check_title(cls, value: str) -> str:
@@ -183,6 +195,11 @@ class ApiSettings(BaseSettings):
     def root(self) -> str:
         """The path below which a proxy publishes the API, such as /etcd; usually empty."""
         return urlsplit(self.public_url).path.rstrip("/") if "//" in self.public_url else ""
+
+    @property
+    def web_ui(self) -> str:
+        """The address of Temporal's Web UI; empty if it is not known."""
+        return (self.web_ui_url or next(iter(self.web_ui_origins), "")).rstrip("/")
 
     @property
     def is_local(self) -> bool:

@@ -15,7 +15,7 @@ from replace_etcd import shown_values
 from replace_etcd.audit.summary import procedure_of, summary_of
 from replace_etcd.audit.timeline import lasted, timeline_of
 from replace_etcd.audit.views import ReplacementDetails
-from replace_etcd.audit.year import state_of
+from replace_etcd.audit.year import tone_of
 from replace_etcd.models.advice_text import printable
 from replace_etcd.models.audit import ANSWERS, AuditEvent, EventKind
 from replace_etcd.models.channel import provenance_of
@@ -150,7 +150,7 @@ def environment() -> Environment:
         "lasted": lambda delta: lasted(max(0, delta.total_seconds())),  # clocks of machines differ
         "seconds": lasted,
         "tomorrow": lambda day: (date.fromisoformat(day) + timedelta(days=1)).isoformat(),
-        "css": state_of,
+        "css": tone_of,
         "text": _text,
         "provenance": provenance_of,
         "verdicts": summary_of_checks,

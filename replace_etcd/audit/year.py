@@ -11,6 +11,7 @@ from statistics import median
 from typing import TYPE_CHECKING
 
 from replace_etcd.audit.views import Filters, ReplacementView, in_words
+from replace_etcd.models.phase import Phase
 from replace_etcd.models.result import Outcome
 
 if TYPE_CHECKING:
@@ -19,6 +20,7 @@ if TYPE_CHECKING:
 MAX_REPEATED = 5
 GOOD = (Outcome.REPLACED, Outcome.RECOVERED, Outcome.PLANNED)
 BAD = (Outcome.LEFT_INCOMPLETE, Outcome.INTERRUPTED)
+STOPPED_BY_PERSON = (Outcome.DECLINED, Outcome.CANCELLED)
 WORST_FIRST = ("bad", "open", "mild", "good")
 
 
@@ -105,6 +107,13 @@ def state_of(view: ReplacementView) -> str:
     if view.action == "undo" and view.outcome in GOOD:  # etcd is as it was before its recovery
         return "mild"
     return "good" if view.outcome in GOOD else "bad" if view.outcome in BAD else "mild"
+
+
+def tone_of(view: ReplacementView) -> str:
+    """The CSS class of one run's badge. Unlike a day of the calendar, a badge tells what a person is asked or chose."""
+    if view.waiting_for:
+        return "asks" if view.waiting_for == Phase.WAITING_FOR_APPROVAL else "bad"
+    return "stopped" if view.outcome in STOPPED_BY_PERSON else state_of(view)
 
 
 def _days(views: Sequence[ReplacementView]) -> list[Day]:

@@ -25,7 +25,7 @@ class QuestionWords:
 APPROVAL = "approval"
 _QUESTIONS = {
     APPROVAL: QuestionWords(
-        "waits for approval", "no longer waits for approval", "waiting for approval", "mild"
+        "waits for approval", "no longer waits for approval", "waiting for approval", "asks"
     ),
     "resolve": QuestionWords("held, waits for a decision", "no longer held", "held"),
     "node": QuestionWords("waits for its node", "no longer waits for its node", "waiting for its node"),

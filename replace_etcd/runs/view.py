@@ -12,7 +12,7 @@ from temporalio.client import Client, WorkflowExecution, WorkflowExecutionDescri
 
 from replace_etcd import shown_values
 from replace_etcd.audit.views import ReplacementDetails, ReplacementView
-from replace_etcd.audit.year import state_of
+from replace_etcd.audit.year import tone_of
 from replace_etcd.models import kinds
 from replace_etcd.models.audit import ANSWERS, AuditEvent, EventKind
 from replace_etcd.models.etcd_diagnosis import NextAction
@@ -114,7 +114,7 @@ class RunView:
             return NEEDS[self.advice.kind], "bad"
         if self.view.outcome:
             is_partial = self.view.outcome is Outcome.ROLLED_BACK and self.situation.typed_leaves_changes
-            return NOT_FINISHED if is_partial else self.view.state, state_of(self.view)
+            return NOT_FINISHED if is_partial else self.view.state, tone_of(self.view)
         if self.progress.waiting_for:
             question = question_of(self.progress.waiting_for)
             return question.state, question.tone

@@ -223,7 +223,10 @@ def _actions(plan: Plan, subject: str) -> list[str]:
     lines = []
     if plan.actions:
         lines += [f"#### Plan for {subject}", ""]
-        lines += [f"{number}. {as_markdown(action)}" for number, action in enumerate(plan.actions, 1)] + [""]
+        is_sequence = not kinds.of_plan(plan).actions_are_overview
+        for number, action in enumerate(plan.actions, 1):
+            lines.append(f"{f'{number}.' if is_sequence else '-'} {as_markdown(action)}")
+        lines.append("")
     if evicted := [f"{pod.namespace}/{pod.name}" for pod in plan.drained if pod.evict]:
         lines += [f"The drain evicts: {', '.join(evicted)}", ""]
     return lines

@@ -45,7 +45,7 @@ class Button:
     kind: Kind
     meaning: str
     command: OurCommand | None
-    """None if the run would reject the answer from a terminal."""
+    """None if the answer must not come from a terminal."""
     obstacle: str
 
 
@@ -68,7 +68,9 @@ def _button(run: RunView, caller: Caller, choice: str) -> Button:
     obstacle = missing_role(caller, *kind.roles)
     if choice == "approve" and run.view.requested_by == caller.name:
         obstacle = "You requested this run, so somebody else has to approve it."
-    typed = None if choice in run.progress.needs_token else command(choice, run.view.run_id, run.found.kind)
+    # A terminal verifies no name and no role, so its command would get round the second approver or the obstacle.
+    needs_token = choice in ("approve", "decline", *run.progress.needs_token) or bool(obstacle)
+    typed = None if needs_token else command(choice, run.view.run_id, run.found.kind)
     return Button(choice, kind, meaning, typed, obstacle)
 
 

@@ -7,23 +7,22 @@ from pydantic import ValidationError
 from replace_etcd.api.services import Services
 from replace_etcd.audit.store import AuditStore, AuditUnavailable
 from replace_etcd.audit.views import Filters, ReplacementView
-from replace_etcd.models.commands import OurCommand
 from replace_etcd.models.recovery import RecoveryRequest
 from replace_etcd.models.request import ReplacementRequest
 from replace_etcd.models.result import Outcome
 from replace_etcd.runs.advice import STATEFUL_SET, repair_command
 from replace_etcd.runs.view import RunView
-from replace_etcd.temporal.announcements import start_command
 
 INHERITED_BY_REPAIR = ("user_cluster", "incident", "reason", "client_secret")
 
 
 @dataclass(frozen=True)
 class Offer:
-    """What a plan's page offers. `latest` is the newest run of the user cluster since the plan was made."""
+    """What a plan's page offers. `latest` is the newest run of the user cluster since the plan was made.
 
-    command: OurCommand | None
-    """None if the page already shows the command, as the next action."""
+    The offer has no command, because `start` in a terminal lets the requester approve the run.
+    """
+
     latest: ReplacementView | None = None
     label: str = "Start the replacement"
 
@@ -35,11 +34,10 @@ class Offer:
 
 async def offer_of(services: Services, plan: RunView) -> Offer | None:
     """The offer on the page of a run; None if nothing can be started there."""
-    if request := _replacement_of(plan):
-        command = start_command(request, request.failed_replica, plan.view.admin_cluster)
-        return Offer(command, await _run_after(services, plan.view))
+    if _replacement_of(plan):
+        return Offer(await _run_after(services, plan.view))
     if _repair_after(plan):
-        return Offer(None, await _run_after(services, plan.view), "Plan the repair")
+        return Offer(await _run_after(services, plan.view), "Plan the repair")
     return None
 
 

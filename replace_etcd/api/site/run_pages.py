@@ -2,6 +2,7 @@
 
 from http import HTTPStatus
 from typing import Annotated
+from urllib.parse import quote
 
 from fastapi import APIRouter, Path, Request, Response
 
@@ -16,6 +17,7 @@ from replace_etcd.api.site.forms import SessionForm
 from replace_etcd.api.site.render import page, redirect
 from replace_etcd.api.tokens import Role
 from replace_etcd.models.shown_question import question_id
+from replace_etcd.runs.view import FoundRun
 
 RunId = Annotated[str, Path(pattern=f"^{lookup.UUID.pattern}$")]
 """A form names its run by id: the name of a user cluster may stand for a newer run by now."""
@@ -86,6 +88,17 @@ async def _page(
         question=question_id(run.progress.deadline),
         offer=await offers.offer_of(services, run),
         cannot_start=buttons.missing_role(caller, Role.START),
+        in_web_ui=_address_in_web_ui(services, run.found),
         problem=problem,
         comment=comment,
     )
+
+
+def _address_in_web_ui(services: Services, found: FoundRun) -> str:
+    """Empty if the Web UI's address is not known, or if Temporal has not described the run."""
+    web_ui = services.settings.web_ui
+    if not web_ui or found.described is None:
+        return ""
+    names = (services.client.namespace, found.workflow_id, found.described.run_id)
+    namespace, workflow_id, run_id = (quote(name, safe="") for name in names)
+    return f"{web_ui}/namespaces/{namespace}/workflows/{workflow_id}/{run_id}/history"

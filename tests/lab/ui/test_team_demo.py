@@ -51,7 +51,7 @@ async def test_person_approves_watches_and_reads_the_audit(demo):
         await follow(page, printed(demo, "Approve"), printed(demo, "token of on-call"))
         for width in (PHONE, DESKTOP):
             await page.set_viewport_size({"width": width, "height": 800})
-            texts = ("requested by alertmanager", "Reason:", "Planned steps", "Comment for the audit")
+            texts = ("requested by alertmanager", "Reason:", "The run will", "Comment for the audit")
             tops = await page.evaluate(TOPS, list(texts))
             assert tops == sorted(tops), width
         await expect(page.locator(".finding.warn")).to_have_count(0)

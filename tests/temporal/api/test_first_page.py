@@ -1,6 +1,7 @@
 """The first page, the lists, and what the pages show while Temporal, the worker or the audit database is down."""
 
 import asyncio
+import re
 from contextlib import asynccontextmanager, closing, suppress
 from dataclasses import replace
 from datetime import UTC, datetime, timedelta
@@ -169,6 +170,39 @@ async def test_list_keeps_its_filters_and_the_calendar_leads_to_each_day(api, sc
     assert ('value="&lt;ann&gt;"' in form, '<option value="replaced" selected>' in form) == (True, True)
 
 
+async def test_list_tells_a_stated_name_from_a_verified_name(api, script):
+    asked = {"request": {"requested_by": "ann"}}
+    verified, stated, old = Run(), Run(), Run()
+    script.store.append(
+        [
+            verified.event(EventKind.REQUESTED, by="ann", **asked),
+            verified.event(EventKind.APPROVED, by="bob", verified=True),
+            stated.event(EventKind.STARTED, **asked),
+            stated.event(EventKind.APPROVED, by="eve", verified=False),
+            old.event(EventKind.APPROVED, by="joe"),
+        ]
+    )
+    ann = await signed_in(api, "ann")
+    for path in ("/", "/replacements"):
+        text = (await ann.open(path)).text
+        assert "requested by ann, approved by bob" in text
+        assert "bob (" not in text
+        assert "requested by ann (name only stated), approved by eve (name only stated)" in text
+        assert "joe (verification not recorded)" in text
+
+
+async def test_list_has_one_colour_each_for_waiting_refused_declined_and_held(api, script):
+    for question in ("waiting_for_approval", "held"):
+        script.store.append([Run().event(EventKind.ASKED, waiting_for=question)])
+    for outcome in (Outcome.REFUSED, Outcome.DECLINED, Outcome.REPLACED):
+        script.store.append(Run().whole(outcome))
+    html = (await (await signed_in(api, "ann")).open("/replacements")).response.text
+    tones = re.findall(r'class="badge (\w+)"', html)
+    assert (
+        len({re.search(rf"\.{tone}\b[^{{]*{{--tone:(.*?)}}", html)[1] for tone in tones}) == len(tones) == 5
+    )
+
+
 async def test_run_without_a_worker_needs_a_person(api, user_cluster):
     path = await started(api, user_cluster, {"worker": False})
     ann = await signed_in(api, "ann")
@@ -231,7 +265,7 @@ async def test_without_temporal_the_pages_show_what_the_audit_has(server, api, s
         first, page, unknown, survey = await asyncio.gather(*map(ann.open, paths))
     assert ("This page is incomplete: Temporal" in first.text, "Nothing waits" in first.text) == (True, False)
     assert "user-cluster-1 waiting for approval" in first.text
-    for words in ("last recorded state: Temporal", "person for 17.", f"replace-etcd approve {run.run_id}"):
+    for words in ("last recorded state: Temporal", "person for 17."):
         assert words in page.text
     assert page.offers == set()
     for each in (unknown, survey):

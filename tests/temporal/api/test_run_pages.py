@@ -15,6 +15,7 @@ from replace_etcd.models.plan import Check, Verdict
 from replace_etcd.models.result import EtcdNow
 from replace_etcd.models.shown_question import HAS_CHANGED
 from replace_etcd.models.steps import PreflightResult, StepResult
+from tests.support.audit.audit_store import Run
 from tests.support.clients.api import standing, working
 from tests.support.clients.site import DIAGNOSIS, Shown, awaiting_approval, script, signed_in, started
 from tests.support.scripted.script import REFUSING
@@ -34,7 +35,7 @@ def id_of(path):
     return path.rpartition("/")[2]
 
 
-async def test_waiting_run_shows_the_time_the_commands_and_the_buttons(
+async def test_waiting_run_shows_the_time_the_plan_and_the_buttons(
     client, api, script, user_cluster, monkeypatch
 ):
     plan = script.answers["preflight"].plan.model_copy(update={"cluster": ClusterIdentity(name="berlin")})
@@ -46,7 +47,7 @@ async def test_waiting_run_shows_the_time_the_commands_and_the_buttons(
             later.setattr(render, "now", lambda: datetime.now(UTC) + timedelta(hours=17))
             page = await bob.open(path)
         order = ["waiting for approval", "In cluster berlin", "person for 17.", DIAGNOSIS, "no snapshot will"]
-        order += ["remove member b1", "58 checks passed", f"replace-etcd approve {id_of(path)}"]
+        order += ["remove member b1", "58 checks passed", "Your answer Comment"]
         assert [page.text.index(words) for words in order] == sorted(
             page.text.index(words) for words in order
         )
@@ -56,6 +57,8 @@ async def test_waiting_run_shows_the_time_the_commands_and_the_buttons(
 
         own, read = await ann.open(path), await reader.open(path)
         assert (own.offers, read.offers) == ({"Decline"}, set())
+        assert [each.text for each in (page, own, read) if "replace-etcd approve" in each.text] == []
+        assert "<h2>The run will</h2>\n<ul>" in page.response.text, "the overview is no sequence"
         refused = await ann.press(own, "Approve", comment="mine")
         assert (refused.status, "somebody else has to approve" in refused.text) == (403, True)
         assert 'value="mine"' in refused.response.text
@@ -68,6 +71,25 @@ async def test_waiting_run_shows_the_time_the_commands_and_the_buttons(
     events = await api.audit(id_of(path))
     said = [(each.kind, each.data["by"], each.data.get("comment")) for each in events if "by" in each.data]
     assert said[1:3] == [("rejected", "ann", None), ("approved", "bob", "größer & größer")]
+
+
+@pytest.mark.parametrize(
+    ("settings", "web_ui"),
+    [
+        ({}, None),
+        ({"web_ui_origins": "https://one.test,https://two.test"}, "https://one.test"),
+        ({"web_ui_url": "https://ui.test/t/", "web_ui_origins": "https://one.test"}, "https://ui.test/t"),
+    ],
+)
+async def test_page_links_to_the_run_in_the_web_ui(apis, client, script, user_cluster, settings, web_ui):
+    api, only_audited = apis.one(**settings), Run()
+    script.store.append(only_audited.whole())
+    async with working(client, script):
+        path = await started(api, user_cluster, ENDED)
+    ann = await signed_in(api, "ann")
+    run = f"namespaces/{client.namespace}/workflows/replace-etcd.{user_cluster}/{id_of(path)}/history"
+    assert (await ann.open(path)).links.get("Temporal's Web UI") == (web_ui and f"{web_ui}/{run}")
+    assert "Temporal's Web UI" not in (await ann.open(f"/replacements/{only_audited.run_id}")).links
 
 
 async def test_buttons_need_the_roles_of_the_json_routes(apis, client, script, user_cluster):
@@ -167,6 +189,8 @@ async def test_hold_leads_with_etcd_and_its_cause_and_so_does_the_end(client, ap
         path = await started(api, user_cluster, HELD)
         ann = await signed_in(api, "ann")
         held = await ann.open(path)
+        assert "replace-etcd resolve retry" in held.text
+        assert "replace-etcd resolve" not in (await (await signed_in(api, "reader")).open(path)).text
         first = await ann.sees("/", "add_member went wrong")
         assert str(etcd) not in first.text, "on the first page, only the survey says how etcd is"
         await ann.press(held, "Abandon")
@@ -215,6 +239,7 @@ async def test_plan_starts_one_replacement_that_waits_for_a_second_person(client
         plan = await started(api, user_cluster, ENDED, dry_run=True, incident="INC-77", force_drain=True)
         ann, bob = await signed_in(api, "ann"), await signed_in(api, "bob")
         hers, his = await ann.open(plan), await bob.open(plan)
+        assert "replace-etcd start" not in his.text, "that command lets its sender approve"
         path = (await bob.press(his, START)).path
         assert (await ann.press(hers, START)).path == path != plan
         waiting = await ann.sees(path, "waiting for approval")
@@ -278,10 +303,11 @@ async def test_recovery_is_approved_with_the_typed_name(client, api, script, use
         bob = await signed_in(api, "bob")
         assert (await bob.open(plan)).offers == set()
         page = await bob.open(path)
-        for words in (f"the recovery of {user_cluster}", "the last writes may be missing", "--confirm NAME"):
+        for words in (f"the recovery of {user_cluster}", "the last writes may be missing"):
             assert words in page.text
         assert "restore kube-etcd-2 (revision 512" in page.text
         assert 'name="confirm"' in page.response.text
+        assert "<ol" not in page.response.text
         assert [(await bob.press(page, "Approve", confirm=name)).status for name in ("", "etcd")] == [
             409,
             409,

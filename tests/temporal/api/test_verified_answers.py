@@ -60,6 +60,14 @@ async def test_each_channel_is_recorded(team, terminal, user_cluster):
         assert ("approved by bob (name only stated)" in page.text) != is_verified
 
 
+async def test_page_marks_the_stated_name_of_any_answer(team, user_cluster):
+    run = await team.start(user_cluster)
+    await run.execute_update("decline", BOB)
+    await (await signed_in(team.api, "reader")).sees(
+        f"/replacements/{run.run_id}", "declined by bob (name only stated)"
+    )
+
+
 async def test_id_of_an_update_cannot_claim_a_verified_name(team, user_cluster):
     first = await team.start(user_cluster)
     await team.approve_with_token(first)

@@ -40,6 +40,11 @@ def test_page_is_self_contained_and_has_no_scripts() -> None:
     assert page.count('class="bar ') == len(imported("replaced_after_a_hold").steps)
 
 
+def test_timeline_follows_the_summary() -> None:
+    titles = re.findall("<h2>(.*)</h2>", replacement_page(imported("replaced_after_a_hold")))
+    assert titles[titles.index("Summary") + 1] == "Timeline"
+
+
 def test_user_input_is_escaped() -> None:
     run = Run(incident=EVIL)
     events = [

@@ -16,6 +16,7 @@ from replace_etcd.models.situation import Situation
 from replace_etcd.runs import web_ui
 from replace_etcd.runs.web_ui import details
 from replace_etcd.temporal.text_limits import DETAILS, shorten
+from tests.support.scripted.scripted_recovery import recovery_record
 
 AT = datetime(2026, 1, 1, tzinfo=UTC)
 ID = "replace-etcd.user-cluster-1"
@@ -40,6 +41,12 @@ def test_pending_question_comes_first_with_both_commands() -> None:
     assert "\nreplace-etcd resolve retry user-cluster-1\ntemporal workflow update execute \\\n" in page
     assert '--name resolve --input \'{"choice": "retry", "by": "YOU"}\'' in page
     assert page.index("resolve abandon") < page.index("#### Steps")
+
+
+def test_plan_of_a_recovery_is_not_numbered_because_it_is_no_sequence() -> None:
+    target = recovery_record(Phase.DONE).recovery
+    plan = Plan(checks=[], actions=["stop every member", "lose no write"], recovery=target, made_at=AT)
+    assert "- lose no write" in details(ID, RecoveryRequest(user_cluster="a"), plan, HELD).splitlines()
 
 
 def test_steps_are_a_checklist_with_flags_formatted_as_code() -> None:
