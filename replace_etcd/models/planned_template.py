@@ -26,8 +26,12 @@ class PendingChange(Message):
             return f"{self.field} with {self.after} instead of {self.before}"
         if self.after:
             return f"{self.field} with {'a value ' if self.after == HIDDEN else ''}{self.after}"
+        if self.before and self.field.endswith((".command", ".args")):
+            return f"{self.field} without {'a word ' if self.before == HIDDEN else ''}{self.before}"
         if self.before:
-            return f"{self.field} without {'its value ' if self.before == HIDDEN else ''}{self.before}"
+            return f"the removal of {self.field}" + (
+                "" if self.before == HIDDEN else f", which was {self.before}"
+            )
         return self.field
 
 

@@ -1,12 +1,15 @@
 """For each cause that lies in the pod template, the least change of the template that cures it. No I/O.
 
-A change says nothing about restarts: `repair.py` decides which pods may get the new template, and in which order.
+If the serving members run a revision that lacks the cause, the change is the return to that whole revision. A change of
+one field would make a third template, with which nobody has run, and for which the serving members would restart.
+
+A change says nothing about restarts: `repair/decision.py` decides which pods get the new template, and in which order.
 """
 
 import math
 import re
 from collections.abc import Sequence
-from dataclasses import dataclass
+from dataclasses import dataclass, replace
 from typing import Any
 
 from replace_etcd.diagnosis.changes.memory import LEAST_MEMORY, as_quantity, limit_of, no_less_than, raising
@@ -36,6 +39,10 @@ from replace_etcd.observation.value import MemberEvidence
 SYSTEM_TAINTS = ("node.kubernetes.io/", "node.cloudprovider.kubernetes.io/")
 SLOWEST_START = 1800
 """The seconds that a probe allows for a start."""
+FAILS_SINCE_CHANGE = "the pod has failed since a change of the pod template"
+V2_DATA_STAYS = (
+    "before the next upgrade, remove the v2 content as etcd's guide for the upgrade to 3.6 describes"
+)
 _OF_A_RESTART = re.compile(r"restartedAt|checksum|hash", re.IGNORECASE)
 _UNKNOWN_FLAG = re.compile(r"flag provided but not defined: -+([\w-]+)")
 
@@ -83,6 +90,14 @@ class Templates:
     def template(self) -> PodTemplate:
         """The present template."""
         return self.stateful_set.template
+
+    @property
+    def proven(self) -> list[ControllerRevision]:
+        """The revisions that members serve with, the newest first; if none serves, that of the last whole rollout."""
+        names = {peer.pod.revision for peer in self.serving if peer.pod}
+        return [
+            each for each in self.revisions if each.name in (names or {self.stateful_set.current_revision})
+        ]
 
     def stated_container(self, member: MemberEvidence) -> Container:
         """Return the member's `own_container` with the image and the probes of its revision."""
@@ -166,7 +181,7 @@ def time_to_start(_: Finding, member: MemberEvidence, templates: Templates) -> C
     """A startup probe holds the liveness probe off.
 
     It also delays Ready, for which it must not begin to need a quorum. A probe that is new since the template that has
-    worked is rolled back instead, unless the probe is known to pass after the start.
+    worked is rolled back instead, unless no member serves and the probe is known to pass after the start.
     """
     name, own, probe = member.container, templates.stated_container(member), failed_probe(member)
     wanted = templates.template.container_spec(name)
@@ -174,6 +189,8 @@ def time_to_start(_: Finding, member: MemberEvidence, templates: Templates) -> C
         wanted.probe(field) != own.probe(field) for field in (probe, probes.STARTUP)
     ):
         return ALREADY_MADE
+    if proven := _return_if_changed(member, templates, probe, probes.STARTUP, "resources"):
+        return proven
     earlier = None if probes.passes_after_start(wanted, probe) else _earlier_template(member, templates)
     if earlier and any(probe in each.path for each in earlier.edits):
         return earlier
@@ -197,6 +214,8 @@ def more_memory(_: Finding | None, member: MemberEvidence, templates: Templates)
     stated = usable_memory(templates.template, name)
     if _if_already_made(member, templates) and stated > limit and stated >= of_others:
         return ALREADY_MADE
+    if limit < of_others and (proven := _return_if_changed(member, templates, "memory")):
+        return proven
     earlier = [usable_memory(revision.template, name) for revision in templates.revisions]
     higher = max(2 * limit, LEAST_MEMORY, of_others, *filter(math.isfinite, (stated, *earlier)))
     edits = raising(templates.stateful_set, name, member.pod or Pod(), higher)
@@ -220,12 +239,21 @@ def release_for_data(_: Finding, member: MemberEvidence, templates: Templates) -
     ]
     release = release_of_data(member.logs.current + member.logs.previous)
     why = f"etcd {release} has written the data, and an older release cannot open it" if release else ""
+    for revision in templates.proven:
+        if image_for_data(own, release, [revision.template.find_container(member.container).image], ()):
+            return _return_to(revision, templates, why=why or FAILS_SINCE_CHANGE)
     image = image_for_data(own, release, have_run, member.node.images if member.node else ())
     if image is None:
         action = f"set an image of etcd {release}" if why else "set the image that has run before"
         return Change(action, is_unknown=True, why=why)
     action = f"set the image to {image}" if why else f"return to the image {image}"
     return Change(action, templates.setting(member.container, "image", to=image), why=why)
+
+
+def release_for_v2_data(finding: Finding, member: MemberEvidence, templates: Templates) -> Change:
+    """etcd 3.5 rejects v2 content, too, if `--v2-deprecation` says so. The image then need not have changed."""
+    change = rollback_of_start(finding, member, templates) or release_for_data(finding, member, templates)
+    return replace(change, why=V2_DATA_STAYS)
 
 
 def toleration(_: Finding, member: MemberEvidence, templates: Templates) -> Change | None:
@@ -236,6 +264,8 @@ def toleration(_: Finding, member: MemberEvidence, templates: Templates) -> Chan
     missing = [pair for pair in pairs if pair[0] not in {rule.key for rule in present}]
     if not missing or any(key.startswith(SYSTEM_TAINTS) for key, _ in missing):
         return None
+    if proven := _return_if_changed(member, templates, "tolerations"):
+        return proven
     added = [{"key": key, "operator": "Exists", "effect": effect} for key, effect in missing]
     keys = ", ".join(key for key, _ in missing)
     return Change(
@@ -262,7 +292,7 @@ def _earlier_template(
     by_name: dict[str | None, ControllerRevision] = {
         revision.name: revision for revision in templates.revisions
     }
-    found = None if own in worked else by_name.get(worked[0])
+    found = None if own in worked else next(iter(templates.proven), None)
     if found and own in by_name and _differ_only_in_option(found, by_name[own]):
         found = None
     is_of_template = has_never_run and not any(map(has_config_file, pod.containers))
@@ -273,11 +303,32 @@ def _earlier_template(
         )
     if found is None:
         return None
-    edits = differences(templates.template.json, found.template.json)
-    if edits and all(map(_only_restarts, edits)):
-        return None
-    why = "the pod has failed since a change of the pod template"
-    return Change(f"roll back to revision {found.number} of the pod template", edits, why=why)
+    change = _return_to(found, templates)
+    return None if change.edits and all(map(_only_restarts, change.edits)) else change
+
+
+def _return_to(
+    revision: ControllerRevision, templates: Templates, *, why: str = FAILS_SINCE_CHANGE
+) -> Change:
+    edits = differences(templates.template.json, revision.template.json)
+    return Change(f"roll back to revision {revision.number} of the pod template", edits, why=why)
+
+
+def _return_if_changed(member: MemberEvidence, templates: Templates, *fields: str) -> Change | None:
+    """Return to the revision of the serving members, if the template has changed one of these fields since."""
+    change = _earlier_template(member, templates) if templates.serving else None
+    names = [name for edit in (change.edits if change else ()) for name in _names_in(edit)]
+    return change if {*fields} & {*names} else None
+
+
+def _names_in(edit: Edit) -> list[str]:
+    """Return the edit's path, and the names of the fields in its values."""
+
+    def within(value: Any) -> list[str]:
+        fields = value.items() if isinstance(value, dict) else ()
+        return [name for key, field in fields for name in (key, *within(field))]
+
+    return [*edit.path, *within(edit.before), *within(edit.after)]
 
 
 def _only_restarts(edit: Edit) -> bool:

@@ -33,6 +33,7 @@ class LoggedCause(StrEnum):
     NAME_RESOLUTION = auto()
     PEERS_UNREACHABLE = auto()
     VERSION = auto()
+    V2_DATA = auto()
     OUT_OF_MEMORY = auto()
     RESOURCE_LIMIT = auto()
     CLOCK = auto()
@@ -193,10 +194,13 @@ _ENVIRONMENT = (
         "version %q is not supported",
         "changing major storage version is not supported",
         "cannot downgrade storage",
+        "v2 http proxy has already been deprecated",
+    ),
+    *_etcd(
+        LoggedCause.V2_DATA,
         "illegal v2store content",
         "detected disallowed custom content in v2store",
         "detected disallowed v2 WAL",
-        "v2 http proxy has already been deprecated",
     ),
     *_system(
         LoggedCause.CONFIGURATION,

@@ -405,12 +405,24 @@ def _with_precautions(
         "restarted": [*dict.fromkeys([*repair.restarted, *renewed])],
         "pod_uids": {name: pod.uid for name, pod in observed.pods.items()},
         "rolls_out": may_restart
+        and not (_returns_to_serving(observed, repair, crashing) and not suspended)
         and bool(repair.edits or suspended or suspended_in(stateful_set) or former_strategy(stateful_set)),
         "together": together,
         "hook": hook_harm,
         "has_no_data": has_never_formed(observed),
     }
     return for_the_owner(observed, repair.model_copy(update=update))
+
+
+def _returns_to_serving(observed: Observation, repair: Repair, crashing: Sequence[str]) -> bool:
+    """Whether the repair only returns to a revision that members serve with, so that only the failed pods restart."""
+    if repair.space or repair.restarted or suspended_in(observed.stateful_set):
+        return False
+    if not repair.edits or any(edit.config_map for edit in repair.edits):
+        return False
+    templates, edited = templates_of(observed), edited_template(observed, repair.edits)
+    proven = [each.name for each in templates.proven if templates.serving and each.template == edited]
+    return bool(proven) and all(observed.pods[pod].revision in proven for pod in crashing)
 
 
 def _probe_outruns_restarts(observed: Observation, hook_harm: str) -> bool:

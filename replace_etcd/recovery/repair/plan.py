@@ -185,6 +185,8 @@ def _of_restarts(target: RecoveryTarget, repair: Repair) -> list[str]:
     if repair.rolls_out or repair.restarted:
         kept = "etcd pauses for each" if target.voters <= 2 else "the others keep the quorum"
         clauses.append(f"restart one at a time the serving members that need it; {kept}")
+    elif repair.failed:
+        clauses.append("restart no member that serves")
     return [*clauses, *_of_hook(repair)]
 
 

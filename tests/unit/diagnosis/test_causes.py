@@ -444,7 +444,7 @@ def test_only_a_member_that_has_not_started_gets_more_time_from_its_probe(probe,
     ("change", "words"),
     [
         ({"livenessProbe": {"tcpSocket": {"port": 9}}}, "roll back"),
-        ({"livenessProbe": {"tcpSocket": {"port": 2379}}}, "30 minutes"),
+        ({"livenessProbe": {"tcpSocket": {"port": 2379}}}, "roll back"),
         ({"image": "etcd:newer"}, "30 minutes"),
     ],
 )

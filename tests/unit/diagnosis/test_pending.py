@@ -51,7 +51,7 @@ def words(*added):
 
 
 def shown(observed, edits=()):
-    return [str(change).removeprefix("containers.etcd.") for change in pending_changes(observed, edits)]
+    return [str(change).replace("containers.etcd.", "") for change in pending_changes(observed, edits)]
 
 
 @pytest.mark.parametrize("has_revisions", [True, False])
@@ -59,7 +59,8 @@ def shown(observed, edits=()):
     ("before", "after", "text"),
     [
         ({}, variable("ETCD_SNAPSHOT_COUNT", "1e+06"), "env.ETCD_SNAPSHOT_COUNT with 1e+06"),
-        (variable("ETCD_LOG_LEVEL", "warn"), CONTAINER, "env.ETCD_LOG_LEVEL without warn"),
+        (variable("ETCD_LOG_LEVEL", "warn"), CONTAINER, "the removal of env.ETCD_LOG_LEVEL, which was warn"),
+        (variable("ETCD_ENABLE_V2", "true"), CONTAINER, "the removal of env.ETCD_ENABLE_V2"),
         (words("--enable-v2"), CONTAINER, "args without --enable-v2"),
         ({}, NEWER, f"image with {NEWER['image']} instead of {CONTAINER['image']}"),
         (variable("PW", "a"), variable("PW", "b"), "env.PW.value with another value (not shown)"),
