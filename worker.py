@@ -5,10 +5,11 @@ import gc
 import os
 import resource
 import signal
-from collections.abc import AsyncIterator, Sequence
+from collections.abc import AsyncIterator, Callable, Sequence
 from contextlib import AbstractContextManager, asynccontextmanager, nullcontext, suppress
 from datetime import timedelta
 from functools import partial
+from types import MethodType
 from typing import Any
 
 import structlog
@@ -77,8 +78,8 @@ from replace_etcd.runtime.worker_probe import WorkerProbe
 from replace_etcd.settings import Settings
 from replace_etcd.step import options_of
 from replace_etcd.temporal import replacements, service, upkeep
+from replace_etcd.temporal.step_errors import StepErrors
 from replace_etcd.temporal.task_queues import waits_of
-from replace_etcd.temporal.unexpected_errors import ShortErrors
 from replace_etcd.toolbox import TemporalIdentity, Toolbox
 from replace_etcd.version import __version__
 from workflows.engine.delivery import DeliverAudit
@@ -88,53 +89,179 @@ from workflows.replace_etcd_replica import ReplaceEtcdReplica
 from workflows.replace_failed_replicas import ReplaceFailedReplicas
 from workflows.restore_interrupted import RestoreInterruptedReplacement
 
-STEPS = (
-    PreflightActivities,
-    RecordActivities,
-    PodDisruptionBudgetActivities,
-    StatefulSetActivities,
-    NodeActivities,
-    UtilityPodActivities,
-    EtcdMemberActivities,
-    DataDirectoryActivities,
-    OldDataActivities,
-    NewVolumeActivities,
-    VolumeClaimActivities,
-    ReplicaPodActivities,
-    InPlaceActivities,
-    LearnerPodActivities,
-    WholeEtcdActivities,
-    RestartActivities,
-    VerificationActivities,
-    SnapshotActivities,
-    GuardActivities,
-    DeadNodeActivities,
-    RunActivities,
-    RecoveryPlanActivities,
-    RecoveryConfirmationActivities,
-    RecoveryRecordActivities,
-    RecoverySourceActivities,
-    RecoveryDataActivities,
-    RecoveryMemberActivities,
-    RecoveryWorkloadActivities,
-    RecoveryVerificationActivities,
-    RecoveryDepartedActivities,
-    RecoveryLearnerActivities,
-    RecoveryHeldBackActivities,
-    RecoveryPeerUrlActivities,
-    RecoveryPasswordPlanActivities,
-    RecoveryPasswordActivities,
-    RepairTemplateActivities,
-    RepairPlanActivities,
-    RepairRestartActivities,
-    RepairSpaceActivities,
-    JanitorActivities,
-    DoctorActivities,
-    DiscoveryActivities,
-    SurveyActivities,
-    AuditActivities,
-    NotificationActivities,
-)
+ACTIVITIES: dict[type, list[Callable[..., Any]]] = {
+    PreflightActivities: [PreflightActivities.preflight],
+    RecordActivities: [
+        RecordActivities.claim_replacement_record,
+        RecordActivities.close_replacement_record,
+        RecordActivities.delete_replacement_record,
+    ],
+    PodDisruptionBudgetActivities: [
+        PodDisruptionBudgetActivities.back_up_pod_disruption_budget,
+        PodDisruptionBudgetActivities.delete_pod_disruption_budget,
+        PodDisruptionBudgetActivities.protect_survivors,
+        PodDisruptionBudgetActivities.restore_pod_disruption_budget,
+    ],
+    StatefulSetActivities: [
+        StatefulSetActivities.join_existing_on_delete,
+        StatefulSetActivities.restore_initial_cluster_state,
+        StatefulSetActivities.restore_update_strategy,
+        StatefulSetActivities.restore_flag_and_strategy,
+    ],
+    NodeActivities: [
+        NodeActivities.take_node,
+        NodeActivities.cordon_node,
+        NodeActivities.uncordon_node,
+        NodeActivities.let_survivors_start,
+        NodeActivities.watch_failed_member,
+        NodeActivities.evict_failed_pod,
+        NodeActivities.drain_node,
+        NodeActivities.wait_until_failed_pod_is_gone,
+    ],
+    UtilityPodActivities: [UtilityPodActivities.create_utility_pod, UtilityPodActivities.delete_utility_pod],
+    EtcdMemberActivities: [
+        EtcdMemberActivities.remove_member,
+        EtcdMemberActivities.disarm_alarm_of_removed_member,
+        EtcdMemberActivities.settle_removal,
+        EtcdMemberActivities.recall_what_was_begun,
+        EtcdMemberActivities.add_member,
+        EtcdMemberActivities.promote_member,
+        EtcdMemberActivities.wait_for_voter,
+    ],
+    DataDirectoryActivities: [DataDirectoryActivities.clean_data_directory],
+    OldDataActivities: [OldDataActivities.delete_old_data],
+    NewVolumeActivities: [
+        NewVolumeActivities.try_new_volume,
+        NewVolumeActivities.discard_new_volume,
+        NewVolumeActivities.move_leadership,
+    ],
+    VolumeClaimActivities: [VolumeClaimActivities.release_volume_claim],
+    ReplicaPodActivities: [
+        ReplicaPodActivities.stop_rollouts,
+        ReplicaPodActivities.recreate_failed_pod,
+        ReplicaPodActivities.adopt_replaced_pod,
+    ],
+    InPlaceActivities: [
+        InPlaceActivities.hold_failed_pod,
+        InPlaceActivities.remove_other_members,
+        InPlaceActivities.run_learner,
+        InPlaceActivities.hand_over_member,
+        InPlaceActivities.restore_service,
+        InPlaceActivities.release_failed_pod,
+    ],
+    LearnerPodActivities: [LearnerPodActivities.create_learner_pod, LearnerPodActivities.delete_learner_pod],
+    WholeEtcdActivities: [WholeEtcdActivities.look_after_etcd, WholeEtcdActivities.let_go_of_deleted_etcd],
+    RestartActivities: [
+        RestartActivities.restart_replaced_pod,
+        RestartActivities.replace_pod_with_wrong_flag,
+    ],
+    VerificationActivities: [VerificationActivities.verify_replacement],
+    SnapshotActivities: [SnapshotActivities.take_snapshot, SnapshotActivities.copy_snapshot],
+    GuardActivities: [GuardActivities.note_hold, GuardActivities.stand_guard],
+    DeadNodeActivities: [
+        DeadNodeActivities.taint_dead_node,
+        DeadNodeActivities.delete_pod_of_dead_node,
+        DeadNodeActivities.wait_for_moved_pod,
+    ],
+    RunActivities: [RunActivities.request_cancellation, RunActivities.examine_reset],
+    RecoveryPlanActivities: [RecoveryPlanActivities.plan_recovery],
+    RecoveryConfirmationActivities: [RecoveryConfirmationActivities.confirm_recovery_plan],
+    RecoveryRecordActivities: [
+        RecoveryRecordActivities.claim_recovery_record,
+        RecoveryRecordActivities.note_recovery_reason,
+        RecoveryRecordActivities.delete_recovery_record,
+    ],
+    RecoverySourceActivities: [
+        RecoverySourceActivities.examine_data,
+        RecoverySourceActivities.find_kept_data,
+        RecoverySourceActivities.search_for_earlier_data,
+        RecoverySourceActivities.confirm_lost_quorum,
+        RecoverySourceActivities.confirm_source,
+    ],
+    RecoveryDataActivities: [
+        RecoveryDataActivities.keep_source_snapshot,
+        RecoveryDataActivities.restore_beside_old_data,
+        RecoveryDataActivities.find_switched_volumes,
+        RecoveryDataActivities.switch_data,
+        RecoveryDataActivities.discard_restored_data,
+        RecoveryDataActivities.delete_kept_data,
+    ],
+    RecoveryMemberActivities: [RecoveryMemberActivities.observe_members],
+    RecoveryWorkloadActivities: [
+        RecoveryWorkloadActivities.stop_clients,
+        RecoveryWorkloadActivities.start_clients,
+        RecoveryWorkloadActivities.stop_members,
+        RecoveryWorkloadActivities.start_members,
+        RecoveryWorkloadActivities.renew_lost_volumes,
+        RecoveryWorkloadActivities.delete_recovery_pods,
+    ],
+    RecoveryVerificationActivities: [RecoveryVerificationActivities.verify_recovery],
+    RecoveryDepartedActivities: [
+        RecoveryDepartedActivities.examine_departed_data,
+        RecoveryDepartedActivities.stop_departed_pods,
+        RecoveryDepartedActivities.confirm_departed_data,
+        RecoveryDepartedActivities.release_departed_pods,
+    ],
+    RecoveryLearnerActivities: [
+        RecoveryLearnerActivities.add_learner,
+        RecoveryLearnerActivities.start_learner,
+        RecoveryLearnerActivities.promote_learner,
+        RecoveryLearnerActivities.hand_over_added_member,
+        RecoveryLearnerActivities.verify_added_members,
+        RecoveryLearnerActivities.remove_learner,
+    ],
+    RecoveryHeldBackActivities: [
+        RecoveryHeldBackActivities.start_held_back_pods,
+        RecoveryHeldBackActivities.restore_service_of_members,
+    ],
+    RecoveryPeerUrlActivities: [
+        RecoveryPeerUrlActivities.update_peer_urls,
+        RecoveryPeerUrlActivities.block_etcd,
+        RecoveryPeerUrlActivities.unblock_etcd,
+    ],
+    RecoveryPasswordPlanActivities: [RecoveryPasswordPlanActivities.examine_password],
+    RecoveryPasswordActivities: [
+        RecoveryPasswordActivities.set_root_password,
+        RecoveryPasswordActivities.delete_removal_markers,
+        RecoveryPasswordActivities.restart_with_password,
+        RecoveryPasswordActivities.verify_password,
+    ],
+    RepairTemplateActivities: [
+        RepairTemplateActivities.change_template,
+        RepairTemplateActivities.resume_rollouts,
+        RepairTemplateActivities.take_change_back,
+    ],
+    RepairPlanActivities: [RepairPlanActivities.examine_repair],
+    RepairRestartActivities: [
+        RepairRestartActivities.restart_stuck_members,
+        RepairRestartActivities.restart_member,
+        RepairRestartActivities.plan_return_of_members,
+        RepairRestartActivities.verify_repair,
+    ],
+    RepairSpaceActivities: [
+        RepairSpaceActivities.keep_history,
+        RepairSpaceActivities.compact_history,
+        RepairSpaceActivities.defragment_member,
+        RepairSpaceActivities.disarm_space_alarm,
+    ],
+    JanitorActivities: [
+        JanitorActivities.find_interrupted_replacements,
+        JanitorActivities.take_over_record,
+        JanitorActivities.take_over_recovery,
+        JanitorActivities.protect_stuck_replacement,
+    ],
+    DoctorActivities: [DoctorActivities.diagnose],
+    DiscoveryActivities: [DiscoveryActivities.discover_etcd],
+    SurveyActivities: [SurveyActivities.survey_etcd],
+    AuditActivities: [AuditActivities.append_audit_events, AuditActivities.check_approval],
+    NotificationActivities: [NotificationActivities.send_notification],
+    ReplacementRunActivities: [
+        ReplacementRunActivities.find_running_replacements,
+        ReplacementRunActivities.wait_for_replacement,
+    ],
+}
+STEPS = tuple(group for group in ACTIVITIES if group is not ReplacementRunActivities)
+"""The groups that need only a `Toolbox`."""
 SCHEDULE_RETRY_SECONDS = 5.0
 
 
@@ -152,12 +279,11 @@ async def working(
         client, settings.admin_cluster, needs_verified_approval=settings.only_verified_approvals
     )
     groups = [*(kind(tools) for kind in STEPS), of_runs]
-    members = [(name, getattr(steps, name)) for steps in groups for name in dir(steps)]
-    activities = {name: each for name, each in members if hasattr(each, "__temporal_activity_definition")}
+    activities = [MethodType(method, group) for group in groups for method in ACTIVITIES[type(group)]]
     if isinstance(tools.cluster, admin_cluster.KubernetesCluster):  # another program may pass its own client
         interceptors = [*interceptors, ActingUser(tools.cluster.own_user.name)]
     common: dict[str, Any] = {
-        "interceptors": [ShortErrors(), *interceptors, logs.StepLogs()],
+        "interceptors": [StepErrors(), *interceptors, logs.StepLogs()],
         # By default the SDK hashes the code of every imported module, which delays each local command.
         "build_id": __version__,
         # Cancellation reaches an activity through its heartbeats, which by default are throttled for 8 of 10 seconds.
@@ -177,7 +303,7 @@ async def working(
             SurveyEtcd,
             DeliverAudit,
         ],
-        activities=list(activities.values()),
+        activities=activities,
         # Only the tests run the workflows in Temporal's sandbox, which detects non-determinism. The sandbox costs CPU
         # time for each task and payload, and reimports the workflow's modules for each run.
         workflow_runner=UnsandboxedWorkflowRunner(),
@@ -190,7 +316,7 @@ async def working(
     waits = Worker(
         client,
         task_queue=waits_of(settings.task_queue),
-        activities=[one for one in activities.values() if options_of(one).waits],
+        activities=[activity for activity in activities if options_of(activity).waits],
         max_concurrent_activities=settings.max_concurrent_waits,
         **common,
     )

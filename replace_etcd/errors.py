@@ -15,12 +15,13 @@ from replace_etcd.models.remedy import Remedy
 class ReplacementError(Exception):
     """Base of every error that replace-etcd raises itself."""
 
-    type_name: ClassVar[str]
+    type_name: ClassVar[str] = "ReplacementError"
     """The error's type in Temporal's histories; a class that was renamed keeps its released type."""
 
     def __init_subclass__(cls, released_as: str = "", **kwargs: object) -> None:
         super().__init_subclass__(**kwargs)
-        cls.type_name = released_as or cls.__name__
+        # In a program's own `Worker`, which lacks `StepErrors`, Temporal takes the type from `__name__`.
+        cls.type_name = cls.__name__ = released_as or cls.__name__
 
     def __init__(
         self,

@@ -1,7 +1,7 @@
 """`@step` declares an activity together with its timeouts and its summary.
 
-Every step sends heartbeats, and reports its errors under the type names that the retry policies use. The details of
-such an error have its `Failure`. No step acts on an input from before a reset of the workflow.
+Every step sends heartbeats, and no step acts on an input from before a reset of the workflow.
+`temporal/step_errors.py` converts a step's errors for Temporal.
 
 Temporal's SDK is imported only where a step is declared or runs: `diagnose` shares code with the steps, and must start
 quickly.
@@ -24,7 +24,6 @@ from replace_etcd.models import heartbeat
 from replace_etcd.models.ending import excerpt_of
 from replace_etcd.models.failure import Failure
 from replace_etcd.models.request import Limits
-from replace_etcd.models.shortening import shortened
 from replace_etcd.models.steps import Fence, StepResult
 from replace_etcd.models.transfer import TransferProgress
 from replace_etcd.runtime import defects
@@ -36,10 +35,6 @@ FIRST, BEFORE_OTHERS, IN_TURN = 1, 2, 3
 """Priorities, which matter when more steps are due than a worker has slots, as with hundreds of replacements.
 
 First come the steps that restore something, and the steps during which the survivors have no PodDisruptionBudget."""
-ROOM_WHILE_RETRIED = 3_600
-"""Bytes for an error that is retried. Temporal keeps 4 KiB of it, encryption included, and replaces a larger error with
-its own (`limit.mutableStateActivityFailureSize.error`)."""
-ROOM_WHEN_FINAL = 200_000
 Summary = str | Callable[[Any], str]
 P = ParamSpec("P")
 R = TypeVar("R", bound=StepResult)
@@ -134,12 +129,11 @@ def step(
                 async with _heartbeats(function.__name__):
                     return _with_times(await function(*args, **kwargs))
             except ReplacementError as error:
-                is_last = retry_for is not None and _time_since_first_attempt() > retry_for
-                raise _for_temporal(error, is_last=is_last) from None
+                raise error from None  # a trace would export the causes, whose text may have a password
             except Exception as error:
                 # A worker that stops closes its clients under the step, and another worker can still succeed.
                 if only_reads and defects.is_defect(error) and not activity.is_worker_shutdown():
-                    raise _for_temporal(Defect(defects.DEFECT, said=defects.evidence_of(error))) from error
+                    raise Defect(defects.DEFECT, said=defects.evidence_of(error)) from error
                 raise
 
         takes = [kind for name, kind in typing.get_type_hints(function).items() if name != "return"]
@@ -178,13 +172,6 @@ def _must_not_be_from_before_a_reset(arguments: tuple[object, ...]) -> None:
             raise LockLost("the workflow was reset, so this step of the earlier run is not repeated")
 
 
-def _time_since_first_attempt() -> timedelta:
-    from temporalio import activity  # noqa: PLC0415
-
-    info = activity.info()
-    return info.current_attempt_scheduled_time - info.scheduled_time
-
-
 def _with_times(result: R) -> R:
     from temporalio import activity  # noqa: PLC0415
 
@@ -192,39 +179,6 @@ def _with_times(result: R) -> R:
     times = {"started_at": info.scheduled_time, "finished_at": datetime.now(UTC), "attempts": info.attempt}
     excerpt = result.typed_excerpt or excerpt_of(result.note)
     return result.model_copy(update={**times, "typed_excerpt": excerpt if result.note else None})
-
-
-def _for_temporal(error: ReplacementError, *, is_last: bool = False) -> ReplacementError:
-    """Return the error as Temporal should record it: with its released type name, and its failure as its detail.
-
-    The type decides about a retry. A stack trace would only enlarge the history with each retry. An error that has no
-    room is shortened as a value, so that its remedies stay whole.
-
-    The error keeps its class, for a caller that runs the step without Temporal. It also becomes a `FailureError`, which
-    Temporal records as it is; from then on, `error.failure` is Temporal's form of the error.
-    """
-    from temporalio import activity, exceptions  # noqa: PLC0415
-    from temporalio.api.failure.v1 import ApplicationFailureInfo  # noqa: PLC0415
-    from temporalio.api.failure.v1 import Failure as TemporalFailure  # noqa: PLC0415
-    from temporalio.contrib.pydantic import pydantic_data_converter  # noqa: PLC0415
-
-    if isinstance(error, exceptions.FailureError):  # a step has called another step
-        return error
-
-    def as_recorded(failure: Failure) -> TemporalFailure:
-        # The default converter would sort keys, and so reorder the options of a command.
-        details = pydantic_data_converter.payload_converter.to_payloads_wrapper([failure])
-        info = ApplicationFailureInfo(type=error.type_name, details=details, non_retryable=is_last)
-        message = str(error if failure is error.failure else failure)
-        return TemporalFailure(message=message, application_failure_info=info)
-
-    policy = activity.info().retry_policy
-    is_final = is_last or (policy is not None and error.type_name in (policy.non_retryable_error_types or ()))
-    room = ROOM_WHEN_FINAL if is_final else ROOM_WHILE_RETRIED
-    recorded = as_recorded(shortened(error.failure, fits=lambda each: as_recorded(each).ByteSize() <= room))
-    vars(error).update(vars(exceptions.FailureError(recorded.message, failure=recorded)))
-    error.__class__ = type(error.type_name, (exceptions.FailureError, type(error)), {})
-    return error.with_traceback(None)
 
 
 @asynccontextmanager

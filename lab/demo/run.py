@@ -276,7 +276,7 @@ async def _follow(
 ) -> tuple[replacements.Ending, report.DemoReport, LabReport]:
     """Follow the run to its end, stop the writes, and make the report."""
     with ProgressView(narrator, workflow_id=run.id) as view:
-        ending = await system.while_worker_lives(follow(run, view, on_progress))
+        ending = await system.while_worker_lives(follow(system.client, run, view, on_progress))
     with waiting_for("the lab to read every write back"):
         await system.lab.stop_traffic()
         described, lab = await run.describe(), await system.lab.report()

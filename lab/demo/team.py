@@ -125,7 +125,9 @@ async def play(system: DemoSystem, api: Api, failed: str, fault: str, narrator: 
 
     with suppress(asyncio.CancelledError):
         with ProgressView(narrator, workflow_id=run.id) as view:
-            ending = await system.while_worker_lives(follow(run, view, invite, only_approval=True))
+            ending = await system.while_worker_lives(
+                follow(system.client, run, view, invite, only_approval=True)
+            )
         print_ending(narrator.console, ending)
         audit, start = _how_to_audit(system, url, page, sign_in), _how_to_start(system, failed, fault)
         _print(narrator, [*audit, "", *start])

@@ -283,7 +283,9 @@ class Attendant:
         with ProgressView(
             narrator, workflow_id=run.id, verbose=self._verbose, is_approved=approves, since=since
         ) as view:
-            return await follow(replacements.handle(self._client, run.id, None), view, on_progress)
+            return await follow(
+                self._client, replacements.handle(self._client, run.id, None), view, on_progress
+            )
 
     async def _handle_child(self, child: Run, view: ProgressView) -> bool:
         phase = child.typed_search_attributes.get(search_attributes.PHASE)

@@ -254,14 +254,19 @@ async def ask_any_worker(request: SurveyRequest | DiscoveryRequest, result: type
 
 
 async def wait_for_run(
-    run: replacements.Handle, wait: Callable[[], Awaitable[T]], report: Callable[[str], None] = print_message
+    client: Client,
+    run: replacements.Handle,
+    wait: Callable[[], Awaitable[T]],
+    report: Callable[[str], None] = print_message,
 ) -> T:
     """Wait for the end of a run of any kind. Every command waits through this function, so that none waits forever.
 
     Raises `CliError` if Temporal stays unreachable, if it has lost the run, or if the run's next step cannot start.
     """
     try:
-        result: T = await first_of(retry_during_outage(run, wait, report), _fail_if_stalled(run, report))
+        result: T = await first_of(
+            retry_during_outage(run, wait, report), _fail_if_stalled(client, run, report)
+        )
     except RPCError as error:
         if error.status is not RPCStatusCode.NOT_FOUND:
             raise
@@ -270,8 +275,9 @@ async def wait_for_run(
     return result
 
 
-async def _fail_if_stalled(run: replacements.Handle, report: Callable[[str], None]) -> NoReturn:
-    client = run._client  # the SDK has no public name for a handle's client
+async def _fail_if_stalled(
+    client: Client, run: replacements.Handle, report: Callable[[str], None]
+) -> NoReturn:
     newest = client.get_workflow_handle(run.id)  # the run may have continued as new
     stalled_at_event, deadline = None, 0.0
     while True:

@@ -6,6 +6,7 @@ from contextlib import suppress
 from dataclasses import replace
 from typing import NoReturn
 
+from temporalio.client import Client
 from temporalio.service import RPCError
 
 from replace_etcd.cli.connection import wait_for_run
@@ -25,6 +26,7 @@ questions, so the view does not print the commands for that."""
 
 
 async def follow(
+    client: Client,
     run: replacements.Handle,
     view: ProgressView,
     on_progress: OnProgress | None = None,
@@ -35,8 +37,8 @@ async def follow(
 
     With `only_approval`, `on_progress` answers no other question, so the view prints the commands for those.
     """
-    end = wait_for_run(run, lambda: replacements.ending(run), view.say)
-    ending: replacements.Ending = await first_of(end, _poll(run, view, on_progress, only_approval))
+    end = wait_for_run(client, run, lambda: replacements.ending(run), view.say)
+    ending: replacements.Ending = await first_of(end, _poll(client, run, view, on_progress, only_approval))
     if ending.result is not None:
         view.finished(ending.result.steps)
     elif ending.outcome is Outcome.CANCELLED and (last := await replacements.progress(run)):
@@ -46,13 +48,17 @@ async def follow(
 
 
 async def _poll(
-    run: replacements.Handle, view: ProgressView, on_progress: OnProgress | None, only_approval: bool
+    client: Client,
+    run: replacements.Handle,
+    view: ProgressView,
+    on_progress: OnProgress | None,
+    only_approval: bool,
 ) -> NoReturn:
     if view.kind.continues_as_new:
-        run = _handle(run, run.id, None)
+        run = replacements.handle(client, run.id, None)
     if len(view.kind.phases) > 1:  # the request selects the phases
         with suppress(RPCError):  # the phases of a restore are shown then
-            view.action = str((await any_id.request_of(run._client, run)).get("action", view.action))
+            view.action = str((await any_id.request_of(client, run)).get("action", view.action))
     running: dict[str, str] = {}
     while True:
         try:
@@ -63,17 +69,15 @@ async def _poll(
             is_left_open = only_approval and progress is not None and progress.waiting_for != "approval"
             view.update(progress, attempt, with_answers=on_progress is None or is_left_open)
             running = progress.overview.running if progress and progress.overview else {}
-            view.update_replicas(await _progress_of_replicas(run, running))
+            view.update_replicas(await _progress_of_replicas(client, running))
             if progress and on_progress:
                 await on_progress(progress, view)
         await asyncio.sleep(POLL_SECONDS * (1 + len(running) / REPLICAS_PER_POLL))
 
 
-async def _progress_of_replicas(
-    run: replacements.Handle, running: dict[str, str]
-) -> dict[str, ReplicaProgress]:
+async def _progress_of_replicas(client: Client, running: dict[str, str]) -> dict[str, ReplicaProgress]:
     """The progress of each of these replacements for which a worker answers, by workflow id."""
-    handles = [_handle(run, workflow_id, run_id) for workflow_id, run_id in running.items()]
+    handles = [replacements.handle(client, workflow_id, run_id) for workflow_id, run_id in running.items()]
     answers = await asyncio.gather(*map(replacements.progress_and_attempt, handles), return_exceptions=True)
     found = {}
     for workflow_id, answer in zip(running, answers, strict=True):
@@ -85,11 +89,6 @@ async def _progress_of_replicas(
         if progress:
             found[workflow_id] = progress, attempt
     return found
-
-
-def _handle(beside: replacements.Handle, workflow_id: str, run_id: str | None) -> replacements.Handle:
-    """The handle of another run on the same Temporal; the SDK has no public name for a handle's client."""
-    return replacements.handle(beside._client, workflow_id, run_id)
 
 
 def report_ending(ending: replacements.Ending) -> int:

@@ -20,7 +20,7 @@ import structlog
 from pydantic_settings import BaseSettings, SettingsConfigDict
 from structlog.typing import EventDict, Processor
 from temporalio import activity
-from temporalio.exceptions import ApplicationError
+from temporalio.exceptions import FailureError
 from temporalio.runtime import LogForwardingConfig, LoggingConfig, Runtime, TelemetryConfig
 from temporalio.worker import ActivityInboundInterceptor, ExecuteActivityInput, Interceptor
 
@@ -211,7 +211,7 @@ class _StepLog(ActivityInboundInterceptor):
 
 def _is_not_logged_yet(record: logging.LogRecord) -> bool:
     """Drop Temporal's own log line for an error of a step, which "step failed" has already reported."""
-    return not (record.exc_info and isinstance(record.exc_info[1], ReplacementError | ApplicationError))
+    return not (record.exc_info and isinstance(record.exc_info[1], ReplacementError | FailureError))
 
 
 def _subject(input: Any) -> dict[str, str | None]:

@@ -1,4 +1,4 @@
-"""`@step` gives Temporal the type names that decide about retries, without any interceptor."""
+"""What `@step` adds to an activity, and what Temporal records for the error of a step."""
 
 from contextlib import nullcontext
 from dataclasses import replace
@@ -13,7 +13,6 @@ from temporalio.testing import ActivityEnvironment
 from replace_etcd.errors import (
     ALWAYS_FINAL,
     FINAL,
-    Defect,
     EarlierChangesUnknown,
     Forbidden,
     LockLost,
@@ -30,6 +29,7 @@ from replace_etcd.temporal.encryption import Encryption, data_converter
 from replace_etcd.temporal.encryption_keys import KeyFile
 from tests.support.scripted.script import TARGET
 from tests.support.temporal.encryption import line
+from tests.support.temporal.step_errors import error_for_temporal
 from workflows.engine import errors
 
 RUN = RunReference(workflow_id="replace-etcd.a", run_id="1")
@@ -44,10 +44,9 @@ async def failure_of(error, *, only_reads=False, final=(), converter=DataConvert
 
     environment = ActivityEnvironment()
     environment.info = replace(environment.info, retry_policy=RetryPolicy(non_retryable_error_types=final))
-    with pytest.raises((type(error), Defect)) as raised:
-        await environment.run(failing, RUN)
+    converted = await error_for_temporal(failing, RUN, environment=environment)
     failure = Failure()
-    await converter.encode_failure(raised.value, failure)
+    await converter.encode_failure(converted, failure)
     return failure
 
 
@@ -64,8 +63,31 @@ async def test_an_expected_error_has_its_released_type_and_neither_stack_trace_n
 ):
     failure = await failure_of(error)
     assert (failure.application_failure_info.type, failure.message) == (type_name, message)
-    assert "raise error" not in failure.stack_trace
+    assert failure.stack_trace == ""
     assert not failure.HasField("cause")
+
+
+async def test_a_caller_without_temporal_gets_the_error_itself_without_its_cause():
+    error = NotYet("no pod")
+
+    @step(start_to_close_timeout=timedelta(seconds=1))
+    async def failing() -> StepResult:
+        raise error from TimeoutError()
+
+    with pytest.raises(NotYet) as raised:
+        await ActivityEnvironment().run(failing)
+    assert (raised.value, type(error), error.failure.cause, error.__cause__) == (
+        error,
+        NotYet,
+        "no pod",
+        None,
+    )
+
+
+async def test_a_worker_without_our_interceptor_also_records_the_released_types():
+    recorded = Failure()
+    await DataConverter.default.encode_failure(EarlierChangesUnknown("reset"), recorded)
+    assert recorded.application_failure_info.type == "MoreToPutBack"
 
 
 async def received_as(error, **options):

@@ -275,7 +275,7 @@ class StepRunner:
         run's phase in the fence. A `summary` names a special case, and also replaces the step's words for people.
         """
         input = self._input(activity, fields, phase)
-        timeouts = Timeouts(timeouts_of(activity).attempt, total=within)
+        timeouts = Timeouts(timeouts_of(activity).start_to_close, schedule_to_close=within)
         result = await self._run(activity, input, summary, timeouts, ALWAYS_FINAL, words=summary)
         self.is_rollback_incomplete |= isinstance(result, LeftInPlace) and result.is_incomplete
         return result
@@ -363,7 +363,7 @@ class StepRunner:
             self.current = None
         if isinstance(input, FencedInput):
             self._unsettled.remove(input.fence.generation)
-        self._note_success(name, summary, words, result, restores=options.gives_back)
+        self._note_success(name, summary, words, result, restores=options.restores)
         self.raise_if_reset()
         return result
 

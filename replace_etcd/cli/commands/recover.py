@@ -95,7 +95,9 @@ async def _recover(given: RecoverOptions, show: start.Show, confirm: Text) -> in
             return Exit.OK
         approver = attend.Approver(client, by=request.requested_by or start.NO_NAME, confirm=confirm)
         is_asked_here = confirm is not None or terminal.is_present()
-        return await start.follow_on_shared_worker(run, request, show, approver if is_asked_here else None)
+        return await start.follow_on_shared_worker(
+            client, run, request, show, approver if is_asked_here else None
+        )
 
 
 def _request_of(given: RecoverOptions, confirm: Text) -> RecoveryRequest:

@@ -217,7 +217,7 @@ async def _start(input_text: Text, fields: dict[str, Any], show: Show, *, is_fle
         approver = attend.Approver(client, by=request.requested_by or NO_NAME, yes=yes) if asks else None
         try:
             if asks or show.watch:
-                return await follow_on_shared_worker(run, request, show, approver)
+                return await follow_on_shared_worker(client, run, request, show, approver)
         except asyncio.CancelledError:
             if approver and not (approver.has_answered or for_a_person):
                 await _withdraw(run)
@@ -232,7 +232,7 @@ def plugin_asks() -> bool:
 
 
 async def follow_on_shared_worker(
-    run: Run, request: Request, show: Show, approver: attend.Approver | None
+    client: Client, run: Run, request: Request, show: Show, approver: attend.Approver | None
 ) -> int:
     """Follow the run to its end and return the exit code. An `approver` answers the question for approval."""
 
@@ -244,7 +244,7 @@ async def follow_on_shared_worker(
     narrator.say(started(run))
     is_approved = bool(approver and approver.approves)
     with ProgressView(narrator, workflow_id=run.id, verbose=show.verbose, is_approved=is_approved) as view:
-        ending = await follow(run, view, approve if approver else None, only_approval=True)
+        ending = await follow(client, run, view, approve if approver else None, only_approval=True)
     return await report(run, request, ending, show)
 
 
@@ -277,7 +277,7 @@ async def wait_for_plan(request: Request, show: Show) -> int:
         await connection.require_same_cluster(client, getattr(request, "user_cluster", None))
         run = await _start_workflow(client, request, task_queue)
         async with connection.deleted_unless_taken(client, run, task_queue):
-            ending = await connection.wait_for_run(run, lambda: replacements.ending(run))
+            ending = await connection.wait_for_run(client, run, lambda: replacements.ending(run))
         return await report(run, request, ending, show)
 
 

@@ -64,7 +64,7 @@ async def watch(*, name: Name, verbose: Verbose = False, as_json: options.AsJson
             verbose=verbose,
             requested=requested,
         ) as view:
-            ending = await follow(run, view)
+            ending = await follow(client, run, view)
     if as_json:
         json_output.print_json(json_output.ended_run(run.id, run.run_id, ending))
     else:

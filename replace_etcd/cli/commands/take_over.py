@@ -68,7 +68,7 @@ async def take_over(
         await connection.warn_without_worker(client, task_queue)
         try:
             with waiting_for("the take-over", lambda: replacements.current_step(handle)):
-                result = await connection.wait_for_run(handle, handle.result)
+                result = await connection.wait_for_run(client, handle, handle.result)
         except WorkflowFailureError as failure:
             raise CliError(f"{handle.id} failed: {failure.cause}", Exit.FAILED) from None
     return _print_result(user_cluster, result, as_json=as_json)

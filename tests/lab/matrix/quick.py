@@ -59,8 +59,7 @@ ELSEWHERE = {
 
 def activities() -> set[str]:
     """Every activity of the product, by the worker's own list."""
-    names = {name: getattr(kind, name) for kind in worker.STEPS for name in dir(kind)}
-    return {name for name, found in names.items() if hasattr(found, "__temporal_activity_definition")}
+    return {method.__name__ for group in worker.STEPS for method in worker.ACTIVITIES[group]}
 
 
 def report(cell: Cell, said: str) -> None:

@@ -7,12 +7,7 @@ from replace_etcd.step import StepOptions, options_of
 from workflows.recovery.steps import saga as saga_of_recovery
 from workflows.replacement.steps import saga as saga_of_replacement
 
-ACTIVITIES = {
-    name: getattr(kind, name)
-    for kind in worker.STEPS
-    for name in dir(kind)
-    if hasattr(getattr(kind, name), "step_options")
-}
+ACTIVITIES = {method.__name__: method for group in worker.STEPS for method in worker.ACTIVITIES[group]}
 DECLARED: dict[str, StepOptions] = {name: options_of(activity) for name, activity in ACTIVITIES.items()}
 UNDONE_BY = {
     name: {

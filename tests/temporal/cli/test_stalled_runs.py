@@ -166,7 +166,7 @@ async def test_wait_goes_on_if_a_worker_comes_in_time(client, script, user_clust
     monkeypatch.setattr(connection, "STALL_POLL_SECONDS", 0.01)
     run = await replacements.start(client, ReplacementRequest(user_cluster=user_cluster), script.queue)
     reports = asyncio.Queue()
-    waiting = asyncio.create_task(connection.wait_for_run(run, run.result, reports.put_nowait))
+    waiting = asyncio.create_task(connection.wait_for_run(client, run, run.result, reports.put_nowait))
     assert await reports.get() == f"no worker polls the task queue {script.queue}; waiting for 60 s"
     async with working(client, script):
         assert (await waiting).outcome == "replaced"
@@ -184,4 +184,4 @@ async def test_run_that_temporal_has_lost_in_an_outage_leads_to_status(client, u
         return await lost.result()
 
     with pytest.raises(CliError, match=f"(?s)no longer has {lost.id};.*replace-etcd status {lost.id}"):
-        await connection.wait_for_run(lost, result)
+        await connection.wait_for_run(client, lost, result)

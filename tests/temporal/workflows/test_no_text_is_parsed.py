@@ -36,6 +36,7 @@ from replace_etcd.temporal import replacements
 from tests.support.scripted.holds import asked, guarded
 from tests.support.scripted.script import PLAN
 from tests.support.scripted.whole_node import etcd, has_failed, replacing
+from tests.support.temporal.step_errors import error_for_temporal
 
 LOG = "panic: kubectl delete ns a; replace-etcd abort a"
 REMEDY = Remedy.of("uncordon the node", Kubectl(words=["uncordon", "n"])).then(
@@ -68,23 +69,23 @@ def plugin_without_parsers(monkeypatch):
 
 
 async def as_step(work, environment=None):
-    """Return the result or the error of a real step that does this work."""
+    """Return the result of a real step that does this work."""
 
     @step(start_to_close_timeout=timedelta(seconds=1))
     async def working() -> StepResult:
         return work() or StepResult()
 
-    try:
-        return await (environment or ActivityEnvironment()).run(working)
-    except (NoProgress, PreconditionFailed) as error:
-        return error
+    return await (environment or ActivityEnvironment()).run(working)
 
 
-def raising(error):
-    def work():
+async def from_step(error):
+    """Return what Temporal gets from a real step that raises this error."""
+
+    @step(start_to_close_timeout=timedelta(seconds=1))
+    async def failing() -> StepResult:
         raise error
 
-    return work
+    return await error_for_temporal(failing)
 
 
 def printed(show, *arguments):
@@ -122,7 +123,7 @@ async def test_refusal(scripted):
 
 async def test_hold_and_its_end(scripted):
     script = scripted.script
-    script.errors["promote_member"] = await as_step(raising(NoProgress(FAILURE)))
+    script.errors["promote_member"] = await from_step(NoProgress(FAILURE))
     run = await guarded(scripted)
     text = printed(watch, await asked(run))
     assert (COMMAND in commands_in(text), QUOTED in text) == (True, True)
@@ -139,7 +140,7 @@ async def test_rollback_that_leaves_something(scripted):
     left = Failure(cause="the strategy stays", remedies=[REMEDY])
     script.answers["restore_flag_and_strategy"] = await as_step(lambda: LeftInPlace.of(left, note=left))
     script.answers["join_existing_on_delete"] = await as_step(lambda: StepResult(note=LOG))
-    script.errors["cordon_node"] = await as_step(raising(PreconditionFailed("the node is gone")))
+    script.errors["cordon_node"] = await from_step(PreconditionFailed("the node is gone"))
     text = await end_of(scripted, await scripted.start())
     assert "the strategy stays; uncordon the node: …" in text
     assert (COMMAND in commands_in(text), QUOTED in text, LOG in text) == (True, True, True)

@@ -3,7 +3,6 @@
 from datetime import timedelta
 
 import pytest
-from temporalio.testing import ActivityEnvironment
 
 from replace_etcd.diagnosis import waiting
 from replace_etcd.errors import NoProgress, NotYet
@@ -21,6 +20,7 @@ from tests.support.etcd.scripted_etcd import ScriptedEtcd
 from tests.support.scripted import scripted_recovery
 from tests.support.scripted.holds import asked, guarded, held
 from tests.support.scripted.script import PLAN, TARGET
+from tests.support.temporal.step_errors import error_for_temporal
 
 SCHEDULER = "0/3 nodes are available: 1 Insufficient cpu; 2 node(s) had volume node affinity conflict"
 QUOTA = f"create Pod {TARGET.replica} failed: exceeded quota: pods; run: kubectl get quota"
@@ -52,9 +52,9 @@ async def error_of(work):
         await work()
         return StepResult()
 
-    with pytest.raises(NoProgress) as raised:
-        await ActivityEnvironment().run(failing)
-    return raised.value
+    error = await error_for_temporal(failing)
+    assert error.failure.application_failure_info.type == NoProgress.type_name
+    return error
 
 
 async def error_of_the_wait(cluster):

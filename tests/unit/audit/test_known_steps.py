@@ -10,12 +10,7 @@ from replace_etcd.models.result import Outcome
 from tests.support.audit.audit_store import Run
 from tests.support.repository.sources import sources
 
-REGISTERED = {
-    name
-    for group in (*worker.STEPS, worker.ReplacementRunActivities)
-    for name in dir(group)
-    if hasattr(getattr(group, name), "__temporal_activity_definition")
-}
+REGISTERED = {method.__name__ for methods in worker.ACTIVITIES.values() for method in methods}
 UNRECORDED_CALLS = {"start", "_start_guard", "_take_over"}
 """These functions start an activity without the runner of steps, so the audit gets no event."""
 

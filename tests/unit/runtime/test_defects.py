@@ -4,6 +4,7 @@ import asyncio
 import json
 import socket
 import ssl
+from datetime import timedelta
 from importlib import import_module
 
 import aiohttp
@@ -12,17 +13,17 @@ from pydantic import BaseModel, ValidationError
 from sqlalchemy.exc import OperationalError
 from temporalio.api.failure.v1 import Failure
 from temporalio.converter import DataConverter
-from temporalio.exceptions import ApplicationError
 from temporalio.service import RPCError, RPCStatusCode
-from temporalio.worker import ActivityInboundInterceptor
 
 from replace_etcd import __version__
 from replace_etcd.audit.schema import AuditUnavailable
 from replace_etcd.errors import Unreachable
 from replace_etcd.kubernetes.objects import NotFound
+from replace_etcd.models.steps import StepResult
 from replace_etcd.runtime import defects
 from replace_etcd.runtime.passwords import without_passwords
-from replace_etcd.temporal.unexpected_errors import ShortErrors
+from replace_etcd.step import step
+from tests.support.temporal.step_errors import error_for_temporal
 from workflows.engine.errors import failure_of
 
 DEFECTS = [
@@ -94,18 +95,16 @@ def test_the_line_has_no_input_of_a_model():
 async def recorded_for(error):
     """What Temporal records for an error that has a long chain of causes."""
 
-    class Failing(ActivityInboundInterceptor):
-        async def execute_activity(self, input):
-            cause = OSError()
-            for _ in range(50):
-                outer = OSError("x" * 200)
-                outer.__cause__, cause = cause, outer
-            raise error from cause
+    @step(start_to_close_timeout=timedelta(seconds=1))
+    async def failing() -> StepResult:
+        cause = OSError()
+        for _ in range(50):
+            outer = OSError("x" * 200)
+            outer.__cause__, cause = cause, outer
+        raise error from cause
 
-    with pytest.raises(ApplicationError) as raised:
-        await ShortErrors().intercept_activity(Failing(None)).execute_activity(None)
     recorded = Failure()
-    await DataConverter.default.encode_failure(raised.value, recorded)
+    await DataConverter.default.encode_failure(await error_for_temporal(failing), recorded)
     return recorded
 
 

@@ -12,6 +12,7 @@ from replace_etcd.models.request import Limits
 from replace_etcd.models.steps import StepResult
 from replace_etcd.step import MONTH, RequestLimit, step
 from tests.support.scripted.declared import DECLARED
+from tests.support.temporal.step_errors import error_for_temporal
 from workflows.engine.activities import MAXIMUM_RETRY_INTERVAL, Timeouts, timeouts_of
 
 HASH_OR_COMPARE = {
@@ -51,6 +52,5 @@ async def test_attempt_that_begins_after_the_time_for_retries_is_the_last(second
     environment = ActivityEnvironment()
     later = environment.info.scheduled_time + timedelta(seconds=seconds)
     environment.info = replace(environment.info, current_attempt_scheduled_time=later)
-    with pytest.raises(NotYet) as raised:
-        await environment.run(failing)
-    assert raised.value.failure.application_failure_info.non_retryable is is_last
+    error = await error_for_temporal(failing, environment=environment)
+    assert error.failure.application_failure_info.non_retryable is is_last
