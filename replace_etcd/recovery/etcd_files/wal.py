@@ -157,11 +157,11 @@ class Log:
         if (record.kind == METADATA) != (offset in _SECOND_RECORD):
             return False
         entries = self._current
-        if record.kind in (ENTRY, STATE):
-            # A state has no request, and has its term, which is never 0, where an entry has its type.
+        if record.kind in (ENTRY, STATE, SNAPSHOT):
+            # A snapshot has no third number. A state has no request, and a term above 0 in place of a type.
             entry = messages.Entry.FromString(record.data)
-            looks_like_state = bool(entry.changes_members and not entry.request)
-            if (record.kind == STATE) != looks_like_state:
+            kind = STATE if entry.changes_members and not entry.request else ENTRY
+            if record.kind != (kind if entry.HasField("index") else SNAPSHOT):
                 return False
         if record.kind == ENTRY:
             self._append(entry, offset)
@@ -278,8 +278,11 @@ def used_length(content: bytes) -> int:
 def _is_unused(content: bytes, offset: int, used: int) -> bool:
     """Whether the log ends here, although stray bytes follow. etcd stops at a frame of zeros, too.
 
-    Zeros that a disk has written over records end with a sector, and the rest of a record follows them.
+    Zeros that a disk has written over records end with a sector, and the rest of a record follows them. A record
+    whose length is damaged to zero still follows its frame.
     """
+    if _NEXT_RECORD.match(content, offset + 8):
+        return False
     rest = content[offset : min(used, offset + LONGEST_HOLE)]
     zeros = len(rest) - len(rest.lstrip(b"\0"))
     return zeros == LONGEST_HOLE or (zeros >= 8 and (offset + zeros) % SECTOR >= 8)
