@@ -15,6 +15,8 @@ cleans up after terminated runs, all roll back through `roll_back`.
 """
 
 from collections.abc import Awaitable, Callable, Collection, Iterable, Sequence
+from inspect import unwrap
+from types import CodeType, FunctionType, ModuleType
 from typing import Any, Generic, TypeVar
 
 from temporalio import workflow
@@ -58,9 +60,20 @@ class Saga(Generic[StepsT]):
         """Return the compensations that undo a step."""
         return [compensation for compensation, steps in self._undoes.items() if step.__name__ in steps]
 
-    def close(self, rollbacks: Iterable[Sequence[Compensation[StepsT]]]) -> None:
-        """Fail the import if no rollback would run a compensation, or if a rollback lists an undeclared function."""
-        listed = {compensation for rollback in rollbacks for compensation in rollback}
+    def close(
+        self,
+        procedures: Iterable[tuple[Sequence[object], Sequence[Compensation[StepsT]]]],
+        *,
+        never_rolled_back: Collection[object] = (),
+    ) -> None:
+        """Fail the import unless each procedure, given as its functions and its rollback, can undo its own steps."""
+        listed = set[Compensation[StepsT]]()
+        for functions, rollback in procedures:
+            names = _names_used_by(functions, set(never_rolled_back))
+            due = {each for each, steps in self._undoes.items() if names & {*steps, each.__name__}}
+            if lacking := _names(due - {*rollback}):
+                raise TypeError(f"the rollback of {functions[0].__module__} lacks {lacking}")
+            listed.update(rollback)
         if forgotten := _names(self._undoes.keys() - listed):
             raise TypeError(f"no rollback runs {forgotten}: add it to the COMPENSATIONS of its procedure")
         if undeclared := _names(listed - self._undoes.keys()):
@@ -82,3 +95,28 @@ async def roll_back(
 
 def _names(compensations: Iterable[Compensation[Any]]) -> str:
     return ", ".join(sorted(compensation.__name__ for compensation in compensations))
+
+
+def _names_used_by(values: Iterable[object], seen: set[object]) -> set[str]:
+    """Return the names in these functions of `workflows`, and in those that they call. A step is such a name.
+
+    The code is read, because a list of each procedure's steps could be forgotten together with the compensation.
+    """
+    names = set[str]()
+    for value in values:
+        if (
+            isinstance(value, FunctionType)
+            and value.__module__.startswith("workflows.")
+            and value not in seen
+        ):
+            seen.add(value)
+            function = unwrap(value)
+            own = _names_in(function.__code__)
+            used = [function.__globals__.get(name) for name in own]
+            used += [vars(each).get(name) for each in used if isinstance(each, ModuleType) for name in own]
+            names |= own | _names_used_by(used, seen)
+    return names
+
+
+def _names_in(code: CodeType) -> set[str]:
+    return {*code.co_names}.union(*(_names_in(each) for each in code.co_consts if isinstance(each, CodeType)))

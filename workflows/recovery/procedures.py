@@ -167,8 +167,12 @@ PROCEDURES = {
         ),
     ),
 }
-# Fails the import if a declared compensation is in no rollback, or a rollback lists an undeclared one.
-saga.close(procedure.compensations for procedure in PROCEDURES.values())
+saga.close(
+    (((each.carry_out, each.examine), each.compensations) for each in PROCEDURES.values()),
+    never_rolled_back=[
+        repair.put_back
+    ],  # a restore calls it past the switch, and a repair has the same steps
+)
 
 
 def procedure_of(target: RecoveryTarget) -> Definition:

@@ -10,6 +10,7 @@ from temporalio import workflow
 
 from workflows.replacement import in_place, runbook
 from workflows.replacement.compensations import ProcedureRollback
+from workflows.replacement.rollback import Rollback
 from workflows.replacement.run import Run
 from workflows.replacement.steps import saga
 
@@ -25,5 +26,6 @@ class ProcedureSteps(ProcedureRollback, Protocol):
 
 
 PROCEDURES: dict[Procedure, ProcedureSteps] = {Procedure.RUNBOOK: runbook, Procedure.IN_PLACE: in_place}
-# Fails the import if a declared compensation is in no rollback, or a rollback lists an undeclared one.
-saga.close(procedure.COMPENSATIONS for procedure in PROCEDURES.values())
+saga.close(
+    ((each.replace_member, Rollback.leave_dead_node), each.COMPENSATIONS) for each in PROCEDURES.values()
+)

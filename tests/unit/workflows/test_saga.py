@@ -1,7 +1,9 @@
 """No compensation is skipped in silence, and mypy checks the input of each step."""
 
+import runpy
 import subprocess
 import sys
+from importlib import import_module
 from pathlib import Path
 from unittest.mock import Mock
 
@@ -15,11 +17,18 @@ from workflows.replacement.steps import Steps
 from workflows.replacement.steps import saga as saga_of_replacement
 
 ROOT = Path(__file__).parents[3]
+PROCEDURES = [
+    *(f"replacement.{name}" for name in ("runbook", "in_place")),
+    *(
+        f"recovery.{name}"
+        for name in ("restore", "repair", "add_members", "set_password", "start_pods", "update_peer_urls")
+    ),
+]
 FORGOTTEN = """
 from activities.node import NodeActivities as Node
 from workflows.{kind}.steps import saga
 
-@saga.compensation(undoes=[Node.drain_node])
+@saga.compensation(undoes=[Node.let_survivors_start])
 async def undrain_node(steps): ...
 
 import workflows.{kind}.procedures
@@ -72,7 +81,24 @@ async def uncordon_node(steps): ...
 
 def test_rollback_lists_only_declared_compensations():
     with pytest.raises(TypeError, match="no step makes uncordon_node due"):
-        Saga().close([[uncordon_node]])
+        Saga().close([([uncordon_node], [uncordon_node])])
+
+
+@pytest.mark.parametrize(
+    ("procedure", "lost"),
+    [
+        (procedure, compensation.__name__)
+        for procedure in PROCEDURES
+        for compensation in import_module(f"workflows.{procedure}").COMPENSATIONS
+    ],
+)
+def test_procedure_cannot_lose_a_compensation_of_its_own_steps(monkeypatch, procedure, lost):
+    module = import_module(f"workflows.{procedure}")
+    monkeypatch.setattr(
+        module, "COMPENSATIONS", [each for each in module.COMPENSATIONS if each.__name__ != lost]
+    )
+    with pytest.raises(TypeError, match=f"the rollback of workflows.{procedure} lacks {lost}$"):
+        runpy.run_path(Path(module.__file__).with_name("procedures.py"))
 
 
 def test_no_compensation_is_declared_after_the_rollbacks_were_checked():
