@@ -21,6 +21,7 @@ from replace_etcd.etcd.failure_watch import seen_just_now
 from replace_etcd.kubernetes.edits.disruption_budget import (
     backup_of,
     depends_on_voters,
+    has_our_limit,
     is_temporary,
     limit_of,
     may_be_deleted,
@@ -146,7 +147,7 @@ class PodDisruptionBudgetActivities(Activities):
         priority=FIRST,
     )
     async def restore_pod_disruption_budget(self, input: BudgetInput) -> LeftInPlace:
-        """Restore the PodDisruptionBudget from its backup. A PDB that somebody else has changed is left as it is.
+        """Restore the PodDisruptionBudget from its backup. Whatever somebody else has changed in it stays.
 
         The backup comes from the step input, or else from the record. If no PDB existed, the result says so, because a
         person may have deleted it in step 2 of the runbook. If the replacement stops before the new member is a voter,
@@ -161,11 +162,13 @@ class PodDisruptionBudgetActivities(Activities):
                 strict = await self._make_strict(attempt, changed(input, backup=backup))
                 return result_of_staying_strict(input.target, strict)
             if manifest is None:
-                deleted = await self._delete(attempt, input, is_temporary)
+                deleted = await self._delete(attempt, input, has_our_limit)
+                if theirs := await self._read(input):
+                    await self._patch(attempt, input, lambda found: restoring_patch(found, found), theirs)
                 usual = self._tools.settings.stateful_set
                 # The runbook's etcd always has a PDB; other products may have none.
                 expects_pdb = stateful_set_name(input.target) == usual
-                is_missing = expects_pdb and await self._read(input) is None
+                is_missing = expects_pdb and theirs is None
                 return result_without_backup(input.target, deleted=deleted, is_missing=is_missing)
             wanted = DisruptionBudget(await with_existing_owners(self._tools.cluster, manifest))
             budget = await self._read(input)

@@ -338,8 +338,10 @@ class RecoveryWorkloadActivities(RecoveryActivities):
 
     def _handed_to(self, stateful_set: StatefulSet, pod: Pod | None) -> Patch:
         """Return the patch that makes the StatefulSet the pod's owner; empty unless the record owns the pod."""
-        is_ours = pod is not None and is_owned_by_record(pod, self._tools.settings)
-        return [added("/metadata/ownerReferences", [owner_of(stateful_set)])] if is_ours else []
+        if pod is None or not is_owned_by_record(pod, self._tools.settings):
+            return []
+        others = [owner.json for owner in pod.owners if owner.name != self._tools.settings.record]
+        return [added("/metadata/ownerReferences", [owner_of(stateful_set), *others])]
 
     async def _release_volume(self, attempt: Attempt, target: RecoveryTarget, member: RecoveryMember) -> None:
         """The volume is retained first: only the recovery Pod may still keep a claim that somebody has deleted."""

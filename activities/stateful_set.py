@@ -36,6 +36,7 @@ from replace_etcd.kubernetes.edits.stateful_set import (
     read_stateful_set,
 )
 from replace_etcd.kubernetes.objects import UpdateStrategy
+from replace_etcd.models import changed
 from replace_etcd.models.failure import Failure
 from replace_etcd.models.in_words import in_words
 from replace_etcd.models.phase import PAST_THE_REMOVAL, REJOINED
@@ -142,8 +143,13 @@ class StatefulSetActivities(Activities):
 
     async def _restore_template(self, attempt: Attempt, target: ReplacementTarget) -> list[Failure]:
         """Restore the flag, then the update strategy; return each thing that was not restored."""
+        found = await read_stateful_set(self._tools, target)
+        if (
+            found.update_strategy.json != ON_DELETE
+        ):  # somebody else's strategy returns after the edit of the flag
+            target = changed(target, update_strategy=found.update_strategy.json)
         await self._template.edit(
-            attempt, target, lambda found: flag_restoring_patch(found, target) or [touch(found)]
+            attempt, target, lambda now: flag_restoring_patch(now, target) or [touch(now)], found=found
         )
         found = await self._template.edit(attempt, target, untouch)
         serving = await self._template.restore_strategy(attempt, target)

@@ -65,9 +65,12 @@ def backup_of(budget: DisruptionBudget | None, recorded: Backup | None) -> Backu
     spec = budget.annotations.get(INSTEAD_OF) if budget else None
     if budget is None or spec is None:
         return Backup()
-    annotations = {key: value for key, value in budget.annotations.items() if key not in ANNOTATIONS}
-    original = budget.with_metadata({"annotations": annotations}).with_fields({"spec": json.loads(spec)})
-    return Backup(manifest=without_server_fields(original))
+    original = budget.with_metadata({"annotations": _annotations_of_others(budget)})
+    return Backup(manifest=without_server_fields(original.with_fields({"spec": json.loads(spec)})))
+
+
+def _annotations_of_others(budget: DisruptionBudget) -> dict[str, str]:
+    return {key: value for key, value in budget.annotations.items() if key not in ANNOTATIONS}
 
 
 def is_ours_to_restore(budget: DisruptionBudget | None, recorded: Backup | None) -> bool:
@@ -148,14 +151,12 @@ def may_lack_a_voter(target: ReplacementTarget, members: list[Member] | None) ->
 
 
 def restoring_patch(budget: DisruptionBudget, wanted: DisruptionBudget) -> Patch:
-    """Return the patch that restores the PDB from its backup; empty if it is restored or somebody else changed it.
-
-    A controller may have restored the spec without removing our annotations; the patch then removes them.
-    """
-    ours = (strict_spec(wanted.selector), wanted.spec)
-    if not is_temporary(budget) or budget.spec not in ours:
+    """Return the patch that removes our annotations and our limit. Whatever somebody else has set since then stays."""
+    if not is_temporary(budget):
         return []
-    return [added("/metadata/annotations", wanted.annotations), added("/spec", wanted.spec)]
+    theirs = {key: value for key, value in budget.spec.items() if key != "maxUnavailable"}
+    spec = wanted.spec | theirs if has_our_limit(budget) else budget.spec
+    return [added("/metadata/annotations", _annotations_of_others(budget)), added("/spec", spec)]
 
 
 def result_of_restoring(
@@ -164,7 +165,7 @@ def result_of_restoring(
     """Return the result for the PDB that exists after `restoring_patch`."""
     if budget.spec == wanted.spec:
         return LeftInPlace(note=limit_of(wanted))
-    left = f"PodDisruptionBudget {target.pdb} was changed by somebody else, and is left as it is"
+    left = f"PodDisruptionBudget {target.pdb} was changed by somebody else, and keeps that change"
     return LeftInPlace.of(left, note=limit_of(budget))
 
 
@@ -200,6 +201,11 @@ def strict_spec(selector: LabelSelector | None) -> Object:
 def is_temporary(budget: DisruptionBudget) -> bool:
     """Whether a replacement has created the PDB or made it strict."""
     return TEMPORARY in budget.annotations
+
+
+def has_our_limit(budget: DisruptionBudget) -> bool:
+    """Whether the PDB is temporary, and nobody has given it another limit since."""
+    return is_temporary(budget) and budget.spec.get("maxUnavailable") == 0
 
 
 async def with_existing_owners(cluster: AdminCluster, manifest: Object) -> Object:

@@ -127,8 +127,8 @@ class NextVolume:
 
     async def _patch(self, volume: PersistentVolume, operations: Patch) -> None:
         def decide(found: PersistentVolume | None) -> Patch:
-            if found is not None and found.claim != volume.claim:
-                raise NotYet(f"the claim of PersistentVolume {found.name} has just changed")
+            if found is not None and (found.claim, found.annotations) != (volume.claim, volume.annotations):
+                raise NotYet(f"PersistentVolume {found.name} has just changed")
             return operations
 
         await guarded_patch(self.tools, self.permit, VOLUME, volume.name, None, change=decide, found=volume)

@@ -325,7 +325,7 @@ class Completion(Steps):
     def restore_strategy(self) -> Step:
         """Return the step that restores the update strategy. It comes last, when a rollout would restart no pod."""
         why = "a pod differs from the template, and a rollout would restart it: OnDelete stays; ask for help"
-        strategy = self.patch_template([replaced("/spec/updateStrategy", self.target.update_strategy)])
+        strategy = self.patch_strategy()
         return Step(
             f"Restore the update strategy: {in_words(self.target.update_strategy)}.",
             ["wait_until observed", f"pods_match_template &&\n  {strategy} ||\n  stop {quote(why)}"],

@@ -47,6 +47,7 @@ def recovery_instructions(record: Record, settings: Settings) -> str:
         lines.append(remark("Or, once etcd is healthy, start its clients yourself and delete this record:"))
         lines += [
             f"# {kubectl(each.namespace, 'scale', each.kind.lower(), each.name, f'--replicas={each.replicas}')}"
+            " --current-replicas=0"
             for each in target.clients
         ]
         lines.append(f"# {kubectl(namespace, 'delete', 'configmap', settings.record)}")

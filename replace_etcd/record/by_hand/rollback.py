@@ -51,10 +51,9 @@ class Rollback(Steps):
 
     def _restore_strategy(self) -> list[str]:
         """Restore the strategy unless a survivor has an older revision, as in a rollout stuck at the failed pod."""
-        strategy = self.target.update_strategy
-        patch = self.patch_template([replaced("/spec/updateStrategy", strategy)])
+        patch = self.patch_strategy()
         checks = [self.is_spared(each.pod) for each in self.target.survivors]
-        if strategy == ON_DELETE:
+        if self.target.update_strategy == ON_DELETE:
             return [patch, "wait_until observed"]
         why = "updateStrategy stays OnDelete, because a rollout would restart a survivor"
         restore = f"if {' && '.join(checks)}; then\n  {patch}\nelse\n  echo {quote(why)}\nfi"

@@ -7,13 +7,13 @@ lists, flags, object names) and skips what is already done (docs/symptoms/tempor
 import json
 
 from replace_etcd.kubernetes.edits.cordon import EXCLUSIVE, HOLDER_PREFIX, RUN_PREFIX
-from replace_etcd.kubernetes.edits.disruption_budget import TEMPORARY
+from replace_etcd.kubernetes.edits.disruption_budget import INSTEAD_OF, TEMPORARY
 from replace_etcd.kubernetes.edits.flag_copy import copy_of
 from replace_etcd.kubernetes.edits.headless_service import OURS, restore_by_kubectl
 from replace_etcd.kubernetes.edits.out_of_service import OUR_TAINT, TAINT_PREFIX
-from replace_etcd.kubernetes.edits.patches import tested
+from replace_etcd.kubernetes.edits.patches import replaced, tested
 from replace_etcd.kubernetes.edits.stateful_set import stateful_set_name
-from replace_etcd.kubernetes.objects import ConfigMap, Object
+from replace_etcd.kubernetes.objects import ConfigMap, DisruptionBudget, Object
 from replace_etcd.kubernetes.pods.client_pod import client_pod, client_pod_name
 from replace_etcd.kubernetes.pods.utility_pod import utility_pod_name
 from replace_etcd.kubernetes.shapes.flag_in_config_map import needs_copy
@@ -137,20 +137,27 @@ class Steps:
         name = self.target.pdb
         if backup is None:
             return []
+        pdb = f"pdb {quote(name)}"
         if backup.manifest is None:
-            temporary = f"field pdb {quote(name)} '{{.metadata.annotations}}' | grep -q {TEMPORARY}"
-            delete = f"if {temporary}; then {self.kubectl} delete pdb {quote(name)}; fi"
             title = "Delete the temporary PodDisruptionBudget: none existed before the replacement."
-            return [Step(title, [delete], needs_editable_objects=True)]
-        verb = f"verb=create; [ -z \"$(field pdb {quote(name)} '{{.metadata.name}}')\" ] || verb=replace"
-        return [
-            Step(
-                f"Restore PodDisruptionBudget {name} from its backup.",
-                [verb, fed(f'{self.kubectl} "$verb"', backup.manifest)],
-                explanation="This is always safe. If somebody has changed it on purpose since, skip this step.",
-                needs_editable_objects=True,
-            )
+            create, undo = [], f"{self.kubectl} delete {pdb}"
+        else:
+            title = f"Restore PodDisruptionBudget {name} from its backup."
+            create = [
+                f"[ -n \"$(field {pdb} '{{.metadata.name}}')\" ] ||",
+                fed(f"{self.kubectl} create", backup.manifest),
+            ]
+            spec = {"maxUnavailable": None} | DisruptionBudget(backup.manifest).spec
+            spec.pop("selector", None)
+            undo = f"{self.kubectl} patch {pdb} --type=merge -p {as_json({'spec': spec})}"
+        is_ours = f"field {pdb} '{{.metadata.annotations}}' | grep -q {TEMPORARY}"
+        commands = [
+            *create,
+            f"if {is_ours} && [ \"$(field {pdb} '{{.spec.maxUnavailable}}')\" = 0 ]; then\n  {undo}\nfi",
+            f"if {is_ours}; then {self.kubectl} annotate {pdb} {TEMPORARY}- {INSTEAD_OF}-; fi",
         ]
+        explanation = "This is always safe. Whatever somebody else has changed in it stays."
+        return [Step(title, commands, explanation=explanation, needs_editable_objects=True)]
 
     def restore_service(self) -> list[Step]:
         """Return the step that restores the headless Service, if the replacement made it publish not-Ready pods."""
@@ -225,3 +232,9 @@ class Steps:
         guarded = [tested("/metadata/uid", self.target.stateful_set_uid), *operations]
         name = quote(stateful_set_name(self.target))
         return f"{self.kubectl} patch statefulset {name} --type=json -p {as_json(guarded)}"
+
+    def patch_strategy(self) -> str:
+        """Return a command that restores the update strategy, unless somebody else has replaced our `OnDelete`."""
+        now = f"$(field statefulset {quote(stateful_set_name(self.target))} '{{.spec.updateStrategy.type}}')"
+        patch = self.patch_template([replaced("/spec/updateStrategy", self.target.update_strategy)])
+        return f'{{ [ "{now}" = RollingUpdate ] ||\n  {patch}; }}'

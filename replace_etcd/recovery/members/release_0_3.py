@@ -9,7 +9,7 @@ still has the run's lock.
 """
 
 from replace_etcd.cluster import POD, STATEFUL_SET, Patch
-from replace_etcd.kubernetes.edits.patches import added, guarded_patch
+from replace_etcd.kubernetes.edits.patches import added, guarded_patch, tested
 from replace_etcd.kubernetes.edits.stateful_set import on_delete_stays, pods_of, would_restart
 from replace_etcd.kubernetes.kubectl_commands import set_strategy
 from replace_etcd.kubernetes.objects import Pod, PodTemplate, StatefulSet, UpdateStrategy
@@ -78,7 +78,6 @@ async def undo_edits_of_release_0_3(
         )
         return [Failure(cause=on_delete_stays(outdated), remedies=[remedy])]
     if strategy != ON_DELETE:
-        await guarded_patch(
-            tools, attempt, *place, change=lambda _: [added("/spec/updateStrategy", strategy)]
-        )
+        patch = [tested("/spec/updateStrategy", ON_DELETE), added("/spec/updateStrategy", strategy)]
+        await guarded_patch(tools, attempt, *place, change=lambda _: patch)
     return []

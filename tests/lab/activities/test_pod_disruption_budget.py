@@ -1,5 +1,6 @@
 """The PodDisruptionBudget is backed up, deleted, replaced by a stricter one, and restored exactly."""
 
+import asyncio
 from datetime import UTC, datetime, timedelta
 
 import pytest
@@ -7,11 +8,15 @@ import pytest
 from activities.pod_disruption_budget import PodDisruptionBudgetActivities
 from replace_etcd.cluster import PDB
 from replace_etcd.errors import PreconditionFailed, Recovered
+from replace_etcd.kubernetes.edits.patches import added
 from replace_etcd.kubernetes.objects import Object
 from replace_etcd.models.phase import Phase
 from replace_etcd.models.plan import Backup
 from replace_etcd.models.steps import BudgetDeletionInput, BudgetInput, StepInput
+from replace_etcd.record.by_hand.steps import Steps
 from tests.support.activity_harness import ActivityHarness
+from tests.support.clients.admin_shell import AdminShell
+from tests.support.doubles.records import record
 
 pytestmark = pytest.mark.tier("ci")
 
@@ -120,7 +125,7 @@ async def test_somebody_elses_budget_is_left_and_reported(harness: ActivityHarne
     found = await budget(harness)
     assert found is not None
     assert found["spec"]["maxUnavailable"] == 1
-    assert "left as it is" in done.left[0]
+    assert "keeps that change" in done.left[0]
 
 
 async def test_temporary_pdb_is_deleted_if_there_was_no_original(harness: ActivityHarness) -> None:
@@ -247,3 +252,38 @@ async def test_a_member_that_recovered_while_the_deletion_waited_keeps_its_budge
             harness.input(BudgetDeletionInput, backup=backup, seen_to_fail_at=seen),
         )
     assert as_it_was(await budget(harness))
+
+
+@pytest.mark.needs("kubectl")
+@pytest.mark.parametrize("by_hand", [False, True], ids=["by the step", "by hand"])
+@pytest.mark.parametrize("meanwhile", ["annotated", "relaxed", "created and relaxed", "deleted"])
+async def test_only_our_change_is_restored(harness, control_plane, tmp_path, by_hand, meanwhile):
+    namespace, activities = harness.target.user_cluster, PodDisruptionBudgetActivities(harness.tools)
+    if meanwhile == "created and relaxed":
+        await harness.claim()
+        backup, annotations = Backup(), {}
+    else:
+        backup, annotations = (await with_budget(harness))[1], {"note": "kept"}
+    await harness.run(activities.protect_survivors, harness.input(BudgetInput, backup=backup))
+    if meanwhile == "deleted":
+        await harness.cluster.delete(PDB, "kube-etcd-pdb", namespace, uid=(await budget(harness)).uid)
+    else:
+        annotations["ticket"] = "7"
+        relaxed = [added("/spec/maxUnavailable", 1)] if "relaxed" in meanwhile else []
+        await harness.cluster.patch(
+            PDB, "kube-etcd-pdb", namespace, [added("/metadata/annotations/ticket", "7"), *relaxed]
+        )
+    spec = (await budget(harness)).spec if "relaxed" in meanwhile else ORIGINAL["spec"]
+    steps = Steps(record(backup=backup), harness.target, harness.tools.settings)
+    shell = AdminShell(tmp_path, control_plane.kubeconfig)
+    for _ in range(2):
+        if by_hand:
+            await asyncio.to_thread(
+                shell.run, "\n".join([*steps.begin()[0].commands, *steps.budget()[0].commands])
+            )
+        else:
+            await harness.run(
+                activities.restore_pod_disruption_budget, harness.input(BudgetInput, backup=backup)
+            )
+        found = await budget(harness)
+        assert (found.annotations, found.spec) == (annotations, spec)

@@ -186,16 +186,32 @@ def test_only_a_reverted_budget_is_made_strict_again(found, result):
         (STRICT, ORIGINAL),
         (REVERTED, ORIGINAL),
         (ORIGINAL, None),
-        (EDITED, None),
+        (EDITED, FOREIGN),
         (FOREIGN, None),
         pytest.param(manifest(maxUnavailable=0), None, id="somebody else's strict PDB"),
+        pytest.param(manifest(WITH_BACKUP, maxUnavailable=1), manifest(maxUnavailable=1), id="their limit"),
+        pytest.param(
+            manifest(WITH_BACKUP | {"team": "db", "ticket": "7"}, maxUnavailable=0),
+            manifest({"team": "db", "ticket": "7"}, minAvailable=2),
+            id="their annotations",
+        ),
+        pytest.param(
+            manifest({TEMPORARY: "workflow"}, maxUnavailable=0),
+            manifest({}, minAvailable=2),
+            id="an annotation that they removed",
+        ),
+        pytest.param(
+            manifest(WITH_BACKUP, maxUnavailable=0, unhealthyPodEvictionPolicy="AlwaysAllow"),
+            manifest(minAvailable=2, unhealthyPodEvictionPolicy="AlwaysAllow"),
+            id="their field",
+        ),
     ],
 )
 def test_only_our_own_change_is_restored(found, result):
     assert after(found, edits.restoring_patch(live(found), DisruptionBudget(ORIGINAL))) == result
 
 
-LEFT_AS_IT_IS = "PodDisruptionBudget kube-etcd-pdb was changed by somebody else, and is left as it is"
+LEFT_AS_IT_IS = "PodDisruptionBudget kube-etcd-pdb was changed by somebody else, and keeps that change"
 STAYS_STRICT = "PodDisruptionBudget kube-etcd-pdb admits no eviction until the replacement is finished"
 MISSING = (
     "there is no PodDisruptionBudget kube-etcd-pdb, as before the replacement;"
