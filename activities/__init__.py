@@ -1,13 +1,8 @@
-"""The Temporal activities. Those that a replacement or a recovery runs are its *steps*.
+"""The Temporal activities, in one file for each kind of object that they act on. No file imports another.
 
-Every step that changes the cluster observes, acts if needed, and observes again, so it is safe to retry. Its changes
-are also *fenced*: a stale attempt changes nothing, because the *record*, a ConfigMap that locks the etcd for one run,
-names the one attempt that may act (replace_etcd/record/fence.py). No file imports another.
-
-A *replacement* removes a failed member while etcd has a quorum, empties the member's data directory, and adds a new
-member. The *survivors* are the members that stay. A *recovery* is any other cure, such as a restore. Each step after
-the plan gets the *target*: the objects and facts that the plan has fixed. A step with `fenced(..., defer=True)` may
-take the record only at its first change. The *vendor's runbook* is GKE on-prem's procedure for a replacement by hand.
+Every step that changes the cluster observes, acts if needed, and observes again, so it is safe to retry. It makes its
+changes inside `fenced`, so that a stale attempt changes nothing (replace_etcd/record/fence.py). With `defer=True`, an
+attempt may take the record only at its first change.
 
 A replacement (workflows/replacement/), by either procedure. The numbers are the steps of the vendor's runbook.
     preflight               the checks and the plan
@@ -25,7 +20,7 @@ In place (workflows/replacement/in_place.py):
 By the runbook (workflows/replacement/runbook.py):
     pod_disruption_budget   back it up (1), make it strict (2), restore it (11)
     stateful_set            set (3) and restore (10) `--initial-cluster-state` and the update strategy
-    node                    reserve, cordon and drain (4), uncordon (9)
+    node                    lock, cordon and drain (4), uncordon (9)
     utility_pod             create (6) and delete (8) the Pod that mounts the volume
     replica_pod             re-create a pod whose data is on a hostPath or in an emptyDir
     restart                 restart the pods that still have the edited flag

@@ -2,9 +2,8 @@
 
 If the database is unavailable, the step is retried, and the workflow keeps the undelivered events.
 
-The *audit* lists what runs have done, and who has requested and answered them. Any Temporal client can state any name.
-So the HTTP API leaves a receipt in the database for each name that it has verified, and `with_provenance` marks an
-event as verified only if that receipt exists.
+Any Temporal client can state any name. So the HTTP API leaves a receipt in the database for each name that it has
+verified, and `with_provenance` marks an event as verified only if that receipt exists.
 """
 
 from datetime import timedelta

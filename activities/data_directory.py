@@ -1,14 +1,9 @@
 """The *wipe* (step 7 of the runbook): empty the data directory of the removed member, and never another directory.
 
-The step checks the preconditions that only the API server and the *survivors* (the members that stay) know. The wipe
-command checks the others inside the *utility Pod*, our Pod that mounts the volume. If the target `has_one_pod`, the
-same Pod later runs the new member. If the cause of the failure is unknown, the wipe moves the old data aside, and
-`delete_old_data` deletes that data once the replacement is verified. With `keeps_history`, the volume may have the only
-copy of some writes, so the data is moved aside for good.
-
-The *target* has the member, pod and volume that the plan has fixed. `fenced` takes the run's *record*, the ConfigMap
-that locks the etcd, and `check_before_change` fails if a later attempt has taken that record. A *held* pod is a deleted
-pod that our finalizer keeps stopped, and so does not use its volume.
+The step checks the preconditions that only the API server and the survivors know. The wipe command checks the others
+inside the utility Pod. If the target `has_one_pod`, the same Pod later runs the new member. If the cause of the failure
+is unknown, the wipe moves the old data aside, and `delete_old_data` deletes that data once the replacement is verified.
+With `keeps_history`, the volume may have the only copy of some writes, so the data is moved aside for good.
 """
 
 from datetime import timedelta

@@ -6,10 +6,8 @@ process still writes to the volume. That is why the confirmation is required (do
 A *holder* of the taint is an etcd cluster whose replacement needs it; the last holder removes the taint. If the volume
 cannot follow the pod, `release_volume_claim` gives the replica a new volume after its member is removed.
 
-The *target* has the pod and the node as the plan has seen them, and its `user_cluster` is etcd's namespace. Its
-`node_lease` is the time at which the node last renewed its Lease, so another time proves that the machine runs. Its
-`volume_to_leave` is the old PersistentVolume, and is set only if the replica gets a new volume. `fenced` and the
-`guarded_` patches and deletions check the run's lock, a ConfigMap, so that a stale attempt changes nothing.
+The target's `node_lease` is the time at which the node last renewed its Lease, so another time proves that the machine
+runs. Its `volume_to_leave` is the old PersistentVolume, and is set only if the replica gets a new volume.
 """
 
 import time

@@ -1,8 +1,7 @@
 """Lists the etcd StatefulSets that the worker is permitted to read. Read-only.
 
 The result also identifies the worker's Kubernetes cluster: by its name, address and UID, and by the UIDs of the first
-StatefulSets. For one namespace (`user_cluster`), the result can include an unfinished replacement or recovery, which is
-read from the ConfigMap that locks the etcd.
+StatefulSets. For one user cluster, the result can include an unfinished replacement or recovery, from its record.
 """
 
 from datetime import timedelta

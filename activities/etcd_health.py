@@ -2,7 +2,7 @@
 
 A *survey* of all namespaces takes Ready pods as a sign of health, because an exec in every member would be costly. But
 an etcd with Ready pods may still refuse every write, so the result counts such an etcd as `not_examined`. If the
-request names one namespace (`user_cluster`), the members there are always asked.
+request names one user cluster, the members there are always asked.
 """
 
 from datetime import timedelta

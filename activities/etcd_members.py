@@ -3,16 +3,9 @@
 Every decision rests on a member list that all survivors confirm, read before and after the change; never on an exit
 code or the text of an error. `remove_member` is the point of no return.
 
-The *survivors* are the members that stay, and the *target* has the member and the objects that the plan has fixed. The
-*record* is the ConfigMap that locks the etcd for this run. Its `phase` becomes `removing` before the command is sent,
-so that a retry, a rollback or another run knows that the member may be removed. Its `furthest` is the furthest phase
-reached, which neither a rollback nor a *hold* (a wait for a person) changes. A removal is *lost* if it is certain never
-to be applied. Some images' start scripts add their own member; the steps then only wait for that member.
-
-An `Attempt`, or `fenced`, takes the record, and each `check_before_change` fails if a later attempt has taken it since.
-A first attempt may *defer* the taking until its first change. After `end`, the next attempt need not wait for this
-attempt's lease. The runbook's procedure edits the StatefulSet to `OnDelete` and `--initial-cluster-state=existing`.
-`guarded_edit` makes that edit again if somebody reverts it, because a rollout would restart survivors.
+The record's `phase` becomes `removing` before the command is sent, so that a retry, a rollback or another run knows
+that the member may be removed. A removal is *lost* if it is certain never to be applied. Some images' start scripts add
+their own member; the steps then only wait for that member.
 """
 
 from datetime import timedelta

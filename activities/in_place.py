@@ -2,14 +2,11 @@
 
 1. `hold_failed_pod` deletes the failed pod, and *holds* it with a finalizer: its containers stop, but the StatefulSet
    cannot create the pod again while the name is taken. Other files' steps then remove the member and wipe its volume.
-2. `run_learner` starts the new member on that volume in the *learner Pod*, a Pod of ours, and promotes the member.
+2. `run_learner` starts the new member on that volume in the learner Pod, and promotes the member.
 3. `hand_over_member` deletes the learner Pod and the finalizer, so that the member continues in the StatefulSet's pod.
 
-The *survivors* are the members that stay. Until the end, the headless Service also publishes pods that are not Ready.
-The *target* has the member and the pod that the plan has fixed; `each_replica[1:]` are further failed members, which
-are removed together with the first. If the target `is_removed`, the member was removed before this plan. `fenced` takes
-the run's lock, a ConfigMap, so that a stale attempt changes nothing; with `defer`, it may do so only at the first
-change.
+Until the end, the headless Service also publishes pods that are not Ready. The target's `each_replica[1:]` are further
+failed members, which are removed together with the first.
 """
 
 import time

@@ -1,13 +1,11 @@
-"""The steps of the janitor, the workflow that cleans up after interrupted runs: find their records, and take them over.
+"""The steps of the janitor: find the records of interrupted runs, and take them over.
 
 A terminated workflow runs no compensation, and a Temporal server that lost its database does not know the workflow at
-all. In both cases the record (a ConfigMap) remains, and names its Temporal cluster and its run. A record is taken over
-only if that Temporal cluster, or a person, confirms that the run has ended (docs/contributors/fencing.md, rule 6).
+all. In both cases the record remains, and names its Temporal cluster and its run. A record is taken over only if that
+Temporal cluster, or a person, confirms that the run has ended (docs/contributors/fencing.md, rule 6).
 
-The record is the lock of one etcd, whose namespace is called a *user cluster*. It has the *target* (the objects that
-the run may change), the `furthest` phase that the run has reached, and the backup of the PodDisruptionBudget. With
-these, the janitor's workflow can take the run's changes back. A `Chain` is the state of a run together with its resets,
-all of which have one `first_run_id`. A *sweep* is a search in all namespaces.
+The record has all that the janitor needs to roll the run back: the target, the `furthest` phase that the run has
+reached, and the backup of the PodDisruptionBudget. A *sweep* is a search in all namespaces.
 """
 
 from contextlib import suppress

@@ -1,15 +1,13 @@
-"""Creates and deletes the learner Pod, in which a replacement in place runs the new member until it is a voter.
+"""Creates and deletes the learner Pod of a replacement in place.
 
 The Pod is created before the old member is removed, so that nothing is tried for the first time after the removal:
-admission, scheduling, the volume, the image and the connection to the *survivors* (the members that stay) are then
-proved. A *gate* keeps etcd in the Pod from starting until the new member is added. Meanwhile the Pod takes the snapshot
-and wipes the volume. It keeps the member's room on the node until the StatefulSet's own pod takes the member over.
+admission, scheduling, the volume, the image and the connection to the survivors are then proved. A *gate* keeps etcd in
+the Pod from starting until the new member is added. Meanwhile the Pod takes the snapshot and wipes the volume. It keeps
+the member's room on the node until the StatefulSet's own pod takes the member over.
 
 The gate is a mount whose path comes from an annotation that the Pod still lacks, so the kubelet cannot create the
-container. The snapshot and the wipe run in a further container, the *utility container*. `held` is the failed member's
-pod, which our finalizer keeps stopped. `own` is the pod that the StatefulSet would create next, and the learner Pod is
-made from it. `fenced` takes the run's lock, a ConfigMap, so that a stale attempt changes nothing. No retry follows a
-`final_error`: the run rolls back or, after the removal, waits for a person.
+container. The snapshot and the wipe run in a further container, the *utility container*. The learner Pod is made from
+`own`, the pod that the StatefulSet would create next.
 """
 
 from dataclasses import replace

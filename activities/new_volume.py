@@ -1,12 +1,8 @@
 """The steps of `--new-volume` before the removal: try the member's next volume, and move the leadership away.
 
-The *trial* is a claim and a Pod of ours, which show that the next volume can be bound, mounted and written to. The
-member's own pod and its volume are not touched, so a rollback has only the trial to delete.
-
-The *target* has what the plan has fixed, such as the member's pod (`replica`), its node, and the name of the trial's
-claim. A later step *passes on* the tried volume: it reserves that volume for the member's next claim. `fenced` takes
-the run's lock, a ConfigMap, so that a stale attempt changes nothing. No retry follows a `final_error`: the run rolls
-back or, after the removal, waits for a person.
+The trial is a claim and a Pod of ours, which show that the next volume can be bound, mounted and written to. The
+member's own pod and its volume are not touched, so a rollback has only the trial to delete. A later step reserves the
+tried volume for the member's next claim.
 """
 
 from datetime import timedelta

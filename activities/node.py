@@ -1,17 +1,9 @@
 """Steps 4 and 9 of the runbook: cordon the node, evict the failed pod, drain the rest of the node, uncordon.
 
-Each replacement that holds a cordon has its own annotation on the node, so that two replacements do not undo each
-other's cordon. A node that somebody else cordoned is refused, because the new member could not start on it
+Before the cordon, a replacement locks the node, so that replacements on one node take turns. Each replacement that
+needs the cordon has its own annotation on the node, so that two replacements do not undo each other's cordon. A node
+that somebody else cordoned is refused, because the new member could not start on it
 (docs/contributors/fencing.md, rule 5).
-
-A *user cluster* is the namespace of one etcd, and stands for its replacement in those annotations. Before the cordon, a
-replacement *reserves* the node, so that replacements on one node take turns. A *survivor* is a member that stays.
-
-The *target* has the pod and the node that the plan has fixed. `fenced` takes the run's lock, a ConfigMap, so that a
-stale attempt changes nothing; with `defer`, it may do so only at the first change. Before the cordon, the run edits the
-StatefulSet to `OnDelete` and `--initial-cluster-state=existing`. While a voter is missing, `guarded_edit` and
-`guarded_while_waiting` make that edit again if somebody reverts it, because a rollout would restart survivors. The run
-also makes the PodDisruptionBudget (PDB) *strict*, so that it allows no eviction.
 """
 
 import asyncio
@@ -100,27 +92,27 @@ class NodeActivities(Activities):
         interruptible=True,
     )
     async def take_node(self, input: StepInput) -> NodeTaken:
-        """Reserve the node for this replacement by compare-and-swap, waiting while another replacement holds it.
+        """Lock the node by compare-and-swap, and wait while another replacement has the lock.
 
-        The reservation is released together with the cordon. After `TURN_SECONDS` the attempt fails with `NotYet` to
-        free its activity slot: more replacements may wait for one node than the worker has slots, and the holder needs
-        a slot too. If the member is already removed, the edit of the StatefulSet is guarded during the wait. If the
-        node is deleted, the next plan decides how to continue. A holder that is provably gone is not waited for.
+        The lock is released together with the cordon. After `TURN_SECONDS` the attempt fails with `NotYet` to free its
+        activity slot: more replacements may wait for one node than the worker has slots, and the holder needs a slot
+        too. If the member is already removed, the edit of the StatefulSet is guarded during the wait. If the node is
+        deleted, the next plan decides how to continue. A holder that is provably gone is not waited for.
         """
         try:
-            return await self._wait_for_turn(input)
+            return await self._wait_for_lock(input)
         except NodeGone as gone:
             return NodeTaken(waited=True, note=str(gone))
 
-    async def _wait_for_turn(self, input: StepInput) -> NodeTaken:
+    async def _wait_for_lock(self, input: StepInput) -> NodeTaken:
         target, waited = input.target, activity.info().attempt > 1
         turn_ends = time.monotonic() + TURN_SECONDS
         async with (
             fenced(self._tools, input, defer=True) as attempt,
             guarded_while_waiting(self._tools, attempt, target),
         ):
-            while (other := await self._reserve(attempt, input)) != target.user_cluster:
-                await attempt.take_if_deferred()  # so that the lock shows the phase of this wait
+            while (other := await self._try_to_lock(attempt, input)) != target.user_cluster:
+                await attempt.take_if_deferred()  # so that the record shows the phase of this wait
                 if time.monotonic() > turn_ends:
                     still = f"the replacement of {other} still has {target.node}"
                     raise ApplicationError(
@@ -167,15 +159,15 @@ class NodeActivities(Activities):
     async def uncordon_node(self, input: UncordonInput) -> StepResult:
         """Remove this user cluster as a holder of the cordon. The last holder restores the node's schedulability.
 
-        The node stays reserved until the new member's pod has been restarted: under the next replacement's cordon the
-        pod could not start again, and a voter would be missing. A resumed run releases every node that the user cluster
-        holds, because the pod may have moved since the earlier run.
+        The node stays locked until the new member's pod has been restarted: under the next replacement's cordon the pod
+        could not start again, and a voter would be missing. A resumed run releases every node that has this user
+        cluster as a holder, because the pod may have moved since the earlier run.
         """
-        was_held = False
+        was_holder = False
 
         def change(node: Node, holder: str) -> tuple[Patch, str]:
-            nonlocal was_held
-            was_held = holder in cordon_holders(node) or input.target.user_cluster in taint_holders(node)
+            nonlocal was_holder
+            was_holder = holder in cordon_holders(node) or input.target.user_cluster in taint_holders(node)
             return uncordon(node, holder, keep_exclusive=input.keeps_it)
 
         async with fenced(self._tools, input, defer=True) as attempt:
@@ -187,7 +179,7 @@ class NodeActivities(Activities):
             _, note = await self._patch(attempt, input.target, change, may_be_gone=True)
             is_continued = input.fence.continues_earlier_run
             others = await self._release_others(attempt, input.target) if is_continued else []
-        return StepResult(note=as_line(note, *others), typed_is_idle=not (was_held or others))
+        return StepResult(note=as_line(note, *others), typed_is_idle=not (was_holder or others))
 
     @step(
         "let survivors start on {target.node}",
@@ -199,7 +191,7 @@ class NodeActivities(Activities):
         """Until the step is cancelled, lift this replacement's cordon whenever a survivor's pod waits for a node.
 
         The failed pod can then start, too. The other steps notice that, and roll back or evict the pod again. So an
-        uncordon is always safe, and does not take the run's lock.
+        uncordon is always safe, and is not fenced.
         """
         target, cluster = input.target, self._tools.cluster
 
@@ -358,8 +350,8 @@ class NodeActivities(Activities):
         must_be_unscheduled(successor, target)
         return StepResult()
 
-    async def _reserve(self, attempt: Attempt, input: StepInput) -> str:
-        """Reserve the node if it is free or its holder is gone; return the user cluster that then holds it."""
+    async def _try_to_lock(self, attempt: Attempt, input: StepInput) -> str:
+        """Lock the node if it is free or its holder is gone; return the user cluster that then has the lock."""
         tools, target = self._tools, input.target
         ours = {
             EXCLUSIVE: target.user_cluster,
@@ -376,13 +368,17 @@ class NodeActivities(Activities):
 
         async with tools.questions:  # all waiting replacements see the free node at the same time
             node = await guarded_patch(tools, attempt, NODE, target.node, None, change=decide)
-            is_taken = exclusive_holder(node) != target.user_cluster
-            if node and is_taken and await release_from_gone_holders(tools, node, but=target.user_cluster):
+            has_lock = exclusive_holder(node) == target.user_cluster
+            if (
+                node
+                and not has_lock
+                and await release_from_gone_holders(tools, node, but=target.user_cluster)
+            ):
                 node = await guarded_patch(tools, attempt, NODE, target.node, None, change=decide)
         return exclusive_holder(node)
 
     async def _release_others(self, attempt: Attempt, target: ReplacementTarget) -> list[str]:
-        """Release all other nodes that this user cluster holds. That is safe: it has only one run at a time."""
+        """Release this user cluster's other nodes. That is safe: it has only one run at a time."""
         notes = []
         for node in await self._tools.cluster.find(replace(NODE, is_only_metadata=True)):
             name = node.name

@@ -3,9 +3,8 @@
 The activity's heartbeat lists the receivers that are done, so that a retry skips them. Addresses and keys stay in the
 worker's settings, and never enter a workflow history.
 
-A *notice* tells people that a run waits for them, or how the run has ended. Its `choices` are the possible answers,
-such as `approve`. A choice that `needs_token` gets no command, because the run accepts that answer only through the
-HTTP API, which verifies the person's name.
+A choice that `needs_token` gets no command, because the run accepts that answer only through the HTTP API, which
+verifies the person's name.
 """
 
 from datetime import timedelta

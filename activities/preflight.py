@@ -2,9 +2,6 @@
 
 A refusal is data: a name, the evidence and a remedy. All refusals are collected before any is shown, so that a person
 can fix them together (docs/contributors/safety.md#the-runbook, step 1).
-
-This is the first step of a replacement. It observes etcd, finds the failed member, and returns the plan that a person
-can approve. Where an experiment is more reliable than a prediction, a check starts a short-lived *trial Pod*.
 """
 
 from dataclasses import replace

@@ -1,13 +1,10 @@
-"""Creates, closes and deletes the record: the ConfigMap that locks an etcd cluster for one replacement or recovery.
+"""Creates, closes and deletes the record of a replacement or a recovery.
 
 The record is *claimed* before the first change, and from then on has the run's progress. A finished run deletes the
 record. An incomplete run *closes* it: the record stays, with the outcome and its reason, for the run that resumes.
 
-An attempt of a step may change the cluster only while the record names that attempt. `fenced` writes that name, with a
-*lease*: the time `until` which the attempt may send changes. So a takeover or a deletion first waits for the end of the
-lease. A step's `input.fence` identifies its run and its phase, and lists the earlier runs that the run resumes. A run
-*holds* while it waits for a person. The last step also reports etcd's health, because the run's outcome must not
-contradict that health.
+An attempt may send changes until its lease in the record ends, so a take-over or a deletion first waits for that time.
+The last step also reports etcd's health, because the run's outcome must not contradict that health.
 """
 
 from datetime import timedelta

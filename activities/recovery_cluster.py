@@ -3,10 +3,7 @@
 The members are observed again after a hold or an interruption, because the target has only what the plan has seen. The
 recovered cluster is verified before its clients are started.
 
-The *target* has the members, their volumes and their nodes, and a *hold* is a run's wait for a person. The *switch* is
-the step that puts the restored data in the place of each volume's old data. A *recovery Pod* is our Pod on a member's
-volume. A node is *lost* if it is not Ready or was deleted. `fenced` takes the run's lock, a ConfigMap, so that a stale
-attempt changes nothing; a change counts as in flight from `check_before_change` until `settled`.
+A node is *lost* if it is not Ready or was deleted.
 """
 
 import asyncio

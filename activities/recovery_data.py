@@ -1,15 +1,12 @@
-"""The steps of a recovery on the members' volumes, which they reach through one *recovery Pod* for each member.
+"""The steps of a recovery on the members' volumes, which they reach through one recovery Pod for each member.
 
-A restore examines the data on every volume, chooses the *source*, restores the source's snapshot beside each member's
-data, and then *switches*: it moves the old data aside, and the restored data into its place. The old data is *kept*
-until `--undo` switches back to it, or `--delete-old-data` deletes it. A member *serves* if it is part of a quorum.
+A restore examines the data on every volume, chooses the source, restores the source's snapshot beside each member's
+data, and then switches. The old data is kept until `--undo` switches back to it, or `--delete-old-data` deletes it.
 
-The *target* has the members and what the steps have found so far; a step returns the changed target to the workflow. A
-*candidate* is data from which etcd could be restored: that of a member, or a file. To *open* a candidate is to start
-etcd on a copy of it, inside a recovery Pod. A log's *fingerprint* changes whenever the member writes, and so shows that
-an examination is stale. `mount` starts a member's recovery Pod if necessary, and `with_few_attempts` ends the retries
-of a command that keeps failing. `fenced` takes the run's *record*, the ConfigMap that locks the etcd and has the run's
-phase, so that a stale attempt changes nothing. The functions of `verdicts` decide without I/O.
+The target also has what the steps have found so far; a step returns the changed target to the workflow. A *candidate*
+is data from which etcd could be restored: that of a member, or a file. To *open* a candidate is to start etcd on a copy
+of it, inside a recovery Pod. A log's *fingerprint* changes whenever the member writes, and so shows that an examination
+is stale.
 """
 
 import asyncio

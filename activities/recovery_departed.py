@@ -1,18 +1,14 @@
 """The activities that add members to an etcd which still has its quorum.
 
-A replica has *departed* if it has no voting member. Its volume is compared with the data of the remaining *voters*, and
+A replica has *departed* if it has no voting member. Its volume is compared with the data of the remaining voters, and
 its pod is *held*: deleted, but kept from being created again by a finalizer. Its old data is moved aside, and a learner
-starts on the volume in a *learner Pod* of ours. After the promotion, the *hand-over* moves the new voter into the
-replica's own pod, once the *guard* has found that the quorum can spare the voter for that time.
+starts on the volume in a learner Pod. After the promotion, the hand-over follows once the *guard* has found that the
+quorum can spare the voter for that time.
 
 A learner does not count for the quorum, so the voters keep theirs whatever happens to its pod. Every decision rests on
 the leader's member list, never on the answer to a change.
 
-The *target* has what the plan has fixed, and its `addition` lists the voters and the departed pods. `mount` reaches a
-volume through a *recovery Pod* of ours; a volume that `is_exclusive` can be mounted only once its own pod is stopped.
-`fenced` takes the run's *record*, the ConfigMap that locks the etcd, so that a stale attempt changes nothing. A change
-counts as in flight from `check_before_change` until `settled`. `with_few_attempts` ends the retries of a command that
-keeps failing.
+A volume that `is_exclusive` can be mounted by a recovery Pod only once its own pod is stopped.
 """
 
 from contextlib import AsyncExitStack, suppress

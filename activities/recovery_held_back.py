@@ -6,10 +6,6 @@ publishes every pod, so that the members find each other.
 
 A *doubtful voter* runs without sound data, and so votes for anybody. While one exists, no member with an older log
 starts before the members with the newest log have had their chance to elect a leader.
-
-Data is *sound* if it is not damaged. The *target* has what the plan has fixed: the pods to start, the doubtful voters
-and, after a scale-down, the former number of `replicas`. `fenced` takes the run's lock, a ConfigMap, so that a stale
-attempt changes nothing.
 """
 
 import asyncio

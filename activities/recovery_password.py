@@ -1,18 +1,16 @@
 """The activities that give root the password of the Secret. They change no key, and restore nothing.
 
 etcd stores root's password in its data, and a container keeps the password with which it has started, so both can
-differ from the Secret. The examination tries the logins from a *recovery Pod*, a Pod of ours that mounts a member's
-volume and reads the Secret anew. The password is then set through a pod that can still log in. If there is no such pod,
-stopped members run in *maintenance Pods*, in which root logs in with a one-time certificate.
+differ from the Secret. The examination tries the logins from a recovery Pod, which reads the Secret anew. The password
+is then set through a pod that can still log in. If there is no such pod, stopped members run in *maintenance Pods*, in
+which root logs in with a one-time certificate.
 
 A preStop hook of an image's start scripts leaves a *marker* on the volume that says that the member was removed. The
 scripts delete the data at the next start, so the marker is deleted before a stopped member starts again.
 
-The *target* has what the plan has fixed, and `change_of` returns its part about the password. That part names the pod
-that can still log in (`through`), or else the pods in which etcd is `stopped`, of which the `maintained` run in
-maintenance Pods. etcd is stopped inside its pod by an image that cannot be pulled. `fenced` takes the run's lock, a
-ConfigMap, so that a stale attempt changes nothing; a change counts as in flight from `check_before_change` until
-`settled`.
+`change_of` returns the target's part about the password. That part names the pod that can still log in (`through`), or
+else the pods in which etcd is `stopped`, of which the `maintained` run in maintenance Pods. etcd is stopped inside its
+pod by an image that cannot be pulled.
 """
 
 import asyncio

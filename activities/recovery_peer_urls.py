@@ -4,10 +4,7 @@ If these pods have a quorum of their own, `update_peer_urls` is the whole proced
 URLs. The original cluster may still run at the old URLs, so that restore first *blocks* etcd, to stop the members
 without a change to that cluster. The block is a directory `proxy` in the data directory, on which etcd fails to start.
 
-The *target* has what the plan has fixed, and its *renaming* lists each member's old and new URLs. `as_pods` makes
-`etcdctl` use the pods' own credentials, and not root's Secret. `mount` reaches a volume through a Pod of ours. `fenced`
-takes the run's lock, a ConfigMap, so that a stale attempt changes nothing; `RecordGone` means that somebody has deleted
-that ConfigMap.
+The target's *renaming* lists each member's old and new URLs.
 """
 
 import asyncio

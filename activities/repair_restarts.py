@@ -9,12 +9,9 @@ step has also listed the *stale* pods: by name, the UID of each pod that has to 
 3. `plan_return_of_members`, after each restart in which a pod's preStop hook has removed its member from the cluster.
 4. `verify_repair`, at the end of the repair.
 
-If somebody reverts the edit, or resumes a *healer* (a tool such as Argo CD, which would revert it), no further serving
-member is stopped, and the workflow waits for a person.
+If somebody reverts the edit or resumes a healer, no further serving member is stopped, and the run holds.
 
-A *repair* is a recovery that restores no data. `repair_in` reads its plan from the *target*, which every step gets. The
-`failed` pods are those that the edit is to cure, and `revision` is the StatefulSet's revision with the edit. `fenced`
-takes the run's lock, a ConfigMap, so that a stale attempt changes nothing.
+The `failed` pods are those that the edit is to cure, and `revision` is the StatefulSet's revision with the edit.
 """
 
 from collections.abc import Sequence

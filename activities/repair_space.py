@@ -2,15 +2,10 @@
 
 https://etcd.io/docs/v3.5/op-guide/maintenance/#space-quota
 
-The compaction discards the *history*, the earlier revisions of all keys, and cannot be undone. A defragmentation blocks
-its member, so it passes the same guard as a stop of that member. It is *dangerous* if the memory limit or the liveness
-probe could end the member meanwhile, or if a blocked leader would let leases expire. A recovery Pod beside the member
-mounts its volume, to take the snapshot and to measure the disk.
-
-
-These steps belong to a *repair*, a recovery that restores no data. The *target* has what the plan has fixed, such as
-the quota. The *guard* lets a member stop only while the other voters keep the quorum. A *recovery Pod* is a Pod of
-ours. `fenced` takes the run's lock, a ConfigMap, so that a stale attempt changes nothing.
+The compaction discards the history, and cannot be undone. A defragmentation blocks its member, so it passes the same
+guard as a stop of that member. It is *dangerous* if the memory limit or the liveness probe could end the member
+meanwhile, or if a blocked leader would let leases expire. A recovery Pod beside the member mounts its volume, to take
+the snapshot and to measure the disk.
 """
 
 import asyncio

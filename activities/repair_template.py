@@ -5,14 +5,12 @@ set in one patch, and other steps restart the pods. An annotation keeps the form
 the controller would then restart no pod.
 
 An *edit* changes one field of the template or of a ConfigMap. A *suspension* is an edit that lasts only until every
-member serves, such as a removed probe; an annotation lists the suspensions. A *healer* is a tool, such as Argo CD, that
-would revert the edits, and that a person has to pause first. A chart's variable `ETCD_DISASTER_RECOVERY` makes a pod
-delete its data if it starts without healthy peers. Such a pod also writes a *marker* file, which makes every later pod
-delete its data. So the marker is removed before that variable is turned on again.
+member serves, such as a removed probe; an annotation lists the suspensions. A person has to pause any healer first. A
+chart's variable `ETCD_DISASTER_RECOVERY` makes a pod delete its data if it starts without healthy peers. Such a pod
+also writes a *marker* file, which makes every later pod delete its data. So the marker is removed before that variable
+is turned on again.
 
-A *repair* is a recovery that restores no data. `repair_in` reads its edits from the *target*, which has what the plan
-has fixed. `fenced` takes the run's lock, a ConfigMap, so that a stale attempt changes nothing. The patch `disowning`
-gives up our managed fields, so that a later server-side apply, as by Helm, has no conflict.
+The patch `disowning` gives up our managed fields, so that a later server-side apply, as by Helm, has no conflict.
 """
 
 from collections.abc import Sequence

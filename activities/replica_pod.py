@@ -4,11 +4,8 @@ They belong to the runbook's procedure. The failed pod stays until its member is
 `--initial-cluster-state=existing` only then: an earlier pod could start without the data, and its member would rejoin
 without its votes. For the same reason no rollout may restart the new pod, which is therefore labelled as up to date.
 
-The *runbook* is the procedure that edits the StatefulSet and cordons the node. The *target* has the pod (`replica`) and
-the node that the plan has fixed, and a *survivor* is a member that stays. Only a node selector ties the new pod to its
-node: `recreate_on_node` puts that selector into the template, and `unpin_when_created` removes it once the pod exists.
-`fenced` takes the run's lock, a ConfigMap, so that a stale attempt changes nothing. `guarded_edit` sets `OnDelete` and
-`existing` again if somebody reverts them.
+Only a node selector ties the new pod to its node: `recreate_on_node` puts that selector into the template, and
+`unpin_when_created` removes it once the pod exists.
 """
 
 from datetime import timedelta

@@ -8,13 +8,7 @@ after the eviction, and is normally not scheduled yet.
 Without a claim a restart may cost a pod its data. So only the replaced pod on a hostPath is restarted, on its own node.
 While a survivor is down, a restart would cost the quorum. The pods then keep `existing`, which does no harm.
 
-A *survivor* is a member that is not replaced. The *guard* allows a restart only while the other members keep the
-quorum, and a new pod could start.
-
-The *target* has what the plan has fixed: the replaced pod (`replica`), and the flag's two texts, `original` and
-`existing`. Its volume `follows_replica` if it is a claim. `fenced` takes the run's lock, a ConfigMap, so that a stale
-attempt changes nothing. To *adopt* a pod is to label it with the template's revision, so that no rollout restarts that
-pod.
+To *adopt* a pod is to label it with the template's revision, so that no rollout restarts that pod.
 """
 
 import asyncio
@@ -67,7 +61,7 @@ class RestartActivities(Activities):
     async def restart_replaced_pod(self, input: NewMemberInput) -> LeftInPlace:
         """Delete each pod that has `existing` from this run, by UID, and wait until its member votes in a quorum.
 
-        Done if no pod has that flag, or if a survivor is down. The node's reservation is then released, because no
+        Done if no pod has that flag, or if a survivor is down. The node's lock is then released, because no
         later step needs the node.
         """
         target = input.target

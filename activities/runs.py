@@ -1,12 +1,8 @@
 """The activities that ask Temporal about workflow runs, or cancel one. None changes a Kubernetes cluster or etcd.
 
 A run uses them to end as cancelled, and to learn after a workflow reset how far it had come. That progress is in the
-*record*, the ConfigMap that locks the etcd for one run. The workflow that replaces the members of many clusters uses
-them to find and await replacements that are not its children.
-
-A *user cluster* is the namespace of one etcd. A step's attempt may change the cluster until its *lease* in the record
-ends. The record's `furthest` is the furthest phase that the run has reached, and its `target` or `recovery` has the
-objects that the plan has fixed.
+record. The workflow that replaces the members of many clusters uses them to find and await replacements that are not
+its children.
 """
 
 import asyncio

@@ -4,11 +4,9 @@ After the removal the cluster tolerates no further failure until the new member 
 data in that time, the user cluster is restored from this file. So a member is removed only after a snapshot with a
 valid checksum is on another machine than theirs (docs/concepts/snapshot.md).
 
-A *survivor* is a member that stays, and the *user cluster* is etcd's namespace. The snapshot is first saved in the
-*utility Pod*, our Pod on the failed member's volume, and then copied to the worker's disk. If nobody has named a
-snapshot directory, and the verified file is safe in that Pod, the removal does not wait for the copy: `take_snapshot`
-returns `to_copy`, and `copy_snapshot` runs beside the later steps. `fenced` takes the run's *record*, the ConfigMap
-that locks the etcd, so that a stale attempt fails.
+The snapshot is first saved in the utility Pod, and then copied to the worker's disk. If nobody has named a snapshot
+directory, and the verified file is safe in that Pod, the removal does not wait for the copy: `take_snapshot` returns
+`to_copy`, and `copy_snapshot` runs beside the later steps.
 """
 
 import asyncio

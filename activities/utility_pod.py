@@ -1,15 +1,12 @@
-"""Steps 6 and 8 of the runbook: create and delete the utility Pod, which mounts the failed member's volume.
+"""Steps 6 and 8 of the runbook: create and delete the utility Pod.
 
-The snapshot is saved in this Pod, and the *wipe*, which empties the member's data directory, runs in it. The *runbook*
-is the procedure that evicts the failed pod. The other procedure, in place, usually does both in the new member's Pod.
+A replacement in place usually takes the snapshot and wipes the volume in the learner Pod instead.
 
 The Pod is created before the eviction, while a rollback is still possible. It keeps a movable volume on the node, and
 it reveals a bad image, a missing Secret or a volume that cannot attach early enough. It terminates within a second,
 unlike the Pod in the vendor's runbook, which ignores SIGTERM and takes 32 s.
 
-The *target* has the pod, the node and the volume that the plan has fixed. `fenced` takes the run's lock, a ConfigMap,
-so that a stale attempt changes nothing. Only a first attempt in an undisturbed run `is_deferred`: it takes the lock at
-its first change, and no earlier attempt can have created the Pod.
+Only a first attempt in an undisturbed run `is_deferred`, so no earlier attempt can then have created the Pod.
 """
 
 from datetime import timedelta

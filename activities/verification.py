@@ -1,11 +1,9 @@
 """The last check of a replacement: etcd has its voters, all have the same data, and the run has left nothing behind.
 
-The step asks the new member and the *survivors* (the members that stayed) for their status, the member list and a hash
-or a sample of their keys. It asks Kubernetes whether every temporary edit and Pod of the run is gone.
+The step asks the new member and the survivors for their status, the member list and a hash or a sample of their keys.
+It asks Kubernetes whether every temporary edit and Pod of the run is gone.
 
-The *target* has what the plan has fixed: the new member's pod (`replica`), the removed member's ID, and the number of
-voters. The *record* is the ConfigMap that locks the etcd for the run, and has instructions for continuing by hand. The
-result also says whether the snapshot from before the removal is gone (`loss`), or cannot be seen from this worker
+The result also says whether the snapshot from before the removal is gone (`loss`), or cannot be seen from this worker
 (`doubt`).
 """
 

@@ -1,13 +1,12 @@
 """Watches the whole etcd during a replacement in place, for two harms that the stopped pod of the failed member can do.
 
 A finalizer *holds* that pod, so it is never Ready. With `OrderedReady`, the StatefulSet then re-creates no later pod,
-and a lost pod of a *survivor* (a member that stays) would cost the quorum. So `look_after_etcd`, the *guard*, runs
-beside the steps and creates such a pod. The finalizer would also block the deletion of the StatefulSet or its
-namespace. So the guard returns if it sees such a deletion, and `let_go_of_deleted_etcd` removes the finalizer.
+and a lost pod of a survivor would cost the quorum. So `look_after_etcd`, the *guard*, runs beside the steps and creates
+such a pod. The finalizer would also block the deletion of the StatefulSet or its namespace. So the guard returns if it
+sees such a deletion, and `let_go_of_deleted_etcd` removes the finalizer.
 
-A replacement *in place* runs the new member in a Pod of ours, and edits no StatefulSet. Its *target* names the members'
-pods, and its *record* is the ConfigMap that locks the etcd. A survivor's pod is created from the StatefulSet revision
-that the pod last ran, so that a changed template reaches no member while another member is down.
+A survivor's pod is created from the StatefulSet revision that the pod last ran, so that a changed template reaches no
+member while another member is down.
 """
 
 import asyncio

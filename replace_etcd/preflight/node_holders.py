@@ -1,4 +1,4 @@
-"""Reports which replacements hold a node: for the failed pod's node in the plan, and for every node in `doctor`."""
+"""Reports the holders of a node: for the failed pod's node in the plan, and for every node in `doctor`."""
 
 from replace_etcd.kubernetes.edits import cordon
 from replace_etcd.kubernetes.edits.out_of_service import KEY, TAINT_PREFIX, taint_holders, taint_removal
@@ -22,23 +22,23 @@ REMEDIES = {
 }
 
 
-def check_node_holders(held: list[tuple[Node, Holder]], resumption: Resumption) -> list[Check]:
-    """Report the other replacements that hold the node. Refuse if a cordon stays that the new pod would wait for."""
+def check_node_holders(holders: list[tuple[Node, Holder]], resumption: Resumption) -> list[Check]:
+    """Report the node's other holders. Refuse if a cordon stays that the new pod would wait for."""
     checks = []
-    for node, holder in held:
+    for node, holder in holders:
         blocks = holder.state is HolderState.UNFINISHED and node.is_ready
         verdict = resumption.refuse_unless_removed if blocks else Check.warn
         checks.append(verdict(NAME, _evidence(node, holder), _remedy(node, holder)))
     return checks
 
 
-def report_holders(held: list[tuple[Node, Holder]]) -> list[Check]:
+def report_holders(holders: list[tuple[Node, Holder]]) -> list[Check]:
     """Report every holder of every node."""
     checks = [
         Check.ok(NAME, _evidence(node, holder))
         if holder.state is HolderState.ACTIVE
         else Check.warn(NAME, _evidence(node, holder), _remedy(node, holder))
-        for node, holder in held
+        for node, holder in holders
     ]
     return checks or [Check.ok(NAME, "every node is free for a replacement")]
 

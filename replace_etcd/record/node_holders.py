@@ -1,8 +1,9 @@
-"""Finds out which replacements hold a node, and releases the node from holders that are provably gone.
+"""Finds out what has become of a node's holders, and releases the node from those that are provably gone.
 
-A replacement holds a node by annotations: the lock, its share of the cordon, and its share of the out-of-service taint.
-Nothing in Kubernetes removes them if the run is terminated, or if its namespace is deleted together with the record. A
-cordon keeps a pod from starting on data that must not serve, so every doubt leaves the node as it is.
+A *holder* is a replacement with annotations on the node: for the node's lock, or for its share of the cordon or of the
+out-of-service taint. Nothing in Kubernetes removes them if the run is terminated, or if its namespace is deleted
+together with the record. A cordon keeps a pod from starting on data that must not serve, so every doubt leaves the node
+as it is.
 """
 
 import logging
@@ -33,7 +34,7 @@ _LOG = logging.getLogger(__name__)
 
 
 class HolderState(Enum):
-    """What has become of the replacement that holds a node."""
+    """What has become of a holder's run."""
 
     ACTIVE = "active"
     GONE = "gone"  # nobody will release the node, and nothing needs its cordon
@@ -44,7 +45,7 @@ class HolderState(Enum):
 
 @dataclass(frozen=True)
 class Holder:
-    """A user cluster whose replacement holds a node."""
+    """A user cluster whose replacement has locked, cordoned or tainted a node."""
 
     user_cluster: str
     state: HolderState

@@ -45,7 +45,7 @@ async def keep_cordoned(tools: Toolbox, permit: ChangePermit, target: Replacemen
 
 
 def cordon_holders(node: Node) -> dict[str, str]:
-    """Return the node's cordon annotations, one for each replacement that holds the cordon."""
+    """Return the node's cordon annotations, one for each holder."""
     return {key: value for key, value in node.annotations.items() if key.startswith(HOLDER_PREFIX)}
 
 
