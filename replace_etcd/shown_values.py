@@ -10,13 +10,14 @@ from dataclasses import dataclass
 
 from pydantic import ValidationError
 
-from replace_etcd.models import stored_failures, stored_kept_data, stored_texts
+from replace_etcd.models import changed, stored_failures, stored_kept_data, stored_texts
 from replace_etcd.models.advice import Line
 from replace_etcd.models.commands import Command
-from replace_etcd.models.failure import Failure
+from replace_etcd.models.etcd_diagnosis import EtcdDiagnosis
+from replace_etcd.models.failure import Failure, as_line
 from replace_etcd.models.internal import Excerpt
 from replace_etcd.models.janitor import Restored
-from replace_etcd.models.plan import Check, Plan
+from replace_etcd.models.plan import Check, Plan, Verdict
 from replace_etcd.models.remedy import Remedy
 from replace_etcd.models.result import Outcome, Progress, ReplacementResult, Step
 from replace_etcd.models.situation import Situation
@@ -66,11 +67,13 @@ def _whole_remedy(told: Situation) -> Remedy | None:
 
 
 def with_new_member(told: Situation, result: ReplacementResult | None) -> Situation:
-    """Put what a replacement has achieved before what the replacement leaves."""
+    """Put what a replacement has achieved before its warnings, and before what the replacement leaves."""
     if not (result and result.outcome is Outcome.REPLACED and result.old_member_id and result.new_member_id):
         return told
     replaced = f"{result.replica}: member {result.old_member_id} was replaced by {result.new_member_id}"
-    return told.model_copy(update={"stays": [replaced, *told.stays]})
+    achieved = Situation.of(replaced)
+    stays = [*filter(None, [told.what_happened]), *told.stays]
+    return changed(told, step="", cause=achieved.cause, typed_failure=achieved.typed_failure, stays=stays)
 
 
 def account_of_progress(progress: Progress) -> Account:
@@ -91,6 +94,16 @@ def commands_of(remedy: Remedy) -> list[Command]:
 def remedy_of(check: Check) -> Remedy:
     """Return the remedy of a check; its sentence is empty if the check has none."""
     return check.typed_remedy or (stored_texts.remedy(check) if check.remedy else Remedy.of(""))
+
+
+def without_diagnosis(check: Check, diagnosis: EtcdDiagnosis | None) -> Check:
+    """Return the check for a medium that has just shown the diagnosis, which a check's evidence may quote."""
+    if diagnosis is None or check.verdict is Verdict.OK or not diagnosis.summary:
+        return check
+    of_members = {str(member) for member in diagnosis.failed if str(member) in diagnosis.summary}
+    own = [each.replace(diagnosis.summary, "").strip() for each in check.statements if each not in of_members]
+    statements = [*filter(None, own)] or ["see the diagnosis above"]
+    return changed(check, evidence=as_line(*statements), typed_statements=statements)
 
 
 def left_by(run: ReplacementResult | Restored | None) -> list[Failure]:

@@ -11,7 +11,7 @@ from replace_etcd.models.ending import Quotation
 from replace_etcd.models.failed_replicas import FailedReplica, Stage
 from replace_etcd.models.large_database import estimates
 from replace_etcd.models.phase import Phase
-from replace_etcd.models.plan import SNAPSHOT, Check, Plan, Verdict, has_passed
+from replace_etcd.models.plan import SNAPSHOT, TEMPLATE_CHANGE, Check, Plan, Verdict, has_passed
 from replace_etcd.models.target import ReplacementTarget
 
 MOST_NAMES = 4
@@ -32,7 +32,11 @@ def changes_of(plan: Plan) -> list[str]:
     if target.leaves_ready_node:
         changes = [
             f"try a new volume for {target.replica}",
-            *([f"move the leadership away from {target.replica}"] if target.moves_on_request else []),
+            *(
+                [f"move the leadership away from {target.replica}"]
+                if target.moves_on_request and not target.is_removed
+                else []
+            ),
             *removal,
             _leaving_volume(target.claim, target.volume_to_leave),
             f"{add}, on the new volume",
@@ -53,7 +57,22 @@ def changes_of(plan: Plan) -> list[str]:
         changes = [add]
     changes += [f"replace {each.replica} in the same way" for each in target.other_members]
     duration = estimates(plan.target_for_steps(target).database_bytes, "the new member is a voter")
-    return [*changes, target.procedure.describe_temporary_changes(target), *duration]
+    return [
+        *changes,
+        target.procedure.describe_temporary_changes(target),
+        *_no_rollout(plan, target),
+        *duration,
+    ]
+
+
+def _no_rollout(plan: Plan, target: ReplacementTarget) -> list[str]:
+    """The plans of releases up to 0.8.0 have this as a warning."""
+    is_exposed = any(
+        (check.name, check.verdict) == (TEMPLATE_CHANGE, Verdict.OK) and check.remedy for check in plan.checks
+    )
+    return (
+        [f"rely on you not to upgrade, restart or sync {target.stateful_set} meanwhile"] if is_exposed else []
+    )
 
 
 def _leaving_volume(claim: str, volume: str) -> str:

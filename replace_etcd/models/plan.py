@@ -27,6 +27,8 @@ SNAPSHOT = "snapshot"
 """The name of the check that passes only if the worker takes snapshots."""
 PROCEDURE = "procedure"
 """The name of the check that says which procedure is used, and why. A short plan shows that check, too."""
+TEMPLATE_CHANGE = "change of the pod template"
+"""The name of the check that passes with a remedy if nothing would keep a new rollout from the survivors."""
 Evidence = str | list[str]
 """One statement, or several. An empty statement is left out."""
 T = TypeVar("T")

@@ -38,11 +38,12 @@ def with_new_volume(target: ReplacementTarget, edits: Iterable[str] = (), cordon
     keep = f"set the reclaim policy of PersistentVolume {target.volume_to_leave} to Retain, and keep it"
     add = f"add {replica} there as a new member, and restore everything else"
     if target.leaves_ready_node:
+        leadership = "" if target.is_removed else f", and move the leadership away from {replica}"
         return [
             trial,
             *edits,
             utility,
-            f"check that all other members are healthy, and move the leadership away from {replica}"
+            f"check that all other members are healthy{leadership}"
             if target.moves_on_request
             else f"check that {replica} still fails",
             removal(target),

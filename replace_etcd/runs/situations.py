@@ -25,6 +25,8 @@ SURVEY = Remedy.of("see what each etcd needs now", ours("survey", failed=True))
 RETRY = Remedy.of(RESOLVE_RETRY)
 REPAIR_AND_RETRY = Remedy.of("repair the cause of this failure").followed_by(RETRY)
 
+ANOTHER_PROBLEM = "another problem"
+"""Sets what else is wrong apart from what a run has achieved."""
 CHECK_ORIGINAL = (
     "if a cluster still runs at the old peer URLs, diagnose it: copies acknowledge entries in place of its members,"
     " which can then crash or lag until its leader is restarted"

@@ -225,7 +225,7 @@ OF_A_RUNNING_MEMBER = [
     ),
 ]
 WITH_INTACT_DATA = [
-    refused("out-of-memory", out_of_memory, "OOMKilled", repair=by_the_diagnosis, restarted_by_repair=OTHERS),
+    refused("out-of-memory", out_of_memory, "OOMKilled", repair=by_the_diagnosis),
     refused(
         "killed-by-a-probe",
         killed_by_a_probe,

@@ -52,8 +52,6 @@ class Situation:
     """Consecutive situations of a group share one user cluster; each leaves it fit for the later ones."""
     repair: Callable[[ProductHarness], Awaitable[None]] | None = None
     """Ends the situation after its verdict."""
-    restarted_by_repair: tuple[str, ...] = ()
-    """Survivors that have to get the repaired template, too."""
     marks: tuple[pytest.MarkDecorator, ...] = ()
     in_ci: bool = False
 
@@ -91,7 +89,7 @@ async def produced(product, situation):
         yield before
         if situation.repair:
             await situation.repair(product)
-            expected = replace(situation, also_failed=situation.restarted_by_repair)
+            expected = replace(situation, also_failed=())
             await assert_promises_kept(product, expected, Played("", "refused"), before)
 
 

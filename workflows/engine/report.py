@@ -180,14 +180,14 @@ class RunReport(Generic[RequestT]):
 
         `reason` is the cause of the end, and `stays` says what the run has undone or leaves. If the last
         observation of etcd contradicts the outcome, the run fails as incomplete instead: `etcd.missing` has those
-        failed pods that ought to serve by now. A success begins with the members that have gone down meanwhile.
+        failed pods that ought to serve by now. A success ends with the members that have gone down meanwhile.
         """
         etcd = self._steps.etcd
         if etcd and etcd.missing and outcome in CLAIM_SERVICE:
             cause = f"{enumerated(etcd.missing)} {'does' if len(etcd.missing) == 1 else 'do'} not serve"
             self.fail(Outcome.LEFT_INCOMPLETE, cause, reason, *stays)
         if outcome is self.kind.success and self._why_down and etcd and etcd.failed:
-            reason = Failure.of(self._why_down, reason)
+            stays = (*stays, self._why_down.prefixed(situations.ANOTHER_PROBLEM))
         self.outcome = outcome
         self._reason = reason_from(reason, *stays)
         self._excerpt = excerpt_of(reason, *stays)

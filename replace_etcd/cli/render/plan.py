@@ -45,7 +45,7 @@ def print_plan(console: Console, plan: Plan, *, verbose: bool = False) -> None:
         )
     print_cluster(console, plan.cluster)
     print_changes(console, changes_of(plan))
-    print_findings(console, checks, offers_more=not verbose)
+    print_findings(console, checks, plan.diagnosis, offers_more=not verbose)
     for check in plan.refusals if is_needless else []:
         print_line(console, check.remedy, "bold green")
 
@@ -68,18 +68,27 @@ def print_plan_to_approve(
         _print_details(console, [], progress.actions, [pod for pod in progress.drained if pod.evict])
     print_cluster(console, progress.cluster)
     print_changes(console, overview.changes)
-    print_findings(console, progress.verdicts, offers_more=not verbose)
+    print_findings(console, progress.verdicts, progress.diagnosis, offers_more=not verbose)
     print_findings_of_replicas(console, overview.findings)
 
 
 def print_diagnosis(console: Console, diagnosis: EtcdDiagnosis | None) -> None:
-    """Print the cause of the failure and its remedy, then the end of each log in which no cause was recognised."""
+    """Print the causes, and the end of each log in which no cause was recognised; what members share, once."""
     if diagnosis is None:
         return
-    print_prose(console, diagnosis.summary, "bold")
-    for member in diagnosis.failed:
-        if member.log:
-            print_line(console, f"the last lines of the log of {member.pod}:")
+    if diagnosis.causes and len([*diagnosis.failed, *diagnosis.doubts, *diagnosis.slow]) > 1:
+        for cause in diagnosis.causes:
+            print_prose(console, cause.text, "bold")
+            for evidence in cause.evidence:
+                print_prose(console, evidence, label=Text("  "))
+        print_prose(console, diagnosis.state, "bold")
+    else:
+        print_prose(console, diagnosis.summary, "bold")
+    with_log = [member for member in diagnosis.failed if member.log]
+    for number, member in enumerate(with_log):
+        if any((each.finding, each.log) == (member.finding, member.log) for each in with_log[:number]):
+            continue
+        print_line(console, f"the last lines of the log of {member.pod}:")
         for line in member.log:
             print_line(console, f"  | {line}", "dim")
 
@@ -96,8 +105,14 @@ def print_changes(console: Console, changes: Sequence[str]) -> None:
         print_prose(console, change, label=Text("will  ", "cyan"))
 
 
-def print_findings(console: Console, checks: Sequence[Check], *, offers_more: bool = False) -> None:
-    """Print the procedure, the warnings, the refusals, and how many checks passed.
+def print_findings(
+    console: Console,
+    checks: Sequence[Check],
+    diagnosis: EtcdDiagnosis | None = None,
+    *,
+    offers_more: bool = False,
+) -> None:
+    """Print the procedure, the warnings, the refusals, and how many checks passed, below the `diagnosis`.
 
     If the first findings have left the screen by then, all findings are named once more.
     """
@@ -105,6 +120,7 @@ def print_findings(console: Console, checks: Sequence[Check], *, offers_more: bo
         if (check.name, check.verdict) == (PROCEDURE, Verdict.OK):
             print_prose(console, check.evidence, label=Text("how   ", "cyan"))
     findings = _worst_last([check for check in checks if check.verdict is not Verdict.OK])
+    findings = [shown_values.without_diagnosis(check, diagnosis) for check in findings]
     with console.capture() as captured:
         for check in findings:
             _print_check(console, check)

@@ -167,7 +167,9 @@ def print_ending(console: Console, ending: Ending, *, verbose: bool = False) -> 
         is_repair = names_of(procedure) is REPAIR
         which = "from before the repair" if is_repair else kinds.of_plan(plan).snapshot_origin
         kept = f"the snapshot {which} is {result.snapshot.path} on {result.snapshot.host}{result.snapshot.caveat}"
-        account = replace(account, stays=[*account.stays, kept])
+        # After a success, the last statement may be another problem, which the remedy is about.
+        stays = [kept, *account.stays] if ending.outcome in GOOD else [*account.stays, kept]
+        account = replace(account, stays=stays)
     print_lines(console, [told.typed_writes, state] if state else [], "bold")
     print_account(console, account, label)
     if verbose and result and plan and (target := plan.recovery or plan.target):

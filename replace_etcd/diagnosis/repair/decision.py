@@ -415,14 +415,18 @@ def _with_precautions(
 
 
 def _returns_to_serving(observed: Observation, repair: Repair, crashing: Sequence[str]) -> bool:
-    """Whether the repair only returns to a revision that members serve with, so that only the failed pods restart."""
+    """Whether the repair only returns to a revision that members serve with, so that only the failed pods restart.
+
+    A rollout that an earlier run has halted is still finished.
+    """
     if repair.space or repair.restarted or suspended_in(observed.stateful_set):
         return False
     if not repair.edits or any(edit.config_map for edit in repair.edits):
         return False
     templates, edited = templates_of(observed), edited_template(observed, repair.edits)
     proven = [each.name for each in templates.proven if templates.serving and each.template == edited]
-    return bool(proven) and all(observed.pods[pod].revision in proven for pod in crashing)
+    due = [*crashing, *(member.name for member in templates.serving if is_halted(observed.stateful_set))]
+    return bool(proven) and all(pod.revision in proven for name, pod in observed.pods.items() if name in due)
 
 
 def _probe_outruns_restarts(observed: Observation, hook_harm: str) -> bool:

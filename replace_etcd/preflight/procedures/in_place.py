@@ -17,7 +17,7 @@ from replace_etcd.kubernetes.shapes.known_shapes import accepts_learners
 from replace_etcd.kubernetes.shapes.pod_template import nothing_to_edit
 from replace_etcd.models.data_volume import PodVolume
 from replace_etcd.models.flag import FlagPlace
-from replace_etcd.models.plan import Check
+from replace_etcd.models.plan import TEMPLATE_CHANGE, Check, Verdict
 from replace_etcd.models.procedures import InPlace
 from replace_etcd.models.request import DrainMode, ReplacementRequest
 from replace_etcd.models.target import ReplacementTarget
@@ -195,8 +195,11 @@ class PlannedInPlace(PlannedProcedure):
 
 
 def _check_rollouts(manifest: Manifest) -> Check:
-    """Nothing is edited in place, so nothing keeps a rollout that somebody starts from the survivors."""
-    name = "change of the pod template"
+    """Nothing is edited in place, so nothing keeps a rollout that somebody starts from the survivors.
+
+    That holds for most StatefulSets, so it is no warning, but a line of the plan's changes.
+    """
+    name = TEMPLATE_CHANGE
     strategy = manifest.stateful_set.update_strategy
     if strategy.type == "OnDelete" or strategy.partition >= manifest.replicas:
         return Check.ok(name, "the update strategy restarts no pod")
@@ -207,8 +210,8 @@ def _check_rollouts(manifest: Manifest) -> Check:
     evidence = (
         "a change of the pod template during the run would restart a survivor while a member is missing"
     )
-    return Check.warn(
-        name, evidence, f"do not upgrade, restart or sync {manifest.name} until the run has ended"
+    return Check.of(
+        name, Verdict.OK, evidence, f"do not upgrade, restart or sync {manifest.name} until the run has ended"
     )
 
 

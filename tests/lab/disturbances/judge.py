@@ -71,8 +71,8 @@ def after_vote(progress, survivor):
             if is_needed
             else [f"the new member votes, but the run is {progress.outcome or progress.phase}"]
         )
-    is_named = progress.reason.startswith(survivor) and progress.situation.remedy
-    return [] if is_named else [f"the result does not begin with {survivor}, or has no next step"]
+    is_named = f"another problem: {survivor}" in progress.reason and progress.situation.remedy
+    return [] if is_named else [f"the result does not name {survivor} apart, or has no next step"]
 
 
 def meanwhile(timeline):

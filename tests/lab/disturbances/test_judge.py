@@ -110,9 +110,9 @@ def test_losses(promise, seen, reading, words):
 @pytest.mark.parametrize(
     ("outcome", "current", "reason", "remedy", "words"),
     [
-        ("replaced", None, "a hangs", ["replace a"], ""),
-        ("replaced", None, "c was replaced; a hangs", ["replace a"], "does not begin with a"),
-        ("replaced", None, "a hangs", [], "has no next step"),
+        ("replaced", None, "another problem: a hangs", ["replace a"], ""),
+        ("replaced", None, "a hangs", ["replace a"], "does not name a apart"),
+        ("replaced", None, "another problem: a hangs", [], "has no next step"),
         (None, "hand_over_member", "", [], ""),
         (None, "wait_for_voter", "", [], "the new member votes, but"),
     ],

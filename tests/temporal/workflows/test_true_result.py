@@ -1,4 +1,4 @@
-"""A result begins with a member that has gone down meanwhile, and offers no snapshot that is gone."""
+"""A result names a member that has gone down meanwhile apart, and offers no snapshot that is gone."""
 
 from temporalio.exceptions import ApplicationError
 
@@ -14,7 +14,7 @@ SNAPSHOT = Snapshot(host="worker", path="/snapshots/a.db", size=1, sha256="0", r
 GONE = ApplicationError("the snapshot is gone", type="SnapshotGone")
 
 
-async def test_survivor_that_has_gone_down_comes_first_with_the_next_step(scripted):
+async def test_survivor_that_has_gone_down_is_another_problem_with_its_next_step(scripted):
     counted = EtcdNow(voters=3, healthy=2, failed={"kube-etcd-0": "does not answer"})
     failure = Failure(
         cause="kube-etcd-0 cannot pull its image", remedies=[Remedy.of("roll the template back")]
@@ -23,8 +23,9 @@ async def test_survivor_that_has_gone_down_comes_first_with_the_next_step(script
     scripted.script.answers["verify_replacement"] = MembersSeen(members=VOTERS, etcd=diagnosed)
     scripted.script.answers["delete_replacement_record"] = StepResult(etcd=counted)
     result = await scripted.run()
-    assert (result.outcome, result.reason) == (Outcome.REPLACED, str(failure))
-    assert (result.situation.cause, result.situation.remedy) == (failure.cause, failure.remedies)
+    assert (result.outcome, result.reason) == (Outcome.REPLACED, f"another problem: {failure}")
+    assert (result.situation.cause, result.situation.remedy) == ("", failure.remedies)
+    assert result.situation.stays == [f"another problem: {failure.cause}"]
 
     scripted.script.answers["delete_replacement_record"] = StepResult(etcd=EtcdNow(voters=3, healthy=3))
     assert (await scripted.run()).reason == ""

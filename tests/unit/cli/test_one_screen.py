@@ -12,6 +12,7 @@ from replace_etcd.cli.render import text
 from replace_etcd.cli.render.plan import print_next_start, print_plan
 from replace_etcd.cli.render.progress import Narrator, ProgressView
 from replace_etcd.cli.render.replacements import print_ending, print_failed_replicas, print_steps
+from replace_etcd.diagnosis.next_action import assess
 from replace_etcd.models.data_volume import EmptyDir, HostPath
 from replace_etcd.models.ending import Quotation
 from replace_etcd.models.etcd_diagnosis import Cure, EtcdDiagnosis
@@ -22,10 +23,16 @@ from replace_etcd.models.overview import changes_of
 from replace_etcd.models.phase import Phase
 from replace_etcd.models.plan import NOTHING_TO_REPLACE, TAKE_SNAPSHOT, Check, DrainedPod, Resume, Verdict
 from replace_etcd.models.remedy import Remedy
-from replace_etcd.models.result import Outcome, Progress, ReplacementResult, Step
+from replace_etcd.models.result import Outcome, Progress, ReplacementResult, Snapshot, Step
+from replace_etcd.preflight.actions import with_new_volume
+from replace_etcd.preflight.facts import Manifest
+from replace_etcd.preflight.procedures.in_place import PlannedInPlace
+from replace_etcd.runs.situations import ANOTHER_PROBLEM, after
 from replace_etcd.runs.web_ui import refusal
 from replace_etcd.temporal.replacements import AttemptStatus, Ending
 from tests.support.scripted.script import PLAN, TARGET
+from tests.unit.diagnosis.installed import Installed, serves
+from tests.unit.diagnosis.observations import observation
 
 NOW = datetime(2026, 1, 1, tzinfo=UTC)
 COMMAND = """kubectl -n a patch statefulset kube-etcd -p '{"a":"b; c [d] :smile:"}' --to=$(echo $(date) x)"""
@@ -211,3 +218,55 @@ def test_node_whose_members_have_recovered_is_good_news(outcome, reason):
     lines = shown(print_failed_replicas, [row]) + shown(print_steps, [row.as_step()])
     assert ["etcd-1 has recovered" in line and "refused" not in line for line in lines] == [True, True]
     assert shown(print_ending, Ending(outcome, reason, result)) == [f"nothing is to be replaced: {reason}"]
+
+
+@pytest.mark.parametrize(
+    "evidence",
+    [
+        lambda diagnosis: diagnosis.summary,
+        lambda diagnosis: [*map(str, diagnosis.failed)],
+        lambda diagnosis: f"etcd is not whole. {diagnosis.summary}",
+    ],
+)
+@pytest.mark.parametrize("fates", [("damaged",) * 3, ("healthy", "damaged", "healthy")])
+def test_refusal_states_a_cause_once(fates, evidence):
+    diagnosis = assess(observation(fates))
+    check = Check.refuse("cause of the failure", evidence(diagnosis), REMEDY)
+    plan = REFUSED.model_copy(update={"diagnosis": diagnosis, "checks": [check]})
+    output = " ".join(shown(print_plan, plan, width=300))
+    assert (output.count("is damaged"), output.count(diagnosis.state), COMMAND in output) == (1, 1, True)
+    assert ("etcd is not whole." in output) == ("etcd is not whole." in check.evidence)
+
+
+@pytest.mark.parametrize("is_of_earlier_release", [False, True])
+def test_result_says_what_was_done_before_what_else_is_wrong(is_of_earlier_release):
+    problem = Failure(cause="etcd-1 does not start", remedies=[REMEDY]).prefixed(ANOTHER_PROBLEM)
+    situation = after(problem) if is_of_earlier_release else after("", problem)
+    snapshot = Snapshot(host="worker", path="/a.db", size=1, sha256="0", revision=5)
+    members = {"replica": "etcd-2", "old_member_id": "a", "new_member_id": "b"}
+    lines = shown(print_ending, ending(Outcome.REPLACED, situation=situation, snapshot=snapshot, **members))
+    assert lines[:4] == [
+        "replaced: etcd-2: member a was replaced by b",
+        "the snapshot from before the removal is /a.db on worker",
+        "another problem: etcd-1 does not start",
+        "next: repair the template:",
+    ]
+
+
+@pytest.mark.parametrize(("strategy", "lines"), [("RollingUpdate", 1), ("OnDelete", 0)])
+def test_danger_of_a_new_rollout_is_one_line_of_the_plan_and_no_warning(strategy, lines):
+    stateful_set = Installed().observation(serves(), serves(), serves()).stateful_set
+    stateful_set["spec"]["updateStrategy"] = {"type": strategy}
+    checks = PlannedInPlace().check_managers(Manifest(stateful_set, "etcd"))
+    output = shown(print_plan, PLAN.model_copy(update={"checks": checks}))
+    assert [line for line in output if "upgrade" in line or line.startswith("warn")] == lines * [
+        "will  rely on you not to upgrade, restart or sync kube-etcd meanwhile"
+    ]
+
+
+@pytest.mark.parametrize("is_removed", [False, True])
+def test_no_leadership_is_moved_away_from_a_member_that_does_not_exist(is_removed):
+    move = {"volume_to_leave": "pv", "node_ready": True, "moves_on_request": True, "is_removed": is_removed}
+    target = TARGET.model_copy(update=move)
+    for lines in (changes_of(PLAN.model_copy(update={"target": target})), with_new_volume(target)):
+        assert ("leadership" in str(lines)) is not is_removed

@@ -4,6 +4,7 @@ import pytest
 
 from replace_etcd.diagnosis.evidence.pending_changes import edited_template
 from replace_etcd.diagnosis.next_action import assess
+from replace_etcd.kubernetes.edits.halted_rollout import FORMER
 from replace_etcd.observation.value import NodeEvidence
 from tests.unit.diagnosis import examples as ex
 from tests.unit.diagnosis.installed import CONTAINER, KILLED, Installed, crashes, repair_for, serves
@@ -87,6 +88,14 @@ def test_members_that_serve_with_two_revisions_all_keep_running(log):
     etcd = upgrade(upgrade(Installed()), **NEWER)
     second = serves() | {"revision": 2}
     assert_returns(etcd.observation(OLD, OLD, second, second, crashes(log)), 2, ["etcd-4"])
+
+
+def test_rollout_that_a_run_has_halted_is_still_finished():
+    etcd = upgrade(upgrade(Installed()), **NEWER)
+    etcd.stateful_set["spec"]["updateStrategy"] = {"type": "OnDelete"}
+    etcd.stateful_set["metadata"]["annotations"] = {FORMER: '{"type":"RollingUpdate"}'}
+    assert_returns(etcd.observation(OLD, OLD, crashes(V2_STORE)), 1, ["etcd-2"])
+    assert etcd.repair(OLD, serves() | {"revision": 2}, crashes(V2_STORE)).rolls_out
 
 
 def test_member_that_has_survived_the_upgrade_keeps_running():
