@@ -1,4 +1,4 @@
-"""The *wipe* (step 7 of the runbook): empty the data directory of the removed member, and never another directory.
+"""The wipe (step 7 of the runbook): empty the data directory of the removed member, and never another directory.
 
 The step checks the preconditions that only the API server and the survivors know. The wipe command checks the others
 inside the utility Pod. If the target `has_one_pod`, the same Pod later runs the new member. If the cause of the failure
@@ -218,7 +218,7 @@ class OldDataActivities(Activities):
             return _not_deleted(target, f"{ATTEMPTS} attempts to delete it did not finish")
         async with fenced(self._tools, input, changes=False) as attempt:
             await attempt.check_before_change()
-            # Only the check is wanted: a late deletion is harmless, so no change counts as in flight.
+            # A stale attempt's deletion is harmless, so it does not count as a change in flight.
             attempt.settled()
             try:
                 answer = await self._delete(target)

@@ -128,7 +128,7 @@ class DeadNodeActivities(Activities):
         """Wait until the new pod has its volume and its container has started, then remove our out-of-service taint.
 
         The taint is removed earlier if the node answers. A container that fails is left to the next plan's diagnosis.
-        Idempotent: the only change is the removal of a taint that this user cluster holds.
+        Idempotent: the only change is the removal of this user cluster's share of the taint.
         """
         target = input.target
         turn_ends = time.monotonic() + TURN_SECONDS
@@ -252,7 +252,7 @@ class VolumeClaimActivities(Activities):
         volume for the claim that the StatefulSet creates next.
         """
         target = input.target
-        # If the run has edited the StatefulSet, `guarded_edit` makes that edit again when somebody reverts it.
+        # A revert of the run's edit of the StatefulSet would restart survivors.
         async with fenced(self._tools, input) as attempt, guarded_edit(self._tools, attempt, target):
             trial = NextVolume(self._tools, attempt, target)
             await self._must_have_no_member(target)

@@ -97,7 +97,7 @@ class LearnerPodActivities(Activities):
                 raise final_error(
                     target, failure if target.is_removed else failure.with_remedies(OTHER_PROCEDURE)
                 )
-            # If the volume may have the only copy of some writes, note in the lock that the wipe keeps the data.
+            # If the volume may have the only copy of some writes, note in the record that the wipe keeps the data.
             await note_history(attempt, input, ready)
         return ready
 
@@ -186,7 +186,7 @@ class LearnerPodActivities(Activities):
         return await lifecycle.create(self._tools, attempt, *wanted.manifests())
 
     async def _wait_at_gate(self, target: ReplacementTarget, pod: Pod, own: Pod) -> Pod:
-        """Return the Pod once each container has got as far as it can; raise with Kubernetes' reason otherwise."""
+        """Wait until each container runs or waits at the gate; raise with Kubernetes' reason otherwise."""
         name = pod.name
 
         def has_node(found: Pod | None) -> bool:

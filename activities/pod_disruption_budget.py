@@ -4,10 +4,8 @@ The runbook leaves the survivors without a PDB from step 2 to the end. Here a st
 from the eviction until everything is verified. The original PDB is not enough: it counts a Ready learner as healthy,
 and so would allow the eviction of a survivor. Only runs of release 0.3.0 or older delete the PDB.
 
-A *survivor* is a member that stays. The backup is stored in the *record*, the ConfigMap that locks the etcd for a run.
-`fenced` takes the record, so that a stale attempt changes nothing. With `defer`, it may do so only at the first change,
-so a step that reads the record calls `take_if_deferred` first. A PDB is *temporary* if a replacement has created it or
-made it strict.
+The backup is stored in the record, so a step that reads it calls `take_if_deferred` first. A PDB is *temporary* if a
+replacement has created it or made it strict.
 """
 
 from collections.abc import Callable
@@ -180,7 +178,7 @@ class PodDisruptionBudgetActivities(Activities):
 
     async def _may_lack_a_voter(self, target: ReplacementTarget, attempt: Attempt) -> bool:
         """Whether the PDB has to stay strict, because the new member may not be a voter yet."""
-        # `furthest` is the furthest phase that the run has reached, whatever a rollback has done since.
+        # A rollback does not set `furthest` back.
         if not depends_on_voters(target, attempt.furthest):
             return False
         try:

@@ -446,7 +446,7 @@ class RecoveryDataActivities(RecoveryActivities):
             pods = [volume.member.pod for volume in volumes if await volume.has_begun_to_switch()]
             unprepared = [volume.member.pod for volume in volumes if not await volume.is_prepared()]
             if verdicts.may_still_roll_back(restore_in(input.target), input.target.members, pods):
-                # `furthest` is the furthest phase reached, from which a later run decides whether to roll back.
+                # A later run decides by `furthest` whether to roll back.
                 await attempt.write_down(phase=Phase.STOPPING, furthest=Phase.STOPPING)
         return SwitchedVolumes(
             pods=pods, unprepared=unprepared, note=", ".join(pods) or "there is none", typed_is_idle=not pods

@@ -290,7 +290,7 @@ class RecoveryPasswordActivities(_PasswordActivities):
                     continue
                 try:
                     await stop_in_pod(self._tools, attempt, target, target.member(pod))
-                except NoProgress as error:  # etcd cannot spare this member, and so not the next either
+                except NoProgress as error:  # if the quorum needs this member, it needs the next member too
                     left.append(error.failure.prefixed(f"{pod} still has the old password"))
                     break
                 left.append(await self._start_again(attempt, target, pod))
@@ -356,7 +356,7 @@ class RecoveryPasswordActivities(_PasswordActivities):
     ) -> str:
         """Set the password through the stopped members, and return the step's note.
 
-        Only the end of its Pod stops an etcd, so each attempt has new Pods.
+        etcd in a maintenance Pod stops only when that Pod is deleted, so each attempt creates new Pods.
         """
         tools = self._tools
         await self._delete_pods(attempt, target)

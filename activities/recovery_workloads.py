@@ -1,15 +1,12 @@
 """The steps of a recovery on Kubernetes' objects: etcd's clients, the members' pods and claims, and the recovery Pods.
 
 A recovery stops the clients and the members by scaling them to 0, and keeps each former size in an annotation on the
-workload. If the target `keeps_pods`, etcd is stopped inside its pods instead. A *recovery Pod* mounts one member's
-volume for the run. A *lost* node is not Ready or was deleted, and a person has confirmed that its machine is off.
+workload. The target `keeps_pods` if the data would be deleted with the pods, or if a controller would revert the
+scaling. An image that cannot be pulled then stops etcd inside its pods. A *lost* node is not Ready or was deleted, and
+a person has confirmed that its machine is off.
 
-The *target* has the members, clients and nodes that the plan has fixed. It `keeps_pods` if the data would be deleted
-with the pods, or if a controller would revert the scaling. An image that cannot be pulled then stops etcd. A member
-that `needs_volume` starts on a new volume. `fenced` takes the run's *record*, the ConfigMap that locks the etcd, so
-that a stale attempt changes nothing. Under `OrderedReady`, the controller would start only the first member. So
-`start_members` creates all pods itself, with the record as their owner, and hands them to the StatefulSet once that is
-scaled back.
+Under `OrderedReady`, the controller would start only the first member. So `start_members` creates all pods itself, with
+the record as their owner, and hands them to the StatefulSet once that is scaled back.
 """
 
 from contextlib import suppress
@@ -316,7 +313,7 @@ class RecoveryWorkloadActivities(RecoveryActivities):
             and not is_owned_by_record(pod, self._tools.settings)
         )
         if pod is not None and (is_condemned or pod.is_terminating):
-            with suppress(Forbidden):  # the wait below then shows it
+            with suppress(Forbidden):  # the wait for the deletion then times out
                 node = pod.node_name
                 if node and not (await cluster.get(NODE, node) or Node()).is_ready:
                     return Failure(

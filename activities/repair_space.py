@@ -217,9 +217,8 @@ class RepairSpaceActivities(RecoveryActivities):
     async def _danger_on(self, target: RecoveryTarget, disk: ServingDisk, size: int) -> str:
         """Return why copying `size` bytes is dangerous, or nothing. The disk is measured only if its speed decides."""
         pod = disk.pod
-        if pod.container_spec(
-            disk.container
-        ).liveness_probe.is_http:  # a mesh makes that of every other request
+        # A mesh rewrites TCP and gRPC probes to HTTP.
+        if pod.container_spec(disk.container).liveness_probe.is_http:
             stateful_set = await read_stateful_set(self._tools, target)
             revisions = await revisions_of(self._tools.cluster, stateful_set, [pod])
             pod = as_stated(pod, template_of(pod.revision, stateful_set, revisions), disk.container)

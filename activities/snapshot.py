@@ -306,7 +306,7 @@ def _must_be_complete(checksum: TrailingChecksum, size: int) -> None:
 
 @contextmanager
 def _discarded_unless_resumed(file: SnapshotOnWorker) -> Iterator[None]:
-    """The part stays for the next attempt only if the API server does not answer, or if the worker stops."""
+    """Delete the incomplete file after an error, unless the API server has failed or the worker stops."""
     try:
         yield
     except BaseException as error:
@@ -321,7 +321,7 @@ def _directory_errors() -> Iterator[None]:
     """Turn errors of the worker's own disk into `SnapshotRefused`, since a retry would fail too."""
     try:
         yield
-    except TimeoutError:  # an OSError, but none of the disk
+    except TimeoutError:  # an OSError, but not caused by the disk
         raise
     except OSError as error:
         raise SnapshotRefused(f"the snapshot cannot be written on {host()}", said=str(error)) from error

@@ -5,13 +5,7 @@ flag and `updateStrategy: OnDelete` are set in one patch. The strategy is restor
 template, so the StatefulSet controller never restarts a pod (docs/contributors/safety.md#the-runbook, steps 3 and 8;
 https://kubernetes.io/docs/concepts/workloads/controllers/statefulset/#update-strategies).
 
-A run that fails after the member's removal *holds*: it waits for a person. Meanwhile `stand_guard` makes the edit again
-whenever somebody reverts it.
-
-The *target* has the original flag and strategy, as the plan has seen them. A *survivor* is a member that stays.
-`fenced` takes the run's *record*, the ConfigMap that locks the etcd, so that a stale attempt changes nothing; with
-`defer`, it may do so only at the first change. The record's `furthest` is the furthest phase that the run has reached,
-which a hold does not change.
+While a run holds after the member's removal, `stand_guard` makes the edit again whenever somebody reverts it.
 """
 
 from datetime import timedelta

@@ -70,7 +70,7 @@ class UtilityPodActivities(Activities):
                 pod = await lifecycle.create(self._tools, attempt, manifest)
             await lifecycle.until_started(self._tools, pod, READY_SECONDS)
             ready = await ContainerTrials(self._tools).of(target, pod, input.fence.first_run_id)
-            # If the volume may have the only copy of some writes, note in the lock that the wipe keeps the data.
+            # If the volume may have the only copy of some writes, note in the record that the wipe keeps the data.
             await note_history(attempt, input, ready)
         return ready
 

@@ -48,7 +48,7 @@ class WholeEtcdActivities(Activities):
     async def look_after_etcd(self, input: NodeGuardInput) -> Deletion:
         """Create each survivor's pod that the StatefulSet holds back. Returns only if the etcd is being deleted.
 
-        Each turn is an attempt, and so adds no event to the history.
+        After `TURN_SECONDS` the attempt fails and is retried, which adds no event to the history.
         """
         turn = asyncio.sleep(TURN_SECONDS)
         if why := await first_of(
@@ -110,7 +110,7 @@ class WholeEtcdActivities(Activities):
 
 
 def _is_lost(pod: Pod | None, revisions: dict[str, str]) -> bool:
-    """Whether a member's pod is gone or going, unless our finalizer keeps it. Notes the revision of a pod that stays.
+    """Whether a member's pod is gone or terminating, unless our finalizer keeps it. Otherwise note its revision.
 
     The revision of a pod that crashes is forgotten: whoever deletes such a pod wants it to get a corrected template.
     """

@@ -33,7 +33,7 @@ def losses_of(details: ReplacementDetails) -> list[str]:
 
 
 def leftovers_of(details: ReplacementDetails) -> list[str]:
-    """Return how etcd was at the end, what stays in the cluster, and what a person still has to do."""
+    """Return etcd's health at the end, what stays in the cluster, and what a person still has to do."""
     view = details.replacement
     result = details.result
     snapshot = details.snapshot

@@ -1,1 +1,1 @@
-"""What every procedure shares when it changes who serves: the guard of a stop, and the life of a learner Pod."""
+"""What all procedures share when they stop or add a member: the guard of a stop, and the life of a learner Pod."""

@@ -1,4 +1,4 @@
-"""Completes the repair that the diagnosis has derived with what only trials show."""
+"""Completes the repair that the diagnosis has derived, with the results of trials."""
 
 from collections.abc import Sequence
 

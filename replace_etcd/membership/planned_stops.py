@@ -1,4 +1,4 @@
-"""Which members a recovery would stop, and the trial of their successors, which refuses the plan."""
+"""Lists the members that a recovery would stop, and refuses the plan if one of them could not start again."""
 
 from collections.abc import Sequence
 

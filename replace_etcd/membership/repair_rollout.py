@@ -68,7 +68,7 @@ def reverted(stateful_set: StatefulSet) -> ChangeReverted:
 
 
 def _is_as_changed(stateful_set: StatefulSet, revision: str) -> bool:
-    """A rollback has no revision to insist on."""
+    """Whether rollouts are halted at this revision. A rollback passes no revision, and accepts any state."""
     is_halted = stateful_set.update_strategy.json == ON_DELETE
     return not revision or (is_halted and stateful_set.update_revision == revision)
 
@@ -89,7 +89,7 @@ class Restarts:
 
     @asynccontextmanager
     async def guarding(self, revision: str) -> AsyncIterator[None]:
-        """Keep `OnDelete` while a member is missing; afterwards, raise `ChangeReverted` if that took a patch."""
+        """Keep `OnDelete` while a member is missing; raise `ChangeReverted` afterwards if it was reverted."""
         tools, target = self.tools, self.target
 
         def restoring(found: StatefulSet | None) -> Patch:

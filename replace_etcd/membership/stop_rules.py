@@ -196,7 +196,7 @@ def _why_too_early(facts: StopFacts) -> Failure | None:
 
 
 def _why_script_deletes(facts: StopFacts, scripts: ScriptEffects) -> Failure | None:
-    """The script counts replicas, not members."""
+    """Return why the start script would delete the data. It counts its peers by replicas, not by members."""
     if not (facts.stateful_set and script_may_delete(facts)):
         return None
     if len(healthy_peers(facts)) < quorum(facts.target.voters):

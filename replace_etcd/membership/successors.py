@@ -1,6 +1,7 @@
 """Tries the pods in which members would start next. A plan and the guard of a stop make the same trial.
 
-What the identity may read is read, and the rest is tried. `OrderedReady` is no obstacle: the step creates the pod then.
+A trial replaces each read that the worker is not permitted to make. `OrderedReady` is no obstacle: the step creates the
+pod then.
 """
 
 from collections.abc import Collection, Iterable, Sequence

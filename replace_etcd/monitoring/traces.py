@@ -52,7 +52,7 @@ def _session() -> Session | None:
 
 
 class _VerifyingLikeGo(HTTPAdapter):
-    """The context begins without authorities; `requests` loads those that the exporter's variables name."""
+    """The TLS context trusts no authority at first; `requests` loads those that the exporter's variables name."""
 
     def __init__(self) -> None:
         super().__init__()

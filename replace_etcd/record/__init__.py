@@ -1,1 +1,1 @@
-"""The record of a replacement: a ConfigMap that is its lock, its fence, and the instructions for finishing by hand."""
+"""The record, and what depends on it: the fence, the instructions for finishing by hand, and the Events."""

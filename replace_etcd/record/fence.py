@@ -1,8 +1,8 @@
 """Fencing: an activity attempt that is stale, or that belongs to another run, must not change anything.
 
 Temporal may start a retry or a compensation while an earlier attempt is still alive, for example on a suspended worker.
-So the record (a ConfigMap in the user cluster's namespace) names the one attempt that may change the cluster, with its
-run, its step (`generation`) and the end of its lease (`until`). The rules (docs/contributors/fencing.md, rules 1 to 3):
+So the record names the one attempt that may change the cluster, with its run, its step (`generation`) and the end of
+its lease (`until`). The rules (docs/contributors/fencing.md, rules 1 to 3):
 
 - An attempt takes the record by compare-and-swap. It is stale, and fails with `LockLost`, if the record names a later
   attempt, a later step or a newer run.

@@ -1,6 +1,7 @@
-"""Lets go of an etcd that is being deleted: a held pod would keep its claim, its StatefulSet and its namespace.
+"""Releases the held pods of an etcd that is being deleted, because they would block the deletion.
 
-This needs no fence, because there is no etcd left to protect, and no record: a deleted namespace may have lost that.
+A held pod would keep its claim, its StatefulSet and its namespace. The release needs no fence, because there is no etcd
+left to protect. It needs no record either, which may have been deleted with the namespace.
 """
 
 from dataclasses import dataclass
@@ -21,7 +22,7 @@ from replace_etcd.toolbox import Toolbox
 
 @dataclass(frozen=True)
 class DeletedEtcd:
-    """An etcd that is being deleted, and what a run has left of its own."""
+    """An etcd that is being deleted, and the held pods that a run has left in it."""
 
     why: str
     held: list[str]

@@ -62,7 +62,7 @@ class LockingRun(Message):
     run_id: str
 
     def as_record(self) -> Record:
-        """Return a record with only the run's identity, which is all that Temporal is asked by."""
+        """Return a record with only the run's identity, which is all that a query to Temporal needs."""
         times = dict.fromkeys(("until", "started_at", "updated_at"), LONG_AGO)
         empty = {"generation": 0, "phase": Phase.PREFLIGHT, "replica": "", "node": "", "member_id": ""}
         return Record.model_validate(self.model_dump() | times | empty)

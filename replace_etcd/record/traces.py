@@ -42,7 +42,7 @@ class RunbookTraces:
     """The edit of the StatefulSet, the flag in its pods, the utility Pod and the cordon."""
 
     async def is_undone(self, tools: Toolbox, target: ReplacementTarget) -> bool:
-        """Whether the change is gone that lasts from before the removal until the new member is a voter."""
+        """Whether our edit is gone. It lasts from before the removal until the new member is a voter."""
         stateful_set = await tools.cluster.get(STATEFUL_SET, target.stateful_set, target.user_cluster)
         return edit_is_undone(stateful_set, target)
 

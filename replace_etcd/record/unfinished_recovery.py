@@ -35,7 +35,7 @@ class UnfinishedRecovery:
 
 
 async def unfinished_recovery(tools: Toolbox, stateful_set: StatefulSet) -> UnfinishedRecovery | None:
-    """Return the recovery that holds this StatefulSet, whether its run is still open or not."""
+    """Return the unfinished recovery of this StatefulSet, whether its run is still open or not."""
     namespace = stateful_set.namespace
     name = stateful_set.name
     record_name = tools.settings.record + RECORD_SUFFIX

@@ -1,4 +1,4 @@
-"""Reads the record of an unfinished replacement for those who have not begun it, and looks after its survivors."""
+"""Reads the record of an unfinished replacement for other runs and commands, and re-creates its survivors' pods."""
 
 from collections.abc import Mapping
 from contextlib import suppress

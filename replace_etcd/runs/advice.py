@@ -1,4 +1,4 @@
-"""What helps an etcd that no replacement cures. No I/O.
+"""Chooses the advice for an etcd that no replacement would cure. No I/O.
 
 An alert always asks for a replacement. If etcd needs something else, the person has to read the diagnosis and its one
 next action first, and not the remedy of every check that has refused the replacement.
@@ -45,7 +45,7 @@ def with_next_action(notice: Notice, plan: Plan | None) -> Notice:
 
 
 def repair_command(action: NextAction | None) -> OurCommand | None:
-    """Return the `recover` for which a button may stand: the whole action, without a choice of data."""
+    """Return the `recover` that a button may start: it is the whole next action, and chooses no data."""
     if action is None or action.kind not in (ActionKind.REPAIR, ActionKind.ADD_MEMBERS):
         return None
     match action.remedy.typed_commands:

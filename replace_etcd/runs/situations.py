@@ -46,7 +46,7 @@ def failure_of_checks(checks: Sequence[Check]) -> Failure:
 
 
 def after(cause: Failure | str, *stays: Statement) -> Situation:
-    """What has happened, and what the run has undone or leaves. The remedies of both are left to do."""
+    """Combine a cause with what the run has undone or leaves in place, and keep the remedies of both."""
     if isinstance(cause, Refusal):
         evidence = "\n".join(check.evidence for check in cause.checks)
         situation = Situation.of(failure_of_checks(cause.checks)).model_copy(update={"cause": evidence})
@@ -98,7 +98,7 @@ def with_kept(situation: Situation, kept: Sequence[KeptDirectory]) -> Situation:
 
 
 def remedy_to_diagnose(namespace: str) -> Remedy:
-    """Lead to `diagnose`, whose advice depends on how etcd is by then."""
+    """Recommend `diagnose`, whose advice depends on etcd's state at that time."""
     return Remedy.of("see what etcd needs now", ours("diagnose", user_cluster=namespace))
 
 
@@ -135,7 +135,7 @@ def with_diagnose(situation: Situation, namespace: str) -> Situation:
 def with_health(
     situation: Situation, etcd: EtcdNow, at: datetime | None, pods: Sequence[str] = ()
 ) -> Situation:
-    """Add how etcd is, from a step that has asked the members in these pods."""
+    """Add etcd's health, from a step that has asked the members in these pods."""
     members = dict.fromkeys(pods, "healthy") | etcd.failed | dict.fromkeys(etcd.unasked, "could not be asked")
     state = {"state": str(etcd), "typed_state": [], "typed_writes": etcd.typed_writes}
     return situation.model_copy(update={**state, "members": members, "seen_at": at})

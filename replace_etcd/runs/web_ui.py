@@ -67,7 +67,7 @@ class Request(Requested, Protocol):
 
 
 def details(workflow_id: str, request: Request, plan: Plan | None, progress: Progress) -> str:
-    """Render the page of a replacement: how etcd is, any pending question, the steps, the diagnosis and the plan.
+    """Render the page of a replacement: etcd's health, any pending question, the steps, the diagnosis and the plan.
 
     The means to approve follow the request, the plan and its warnings.
     """

@@ -49,12 +49,12 @@ async def first_of(*works: Awaitable[Any]) -> Any:
 
 
 async def after_earlier(running: dict[B, asyncio.Task[A]], key: B, work: Callable[[], Work[A]]) -> A:
-    """Begin the work once no other work of this key runs. It outlives a cancellation, and keeps its turn meanwhile."""
+    """Run the work after all earlier work of this key. It outlives a cancelled caller, and later work still waits."""
 
     def forget(ended: asyncio.Task[A]) -> None:
         del running[key]
         if not ended.cancelled():
-            ended.exception()  # a cancelled caller no longer wants it
+            ended.exception()  # or asyncio would log the error, if the caller was cancelled
 
     while earlier := running.get(key):
         await asyncio.wait([earlier])

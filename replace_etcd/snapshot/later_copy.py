@@ -1,7 +1,7 @@
 """Decides whether a member may be removed before the snapshot has reached the worker. No I/O.
 
-The safety step is a verified snapshot on a machine other than the survivors', which lasts until the new member is a
-voter. Where the Pod with the snapshot is no such place, the copy on the worker has to be.
+The removal requires a verified snapshot on a machine other than the survivors', and that snapshot has to last until the
+new member is a voter. If the Pod with the snapshot cannot guarantee that, the removal waits for the worker's copy.
 """
 
 from collections.abc import Sequence

@@ -125,7 +125,7 @@ class Transfers:
     async def turn(
         self, directory: Path, while_waiting: Callable[[], Awaitable[None]] | None = None
     ) -> AsyncIterator[Transfer]:
-        """Wait for a free transfer slot, and hold it. `while_waiting` is called every `WAITING_SECONDS`."""
+        """Wait for a free transfer slot, and occupy it. `while_waiting` is called every `WAITING_SECONDS`."""
         while True:
             try:
                 await asyncio.wait_for(self._turns.acquire(), WAITING_SECONDS)

@@ -96,7 +96,7 @@ async def of_user_cluster(
 ) -> WorkflowExecutionDescription | None:
     """The user cluster's running replacement or recovery, else its newest one.
 
-    The task queue stands for the admin cluster. A plan is no replacement, but a recovery's dry run holds the record.
+    The task queue stands for the admin cluster. A plan is no replacement, but a recovery's dry run takes the record.
     """
     # A run sets its search attribute when a worker begins it; until then, only its input names the user cluster.
     prefixes = kinds.PREFIXES_OF_ONE_ETCD

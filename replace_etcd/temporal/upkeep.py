@@ -18,7 +18,7 @@ from replace_etcd.temporal import requirements, service
 CHECK_SECONDS = 10.0
 """How often the namespace is read. The SDK ends a worker whose namespace has been missing for a minute."""
 CHECKS_PER_RESTORE = 3
-"""With this, a missing search attribute is back before a command gives up waiting."""
+"""Often enough that a missing search attribute is registered again before a command stops waiting."""
 
 
 async def namespace_id(client: Client) -> str | None:

@@ -1,4 +1,4 @@
-"""What a run finds out in its utility container before the removal: the volume, the certificates, the credentials."""
+"""Checks the volume, the certificates and the credentials from the utility container, before the removal."""
 
 from replace_etcd.cluster import POD
 from replace_etcd.errors import (
@@ -153,7 +153,7 @@ class ContainerTrials:
 
 
 def final_error(target: ReplacementTarget, failure: Failure) -> ReplacementError:
-    """Return the error that no retry follows: it rolls the run back, or after the removal holds the run."""
+    """Return an error that is not retried: the run rolls back, or holds if the member is removed."""
     return NoProgress(failure) if target.is_removed else PreconditionFailed(failure)
 
 

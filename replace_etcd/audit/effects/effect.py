@@ -21,12 +21,12 @@ class Effect:
 
 @dataclass(frozen=True)
 class RestoringStep:
-    """A step that puts an object back. It has no effect unless this run, or a run before it, has changed the object."""
+    """A step that restores an object. It has no effect unless this run, or a run before it, has changed the object."""
 
     subject: str
     after: str
     is_certain: bool = False
-    """Whether the step's result proves that this object is put back, even if the step has an error or a leftover."""
+    """Whether the step's result proves that this object is restored, even if the step has an error or a leftover."""
 
 
 Effects = Iterator[Effect | RestoringStep]
@@ -39,6 +39,6 @@ def widening_of_service(target: Target) -> Effects:
 
 
 def restoration_of_service(target: Target) -> Effects:
-    """The Service is put back."""
+    """The Service is restored."""
     if target.service_to_widen:
         yield RestoringStep(f"Service {target.service_to_widen}", ONLY_READY)

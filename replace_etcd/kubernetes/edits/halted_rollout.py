@@ -1,7 +1,7 @@
-"""Notes on a StatefulSet what a run has taken away: the update strategy, and suspended fields of the template. No I/O.
+"""Notes on a StatefulSet the original update strategy, and the template's fields that a run has suspended. No I/O.
 
-Each note is written in the same patch as its edit. So whoever diagnoses the etcd later, on any machine, can put it
-back. The commands that release 0.5.0 printed have left the same annotation for the strategy.
+Each note is written in the same patch as its edit. So whoever diagnoses the etcd later, on any machine, can restore the
+original. The commands that release 0.5.0 printed have left the same annotation for the strategy.
 """
 
 import json
@@ -45,7 +45,7 @@ def suspended_in(stateful_set: StatefulSet) -> list[Edit]:
 
 
 def has_unreadable_note(stateful_set: StatefulSet) -> bool:
-    """Whether somebody has damaged the note of the suspensions, so that no run can put those fields back."""
+    """Whether somebody has damaged the note of the suspensions, so that no run can restore those fields."""
     return _noted_edits(stateful_set) is None
 
 

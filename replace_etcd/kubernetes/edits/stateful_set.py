@@ -71,7 +71,7 @@ def remedy_to_roll_out(target: ReplacementTarget) -> Remedy:
 
 
 def joining_patch(found: StatefulSet, target: ReplacementTarget) -> Patch:
-    """Return the patch that sets `existing` and `OnDelete` together; empty if both are set and the hooks are out.
+    """Return the patch that sets `existing` and `OnDelete` together; empty if both are set and no hook is left.
 
     Raises `PreconditionFailed` if the flag or the strategy has a value that is neither the original nor ours.
     """
@@ -258,7 +258,7 @@ def flag_in_pod(pod: Pod, target: ReplacementTarget) -> str | None:
 
 
 def suspend_hooks(flag: FlagPlace, found: StatefulSet | None = None) -> Patch:
-    """Return the operations that take the hooks out; given the StatefulSet, only those that it has as planned."""
+    """Return the operations that remove the hooks; given the StatefulSet, only those that it has as planned."""
     hooks = flag.lifecycles.items()
     unchanged = [
         pointer for pointer, hook in hooks if found is None or read_pointer(found.json, pointer) == hook
@@ -267,7 +267,7 @@ def suspend_hooks(flag: FlagPlace, found: StatefulSet | None = None) -> Patch:
 
 
 def restore_hooks(flag: FlagPlace, found: StatefulSet | None = None) -> Patch:
-    """Return the operations that put the hooks back; given the StatefulSet, not where somebody else has edited them."""
+    """Return the operations that restore the hooks; given the StatefulSet, not where somebody else has edited them."""
     return [
         added(pointer, lifecycle)
         for pointer, lifecycle in flag.lifecycles.items()

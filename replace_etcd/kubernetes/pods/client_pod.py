@@ -1,4 +1,4 @@
-"""The manifest of the client Pod, which runs `etcdctl` as etcd's root user; no I/O.
+"""The manifest of the client Pod; no I/O.
 
 The Pod is needed if etcd has authentication enabled and its own pods have neither a certificate nor the password of
 root. The record owns the Pod, so that Kubernetes deletes both together: at the end of a replacement, a rollback or a

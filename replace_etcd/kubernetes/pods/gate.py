@@ -59,7 +59,7 @@ def is_unused(pod: Pod) -> bool:
 
 
 def awaited_containers(pod: Pod, own: Pod) -> list[str]:
-    """Return the containers that have yet to get as far as they can before the removal; `own` has the template."""
+    """Return the containers that have yet to start, or to reach the gate; `own` has the template."""
     is_init_container = CONTAINER not in pod.container_names
     containers = [] if is_init_container else pod.containers
     of_template = own.container_names

@@ -49,9 +49,9 @@ FORBID_WIPES = f"""
   [ -f "$file" ] && [ "$(head -c 64 "$file")" = "${_OLD_ID}" ] && rm -f "$file" || :
 done
 """
-"""Also removes what would make a start script take the first start for a restart, as far as it may.
+"""Also removes, where permitted, the emptied data directory and a file beside it that has only the removed member's ID.
 
-That is the emptied data directory, and a file beside it that has nothing but the removed member's ID.
+With either of them, a start script would take the first start for a restart.
 """
 END_UTILITY_CONTAINER = f'kill "$(cat {_STATE}/pid)"'
 """Every command in a container ends with the container, and so does a wipe that has passed its guards."""

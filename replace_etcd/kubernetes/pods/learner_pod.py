@@ -1,4 +1,4 @@
-"""The manifest of the learner Pod, in which a new member runs until it is a voter; no I/O.
+"""The manifest of the learner Pod; no I/O.
 
 The Pod is the member's own pod under another name. Its hostname, subdomain and labels give it the member's DNS name. It
 is never Ready: a learner passes `/health`, and a PodDisruptionBudget would then let a survivor go.
@@ -159,7 +159,7 @@ def _disarm_probes_and_hooks(spec: Object, index_of_etcd: int) -> None:
         container.pop("lifecycle", None)
         if "livenessProbe" in container:
             container["livenessProbe"]["initialDelaySeconds"] = NEVER
-    if "startupProbe" in etcd:  # that of a sidecar orders the start of the containers
+    if "startupProbe" in etcd:  # a sidecar's startup probe stays: it orders the start of containers
         etcd["startupProbe"]["initialDelaySeconds"] = NEVER
 
 

@@ -87,7 +87,7 @@ async def until_started(tools: Toolbox, pod: Pod, seconds: float) -> Pod:
 
 
 def has_started_or_failed(pod: Pod | None) -> bool:
-    """The condition of a wait that does not wait for the kubelet's next try."""
+    """Whether the Pod has started or failed, for a caller that does not wait for the kubelet's retry."""
     return has_started(pod) or failure_of(pod) is not None
 
 

@@ -1,4 +1,4 @@
-"""Passes a member's next volume from the claim of its trial to the member's own claim, or gives the volume back.
+"""Moves a member's next volume from the trial's claim to the member's own claim, or frees the volume again.
 
 A `claimRef` without a UID reserves a PersistentVolume for the next claim of that name, and Kubernetes prefers such a
 volume to any other, and to provisioning. The reference is changed while the trial's claim still exists. So the volume
@@ -27,7 +27,7 @@ POLL_SECONDS = 0.1
 
 @dataclass(frozen=True)
 class NextVolume:
-    """The volume that a replica gets for the one that it leaves. Every method is idempotent."""
+    """The volume that replaces a replica's old volume. Every method is idempotent."""
 
     tools: Toolbox
     permit: ChangePermit

@@ -1,4 +1,4 @@
-"""The manifest of the Pod in which a member's start script runs before the removal, and starts no etcd; no I/O.
+"""The manifest of the rehearsal's Pod; no I/O.
 
 It is the learner Pod with an emptyDir in the place of the member's volume. The wrapper lets the script change no member
 and no key, and writes down the options that the script gives to etcd.

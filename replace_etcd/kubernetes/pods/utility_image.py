@@ -42,8 +42,8 @@ NOT_ADMITTED = Remedy.of(
 def pod_labels(stateful_set: StatefulSet, policies: Iterable[Resource]) -> dict[str, str]:
     """Return the keys of etcd's labels, which admission policies may require.
 
-    A label that selects etcd's pods gets another value, unless one of these NetworkPolicies needs etcd's value. Even
-    then it does, if the Pod could otherwise keep a member from being scheduled.
+    A label that selects etcd's pods gets another value, unless one of these NetworkPolicies needs etcd's value. It
+    always gets another value if etcd's value could keep a member from being scheduled.
     """
     template = stateful_set.template
     own = template.labels

@@ -1,4 +1,4 @@
-"""The manifest of the utility Pod, which mounts the failed member's volume for the snapshot and the wipe; no I/O.
+"""The manifest of the utility Pod; no I/O.
 
 The steps create the Pod, and so does an operator who follows the manual instructions in the record.
 """

@@ -171,7 +171,7 @@ for _ in 1 2 3 4 5 6 7 8 9 10; do
   sleep 1
 done
 """
-"""Gives what the script has left running ten seconds to end. It may write down the ID that only a voter tells."""
+"""Waits up to 10 s for the script's background processes, which may store the member ID that only a voter reports."""
 
 
 @dataclass(frozen=True)

@@ -146,7 +146,7 @@ def _with_observed(container: Container, config_maps: ConfigMaps, pod: str) -> C
 
 
 def with_visible_config_file(pod: Pod, name: str, config_maps: ConfigMaps) -> Pod:
-    """Return a pod that does the same, and whose spec alone shows whether and how etcd gets a config file."""
+    """Return an equivalent pod, whose spec alone shows whether and how etcd gets a config file."""
     etcd = pod.container_spec(name)
     resolved = with_variables(etcd, pod.container_index(name), config_maps)
     if not (config_file_in(resolved) or _config_file(pod, resolved, config_maps, pod.name)):

@@ -51,7 +51,7 @@ def options_from(starts: Sequence[Start], container: Container, pod: str) -> Etc
 
 
 def _as_start_of(container: Container, start: Start) -> Start | None:
-    """Return what a start says about a container; None if a difference could make its script act otherwise.
+    """Apply an observed start to a container; None if a difference could change what its script does.
 
     The runbook's edit of the state and a variable of etcd's own each change only their option.
     """

@@ -39,7 +39,7 @@ def _are_ordered_alike(before: Any, after: Any) -> bool:
 
 
 def _names(items: list[Any]) -> list[Any]:
-    """A word of a command is its own name."""
+    """Return the name of each item; a string, such as a word of a command, stands for itself."""
     return [each.get("name") if isinstance(each, dict) else each for each in items]
 
 

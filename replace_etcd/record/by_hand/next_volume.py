@@ -1,4 +1,4 @@
-"""The manual counterpart of `kubernetes/pods/next_volume.py`: pass the trial's volume on, or give that volume back."""
+"""The manual counterpart of `kubernetes/pods/next_volume.py`: reserve the tried volume for the member, or free it."""
 
 from replace_etcd.kubernetes.pods.next_volume import WAS_RESERVED
 from replace_etcd.kubernetes.pods.volume_trial import volume_trial_name
