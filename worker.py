@@ -414,10 +414,33 @@ async def run(settings: Settings, interceptors: Sequence[Interceptor] = ()) -> N
             asyncio.get_running_loop().add_signal_handler(number, stop.set)
         has_worker = partial(replacements.has_worker, client, settings.task_queue)
         probe = WorkerProbe({"api_server": cluster.version_for_identity, "temporal": has_worker})
-        async with probe.serving(settings.probe_address), collecting(client, settings.task_queue, runtime):
+        async with (
+            _checked_audit(settings) as audit,
+            probe.serving(settings.probe_address),
+            collecting(client, settings.task_queue, runtime, audit),
+        ):
             await serve(client, cluster, settings, stop, interceptors, kubernetes=version)
     finally:
         await cluster.close()
+
+
+@asynccontextmanager
+async def _checked_audit(settings: Settings) -> AsyncIterator[AuditKeeper | None]:
+    """Log if the audit cannot be written. The worker does not wait for that trial: a run in flight needs its worker."""
+    if (audit := AuditKeeper.of(settings)) is None:
+        yield None
+        return
+
+    async def check() -> None:
+        if problem := await audit.why_unwritable():
+            structlog.get_logger().error("the audit cannot be written", reason=problem)
+
+    checking = asyncio.create_task(check())
+    try:
+        yield audit
+    finally:
+        checking.cancel()
+        await audit.close()
 
 
 def main() -> int:

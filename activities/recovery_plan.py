@@ -26,7 +26,7 @@ from replace_etcd.cluster import POD
 from replace_etcd.diagnosis.next_action import assess
 from replace_etcd.diagnosis.repair.membership import former_size, is_scaled_back_by_recovery
 from replace_etcd.diagnosis.repair.never_formed import may_be_empty
-from replace_etcd.errors import NotSent, NotStarted
+from replace_etcd.errors import Forbidden, NotSent, NotStarted
 from replace_etcd.etcd.client_pod import TrialClient
 from replace_etcd.kubernetes.edits.scale import size_of, with_size
 from replace_etcd.kubernetes.fleet_stop import stop_reason
@@ -74,6 +74,7 @@ from replace_etcd.observation.lookup import find_stateful_set
 from replace_etcd.observation.observe import BRIEFLY, observe, read_objects
 from replace_etcd.observation.replica import with_unused_volumes
 from replace_etcd.observation.value import Observation
+from replace_etcd.preflight.closed_namespace import refuse_closed_namespace
 from replace_etcd.preflight.credentials.root_identity import refuse_without_client_pod
 from replace_etcd.preflight.facts import RootClient
 from replace_etcd.preflight.trials.client_pod import start_client_pod
@@ -125,7 +126,12 @@ class RecoveryPlanActivities:
     @step(start_to_close_timeout=MONTH, retry_for=timedelta(minutes=5), interruptible=True, only_reads=True)
     async def plan_recovery(self, request: RecoveryRequest) -> PreflightResult:
         """Return a plan whose data is not examined yet, or the plan of an unfinished recovery. It only reads."""
-        plan, checks = await self.check_unfinished(request)
+        try:
+            plan, checks = await self.check_unfinished(request)
+        except Forbidden:
+            if (closed := await refuse_closed_namespace(self._tools, request.user_cluster)) is None:
+                raise
+            plan, checks = None, [closed]
         if plan is None and not any_refusal(checks):
             plan, of_plan = await self.plan_from_objects(request)
             checks = [*checks, *of_plan]

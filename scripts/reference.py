@@ -24,6 +24,7 @@ from replace_etcd.api.settings import ApiSettings
 from replace_etcd.cli import invocation
 from replace_etcd.cli.app import EXIT_CODES, SECTIONS, app
 from replace_etcd.cli.common_options import CLUSTER_PANEL, TEMPORAL_PANEL
+from replace_etcd.runtime.text_file import HISTORY_LIMIT, KUBECONFIG_LIMIT, MIB, USUAL_LIMIT
 from replace_etcd.settings import Settings
 from replace_etcd.unknown_variables import PREFIX, READ_DIRECTLY
 
@@ -189,6 +190,16 @@ def settings() -> Iterator[str]:
     yield _settings(_variables(ApiSettings))
     yield "## Encryption and the command line"
     yield bullets(f"`{PREFIX}{name}`: {sentence(text)}" for name, text in READ_DIRECTLY.items())
+    yield "## Size limits of files"
+    yield "A file that a flag, a setting or the kubeconfig names is refused if it exceeds its limit."
+    yield bullets(
+        [
+            f"A kubeconfig: {KUBECONFIG_LIMIT // MIB} MiB.",
+            f"A history for `audit import`: {HISTORY_LIMIT // MIB} MiB.",
+            f"Every other file, such as a certificate, a key, tokens or `--input`: {USUAL_LIMIT // MIB} MiB.",
+            "A snapshot for `recover` is limited only by the free space for its copies.",
+        ]
+    )
 
 
 def _variables(model: type[BaseSettings]) -> dict[str, FieldInfo]:

@@ -70,6 +70,16 @@ groups:
           description: "`replace-etcd status` shows its last error."
           command: replace-etcd list --running
 
+      - alert: EtcdReplacementAuditUnwritable
+        expr: max by (task_queue) (replace_etcd_audit_unwritable) > 0
+        for: 5m
+        labels:
+          severity: warning
+        annotations:
+          summary: A worker cannot write to the audit database
+          description: Runs continue, and Temporal keeps their events for 30 days. `replace-etcd doctor` shows the database's error.
+          command: replace-etcd doctor
+
       - alert: EtcdReplacementWorkerMissing
         expr: |
           absent(replace_etcd_read_timestamp_seconds)

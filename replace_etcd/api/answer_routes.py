@@ -30,6 +30,7 @@ class ApprovalBody(Input):
     """The body of approve and decline."""
 
     comment: FreeText = ""
+    reason: FreeText = Field(default="", description="the same as comment")
     confirm: FreeText | None = Field(
         default=None, description="to approve a recovery: the name of etcd's StatefulSet"
     )
@@ -102,7 +103,9 @@ async def answer(
             await replacements.answer(run, update, argument, within=timeout, update_id=update_id)
     except replacements.AnswerRejected as error:
         await _record_rejected(services, found, update, argument, str(error))
-        raise Problem(409, "not-taken", str(error), replacement=found.run_id) from None
+        is_late = not error.is_running or str(error) == shown_question.HAS_CHANGED
+        why = f"{error}{_last_answer(found) if is_late else ''}"
+        raise Problem(409, "not-taken", why, replacement=found.run_id) from None
     except TimeoutError as error:
         unanswered = f"{error}, but a worker may still accept it; check the replacement before you retry"
         stall = await stalls.why_stalled(services.client, found.described) if found.described else None
@@ -110,18 +113,28 @@ async def answer(
     return AnswerResponse(replacement=found.run_id, answer=update, by=caller.name)
 
 
+def _last_answer(found: FoundRun) -> str:
+    """Who has answered before, according to the audit, as the end of a rejection that does not say so."""
+    updates = {kind: update for update, kind in KIND_OF_UPDATE.items()}
+    for event in reversed(found.details.events if found.details else []):
+        if event.kind in updates and (by := event.data.get("by")):
+            return f" (the last answer was {updates[event.kind]}, by {by})"
+    return ""
+
+
 def _argument(found: FoundRun, caller: Caller, update: str, body: ApprovalBody | ReasonBody) -> Input:
     if isinstance(body, ReasonBody):
         return ARGUMENTS[update].model_validate(body.model_dump() | {"by": caller.name})
+    comment = body.comment or body.reason
     if update == "approve" and found.kind.approval_needs_name:
-        return RecoveryApproval(approver=caller.name, comment=body.comment, confirm=body.confirm or "")
+        return RecoveryApproval(approver=caller.name, comment=comment, confirm=body.confirm or "")
     if update == "approve" and body.confirm is not None:
         raise Problem(
             422,
             "invalid-input",
             f"confirm approves a recovery, and {found.workflow_id} is a {found.kind.noun}",
         )
-    return Approval(approver=caller.name, comment=body.comment)
+    return Approval(approver=caller.name, comment=comment)
 
 
 async def _requested_by(services: Services, found: FoundRun) -> str | None:

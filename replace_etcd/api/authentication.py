@@ -13,7 +13,7 @@ from starlette.types import Scope
 
 from replace_etcd.api.problems import Problem
 from replace_etcd.api.sessions import COOKIE, Sessions
-from replace_etcd.api.tokens import Role, Token, TokenFile
+from replace_etcd.api.tokens import PREFIX, Role, Token, TokenFile
 
 # These need no token: probes, metrics, the OpenAPI description, and the webhook whose body is signed.
 OPEN_PATHS = frozenset({"/healthz", "/readyz", "/metrics", "/openapi.json", "/v1/webhooks/pagerduty"})
@@ -67,12 +67,23 @@ def _secret(headers: Headers, scope: Scope) -> str | None:
     return None
 
 
-def unauthenticated(path: str) -> Problem:
-    """A 401 that says how to authenticate for this path."""
+def why_rejected(secret: str) -> str:
+    """Why a secret is no token, and what to do. Nothing is kept of a revoked token, so it looks like a mistyped one."""
+    if "sha256:" in secret:
+        return f"this is a token's hash; use the token that `replace-etcd api token` has printed: {PREFIX}..."
+    return (
+        "this token is not known: it was revoked, or is mistyped; `replace-etcd api token` creates a new one"
+    )
+
+
+def unauthenticated(path: str, scope: Scope | None = None) -> Problem:
+    """A 401 that says how to authenticate for this path, or why the request's token is rejected."""
     if is_page(path):
         detail, scheme = "use a token with the role read as the password", "Basic"
     else:
         detail, scheme = "send Authorization: Bearer TOKEN; `replace-etcd api token` creates one", "Bearer"
+    if scope and (secret := _secret(Headers(scope=scope), scope)):
+        detail = why_rejected(secret)
     return Problem(401, "unauthenticated", detail, headers={"WWW-Authenticate": f"{scheme} {REALM}"})
 
 

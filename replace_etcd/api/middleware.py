@@ -136,7 +136,7 @@ class ApiMiddleware:
             why = f"too many requests; try again in {seconds} s"
             raise Problem(429, "too-many-requests", why, headers={"Retry-After": str(seconds)})
         if caller is None and scope["path"] not in (*OPEN_PATHS, LOGIN):
-            raise unauthenticated(scope["path"])
+            raise unauthenticated(scope["path"], scope)
 
     def _seconds_to_wait(self, caller: Caller | None, scope: Scope) -> int:
         if caller and is_codec(scope["path"]):  # the Web UI sends a request for each event of a history

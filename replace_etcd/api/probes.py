@@ -4,6 +4,7 @@ import asyncio
 import time
 from collections.abc import Awaitable
 
+import structlog
 from fastapi import APIRouter, Request, Response
 from temporalio.service import RPCError
 
@@ -13,6 +14,7 @@ from replace_etcd.audit.store import AuditUnavailable
 from replace_etcd.models import Message
 from replace_etcd.models.failure import Failure
 from replace_etcd.temporal import replacements
+from replace_etcd.temporal.unwritten_events import UNWRITTEN, has_unwritten_events
 
 TIMEOUT_SECONDS = 3.0
 CACHE_SECONDS = 2.0
@@ -35,6 +37,7 @@ class ReadinessCheck:
     def __init__(self, services: Services) -> None:
         self._services = services
         self._lock = asyncio.Lock()
+        self._logged = ""
         self._result: tuple[float, Readiness] | None = None
 
     async def check(self) -> Readiness:
@@ -47,10 +50,18 @@ class ReadinessCheck:
     async def _check(self) -> Readiness:
         client = self._services.client
         task_queues = [*self._services.task_queues.values()] or [self._services.task_queue]
-        known, *polled = await asyncio.gather(
+        known, writes, unwritten, polled = await asyncio.gather(
             _answer(self._services.audit.ask(lambda store: store.recall("readyz") is None)),
-            *(_answer(replacements.has_worker(client, task_queue)) for task_queue in task_queues),
+            _answer(self._can_write()),
+            asyncio.gather(*(_answer(has_unwritten_events(client, queue)) for queue in task_queues)),
+            asyncio.gather(*(_answer(replacements.has_worker(client, queue)) for queue in task_queues)),
         )
+        if known is None:
+            audit = "the audit database does not answer"
+        elif not writes:
+            audit = "the API cannot write to the audit; its log says why"
+        else:
+            audit = UNWRITTEN if any(unwritten) else OK
         without = [
             str(replacements.no_worker(queue))
             for queue, has in zip(task_queues, polled, strict=True)
@@ -60,9 +71,16 @@ class ReadinessCheck:
             ready=any(polled) and known is not None,
             temporal="Temporal does not answer" if None in polled else OK,
             worker="unknown" if None in polled else str(Failure.of(*without)) or OK,
-            audit="the audit database does not answer" if known is None else OK,
+            audit=audit,
             tokens=self._services.tokens.problem or OK,
         )
+
+    async def _can_write(self) -> bool:
+        problem = await self._services.audit.why_unwritable()
+        if problem and problem != self._logged:
+            structlog.get_logger().error("the audit cannot be written", reason=problem)
+        self._logged = problem
+        return not problem
 
 
 async def _answer(question: Awaitable[bool]) -> bool | None:
@@ -89,7 +107,10 @@ async def healthz() -> dict[str, str]:
     responses={503: {"model": Readiness, "description": "a dependency is not available"}},
 )
 async def readyz(request: Request, response: Response) -> Readiness:
-    """The API is ready if Temporal answers, a worker polls its task queue, and the audit database answers."""
+    """The API is ready if Temporal answers, a worker polls its task queue, and the audit database answers.
+
+    The field `audit` also says if the API or a worker cannot write to that database. Runs continue without it.
+    """
     result: Readiness = await request.app.state.readiness.check()
     response.status_code = 200 if result.ready else 503
     return result

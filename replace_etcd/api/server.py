@@ -1,7 +1,6 @@
 """Runs the API as a server: clients, TLS, the listening socket, and a graceful shutdown."""
 
 import asyncio
-import os
 import signal
 import socket
 import ssl
@@ -18,8 +17,10 @@ from replace_etcd.api.middleware import ConnectionLimit
 from replace_etcd.api.services import Services
 from replace_etcd.api.settings import ApiSettings
 from replace_etcd.api.tokens import TokenFile
+from replace_etcd.audit import schema
 from replace_etcd.audit.keeper import AuditKeeper
 from replace_etcd.runtime import listening, logs
+from replace_etcd.runtime.text_file import check_size
 from replace_etcd.settings import Settings, task_queue_of
 from replace_etcd.temporal import service
 
@@ -37,6 +38,8 @@ async def serve(settings: ApiSettings, shared: Settings) -> None:
     """
     if settings.pagerduty_secrets_file is not None:
         pagerduty.read_secrets(settings.pagerduty_secrets_file)
+    if lack := schema.missing_driver(shared.audit):  # unlike a database that is down, this lasts
+        raise CannotServe(lack)
     tokens = TokenFile(settings.tokens_file)
     config = _config(settings)
     listeners = _listen(settings)
@@ -129,9 +132,9 @@ def _check_tls(settings: ApiSettings) -> None:
     for path in files:
         try:
             path.open("rb").close()
+            check_size(path)
         except OSError as error:
-            why = os.strerror(error.errno or 0)
-            raise CannotServe(f"cannot read {path}, which is needed for TLS: {why}") from None
+            raise CannotServe(f"cannot read {path}, which is needed for TLS: {error.strerror}") from None
     try:
         context = ssl.SSLContext(ssl.PROTOCOL_TLS_SERVER)
         context.load_cert_chain(settings.tls_certificate, settings.tls_key, password=_no_passphrase)

@@ -31,6 +31,11 @@ class ReplacementState(Message):
         default=None,
         description="whether a worker answers for a running replacement; without a worker it does not progress",
     )
+    outage: str = Field(
+        default="",
+        exclude_if=lambda text: not text,
+        description="why no worker answers for a running replacement, and what to do",
+    )
     phase: str | None = None
     outcome: Outcome | None = None
     reason: str = ""
@@ -72,5 +77,5 @@ async def state_of(services: Services, name: str) -> ReplacementState:
             fields |= {"started_at": described.start_time, "finished_at": described.close_time}
             fields["waiting_for"] = run.progress.waiting_for if run.is_live else None
     if found.is_running:
-        fields["worker"] = run.is_live
+        fields |= {"worker": run.is_live, "outage": run.outage}
     return ReplacementState(id=found.run_id, running=found.is_running, **fields)

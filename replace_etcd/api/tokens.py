@@ -18,7 +18,7 @@ from pathlib import Path
 
 import structlog
 
-from replace_etcd.runtime.text_file import NotText, encoding_of, read_text
+from replace_etcd.runtime.text_file import NotText, encoding_of, read_bytes, read_text
 
 PREFIX = "retcd_"  # lets scanners for leaked secrets recognise one
 NAME = re.compile(r"[A-Za-z0-9][A-Za-z0-9._@-]{0,62}")
@@ -166,18 +166,18 @@ def _text_of(path: Path) -> tuple[str, str | None]:
     try:
         return read_text(path), None
     except NotText as error:
-        content = path.read_bytes()
+        content = read_bytes(path)
         return content.decode(encoding_of(content), errors="replace"), f"{path}: {error.strerror}"
 
 
 def add(path: Path, token: Token) -> None:
     """Append a token to the file; a new file is readable by its owner only."""
     try:
-        known = path.read_text() if path.exists() else ""
+        known = read_bytes(path).decode() if path.exists() else ""
         gap = "\n" if known and not known.endswith("\n") else ""
         with os.fdopen(os.open(path, os.O_WRONLY | os.O_APPEND | os.O_CREAT, 0o600), "a") as file:
             file.write(f"{gap}{token.line}\n")
     except UnicodeDecodeError:
         raise BadTokens(f"cannot append to {path}: it is not saved as UTF-8; save it as UTF-8") from None
     except OSError as error:
-        raise BadTokens(f"cannot write {path}: {error}; name another file with --file") from None
+        raise BadTokens(f"cannot write {path}: {error.strerror}; name another file with --file") from None

@@ -50,6 +50,16 @@ class AuditKeeper:
         ours = [event.model_copy(update={"admin_cluster": self._admin_cluster}) for event in events]
         return await self.ask(lambda store: store.append(ours))
 
+    async def why_unwritable(self) -> str:
+        """Why no event can be appended now, with the remedy; empty if a trial succeeds."""
+        from replace_etcd.audit.store import AuditUnavailable  # noqa: PLC0415 - see `_open`
+
+        try:
+            await self.ask(lambda store: store.try_append())
+        except AuditUnavailable as error:
+            return str(error)
+        return ""
+
     async def unfinished(self, before: datetime) -> Sequence[ReplacementView]:
         """The runs without a recorded end whose last event is older than `before`."""
         return await self.ask(lambda store: store.unfinished(before))

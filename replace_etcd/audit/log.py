@@ -3,7 +3,7 @@
 from collections.abc import Collection, Sequence
 from dataclasses import dataclass
 from datetime import datetime
-from typing import Protocol
+from typing import Protocol, runtime_checkable
 
 from replace_etcd.audit.views import ReplacementView
 from replace_etcd.models.audit import AuditEvent
@@ -40,6 +40,14 @@ class AuditLog(Protocol):
 
     async def receipt(self, key: str) -> Receipt | None:
         """The receipt of an answer; None if the API has left none."""
+
+
+@runtime_checkable
+class TriedAuditLog(Protocol):
+    """An audit that can try a write. The `AuditLog` that another program passes in may lack this method."""
+
+    async def why_unwritable(self) -> str:
+        """Why no event can be appended now, with the remedy; empty if a trial succeeds."""
 
 
 class Messenger(Protocol):

@@ -5,7 +5,7 @@ Times and JSON are stored as text, because the hashes need exactly the same char
 
 from collections.abc import Iterator
 from contextlib import contextmanager, suppress
-from importlib import resources
+from importlib import import_module, resources
 from pathlib import Path
 
 import sqlalchemy as sa
@@ -18,6 +18,7 @@ from sqlalchemy.exc import ArgumentError, DBAPIError, ProgrammingError, SQLAlche
 
 from replace_etcd.models.audit import ANSWERS, EventKind
 
+POSTGRESQL = ("postgresql", "postgres")
 TIMEOUT_SECONDS = 5
 APPEND_LOCK = 0x72657463  # "retc" in ASCII; any number that no other program locks in this database
 LOCK_NOT_AVAILABLE = "55P03"  # PostgreSQL's code after `lock_timeout`
@@ -128,18 +129,30 @@ class AuditDatabase:
 
 def engine_of(url: str) -> sa.Engine:
     """Create the engine for the URL in `REPLACE_ETCD_AUDIT`, without connecting yet."""
+    if lack := missing_driver(url):
+        raise AuditUnavailable(lack)
     try:
         parsed = make_url(url)
-    except ArgumentError:
+        backend = parsed.get_backend_name()
+        if backend == "sqlite":
+            return _sqlite(parsed.set(drivername="sqlite"))
+        if backend in POSTGRESQL:
+            return _postgresql(parsed)
+    except (ArgumentError, ValueError):  # their texts may quote a part of the password
         raise AuditUnavailable(
             "REPLACE_ETCD_AUDIT is not a database URL such as sqlite:////path/audit.db or postgresql://user@host/name"
         ) from None
-    backend = parsed.get_backend_name()
-    if backend == "sqlite":
-        return _sqlite(parsed)
-    if backend in ("postgresql", "postgres"):
-        return _postgresql(parsed)
     raise AuditUnavailable(f"REPLACE_ETCD_AUDIT names {backend}; only sqlite and postgresql are supported")
+
+
+def missing_driver(url: str) -> str:
+    """What to install before the URL's database can be used; empty if nothing is missing."""
+    if url.partition(":")[0].partition("+")[0] in POSTGRESQL:
+        try:
+            import_module("psycopg")
+        except ImportError:  # also if the package finds no libpq, which the extra contains
+            return "an audit in PostgreSQL needs psycopg: install replace-etcd again, with the extra postgres"
+    return ""
 
 
 def _sqlite(url: URL) -> sa.Engine:

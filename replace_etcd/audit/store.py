@@ -35,6 +35,14 @@ class AuditStore(queries.Queries, idempotency.IdempotencyKeys):
         with self._write() as connection:
             return events.append(connection, batch)
 
+    def try_append(self) -> None:
+        """Append an event and roll it back. A role or a file that allows only reading passes every other check."""
+        name = f"trial-{uuid.uuid4().hex}"
+        event = AuditEvent(run_id=name, workflow_id=name, key=name, kind=EventKind.STEP, at=datetime.now(UTC))
+        with self._write() as connection:
+            events.append(connection, [event])
+            connection.rollback()
+
     def record_rejected_update(
         self,
         *,

@@ -58,6 +58,10 @@ RETRY_SECONDS = 1.0
 POLL_SECONDS = 0.02
 TAKEN_SECONDS = 20.0
 NAMES_TO_COMPARE = 200
+DROPPED = (
+    "the program `temporal` has changed and migrates no database, so `list` and `status` no longer show the earlier"
+    " runs, all of which had ended\nthe audit still has them:\n  "
+)
 
 
 class NoSuchRun(CliError):
@@ -113,6 +117,8 @@ async def connect_without_worker(
             from replace_etcd.cli import local_mode  # noqa: PLC0415 - slow to import
 
             async with await local_mode.session(chosen, needs_worker=needs_worker) as session:
+                if session.server.take_news_of_drop():
+                    print_message([DROPPED, ours("audit list")])
                 yield session.client, session
 
 

@@ -84,6 +84,14 @@ class Server:
                 f"the local Temporal server did not start within {START_SECONDS:.0f} s{self.end_of_log()}"
             ) from None
 
+    def take_news_of_drop(self) -> bool:
+        """Whether the database of another `temporal` was deleted. Only the first command that asks gets True."""
+        try:
+            (self._directory / server_host.DROPPED).unlink()
+        except FileNotFoundError:
+            return False
+        return True
+
     def release(self) -> None:
         """Let the server stop, unless another command holds it."""
         if self._hold is not None:

@@ -26,6 +26,8 @@ from pathlib import Path
 SOCKET, LOCK, DATABASE, MADE_BY, QUEUES = "temporal.sock", "server.lock", "temporal.db", "made-by", "queues"
 BEING_MADE_BY = "being-made-by"
 """Becomes `MADE_BY` once the server listens: `temporal` never completes a schema that it has begun to create."""
+DROPPED = "database-dropped"
+"""Exists from the deletion of a database until a command has reported that."""
 HOLD, READY = b"HOLD\r\n\r\n", b"ready\n"
 NO_NAMESPACE, ANOTHER_HOST = 3, 4
 """Exit codes: the kernel refuses the namespace; another host has the lock."""
@@ -63,6 +65,8 @@ def drop_database_of_another_program(program: str, version: str) -> None:
     if made_by.exists() and made_by.read_text() in (stamp, f"{stamp} {version}"):
         return
     if not any(Path(QUEUES).iterdir()):
+        if made_by.exists() and Path(DATABASE).exists():
+            Path(DROPPED).touch()
         for file in (made_by, *Path().glob(f"{DATABASE}*")):
             file.unlink(missing_ok=True)
         Path(BEING_MADE_BY).write_text(f"{stamp} {version}")

@@ -199,7 +199,7 @@ class Approval(Input):
     """The argument of the updates `approve` and `decline`."""
 
     approver: Who = Field(validation_alias=AliasChoices("approver", "by"))
-    comment: FreeText = ""
+    comment: FreeText = Field(default="", validation_alias=AliasChoices("comment", "reason"))
 
 
 class Choice(StrEnum):

@@ -12,6 +12,7 @@ from replace_etcd.models.target import ReplacementTarget
 from replace_etcd.observation.healers import read_healers
 from replace_etcd.preflight.actions import actions_of
 from replace_etcd.preflight.attempt import PreflightAttempt
+from replace_etcd.preflight.closed_namespace import refuse_closed_namespace
 from replace_etcd.preflight.facts import Placement
 from replace_etcd.preflight.members import snapshot_copy
 from replace_etcd.preflight.members.cause import diagnosis_for_move
@@ -32,8 +33,10 @@ from replace_etcd.preflight.trials.isolated_start import try_isolated_starts
 async def plan_replacement(attempt: PreflightAttempt) -> Plan:
     """Run every check that has something to examine. The plan has a target only if no check refuses."""
     objects = await examine_objects(attempt)
-    if objects.is_fatal:  # a missing permission may be the cause
-        checks = objects.checks + await examine_rights(attempt, objects)
+    if objects.is_fatal:  # a mistyped namespace or a missing permission may be the cause
+        is_found = bool(objects.manifest.stateful_set)
+        closed = None if is_found else await refuse_closed_namespace(attempt.tools, attempt.namespace)
+        checks = [closed] if closed else objects.checks + await examine_rights(attempt, objects)
         return await _refused(attempt, objects, Unidentified([], objects.members), checks)
     needs_pause = objects.procedure.needs_pause
     healers = await read_healers(attempt.tools, objects.manifest.stateful_set) if needs_pause else []

@@ -249,7 +249,7 @@ async def read_run(
     progress, attempt = await replacements.progress_and_attempt(found.handle(client))
     if progress is None:
         stall = await stalls.why_stalled(client, described)
-        outage = str(stall or "no worker answers for this run; check that the worker is running")
+        outage = str(stall or replacements.no_answer(described.task_queue))
         return replace(run, outage=outage, stall=stall)
     return replace(run, progress=progress, attempt=attempt, is_live=True)
 

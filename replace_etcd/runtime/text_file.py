@@ -1,7 +1,20 @@
-"""Reads a text file as people save it: Notepad adds a byte-order mark, and PowerShell's `>` writes UTF-16."""
+"""Reads a file that a flag or a setting names.
+
+A mistyped path may name a snapshot or a device, so each read has a size limit. Text is read as people save it: Notepad
+adds a byte-order mark, and PowerShell's `>` writes UTF-16.
+"""
 
 import codecs
+import errno
+import os
 from pathlib import Path
+
+MIB = 2**20
+USUAL_LIMIT = 4 * MIB
+KUBECONFIG_LIMIT = 16 * MIB
+"""Enough for some thousand clusters with their certificates."""
+HISTORY_LIMIT = 256 * MIB
+"""Temporal ends a history at 50 MB, and JSON makes it longer."""
 
 _MARKS = {
     codecs.BOM_UTF32_LE: "utf-32",  # before UTF-16, whose mark is its beginning
@@ -15,14 +28,42 @@ class NotText(OSError):
     """The file is not in an encoding that can be recognised."""
 
 
+class TooLarge(OSError):
+    """The file exceeds the size limit of its kind."""
+
+    def __init__(self, path: Path, limit: int) -> None:
+        why = f"it is larger than the limit of {limit // MIB} MiB; check that this is the right file"
+        super().__init__(errno.EFBIG, why, str(path))
+
+
+def why_unreadable(error: Exception) -> str:
+    """The cause of an error, without the number and the path that an `OSError` adds."""
+    return (error.strerror if isinstance(error, OSError) else None) or str(error)
+
+
+def check_size(path: Path) -> None:
+    """Raise `TooLarge` before a library reads the file. A missing file is left to that library's own message."""
+    if os.path.isfile(path) and path.stat().st_size > USUAL_LIMIT:
+        raise TooLarge(path, USUAL_LIMIT)
+
+
+def read_bytes(path: Path, limit: int = USUAL_LIMIT) -> bytes:
+    """Return the file's content; raise `TooLarge` after `limit` bytes, also for a pipe, which has no size."""
+    with path.open("rb") as file:
+        content = file.read(limit + 1)
+    if len(content) > limit:
+        raise TooLarge(path, limit)
+    return content
+
+
 def encoding_of(content: bytes) -> str:
     """The encoding that the byte-order mark names; without a mark, UTF-8."""
     return next((name for mark, name in _MARKS.items() if content.startswith(mark)), "utf-8-sig")
 
 
-def read_text(path: Path) -> str:
+def read_text(path: Path, limit: int = USUAL_LIMIT) -> str:
     """Return the file's text with Unix line ends; raise `OSError` if the file cannot be read or decoded."""
-    content = path.read_bytes()
+    content = read_bytes(path, limit)
     try:
         text = content.decode(encoding_of(content))
     except UnicodeDecodeError as error:

@@ -80,7 +80,7 @@ async def _in_namespaces(tools: Toolbox, namespaces: list[str]) -> tuple[list[St
     await gather(*(read(namespace) for namespace in namespaces))
     only_one, none = some_of(seen.only_one), some_of(seen.none)
     not_seen = [f"only StatefulSet {name} may be read in {only_one}: {GRANT}"] * bool(only_one)
-    not_seen += [f"no StatefulSet may be read in {none}: {GRANT}"] * bool(none)
+    not_seen += [f"no StatefulSet may be read in {none}: check the name, or {GRANT}"] * bool(none)
     return seen.stateful_sets, not_seen
 
 

@@ -6,9 +6,10 @@ It has one line for each key, the newest last: an id, and 32 random bytes in bas
 import base64
 import binascii
 import logging
-import os
 import re
 from pathlib import Path
+
+from replace_etcd.runtime.text_file import read_text
 
 SETTING = "REPLACE_ETCD_ENCRYPTION_KEYS_FILE"
 ID = re.compile(r"[A-Za-z0-9][A-Za-z0-9._-]{0,31}")
@@ -42,10 +43,9 @@ class KeyFile:
 
 def _read(path: Path) -> dict[str, bytes]:
     try:
-        lines = path.read_text("utf-8-sig").splitlines()
-    except (OSError, UnicodeDecodeError) as error:
-        why = os.strerror(error.errno or 0) if isinstance(error, OSError) else "it is not text"
-        raise BadKeys(f"cannot read {path}, which {SETTING} names: {why}") from None
+        lines = read_text(path).splitlines()
+    except OSError as error:
+        raise BadKeys(f"cannot read {path}, which {SETTING} names: {error.strerror}") from None
     keys: dict[str, bytes] = {}
     for number, line in enumerate(lines, start=1):
         if line.strip() and not line.lstrip().startswith("#"):

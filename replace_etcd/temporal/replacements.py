@@ -324,6 +324,13 @@ def no_worker(task_queue: str) -> Failure:
     return Failure(cause=f"no worker polls the task queue {task_queue}", remedies=[start])
 
 
+def no_answer(task_queue: str) -> Failure:
+    """What is wrong when a query gets no answer. Temporal lists a worker for over a minute after its end."""
+    why = "the run then continues by itself"
+    start = Remedy.of("if the worker has stopped, start it again", ours("worker"), why=why)
+    return Failure(cause=f"no worker of the task queue {task_queue} answers for this run", remedies=[start])
+
+
 def no_worker_for_waits(task_queue: str) -> str:
     """The message for when `waits_have_worker` is false."""
     return (
@@ -465,7 +472,8 @@ async def answer(
     except RPCError as error:
         if error.status is not RPCStatusCode.NOT_FOUND:
             raise
-        raise AnswerRejected(f"{run.id} is not running: {error.message}", is_running=False) from None
+        why = f"{run.id} is not running: {error.message}; its status shows how it has ended"
+        raise AnswerRejected(why, is_running=False) from None
 
 
 async def ending(run: Handle) -> Ending:

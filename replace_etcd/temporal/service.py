@@ -20,7 +20,7 @@ from temporalio.client import (
     ScheduleUpdate,
     ScheduleUpdateInput,
 )
-from temporalio.envconfig import ClientConfig
+from temporalio.envconfig import ClientConfigProfile, ClientConnectConfig
 from temporalio.runtime import Runtime
 from temporalio.service import RPCError, RPCStatusCode
 
@@ -28,6 +28,7 @@ from replace_etcd.models.janitor import WORKFLOW_TYPE
 from replace_etcd.models.plan import Check, Verdict
 from replace_etcd.models.record import NAMESPACE_ID
 from replace_etcd.models.remedy import Remedy
+from replace_etcd.runtime.text_file import TooLarge, check_size
 from replace_etcd.temporal import requirements
 from replace_etcd.temporal.described_runs import TemporalRuns as TemporalRuns  # noqa: PLC0414 - for the worker
 from replace_etcd.temporal.encryption import LARGEST_OVERHEAD, Encryption, data_converter
@@ -54,7 +55,11 @@ async def connect(
     If `REPLACE_ETCD_ENCRYPTION_KEYS_FILE` is set, the client and its workers encrypt the payloads that they send.
     """
     try:
-        config = dict(config or ClientConfig.load_client_connect_config())
+        config = dict(config or _configured())
+    except TooLarge as error:
+        raise NotReady(
+            f"Temporal's configuration cannot be read: {error.filename}: {error.strerror}"
+        ) from error
     except (OSError, RuntimeError, ValueError) as error:
         raise NotReady(f"Temporal's configuration cannot be read: {str(error).strip()}") from error
     address = config.setdefault("target_host", "localhost:7233")
@@ -78,6 +83,18 @@ async def connect(
             f"Temporal does not answer at {address}: {in_words(error)}; set TEMPORAL_ADDRESS, and"
             " TEMPORAL_TLS_... if it asks for TLS or a certificate"
         ) from error
+
+
+def _configured() -> ClientConnectConfig:
+    """The SDK reads the config file, and the TLS files that it names, without a size limit."""
+    if named := os.environ.get("TEMPORAL_CONFIG_FILE"):
+        check_size(Path(named))
+    profile = ClientConfigProfile.load()
+    if tls := profile.tls:
+        for source in (tls.server_root_ca_cert, tls.client_cert, tls.client_private_key):
+            if isinstance(source, Path):
+                check_size(source)
+    return profile.to_client_connect_config()
 
 
 def encryption_keys() -> KeyFile | None:

@@ -19,9 +19,11 @@ with workflow.unsafe.imports_passed_through():
     from replace_etcd.models.audit import KIND_OF_UPDATE, EventKind, data_of
     from replace_etcd.models.failure import Failure
     from replace_etcd.models.notice import WaitReason
+    from replace_etcd.models.phase import Phase
     from replace_etcd.models.request import Approval, NodeDown, Resolution, SignedReason
     from replace_etcd.models.situation import Situation
     from replace_etcd.runs.situations import as_reason
+    from replace_etcd.runs.untimely_answers import Standing, why_untimely
 
 APPROVAL = "approval"
 HELD = "resolve"
@@ -51,6 +53,8 @@ class Asker:
         self.open: Question | None = None
         self.declined: Approval | None = None
         self._resolved: Resolution | None = None
+        self._last_resolution: Resolution | None = None
+        """Unlike `_resolved`, it stays after the hold, for the person who answers a second time."""
 
     @property
     def choices(self) -> list[str]:
@@ -83,7 +87,7 @@ class Asker:
 
     def resolve(self, resolution: Resolution) -> None:
         """Accept the answer to a hold, and add it to the audit."""
-        self._resolved = resolution
+        self._resolved = self._last_resolution = resolution
         self._audit.note_answer(EventKind.RESOLVED, resolution)
 
     def why_declined(self, limit: timedelta, *, is_answered: bool) -> str:
@@ -124,6 +128,7 @@ class Questions(Asker):
         self.approved: Approval | None = None
         self.aborted: SignedReason | None = None
         self._node_down: NodeDown | None = None
+        self._last_node_down: NodeDown | None = None
 
     @property
     def stopped_by(self) -> str:
@@ -137,7 +142,7 @@ class Questions(Asker):
 
     def confirm_node_down(self, reason: NodeDown) -> None:
         """Accept the confirmation that the machine is off, and add it to the audit."""
-        self._node_down = reason
+        self._node_down = self._last_node_down = reason
         self._audit.note_answer(EventKind.NODE_CONFIRMED_DOWN, reason)
 
     def abort(self, reason: SignedReason) -> None:
@@ -164,11 +169,20 @@ class Questions(Asker):
             "decline": self.approved or self.declined,
             "confirm_node_down": self._node_down,
         }
-        if choice not in self.choices or answers.get(choice, self._resolved):
-            accepted = f"; it accepts: {', '.join(self.choices)}" if self.choices else ""
-            raise ApplicationError(
-                f"this replacement does not wait for {choice}: it is {self._steps.phase.value}{accepted}"
+        is_answered = choice in self.choices and answers.get(choice, self._resolved)
+        if choice not in self.choices or is_answered:
+            phase = self._steps.phase
+            is_planning = phase in (Phase.PREFLIGHT, Phase.EXAMINING)
+            standing = Standing(
+                "making its plan" if is_planning else phase.value.replace("_", " "),
+                [] if is_answered else self.choices,
+                is_planning,
+                self.approved,
+                self.declined,
+                self._last_resolution,
+                self._last_node_down,
             )
+            raise ApplicationError(why_untimely(choice, standing))
 
     async def wait_for_approval(self, limit: timedelta) -> bool:
         """Wait for `approve` or `decline`, or a stop; False if nobody answered in time."""

@@ -19,6 +19,8 @@ with workflow.unsafe.imports_passed_through():
     from replace_etcd.models.failure import Failure
     from replace_etcd.models.in_words import counted
     from replace_etcd.models.request import Approval, Choice, NodeDown
+    from replace_etcd.runs.answers import question_of
+    from replace_etcd.runs.untimely_answers import Standing, why_untimely
 
 MAX_NAMED_REPLICAS = 20
 
@@ -61,8 +63,21 @@ class FleetApproval(Asker):
         if choice == "confirm_node_down" and len(lost) > 1:
             raise ApplicationError(f"{', '.join(lost)} are not Ready: confirm each to the replacements on it")
         if choice not in choices or (choice != "confirm_node_down" and self._is_answered()):
-            accepted = f"; it accepts: {', '.join(choices)}" if choices else ""
-            raise ApplicationError(f"this run does not wait for {choice}{accepted}")
+            raise ApplicationError(why_untimely(choice, self._standing([] if choice in choices else choices)))
+
+    def _standing(self, choices: list[str]) -> Standing:
+        state = self._replicas.state
+        doing = "replacing" if state.approved else "making its plans"
+        return Standing(
+            question_of(self.open.waiting_for).state if self.open else doing,
+            choices,
+            is_planning=not (state.approved or self.open),
+            approved=state.approved,
+            declined=self.declined,
+            resolved=self._last_resolution,
+            node_down=state.node_down,
+            how_to_stop="to stop the run, cancel its workflow",
+        )
 
     async def why_not_approved(self) -> str:
         """Ask for the approval of all plans; returns why they are not approved, or an empty string."""

@@ -5,11 +5,13 @@ Temporal, a worker and the audit each supply one part, so that an outage of one 
 
 import asyncio
 from collections.abc import Awaitable, Sequence
+from contextlib import suppress
 from dataclasses import dataclass, field, replace
 from datetime import datetime, timedelta
 
 from fastapi import APIRouter, Request, Response
 from temporalio.client import WorkflowExecution
+from temporalio.service import RPCError
 
 from replace_etcd import shown_values
 from replace_etcd.api import incidents
@@ -32,6 +34,7 @@ from replace_etcd.runs.advice import NEEDS, instead_of_replacement
 from replace_etcd.runs.answers import APPROVAL, question_of
 from replace_etcd.runs.view import title_of
 from replace_etcd.temporal import replacements, search_attributes
+from replace_etcd.temporal.unwritten_events import UNWRITTEN, has_unwritten_events
 
 MOST_QUERIES = 20
 MOST_ENDED = 500
@@ -83,6 +86,7 @@ async def home(request: Request, services: InjectedServices, _caller: Reader) ->
     await asyncio.gather(
         _noting_problems(runs, "Temporal", asyncio.gather(*(_add_running(runs, each) for each in served))),
         _noting_problems(runs, "the audit database", _add_ended(runs, services)),
+        _note_unwritten_events(runs, served),
     )
     recent = [*(runs.recent or ()), *runs.with_plans]
     health = await asyncio.gather(*(request.app.state.surveys.of(cluster, recent) for cluster in served))
@@ -106,6 +110,14 @@ async def _noting_problems(runs: Runs, source: str, reading: Awaitable[object]) 
         runs.problems.append(str(error))
     except TimeoutError:
         runs.problems.append(f"{source} does not answer")
+
+
+async def _note_unwritten_events(runs: Runs, served: list[Services]) -> None:
+    """The list of recent runs lacks a run whose events are not in the audit."""
+    with suppress(RPCError, TimeoutError):  # the page reports a Temporal that does not answer only once
+        async with asyncio.timeout(SECONDS):
+            if any([await has_unwritten_events(each.client, each.task_queue) for each in served]):
+                runs.problems.append(UNWRITTEN)
 
 
 async def _add_running(runs: Runs, services: Services) -> None:

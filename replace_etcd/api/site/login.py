@@ -7,7 +7,7 @@ from typing import Any
 import structlog
 from fastapi import APIRouter, Request, Response
 
-from replace_etcd.api.authentication import LOGIN, Reader
+from replace_etcd.api.authentication import LOGIN, Reader, why_rejected
 from replace_etcd.api.services import InjectedServices, Services
 from replace_etcd.api.sessions import COOKIE, Sessions
 from replace_etcd.api.site.forms import Form, SessionForm
@@ -16,13 +16,18 @@ from replace_etcd.api.tokens import Role
 
 # Only the site's own pages: a browser reads `//host` and `/\host` as another host.
 OWN_PAGE = re.compile(r"/(replacements(/[\w.%~-]+){0,2}|etcd-clusters)(\?[!-~]*)?", re.ASCII)
+SESSION_ENDED = (
+    "Your session has ended: it has expired, or its token was revoked. Sign in with a valid token."
+)
+NEEDS_READ = "This token lacks the role read. Ask for a token with that role."
 router = APIRouter()
 
 
 @router.get(LOGIN)
 async def login_page(request: Request, next: str = "/") -> Response:
     """The form, also for a browser that is signed in, so that a second person can use it."""
-    return page(request, "login.html", next=_own_page(next), refusal="")
+    has_ended = COOKIE in request.cookies and request.state.caller is None
+    return page(request, "login.html", next=_own_page(next), refusal=SESSION_ENDED if has_ended else "")
 
 
 @router.post(LOGIN)
@@ -32,7 +37,7 @@ async def sign_in(request: Request, services: InjectedServices, form: Form) -> R
     token = services.tokens.find(secret)
     if token is None or Role.READ not in token.roles:
         services.metrics.turned_away.labels("role-missing" if token else "unauthenticated").inc()
-        refusal = "This token lacks the role read." if token else "This token is not known."
+        refusal = NEEDS_READ if token else f"{why_rejected(secret).capitalize()}."
         return page(request, "login.html", HTTPStatus.FORBIDDEN, next=wanted, refusal=refusal)
     structlog.get_logger().info("a browser has signed in", name=token.name)
     sessions: Sessions = request.app.state.sessions

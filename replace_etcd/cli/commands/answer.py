@@ -38,7 +38,12 @@ TIMEOUT = timedelta(seconds=60)
 ChoiceName = Literal["retry", "abandon"]
 Name = Annotated[str, run_name(completion.running)]
 By = Annotated[Text, "Your name, for the audit. Default: your login name."]
-Reason = Annotated[str, typer.Option("--reason", help="Reason, for the audit.", show_default=False)]
+Reason = Annotated[
+    str, typer.Option("--reason", "--comment", help="Reason, for the audit.", show_default=False)
+]
+Comment = Annotated[
+    str, typer.Option("--comment", "--reason", help="Comment, for the audit.", show_default=False)
+]
 
 
 @options.with_temporal_options
@@ -47,7 +52,7 @@ async def approve(
     *,
     name: Name,
     by: By = None,
-    comment: Annotated[str, "Comment, for the audit."] = "",
+    comment: Comment = "",
     confirm: Annotated[Text, "For a recovery: the name of etcd's StatefulSet.", "NAME"] = None,
 ) -> int:
     """Approve the plan of a replacement or a recovery.
@@ -63,9 +68,7 @@ async def approve(
 
 @options.with_temporal_options
 @async_command()
-async def decline(
-    *, name: Name, by: By = None, comment: Annotated[str, "Reason, for the audit."] = ""
-) -> int:
+async def decline(*, name: Name, by: By = None, comment: Comment = "") -> int:
     """End a replacement or a recovery that waits for approval; nothing is changed."""
     return await send_answer(name, "decline", {"approver": by or login_name(), "comment": comment})
 

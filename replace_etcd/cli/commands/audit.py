@@ -33,7 +33,7 @@ from replace_etcd.models import kinds
 from replace_etcd.models.commands import ours
 from replace_etcd.models.in_words import counted
 from replace_etcd.runtime.control_characters import escaped_json
-from replace_etcd.runtime.text_file import read_text
+from replace_etcd.runtime.text_file import HISTORY_LIMIT, read_text, why_unreadable
 from replace_etcd.runtime.waiting import waiting_for
 from replace_etcd.temporal import replacements
 from replace_etcd.temporal.encryption import Encryption
@@ -252,12 +252,12 @@ def import_(
     with _open_store() as store:
         for file in files:
             try:
-                print_plain(f"{file}: {_import(store, read_text(file), encryption)}")
+                print_plain(f"{file}: {_import(store, read_text(file, HISTORY_LIMIT), encryption)}")
             except history_import.InvalidHistory as error:
                 print_message(f"{file} {error}")
                 code = Exit.BAD_INPUT
             except (OSError, ValueError) as error:
-                print_message(f"cannot read {file}: {error}")
+                print_message(f"cannot read {file}: {why_unreadable(error)}")
                 code = Exit.BAD_INPUT
     return code
 

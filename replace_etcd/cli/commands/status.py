@@ -110,6 +110,8 @@ async def status(*, name: Name, verbose: Verbose = False, as_json: options.AsJso
             report_ending(run.ending)
     if run.stall:
         print_message([f"{described.id} cannot continue: ", run.stall])
+    elif has_worker and run.outage and not session:  # in local mode, a command is the worker
+        print_message(replacements.no_answer(described.task_queue))
     return Exit.OK
 
 

@@ -17,6 +17,7 @@ from replace_etcd.kubernetes.client.credentials import Credential, Headers, Sour
 from replace_etcd.kubernetes.client.exec_plugin import PluginFailed, credential_from_plugin, run_plugin
 from replace_etcd.kubernetes.client.kubeconfig import KubeconfigEntry, read_kubeconfig
 from replace_etcd.kubernetes.client.oidc import OidcTokens
+from replace_etcd.runtime.text_file import read_text
 
 
 def user_of(paths: str, context: KubeconfigEntry, cluster: KubeconfigEntry, overrides: Overrides) -> Source:
@@ -114,9 +115,9 @@ def _static_headers(user: KubeconfigEntry) -> Headers:
 
 def _token_in(file: Path) -> str:
     try:
-        token = file.read_text().strip()
-    except (OSError, UnicodeDecodeError) as error:
-        raise ConfigException(f"the token file {file} cannot be read: {error}") from error
+        token = read_text(file).strip()
+    except OSError as error:
+        raise ConfigException(f"the token file {file} cannot be read: {error.strerror}") from error
     if not token:
         raise ConfigException(f"the token file {file} is empty")
     return token

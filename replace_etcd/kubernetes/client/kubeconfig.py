@@ -19,7 +19,7 @@ import yaml
 from replace_etcd.kubernetes.client.configuration import ConfigException as ConfigException  # noqa: PLC0414
 from replace_etcd.kubernetes.client.configuration import Overrides
 from replace_etcd.models.invalid import did_you_mean
-from replace_etcd.runtime.text_file import read_text
+from replace_etcd.runtime.text_file import KUBECONFIG_LIMIT, read_text, why_unreadable
 
 CHOOSE = "set --context or REPLACE_ETCD_CONTEXT to one of these"
 SECTIONS = {"clusters": "cluster", "users": "user", "contexts": "context"}
@@ -52,13 +52,17 @@ class KubeconfigEntry:
 
     def pem(self, key: str) -> str:
         """Return a certificate or key: inline (`KEY-data`), or from the file that `KEY` names."""
+        path = self.path(key)
         try:
             if encoded := self.text(f"{key}-data"):
                 # Go's decoder skips line breaks, and no other white space.
                 return base64.b64decode(re.sub("[\r\n]", "", encoded), validate=True).decode()
-            path = self.path(key)
-            return path.read_text() if path else ""
-        except (OSError, ValueError) as error:
+            return read_text(path) if path else ""
+        except OSError as error:
+            raise ConfigException(
+                f"{self.file}: the {key} of {self.name} cannot be read ({path}: {why_unreadable(error)})"
+            ) from error
+        except ValueError as error:
             raise ConfigException(
                 f"{self.file}: the {key} of {self.name} cannot be read ({error})"
             ) from error
@@ -140,7 +144,7 @@ def read_kubeconfig(paths: str, overrides: Overrides | None = None) -> Kubeconfi
 
 def _read(file: Path) -> str:
     try:
-        return read_text(file)
+        return read_text(file, KUBECONFIG_LIMIT)
     except OSError as error:
         raise ConfigException(f"the kubeconfig {file} cannot be read: {error.strerror}") from error
 

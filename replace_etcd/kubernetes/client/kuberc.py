@@ -12,6 +12,7 @@ from typing import Any
 import yaml
 
 from replace_etcd.kubernetes.client.configuration import ConfigException
+from replace_etcd.runtime.text_file import read_bytes, why_unreadable
 
 GROUP = "kubectl.config.k8s.io/"
 POLICY, ALLOWLIST = "credentialPluginPolicy", "credentialPluginAllowlist"
@@ -40,9 +41,9 @@ def must_be_allowed(command: str, name: str) -> None:
 def _preference_in(file: Path) -> dict[str, Any]:
     """A file that cannot be read may forbid the plugin, so that is an error."""
     try:
-        documents = [each for each in yaml.safe_load_all(file.read_bytes()) if isinstance(each, dict)]
+        documents = [each for each in yaml.safe_load_all(read_bytes(file)) if isinstance(each, dict)]
     except (OSError, yaml.YAMLError) as error:
-        said = " ".join(str(error).split())
+        said = " ".join(why_unreadable(error).split())
         raise ConfigException(f"{file} cannot be read ({said}): correct it, or set KUBERC=off") from error
     ours = (each for each in documents if str(each.get("apiVersion")).startswith(GROUP))
     return next((each for each in ours if each.get("kind") == "Preference"), {})

@@ -3,15 +3,25 @@
 from __future__ import annotations
 
 import asyncio
+import uuid
 from collections.abc import AsyncIterator, Iterator
 
 import httpx
 import pytest
+from temporalio import activity
+from temporalio.exceptions import ApplicationError
+from temporalio.worker import UnsandboxedWorkflowRunner, Worker
 
 from replace_etcd.api import lookup, tokens
 from replace_etcd.api.middleware import MAX_KEYS, RateLimits
+from replace_etcd.models.steps import Undelivered
+from replace_etcd.temporal.task_queues import waits_of
+from replace_etcd.temporal.unwritten_events import STEP, UNWRITTEN, has_unwritten_events
+from tests.support.audit.audit_store import Run
 from tests.support.clients.api import Api, Apis
 from tests.support.network.addresses import refused_address
+from tests.support.waiting import until
+from workflows.engine.delivery import DeliverAudit
 
 ONE = "/v1/replacements/user-cluster-1"
 
@@ -257,6 +267,45 @@ class TestProbes:
         assert "no worker polls" in told["worker"]
         assert told["audit"] != "ok"
         assert "hunter2" not in answer.text
+
+    async def test_readiness_says_that_the_audit_can_only_be_read(self, apis: Apis) -> None:
+        assert (await apis.one().get("/readyz", None)).json()["audit"] == "ok"
+        api = apis.one(audit=f"{apis.audit.replace(':///', ':///file:')}?mode=ro&uri=true")
+        assert "the API cannot write to the audit" in (await api.get("/readyz", None)).json()["audit"]
+
+    async def test_readiness_and_the_first_page_say_that_a_worker_cannot_write(self, apis: Apis) -> None:
+        @activity.defn(name=STEP)
+        async def append(_: object) -> None:
+            raise ApplicationError("attempt to write a readonly database")
+
+        queue = f"audit-{uuid.uuid4().hex}"
+        api = apis.one(queue=queue)
+        client, events = api.services.client, Undelivered(events=Run().whole())
+        runner = UnsandboxedWorkflowRunner()
+        async with (
+            Worker(client, task_queue=queue, workflows=[DeliverAudit], workflow_runner=runner),
+            Worker(client, task_queue=waits_of(queue), activities=[append]),
+        ):
+            delivery = await client.start_workflow(DeliverAudit.run, events, id=queue, task_queue=queue)
+            await until(lambda: has_unwritten_events(client, queue))
+            assert (await api.get("/readyz", None)).json()["audit"] == UNWRITTEN
+            assert "a worker cannot write the events of a run" in (await api.get("/")).text
+            await delivery.terminate()
+
+    async def test_revoked_token_is_told_from_no_token(self, apis: Apis) -> None:
+        api = apis.one()
+        (line,) = (each for each in apis.tokens_file.read_text().splitlines() if each.startswith("bob "))
+        async with api.by(None) as browser:
+            await browser.post("/login", data={"token": api.secrets["bob"]})
+            assert "session has ended" not in (await browser.get("/login")).text
+            apis.tokens_file.write_text(apis.tokens_file.read_text().replace(line, ""))
+            assert "its token was revoked" in (await browser.get("/", follow_redirects=True)).text
+            assert "it was revoked" in (await browser.post("/login", data={"token": api.secrets["bob"]})).text
+        revoked, none = await api.get(ONE, "bob"), await api.get(ONE, None)
+        assert is_problem(revoked, 401, "unauthenticated")
+        assert ("revoked" in revoked.text, "revoked" in none.text) == (True, False)
+        async with api.by(None, Authorization=f"Bearer {line.split()[-1]}") as http:
+            assert "this is a token's hash" in (await http.get(ONE)).text
 
     async def test_metrics_contain_routes_but_no_names(self, api: Api) -> None:
         for number in range(5):

@@ -48,6 +48,7 @@ async def waiting(
     [
         (("approve", "--by", "alice"), "replaced", 0, ""),
         (("decline", "--by", "bob", "--comment", "not now"), "declined", 3, "declined by bob: not now"),
+        (("decline", "--by", "bob", "--reason", "not now"), "declined", 3, "declined by bob: not now"),
         (("abort", "--by", "eve", "--reason", "wrong one"), "cancelled", 5, ""),
     ],
 )
@@ -88,6 +89,43 @@ async def test_held_replacement_is_resolved(
     assert taken.code == 0
     assert (ended.code, ended.json["outcome"]) == (6, "left_incomplete")
     assert "abandoned by ann: tomorrow" in ended.json["reason"]
+
+
+async def test_approval_that_comes_too_early_or_twice_gets_its_cause(client, terminal, script, user_cluster):
+    planning, draining = script.block("preflight"), script.block("drain_node")
+    async with working(client, script):
+        request = ReplacementRequest(user_cluster=user_cluster, require_approval=True)
+        run = await replacements.start(client, request, script.queue)
+        await planning.wait()
+        early = await terminal("approve", user_cluster)
+        script.release("preflight")
+
+        async def asks():
+            return (seen := await replacements.progress(run)) and seen.waiting_for
+
+        await until(asks)
+        await terminal("approve", user_cluster, "--by", "ann")
+        await draining.wait()
+        twice, against = await terminal("approve", user_cluster), await terminal("decline", user_cluster)
+        script.release("drain_node")
+        await run.result()
+    assert (early.code, twice.code, against.code) == (3, 3, 3)
+    assert "the plan is not ready; wait until" in early.err
+    assert "ann has already approved the plan; nothing more is needed" in twice.err
+    assert "ann has already approved the plan; to stop the run, use abort" in against.err
+
+
+async def test_second_retry_names_the_first(client, terminal, script, user_cluster):
+    script.fail("add_member")
+    async with working(client, script):
+        run = await waiting(client, script, user_cluster, "resolve")
+        planning = script.block("preflight")
+        await terminal("resolve", "retry", user_cluster, "--by", "ann")
+        await planning.wait()
+        twice = await terminal("resolve", "retry", user_cluster)
+        script.release("preflight")
+        await run.terminate()
+    assert (twice.code, "ann has already answered the last hold with retry" in twice.err) == (3, True)
 
 
 async def test_confirm_node_down_requires_a_reason(

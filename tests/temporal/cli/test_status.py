@@ -3,10 +3,12 @@
 from __future__ import annotations
 
 import asyncio
+from datetime import timedelta
 
 import pytest
 from temporalio.client import Client
 
+from replace_etcd.cli.commands import status
 from replace_etcd.cli.exits import exit_code
 from replace_etcd.models.plan import Check, DrainedPod, Verdict
 from replace_etcd.models.request import ReplacementRequest
@@ -90,6 +92,22 @@ async def test_missing_worker_is_reported(
     assert f"no worker polls the task queue {NOBODY}" in people.err
     assert "phase: not started" in people.out
     assert programs.json["worker"] is False
+
+
+async def test_worker_that_has_just_stopped_is_named_although_temporal_still_lists_it(
+    client, terminal, script, request_, monkeypatch, capsys
+):
+    async def is_listed(*_):
+        return True
+
+    await replacements.start(client, request_, NOBODY)
+    monkeypatch.setattr(replacements, "_is_polled", is_listed)
+    monkeypatch.setattr(replacements, "QUERY_TIMEOUT", timedelta(seconds=1))
+    monkeypatch.setenv("TEMPORAL_ADDRESS", client.service_client.config.target_host)
+    assert await status.status.__wrapped__(name=request_.user_cluster) == 0
+    said = capsys.readouterr().err
+    assert f"no worker of the task queue {NOBODY} answers for this run" in said
+    assert "start it again: replace-etcd worker" in said
 
 
 async def test_ended_replacement_shows_its_outcome_without_a_worker(

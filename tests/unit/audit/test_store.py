@@ -224,6 +224,9 @@ def test_no_postgresql_role_can_change_appended_events(store: AuditStore, url: s
     as_api.remember("key", "token", "digest", "w", "r")
     assert as_worker.receipt("key").first_run_id == "r"
     assert as_reader.receipt("key") is None  # as for a worker with the grants of release 0.4.0
+    as_worker.try_append()
+    with pytest.raises(AuditUnavailable, match="permission denied"):
+        as_reader.try_append()
     as_api.claim("other", "token", "digest", "w")
     as_api.release("other")
     assert as_reader.verify().events == 5

@@ -5,11 +5,13 @@ import stat
 import time
 from contextlib import suppress
 from dataclasses import dataclass
+from pathlib import Path
 
 import pytest
 
 from replace_etcd.errors import Forbidden, Unreachable
 from replace_etcd.local import LocalError
+from replace_etcd.local.server import Server
 from replace_etcd.local.server_host import BEING_MADE_BY, MADE_BY, drop_database_of_another_program
 from replace_etcd.local.state import state_of
 
@@ -89,5 +91,8 @@ async def test_a_new_temporal_gets_a_new_database_once_no_run_is_unfinished(tmp_
     assert is_kept("1")
     state.lock_queue("q").close()
     assert is_kept("1.1")
+    server = Server(state.directory, Path("socket"), program, "1.1")
+    assert not server.take_news_of_drop()
     state.forget_queue("q")
     assert not is_kept("1.1")
+    assert (server.take_news_of_drop(), server.take_news_of_drop()) == (True, False)

@@ -62,6 +62,8 @@ tests:
         values: 0+60x20
       - series: replace_etcd_replacements_unfinished{task_queue="a"}
         values: 1x20
+      - series: replace_etcd_audit_unwritable{task_queue="a"}
+        values: 1x20
       - series: temporal_activity_execution_failed_total{task_queue="a", activity_type="drain_node"}
         values: 0+1x20
     promql_expr_test:
@@ -70,6 +72,7 @@ tests:
       - expr: count by (alertname) (ALERTS{alertstate="firing"})
         eval_time: 15m
         exp_samples:
+          - {labels: '{alertname="EtcdReplacementAuditUnwritable"}', value: 1}
           - {labels: '{alertname="EtcdReplacementStepFails"}', value: 1}
           - {labels: '{alertname="EtcdReplacementUnfinished"}', value: 1}
           - {labels: '{alertname="EtcdWithoutPodDisruptionBudget"}', value: 1}
