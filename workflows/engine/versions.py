@@ -1,19 +1,51 @@
-"""The patch ids that keep an earlier behaviour of the workflows (https://docs.temporal.io/develop/python/versioning).
+"""The patch markers of the workflows, by the release that has brought them.
 
-A running workflow replays its history, so a change to the commands of a workflow needs a patch id. Each predicate is
-true for a new run, and false while a history from before the change is replayed. A `mark_` function writes a marker
-that all released histories contain: the old branch is gone, but the marker has to stay in its place. A new
-step replaces no behaviour, so its procedure asks `workflow.patched` itself (docs/contributors/extending.md#add-a-step).
-
-Where a predicate is asked is part of the history, too. Do not move a call, or reorder the operands around one.
-
-The predicates use these terms. A run *holds* while it waits for a person. A replacement goes *in place*, with the new
-member in a *learner Pod* of ours, or follows the vendor's *runbook*, with a *utility Pod* that wipes the volume. A
-recovery's *switch* puts the restored data in the place of the old data. A plan's *target* is the objects that it has
-fixed, and its *effects* are what it does to them. An answer is *verified* if its sender has signed in to the HTTP API.
+Each predicate is true in a new run, and false while a history from before its change is replayed. Where a predicate is
+called is part of the history, too. Do not move a call, or reorder the operands around one.
+docs/contributors/extending.md#patch-markers says when a change needs a marker.
 """
 
 from temporalio import workflow
+
+# Release 0.1.0. Every released history has these markers, so their old branches are gone.
+
+
+def mark_earlier_changes_inherited() -> None:
+    """Mark that the run takes responsibility for what earlier runs have changed or sent."""
+    workflow.deprecate_patch("nothing-begun-is-forgotten")
+
+
+def mark_left_alarm_disarmed() -> None:
+    """Mark that a resumed run first disarms the alarm of the removed member."""
+    workflow.deprecate_patch("disarm-left-alarm")
+
+
+def mark_guard_during_node_hold() -> None:
+    """Mark that a reverted edit of the StatefulSet is repeated while the run waits for a failed node."""
+    workflow.deprecate_patch("guard-while-a-node-is-waited-for")
+
+
+def mark_approval_survives_a_recovered_node() -> None:
+    """Mark that an approval stays valid when the failed node becomes Ready again."""
+    workflow.deprecate_patch("a-node-that-is-back-is-no-change")
+
+
+def mark_early_answer_deferred() -> None:
+    """Mark that an answer which arrives before the run's start event is audited after that event."""
+    workflow.deprecate_patch("told-after-the-start")
+
+
+def mark_command_after_background_task() -> None:
+    """Mark that the end of a background task, or a cancellation, is followed by a command (`StepRunner._publish`)."""
+    workflow.deprecate_patch("every-end-leaves-a-command")
+
+
+def mark_unchanged_phase_not_upserted() -> None:
+    """Mark that the search attribute of the phase is not upserted again when a step begins."""
+    workflow.deprecate_patch("phase-is-told-once")
+
+
+# Release 0.2.0
 
 
 def second_removal_is_known() -> bool:
@@ -56,6 +88,9 @@ def abandon_is_asked_once() -> bool:
     return workflow.patched("abandon-is-said-once")
 
 
+# Release 0.3.0
+
+
 def moved_pod_is_awaited() -> bool:
     """Whether the run waits for the container of a pod that has left a dead node, and not only for its new node."""
     return workflow.patched("a-moved-pod-is-awaited")
@@ -74,6 +109,9 @@ def plan_of_an_alert_is_announced() -> bool:
 def state_fits_a_payload() -> bool:
     """Whether the run of many replicas leaves out the replicas for which its state has no room."""
     return workflow.patched("the-state-fits-a-payload")
+
+
+# Release 0.4.0
 
 
 def recovery_repeats_its_checks() -> bool:
@@ -106,8 +144,11 @@ def members_are_handed_over() -> bool:
     return workflow.patched("members-are-handed-over")
 
 
+# Release 0.5.0
+
+
 def etcd_is_guarded() -> bool:
-    """Whether a run in place creates the survivors' pods that are held back, and notices a deletion of the etcd."""
+    """Whether a run in place creates the survivors' held-back pods, and notices a deletion of the etcd."""
     return workflow.patched("the-etcd-is-looked-after")
 
 
@@ -121,9 +162,15 @@ def new_volume_is_tried() -> bool:
     return workflow.patched("a-new-volume-is-tried")
 
 
+# Release 0.6.0
+
+
 def every_answer_is_verified() -> bool:
     """Whether a worker that insists on verified approvals also verifies `retry` and `confirm_node_down`."""
     return workflow.patched("every-answer-is-verified")
+
+
+# Release 0.7.0
 
 
 def volumes_are_searched() -> bool:
@@ -146,18 +193,21 @@ def reset_is_examined() -> bool:
     return workflow.patched("a-reset-is-examined")
 
 
+# Release 0.8.0
+
+
 def reset_restarts_the_run() -> bool:
     """Whether a run that was reset leaves its procedure, and starts again from what it observes."""
     return workflow.patched("a-reset-restarts-the-run")
 
 
 def first_task_is_reset() -> bool:
-    """Asked in the first task of a run that was reset. If the reset is to a later task, the first task is replayed."""
+    """Whether the run was reset to its first task. After a later reset, that task is replayed without the marker."""
     return workflow.patched("the-first-task-is-reset")
 
 
 def approval_follows_a_reset() -> bool:
-    """Asked when the run of many replicas gets its approval after a reset."""
+    """Whether the run of many replicas has got its approval after a reset."""
     return workflow.patched("the-approval-follows-a-reset")
 
 
@@ -169,38 +219,3 @@ def approval_covers_effects() -> bool:
 def copy_yields_to_the_learner() -> bool:
     """Whether the copy of the snapshot to the worker is stopped while the learner catches up."""
     return workflow.patched("the-copy-yields-to-the-learner")
-
-
-def mark_earlier_changes_inherited() -> None:
-    """Mark that the run takes responsibility for what earlier runs have changed or sent."""
-    workflow.deprecate_patch("nothing-begun-is-forgotten")
-
-
-def mark_left_alarm_disarmed() -> None:
-    """Mark that a resumed run first disarms the alarm of the removed member."""
-    workflow.deprecate_patch("disarm-left-alarm")
-
-
-def mark_guard_during_node_hold() -> None:
-    """Mark that the StatefulSet is guarded while the run waits for a failed node."""
-    workflow.deprecate_patch("guard-while-a-node-is-waited-for")
-
-
-def mark_approval_survives_a_recovered_node() -> None:
-    """Mark that an approval stays valid when the failed node becomes Ready again."""
-    workflow.deprecate_patch("a-node-that-is-back-is-no-change")
-
-
-def mark_early_answer_deferred() -> None:
-    """Mark that an answer which arrives before the run's start event is audited after that event."""
-    workflow.deprecate_patch("told-after-the-start")
-
-
-def mark_command_after_background_task() -> None:
-    """Mark that the end of a background task, or a cancellation, is followed by a command (`StepRunner._publish`)."""
-    workflow.deprecate_patch("every-end-leaves-a-command")
-
-
-def mark_unchanged_phase_not_upserted() -> None:
-    """Mark that the search attribute of the phase is not upserted again when a step begins."""
-    workflow.deprecate_patch("phase-is-told-once")

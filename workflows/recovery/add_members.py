@@ -59,9 +59,14 @@ async def add(run: Run) -> None:
         await run.step(Learners.add_learner, pod=pod)             # and moves the old data aside
         await run.step(Learners.start_learner, pod=pod)
         await run.step(Learners.promote_learner, pod=pod, patience_seconds=patience)
-    for pod in addition.departed if versions.members_are_handed_over() else ():
-        await run.step(Learners.hand_over_added_member, pod=pod)  # only now: two voters cannot spare one
+    await _hand_over(run, addition.departed)                      # only now: two voters cannot spare one
 # fmt: on
+
+
+async def _hand_over(run: Run, pods: list[str]) -> None:
+    if versions.members_are_handed_over():
+        for pod in pods:
+            await run.step(Learners.hand_over_added_member, pod=pod)
 
 
 COMPENSATIONS = (remove_learner, delete_recovery_pods, release_departed_pods, delete_recovery_record)

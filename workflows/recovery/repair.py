@@ -96,12 +96,7 @@ async def _free_space(run: Run, space: Space) -> list[str]:
     size = max(member.size for member in results)
     skipped = [f"{member.pod} was not defragmented: {member.why_not}" for member in results if member.why_not]
     done = [f"the history is discarded, and the database has {in_mebibytes(size)}", *skipped]
-    # Above the share `FULL` of the quota, the alarm would soon return. `why_not` says why a member was not
-    # defragmented; it `is_dangerous` if a defragmentation would endanger the member or its clients.
-    full = [member for member in results if member.size >= FULL * space.quota]
-    is_live_data = any(not member.why_not for member in full)
-    is_dangerous = any(member.is_dangerous for member in full)
-    needs_quota = is_live_data or (is_dangerous and versions.quota_replaces_defragmentation())
+    needs_quota = _needs_higher_quota(space, results)
     if needs_quota and space.higher_quota:
         await _raise_quota(run, space)
         done.append(f"the quota is raised from {in_mebibytes(space.quota)} to {in_mebibytes(space.higher_quota)}")
@@ -123,6 +118,14 @@ COMPENSATIONS = (
     delete_recovery_record,
 )
 """The rollback. It also undoes the addition of members that a preStop hook has removed during a restart."""
+
+
+def _needs_higher_quota(space: Space, results: Sequence[Defragmented]) -> bool:
+    """Whether the alarm would soon return: a member is full although defragmented, or is not safe to defragment."""
+    full = [member for member in results if member.size >= FULL * space.quota]
+    if any(not member.why_not for member in full):
+        return True
+    return any(member.is_dangerous for member in full) and versions.quota_replaces_defragmentation()
 
 
 async def _raise_quota(run: Run, space: Space) -> None:

@@ -99,7 +99,7 @@ async def _switch_and_start(run: Run) -> Success:
     is_first_start = not run.is_switched                                      # some volume may have its old data
     if is_first_start:
         is_prepared = not (run.lacks_a_volume or run.target.keeps_pods)       # a deleted pod has a new emptyDir
-        if run.steps.furthest is Phase.SWITCHING and versions.recovery_repeats_its_checks():
+        if run.steps.furthest is Phase.SWITCHING:
             is_prepared &= await _repeat_checks(run)                          # after a hold or an interruption
         run.pass_point_of_no_return()
         run.steps.enter(Phase.SWITCHING)
@@ -245,6 +245,8 @@ async def _repeat_checks(run: Run) -> bool:
 
     While no volume is switched, a refusal rolls back.
     """
+    if not versions.recovery_repeats_its_checks():
+        return True
     run.steps.enter(Phase.SWITCHING)
     found = await run.step(Data.find_switched_volumes, pods=run.steps.mounted_pods)
     run.fingerprints = {}

@@ -28,8 +28,7 @@ async def examine(run: Run) -> None:
 async def carry_out(run: Run) -> Success:
     """Undo the last restore, also one that has failed its verification; or finish the undo of an earlier run."""
     if not run.plan.resume:
-        if versions.undo_confirms_old_data():
-            await _confirm_old_data(run)
+        await _confirm_old_data(run)
         run.steps.enter(Phase.STOPPING)
         await run.step(Workloads.stop_clients)
     return await with_holds(run, _switch_and_start)
@@ -37,6 +36,8 @@ async def carry_out(run: Run) -> Success:
 
 async def _confirm_old_data(run: Run) -> None:
     """The approval may be hours old, and covers only the return to this recovery's old data on every volume."""
+    if not versions.undo_confirms_old_data():
+        return
     approved = run.target.token
     run.steps.enter(Phase.EXAMINING)
     await examine(run)
@@ -49,11 +50,11 @@ async def _confirm_old_data(run: Run) -> None:
 async def _switch_and_start(run: Run) -> Success:
     """The members stop past the point of no return: with a quorum, nothing undoes what a preStop hook does."""
     if not run.is_switched:
-        is_repeated = run.steps.furthest is Phase.SWITCHING  # somebody may have started the clients
+        is_repeated = run.steps.furthest is Phase.SWITCHING
         run.pass_point_of_no_return()
         run.steps.enter(Phase.SWITCHING)
-        if is_repeated and versions.recovery_repeats_its_checks():
-            await run.step(Workloads.stop_clients)
+        if is_repeated:
+            await _stop_clients_again(run)
         await run.step(Workloads.stop_members)
         await run.step(Data.switch_data, pods=run.steps.mounted_pods, fingerprints=run.fingerprints)
     run.steps.enter(Phase.STARTING)
@@ -66,3 +67,9 @@ async def _switch_and_start(run: Run) -> Success:
     return Success(
         f"the members have their old data again{lost and f', except {lost}, whose volume is lost'}"
     )
+
+
+async def _stop_clients_again(run: Run) -> None:
+    """Somebody may have started the clients during a hold or an interruption."""
+    if versions.recovery_repeats_its_checks():
+        await run.step(Workloads.stop_clients)

@@ -10,6 +10,7 @@ from temporalio import workflow
 
 from workflows.engine import versions
 from workflows.engine.errors import StepFailed
+from workflows.replacement import old_histories
 from workflows.replacement.approval import had_expected_fields, had_same_fields, why_not_covered
 from workflows.replacement.parent import Parent
 from workflows.replacement.run import Run
@@ -54,12 +55,7 @@ async def wait_for_approval(run: Run) -> None:
             run.report.fail(Outcome.DECLINED, *declined)
         run.enter(Phase.PREFLIGHT)
         await make_plan(run)
-    approved = run.shown_plan.target or run.target
-    if versions.approval_covers_effects():
-        why = why_not_covered(approved, run.shown_plan.drained, run.plan, run.target)
-    else:
-        why = None if had_same_fields(approved, run.target) else CHANGED
-    if why:
+    if why := _change_since_question(run, run.shown_plan):
         run.report.fail(Outcome.REFUSED, why, nothing_changed())
 
 
@@ -101,12 +97,8 @@ async def plan_again(run: Run, *, locked_node: str | None = None, pod_was_moved:
         raise StepFailed("preflight", "PreflightRefused", Refusal.by(plan.refusals))
     is_second_removal = bool(approved and approved.follows_earlier_removal and target.follows_earlier_removal)
     approval_applies = run.questions.approved and (run.steps.can_roll_back or is_second_removal)
-    if approval_applies and versions.approval_covers_effects():
-        evictions = run.approved_evictions or []
-        if why := why_not_covered(run.target, evictions, plan, target, pod_was_moved=pod_was_moved):
-            raise StepFailed("preflight", "Moved", why)
-    elif approval_applies and not had_expected_fields(approved, target, pod_was_moved=pod_was_moved):
-        raise StepFailed("preflight", "Moved", CHANGED)
+    if approval_applies and (why := _change_since_start(run, approved, target, pod_was_moved=pod_was_moved)):
+        raise StepFailed("preflight", "Moved", why)
     if locked_node is not None and target.node != locked_node:
         raise StepFailed("preflight", "Moved", f"{target.replica} has left {locked_node} meanwhile")
     _adopt(run, plan, target)
@@ -141,19 +133,33 @@ def nothing_changed() -> str:
     return "this run changed nothing; changes of the earlier run are in its record, if it has one"
 
 
+def _change_since_question(run: Run, shown: Plan) -> Failure | None:
+    """Say what the latest plan does beyond the plan about which people were asked."""
+    approved = shown.target or run.target
+    if not versions.approval_covers_effects():
+        return None if had_same_fields(approved, run.target) else CHANGED
+    return why_not_covered(approved, shown.drained, run.plan, run.target)
+
+
+def _change_since_start(
+    run: Run, before: ReplacementTarget | None, now: ReplacementTarget, *, pod_was_moved: bool
+) -> Failure | None:
+    """Say what the latest plan does beyond the plan that the run has followed so far."""
+    if not versions.approval_covers_effects():
+        return None if had_expected_fields(before, now, pod_was_moved=pod_was_moved) else CHANGED
+    evictions = run.approved_evictions or []
+    return why_not_covered(run.target, evictions, run.plan, now, pod_was_moved=pod_was_moved)
+
+
 async def _preflight(run: Run) -> Plan:
-    """Run the preflight. For the replay of an older history, turn off what its release did not know."""
+    """Run the preflight, and make its plan the run's latest plan."""
     # The preflight lists the volume's files with a trial Pod, but only for a plan that a person still has to approve.
     awaits_approval = run.request.require_approval and not run.questions.approved
     procedure = run.request.wanted_procedure if run.may_choose and versions.procedure_is_chosen() else None
     request = changed(run.request, require_approval=awaits_approval, procedure=procedure)
     summary = f"preflight for {request.failed_replica or 'the failed replica'} of {request.user_cluster}"
     plan = await run.make_plan(PreflightActivities.preflight, request, summary)
-    if plan.target and plan.target.follows_earlier_removal and not versions.second_removal_is_known():
-        target = changed(plan.target, follows_earlier_removal=False)
-        plan = changed(plan, target=target)
-    if plan.for_steps.get("learner_pod_comes_first") and not versions.learner_pod_comes_first():
-        plan = changed(plan, for_steps=plan.for_steps | {"learner_pod_comes_first": False})
+    plan = old_histories.without_newer_features(plan)
     run.report.plan = plan
     run.silent_since = (
         workflow.now() - timedelta(seconds=plan.silent_seconds) if plan.silent_seconds else None

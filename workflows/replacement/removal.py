@@ -12,6 +12,7 @@ from temporalio import workflow
 
 from workflows.engine import versions
 from workflows.engine.errors import StepFailed
+from workflows.replacement import old_histories
 from workflows.replacement.planning import plan_again
 from workflows.replacement.run import Run
 
@@ -62,21 +63,15 @@ async def evict_and_mount_volume(run: Run) -> None:
 
 async def _evict_failed_pod(run: Run) -> None:
     """The strict PodDisruptionBudget comes first, unless the request wants an eviction under the original budget."""
-    seen_to_fail_at = None
     deletes = PdbMode.DELETE == run.request.pod_disruption_budget == run.target.pdb_mode
-    if deletes and not run.follows_a_removal:
-        if versions.budget_is_never_deleted():
-            await run.step(Budget.protect_survivors, backup=run.backup)
-            await run.step(Node.evict_failed_pod, silent_since=run.silent_since, is_budget_strict=True)
-            return
-        # Only the replay of an older history comes here.
-        watched = await run.step(Node.watch_failed_member, silent_since=run.silent_since)
-        deleted = await run.step(
-            Budget.delete_pod_disruption_budget, backup=run.backup, seen_to_fail_at=watched.finished_at
-        )
-        seen_to_fail_at = deleted.seen_to_fail_at or watched.finished_at
-    await run.step(Node.evict_failed_pod, silent_since=run.silent_since, seen_to_fail_at=seen_to_fail_at)
-    await run.step(Budget.protect_survivors, backup=run.backup)
+    if not deletes or run.follows_a_removal:
+        await run.step(Node.evict_failed_pod, silent_since=run.silent_since)
+        await run.step(Budget.protect_survivors, backup=run.backup)
+    elif versions.budget_is_never_deleted():
+        await run.step(Budget.protect_survivors, backup=run.backup)
+        await run.step(Node.evict_failed_pod, silent_since=run.silent_since, is_budget_strict=True)
+    else:
+        await old_histories.delete_budget_and_evict(run)
 
 
 async def remove_member(run: Run) -> None:

@@ -33,11 +33,7 @@ async def reserve(run: Run) -> None:
 
     run.enter(Phase.PROTECTING)
     await run.step(Record.claim_replacement_record)
-    if resume and resume.alarm_stands:  # a removed member's alarm blocks every write, so it comes first
-        versions.mark_left_alarm_disarmed()
-        await run.step(Members.disarm_alarm_of_removed_member)
-    if run.steps.target.trial_claim and not run.target.volume_to_leave and versions.new_volume_is_tried():
-        await run.step(NewVolume.discard_new_volume)  # of an interrupted move
+    await _clean_up_after_earlier_run(run, resume)
     await _wait_for_usable_node(run)
 
 
@@ -70,6 +66,14 @@ async def _inherit_earlier_changes(run: Run, resume: Resume | None) -> None:
     if resume.previous_run_ids or not removal.can_roll_back:
         versions.mark_earlier_changes_inherited()
         run.compensations.expect_everything(resume.backup)  # a rollback then runs every compensation
+
+
+async def _clean_up_after_earlier_run(run: Run, resume: Resume | None) -> None:
+    if resume and resume.alarm_stands:  # a removed member's alarm blocks every write, so it comes first
+        versions.mark_left_alarm_disarmed()
+        await run.step(Members.disarm_alarm_of_removed_member)
+    if run.steps.target.trial_claim and not run.target.volume_to_leave and versions.new_volume_is_tried():
+        await run.step(NewVolume.discard_new_volume)  # of an interrupted move
 
 
 async def _wait_for_usable_node(run: Run) -> None:
