@@ -1,12 +1,7 @@
 """The table of the procedures of `RecoverEtcd`. `RecoveryTarget.procedure` says which row a target selects.
 
-A *procedure* is the sequence of steps for one kind of trouble, and the *target* describes etcd and what is to be done.
 The workflow calls a row's `examine`, shows its `plan` for approval, and calls `carry_out`. If a step fails before the
-point of no return, the row's `compensations` run. The *janitor*, which cleans up after terminated runs, uses the same
-rows.
-
-While it examines, a run creates only its *record*, the ConfigMap that locks the etcd, and its *recovery Pods*, which
-mount the volumes. In a row's texts, the *history* is etcd's old revisions.
+point of no return, the row's `compensations` run. The janitor uses the same rows.
 """
 
 from collections.abc import Awaitable, Callable, Collection, Sequence
@@ -49,7 +44,7 @@ with workflow.unsafe.imports_passed_through():
 
 @dataclass(frozen=True)
 class Lasting:
-    """A step that no compensation takes back, the phase in which it runs, and what a rollback says about it."""
+    """A step that no compensation undoes, the phase in which it runs, and what a rollback says about it."""
 
     step: Activity[Any, Any]
     phase: Phase

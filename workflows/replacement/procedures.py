@@ -1,8 +1,4 @@
-"""The two procedures of a replacement, by the name that the plan has chosen.
-
-The vendor's runbook edits the StatefulSet and cordons the node. In place, the new member starts in a Pod of ours, and
-neither is changed. Each procedure is a module that satisfies `ProcedureSteps`.
-"""
+"""The two procedures of a replacement, by the name that the plan has chosen. Each is a module."""
 
 from typing import Protocol
 
