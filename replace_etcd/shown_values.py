@@ -68,9 +68,11 @@ def _whole_remedy(told: Situation) -> Remedy | None:
 
 def with_new_member(told: Situation, result: ReplacementResult | None) -> Situation:
     """Put what a replacement has achieved before its warnings, and before what the replacement leaves."""
-    if not (result and result.outcome is Outcome.REPLACED and result.old_member_id and result.new_member_id):
+    if not (result and result.outcome is Outcome.REPLACED and result.new_member_id):
         return told
     replaced = f"{result.replica}: member {result.old_member_id} was replaced by {result.new_member_id}"
+    if not result.old_member_id:  # the member was removed before the run
+        replaced = f"{result.replica}: member {result.new_member_id} was added"
     achieved = Situation.of(replaced)
     stays = [*filter(None, [told.what_happened]), *told.stays]
     return changed(told, step="", cause=achieved.cause, typed_failure=achieved.typed_failure, stays=stays)

@@ -56,6 +56,17 @@ class Rollout:
         return self.harm or f"the rollout may restart {enumerated(self.waiting)} while a member is down"
 
     @property
+    def under_controller(self) -> str:
+        """Why no member is replaced if a controller reconciles the StatefulSet; empty if no survivor is waiting."""
+        if not self.waiting:
+            return ""
+        return f"its controller would undo OnDelete, so the rollout could restart {', '.join(self.waiting)}"
+
+    def why_to_halt(self, *, run_halts: bool) -> str:
+        """Return why a person has to halt the rollout before a replacement. `run_halts` if that sets `OnDelete`."""
+        return self.harm if run_halts else self.danger
+
+    @property
     def release(self) -> str:
         """What follows a run that leaves the update strategy alone."""
         return f"the StatefulSet restarts {enumerated(self.waiting)} once the other pods are Ready"

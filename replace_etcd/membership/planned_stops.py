@@ -12,6 +12,7 @@ from replace_etcd.diagnosis.changes.untried import (
     working_members,
 )
 from replace_etcd.diagnosis.evidence.pending_changes import edited_template
+from replace_etcd.diagnosis.recovery_checks import check_rollout_before_addition
 from replace_etcd.diagnosis.repair.decision import has_spare_voter
 from replace_etcd.etcd.quorum import quorum
 from replace_etcd.kubernetes.edits.stateful_set import has_other_revision, pods_of
@@ -115,14 +116,13 @@ def check_released_rollout(observed: Observation, target: RecoveryTarget) -> lis
 
     A repair halts rollouts. A restore renews every pod, but may become the start of held-back pods.
     """
-    rollout = released_rollout.rollout_in(incident_of(observed))
+    incident = incident_of(observed)
+    rollout = released_rollout.rollout_in(incident)
     if not rollout.waiting or target.procedure not in (Procedure.ADD_MEMBERS, Procedure.RESTORE):
         return []
-    verdict = Check.warn(released_rollout.NAME, rollout.harm or rollout.release)
     if target.addition and not target.addition.joined:
-        stop = released_rollout.remedy_to_stop(observed.stateful_set, rollout, START_AGAIN)
-        verdict = Check.refuse(released_rollout.NAME, rollout.danger, stop)
-    return Impact.KEEPS_TEMPLATE.concerns(verdict)
+        return Impact.KEEPS_TEMPLATE.concerns(*check_rollout_before_addition(incident, START_AGAIN))
+    return Impact.KEEPS_TEMPLATE.concerns(Check.warn(released_rollout.NAME, rollout.harm or rollout.release))
 
 
 async def why_not_all_can_stop(tools: Toolbox, target: RecoveryTarget, *, has_quorum: bool) -> Failure | None:

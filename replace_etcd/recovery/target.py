@@ -13,14 +13,13 @@ from replace_etcd.cluster import POD, SERVICE
 from replace_etcd.diagnosis.advice.cautions import reasons_against_restart
 from replace_etcd.diagnosis.changes.owners import check_pause, check_upgrades, refuse_active
 from replace_etcd.diagnosis.changes.safe_start import before_a_start, has_option, pods_with_option
-from replace_etcd.diagnosis.etcd_start import check_force_new_cluster
 from replace_etcd.diagnosis.evidence.hooks import may_run_harmful_hook
+from replace_etcd.diagnosis.recovery_checks import check_start_of_pods
 from replace_etcd.diagnosis.released_rollout import check_strategy
 from replace_etcd.errors import Conflict, Forbidden, Invalid
 from replace_etcd.etcd.etcdctl import CLIENT_PORT
 from replace_etcd.kubernetes.edits.field_owners import appliers
 from replace_etcd.kubernetes.edits.headless_service import is_ours_to_restore
-from replace_etcd.kubernetes.kubectl_commands import stop_rollouts
 from replace_etcd.kubernetes.nearby import nodes_to_place
 from replace_etcd.kubernetes.objects import Container, NotFound, Object, PodTemplate, Service
 from replace_etcd.kubernetes.pods.new_pod import new_pod, try_admission
@@ -262,16 +261,13 @@ def _check_start(observed: Observation, target: RecoveryTarget) -> list[Check]:
             .then("recover with --from-snapshot")
         )
         checks += Impact.STOPS_ALL.concerns(Check.refuse("start scripts", evidence, from_copy))
-    is_rolled_out = stateful_set.current_revision == stateful_set.update_revision
-    if stateful_set.update_strategy.partition and not is_rolled_out:
-        evidence = "a rollout stands at a partition, but every member would start with the new template"
-        remedy = "set the partition to 0, or put the old template back"
-        checks += starts.concerns(Check.refuse("rollout", evidence, remedy))
-    if not target.members[0].volume.outlives_pod:
-        checks += check_empty_dirs(observed, target)
+    if not (volume := target.members[0].volume).outlives_pod:
+        evidence = f"the data is in {volume}: the pods stay, and the old data is kept only as long as its pod"
+        advice = "delete no pod of etcd during the recovery"
+        checks += Impact.STOPS_ALL.concerns(Check.warn("volumes", evidence, advice))
+    checks += starts.concerns(*check_start_of_pods(observed, may_restore=target.action is Action.RESTORE))
     if target.action is Action.RESTORE:
         with_v2 = ["with --enable-v2, etcd"] if etcd_options(observed.container).is_on("enable-v2") else []
-        checks += starts.concerns(check_force_new_cluster(observed))
         checks += Impact.RESTORES.concerns(*check_advertised(target, stateful_set), *check_v2_keys(with_v2))
     return checks
 
@@ -316,21 +312,6 @@ def _quota_of(container: Container) -> int:
     """Return `--quota-backend-bytes`; 0 if it is not set or not known."""
     quota = etcd_options(container).stated("quota-backend-bytes")
     return int(quota) if quota.isdecimal() else 0
-
-
-def check_empty_dirs(observed: Observation, target: RecoveryTarget) -> list[Check]:
-    """Warn that the data ends with its pod, and refuse while a rollout could delete a pod."""
-    stateful_set = observed.stateful_set
-    volume = target.members[0].volume
-    evidence = f"the data is in {volume}: the pods stay, and the old data is kept only as long as its pod"
-    advice = "delete no pod of etcd during the recovery"
-    checks = Impact.STOPS_ALL.concerns(Check.warn("volumes", evidence, advice))
-    outdated = [name for name, pod in observed.pods.items() if pod.revision != stateful_set.update_revision]
-    if outdated and stateful_set.update_strategy.type != "OnDelete":
-        evidence = f"a rollout would delete {', '.join(outdated)} with the data, once the members are Ready"
-        remedy = Remedy.of("stop the rollout", stop_rollouts(stateful_set))
-        checks += Impact.STARTS_PODS.concerns(Check.refuse("rollout", evidence, remedy))
-    return checks
 
 
 async def _with_clients(

@@ -107,7 +107,7 @@ async def test_size_limit_that_would_evict_the_pods_stops_the_recovery(product):
 
 
 @IN_ALL
-@carries_out("recovery.target.check_empty_dirs")
+@carries_out("diagnosis.recovery_checks.check_rollout_of_empty_dirs")
 async def test_rollout_that_would_delete_the_recovered_pods_is_stopped_first(product, tmp_path):
     pods, _ = await cluster_on(product, EMPTY_DIR, pod_management="OrderedReady")
     await damage(product, *pods[:2])

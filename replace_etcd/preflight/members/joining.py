@@ -8,6 +8,7 @@ from the etcd options in the pod template.
 import re
 from collections import defaultdict
 
+from replace_etcd.diagnosis.new_member import why_release_cannot_join
 from replace_etcd.etcd import etcdctl
 from replace_etcd.etcd.etcdctl import MemberStatus
 from replace_etcd.kubernetes.shapes.etcdctl_access import credentials_of
@@ -19,7 +20,6 @@ from replace_etcd.preflight.procedure import PlannedProcedure
 
 NAME = "member add"
 EDIT = "correct the pod template, and set updateStrategy to OnDelete in the same patch, so that no survivor restarts"
-_MINOR = re.compile(r"(?:^|:)v?3\.(\d+)\.\d+[^/]*$")
 
 
 def joins_as_learner(
@@ -74,7 +74,11 @@ def check_joining(
     found = (
         _identity_problem(manifest, procedure, replaced, listed),
         _discovery_problem(manifest, procedure, replaced.replica),
-        _version_problem(manifest, {survivor.pod: statuses[survivor.pod] for survivor in replaced.survivors}),
+        why_release_cannot_join(
+            manifest.etcd_container,
+            manifest.pods,
+            {survivor.pod: statuses[survivor.pod] for survivor in replaced.survivors},
+        ),
     )
     if problems := [each for each in found if each]:
         return resumption.refuse_unless_removed(NAME, problems, EDIT)
@@ -106,30 +110,6 @@ def _discovery_problem(manifest: Manifest, procedure: PlannedProcedure, replica:
     if not procedure.joining.workflow_adds_member or not _option(manifest, replica, "discovery"):
         return ""
     return "the template has --discovery, with which etcd joins no existing cluster"
-
-
-def _version_problem(manifest: Manifest, survivors: dict[str, MemberStatus]) -> str:
-    """Return a problem if the template's image is an older minor version than the cluster, which etcd cannot join.
-
-    The image tag is trusted only if the survivors' tags match the versions that they report.
-    """
-    running = []
-    for pod, status in survivors.items():
-        reported = _minor(status.version)
-        tagged = _minor(manifest.pods[pod].container_spec(manifest.container).image)
-        if reported is None or reported != tagged:
-            return ""
-        running.append(reported)
-    image = manifest.etcd_container.image
-    new = _minor(image)
-    if new is None or not running or new >= min(running):
-        return ""
-    return f"the template has {image}, and etcd 3.{new} cannot join a cluster of version 3.{min(running)}"
-
-
-def _minor(text: str) -> int | None:
-    match = _MINOR.search(text)
-    return int(match[1]) if match else None
 
 
 def _option(manifest: Manifest, replica: str, name: str) -> str:

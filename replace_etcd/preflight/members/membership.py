@@ -1,7 +1,6 @@
 """Preflight: checks that the member list, the pods and the template's `--initial-cluster` agree. No I/O."""
 
-from urllib.parse import urlsplit
-
+from replace_etcd.diagnosis.new_member import are_same_peers
 from replace_etcd.diagnosis.repair.membership import initial_cluster_of, peer_urls_of
 from replace_etcd.etcd.etcdctl import belongs_to
 from replace_etcd.kubernetes import kubectl_commands
@@ -53,7 +52,7 @@ def check_initial_cluster(
         return Check.warn(NAME, evidence, f"check that it is {_as_flag(needed)}")
     needed_urls = {url for _, url in needed}
     given_urls = {url for _, url in given}
-    if set(map(_endpoint, needed_urls)) == set(map(_endpoint, given_urls)):
+    if are_same_peers(needed_urls, given_urls):
         return Check.ok(NAME, f"names the {len(needed)} members that are listed")
     surplus = ", ".join(sorted(given_urls - needed_urls))
     lacking = ", ".join(sorted(needed_urls - given_urls))
@@ -105,11 +104,3 @@ def _members_after_adding(listed: list[Member], replaced: ReplacedMember) -> lis
 
 def _as_flag(members: list[tuple[str, str]]) -> str:
     return ",".join(f"{name}={url}" for name, url in members)
-
-
-def _endpoint(url: str) -> tuple[str, str, int | None]:
-    """Under a headless Service, the first label of the host is the pod's name; the others are optional."""
-    parts = urlsplit(url)
-    host = parts.hostname or ""
-    is_address = host.replace(".", "").isdigit() or ":" in host
-    return parts.scheme, host if is_address else host.split(".")[0], parts.port

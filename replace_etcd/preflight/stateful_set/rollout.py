@@ -147,8 +147,7 @@ def check_outdated_survivors(
     """Judge the case that at least one survivor has an older revision than the template."""
     replica = replaced.replica
     waiting = rollout.waiting
-    if waiting and procedure.product.is_reconciled:
-        danger = f"its controller would undo OnDelete, so the rollout could restart {', '.join(waiting)}"
+    if procedure.product.is_reconciled and (danger := rollout.under_controller):
         remedy = "wait until the rollout has ended, and change nothing in the template while a member is down"
         return Check.refuse(NAME, [evidence, danger], remedy)
     survivors = manifest.pods_of(replaced.survivors)
@@ -161,7 +160,7 @@ def check_outdated_survivors(
             f"return the template to that of {replaced.survivors[0].pod}"
         )
         return Check.refuse(NAME, [evidence, doubt], rollback or by_hand)
-    if rollout.harm or (waiting and not procedure.edit_policy.allows_edits):
+    if rollout.why_to_halt(run_halts=procedure.edit_policy.allows_edits):
         return _refuse_to_release(manifest, rollout, evidence)
     if waiting:
         halt = f"the run halts the rollout first, so that it does not restart {', '.join(waiting)}"

@@ -12,8 +12,8 @@ from dataclasses import dataclass, replace
 
 from replace_etcd.diagnosis.causes.scaled_up import scale_up_of
 from replace_etcd.diagnosis.causes.table import incident_of
-from replace_etcd.diagnosis.etcd_start import check_etcd_start
 from replace_etcd.diagnosis.evidence.unfinished_run import voters_to_hand_over
+from replace_etcd.diagnosis.recovery_checks import check_start_of_learners
 from replace_etcd.diagnosis.repair import membership
 from replace_etcd.errors import NotYet, PreconditionFailed
 from replace_etcd.etcd.etcdctl import (
@@ -34,7 +34,6 @@ from replace_etcd.kubernetes.pods.new_pod import new_pod
 from replace_etcd.models import changed
 from replace_etcd.models.commands import ours
 from replace_etcd.models.etcd_diagnosis import ClusterCause, EtcdDiagnosis, RootCause
-from replace_etcd.models.flag import FlagPlace
 from replace_etcd.models.plan import Check, Judged, Member, introduced
 from replace_etcd.models.recovery import (
     Action,
@@ -46,7 +45,6 @@ from replace_etcd.models.recovery import (
     RecoveryTarget,
 )
 from replace_etcd.models.remedy import Remedy
-from replace_etcd.models.variants import joining_for
 from replace_etcd.observation.value import Observation
 from replace_etcd.recovery.restore.ranking import can_be_source, describe
 from replace_etcd.runs.situations import remedy_to_diagnose
@@ -237,11 +235,7 @@ def check_learners(
         elif (node := nodes.get(member.pod)) is not None:
             pod = observed.pods.get(member.pod) or new_pod(observed.stateful_set, member.pod)
             checks += check_taints(pod, node)
-    # A preStop hook does no harm here: a learner Pod has none, and the pods that stop have no member.
-    # The run adds each learner itself, so the start is checked as for an image that adds no member.
-    joining = joining_for(joins_by_itself=False, flag=FlagPlace(pointer="", original="", existing=""))
-    checks += check_etcd_start(observed, joining, allows_pre_stop=True)
-    return Judged(target, checks)
+    return Judged(target, [*checks, *check_start_of_learners(observed)])
 
 
 def check_taints(pod: Pod, node: Node) -> list[Check]:

@@ -253,6 +253,11 @@ def test_result_says_what_was_done_before_what_else_is_wrong(is_of_earlier_relea
     ]
 
 
+def test_result_names_the_new_member_of_a_pod_that_had_none():
+    result = ending(Outcome.REPLACED, situation=after(""), replica="etcd-2", new_member_id="b")
+    assert shown(print_ending, result) == ["replaced: etcd-2: member b was added"]
+
+
 @pytest.mark.parametrize(("strategy", "lines"), [("RollingUpdate", 1), ("OnDelete", 0)])
 def test_danger_of_a_new_rollout_is_one_line_of_the_plan_and_no_warning(strategy, lines):
     stateful_set = Installed().observation(serves(), serves(), serves()).stateful_set

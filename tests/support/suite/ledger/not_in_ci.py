@@ -8,7 +8,7 @@ HARMLESS = {
     "preflight.pods.placement.check_other_nodes",
     "preflight.stateful_set.image_scripts.remedy_to_set_variable",
     "recovery.members.plan.check_taints",
-    "recovery.target.check_empty_dirs",
+    "diagnosis.recovery_checks.check_rollout_of_empty_dirs",
 }
 """These read, cordon or edit an object without a rollout."""
 OWN_COMMANDS = {
