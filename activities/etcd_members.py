@@ -389,7 +389,7 @@ class EtcdMemberActivities(Activities):
         async with fenced(self._tools, input) as attempt, guarded_edit(self._tools, attempt, target):
             # A pod that was created while the edit was reverted would write the old ID to the volume.
             await delete_pod_without_existing(self._tools, attempt, target)
-            await release_node(self._tools, attempt, target, keep_exclusive=True)
+            await release_node(self._tools, attempt, target, keep_lock=True)
             explained = partial(with_diagnosis, tools=self._tools, target=target, pod=target.replica)
             added = await wait_for_image(self._tools, self._survivors, target, explained)
             await attempt.write_down(new_member_id=added.member_id)

@@ -32,13 +32,13 @@ from replace_etcd.errors import (
 from replace_etcd.etcd.failure_watch import seconds_to_watch, seen_just_now
 from replace_etcd.etcd.survivors import LAST_PROBE_SECONDS, LEFT_TO_EVICTION_SECONDS, last_probe
 from replace_etcd.kubernetes.edits.cordon import (
-    EXCLUSIVE,
     HOLDER_PREFIX,
+    NODE_LOCK,
     RUN_PREFIX,
     UNSCHEDULABLE,
     cordon,
     cordon_holders,
-    exclusive_holder,
+    lock_holder,
     must_be_unscheduled,
     release_node,
     uncordon,
@@ -127,7 +127,7 @@ class NodeActivities(Activities):
                         NODE,
                         target.node,
                         None,
-                        lambda node: exclusive_holder(node) != other,
+                        lambda node: lock_holder(node) != other,
                         seconds=WATCH_SECONDS,
                     )
         return NodeTaken(waited=waited, note="waited for another replacement" if waited else "")
@@ -168,7 +168,7 @@ class NodeActivities(Activities):
         def change(node: Node, holder: str) -> tuple[Patch, str]:
             nonlocal was_holder
             was_holder = holder in cordon_holders(node) or input.target.user_cluster in taint_holders(node)
-            return uncordon(node, holder, keep_exclusive=input.keeps_it)
+            return uncordon(node, holder, keep_lock=input.keeps_it)
 
         async with fenced(self._tools, input, defer=True) as attempt:
             # The member is removed, and its successor does not vote yet. A pod that was created while the edit was
@@ -354,7 +354,7 @@ class NodeActivities(Activities):
         """Lock the node if it is free or its holder is gone; return the user cluster that then has the lock."""
         tools, target = self._tools, input.target
         ours = {
-            EXCLUSIVE: target.user_cluster,
+            NODE_LOCK: target.user_cluster,
             RUN_PREFIX + target.user_cluster: locking_run(tools, input.fence),
         }
 
@@ -362,20 +362,20 @@ class NodeActivities(Activities):
             if node is None or node.uid != target.node_uid:
                 raise NodeGone(f"node {target.node} was deleted or re-created since the plan was made")
             annotations = node.annotations
-            if exclusive_holder(node) not in ("", target.user_cluster) or ours.items() <= annotations.items():
+            if lock_holder(node) not in ("", target.user_cluster) or ours.items() <= annotations.items():
                 return []
             return [added("/metadata/annotations", annotations | ours)]
 
         async with tools.questions:  # all waiting replacements see the free node at the same time
             node = await guarded_patch(tools, attempt, NODE, target.node, None, change=decide)
-            has_lock = exclusive_holder(node) == target.user_cluster
+            has_lock = lock_holder(node) == target.user_cluster
             if (
                 node
                 and not has_lock
                 and await release_from_gone_holders(tools, node, but=target.user_cluster)
             ):
                 node = await guarded_patch(tools, attempt, NODE, target.node, None, change=decide)
-        return exclusive_holder(node)
+        return lock_holder(node)
 
     async def _release_others(self, attempt: Attempt, target: ReplacementTarget) -> list[str]:
         """Release this user cluster's other nodes. That is safe: it has only one run at a time."""

@@ -46,7 +46,7 @@ def report_holders(holders: list[tuple[Node, Holder]]) -> list[Check]:
 def _evidence(node: Node, holder: Holder) -> str:
     name = holder.user_cluster
     ways = {
-        "locked": cordon.exclusive_holder(node) == name,
+        "locked": cordon.lock_holder(node) == name,
         "cordoned": cordon.HOLDER_PREFIX + name in cordon.cordon_holders(node),
         "tainted": name in taint_holders(node),
     }
@@ -68,7 +68,7 @@ def remedy_to_release(node: Node, user_cluster: str) -> Remedy:
     """Return the remedy that takes a holder's lock, cordon and taint off the node."""
     name = node.name
     keys = [prefix + user_cluster for prefix in (cordon.HOLDER_PREFIX, TAINT_PREFIX, cordon.RUN_PREFIX)]
-    keys += [cordon.EXCLUSIVE] if cordon.exclusive_holder(node) == user_cluster else []
+    keys += [cordon.NODE_LOCK] if cordon.lock_holder(node) == user_cluster else []
     untaint = kubectl("", "taint", "node", name, f"{KEY}:NoSchedule-")
     commands = [untaint] if taint_removal(node, user_cluster) else []
     if set(cordon.cordon_holders(node)) == {cordon.HOLDER_PREFIX + user_cluster}:

@@ -82,7 +82,7 @@ def locking_run(tools: Toolbox, fence: Fence) -> str:
 def holder_names(node: Node) -> list[str]:
     """Return the user clusters whose replacements have locked, cordoned or tainted the node."""
     cordoning = {key.removeprefix(cordon.HOLDER_PREFIX) for key in cordon.cordon_holders(node)}
-    return sorted({cordon.exclusive_holder(node), *cordoning, *taint_holders(node)} - {""})
+    return sorted({cordon.lock_holder(node), *cordoning, *taint_holders(node)} - {""})
 
 
 async def read_record(tools: Toolbox, user_cluster: str, name: str = "") -> Record | None:

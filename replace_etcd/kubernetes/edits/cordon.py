@@ -13,7 +13,7 @@ from replace_etcd.toolbox import Toolbox
 
 UNSCHEDULABLE = "/spec/unschedulable"
 HOLDER_PREFIX = "replace-etcd/cordon."
-EXCLUSIVE = "replace-etcd/exclusive"  # names the user cluster whose replacement has locked the node
+NODE_LOCK = "replace-etcd/exclusive"  # names the user cluster whose replacement has locked the node
 RUN_PREFIX = "replace-etcd/run."  # names the Temporal run that has locked the node; the record may be deleted
 
 
@@ -49,9 +49,9 @@ def cordon_holders(node: Node) -> dict[str, str]:
     return {key: value for key, value in node.annotations.items() if key.startswith(HOLDER_PREFIX)}
 
 
-def exclusive_holder(node: Node | None) -> str:
+def lock_holder(node: Node | None) -> str:
     """Return the user cluster whose replacement has locked the node; empty if the node is not locked."""
-    return node.annotations.get(EXCLUSIVE, "") if node else ""
+    return node.annotations.get(NODE_LOCK, "") if node else ""
 
 
 def cordon(node: Node, holder: str, *, adopt: bool = False) -> tuple[Patch, str]:
@@ -78,7 +78,7 @@ async def release_node(
     permit: ChangePermit,
     target: ReplacementTarget,
     *,
-    keep_exclusive: bool = False,
+    keep_lock: bool = False,
     found: Node | None = None,
 ) -> None:
     """Release this user cluster's cordon and node lock; do nothing if the node was deleted or replaced."""
@@ -87,24 +87,24 @@ async def release_node(
     def decide(node: Node | None) -> Patch:
         if node is None or node.uid != target.node_uid:
             return []
-        return uncordon(node, holder, keep_exclusive=keep_exclusive)[0]
+        return uncordon(node, holder, keep_lock=keep_lock)[0]
 
     if target.procedure.cordons_node:
         await guarded_patch(tools, permit, NODE, target.node, None, change=decide, found=found)
 
 
-def uncordon(node: Node, holder: str, *, keep_exclusive: bool = False) -> tuple[Patch, str]:
+def uncordon(node: Node, holder: str, *, keep_lock: bool = False) -> tuple[Patch, str]:
     """Return the patch that removes a holder of the cordon, and a note for the log.
 
     Removing the last holder makes the node schedulable. The holder's out-of-service taint goes with it. With
-    `keep_exclusive` the node stays locked against other replacements.
+    `keep_lock` the node stays locked against other replacements.
     """
     holders = cordon_holders(node)
     annotations = node.annotations
     user_cluster = holder.removeprefix(HOLDER_PREFIX)
-    removed = {holder, TAINT_PREFIX + user_cluster, *([] if keep_exclusive else [RUN_PREFIX + user_cluster])}
-    if annotations.get(EXCLUSIVE) == user_cluster and not keep_exclusive:
-        removed.add(EXCLUSIVE)
+    removed = {holder, TAINT_PREFIX + user_cluster, *([] if keep_lock else [RUN_PREFIX + user_cluster])}
+    if annotations.get(NODE_LOCK) == user_cluster and not keep_lock:
+        removed.add(NODE_LOCK)
     kept = {key: value for key, value in annotations.items() if key not in removed}
     if kept == annotations:
         return [], "this replacement had not cordoned the node"

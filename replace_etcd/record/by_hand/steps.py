@@ -6,7 +6,7 @@ lists, flags, object names) and skips what is already done (docs/symptoms/tempor
 
 import json
 
-from replace_etcd.kubernetes.edits.cordon import EXCLUSIVE, HOLDER_PREFIX, RUN_PREFIX
+from replace_etcd.kubernetes.edits.cordon import HOLDER_PREFIX, NODE_LOCK, RUN_PREFIX
 from replace_etcd.kubernetes.edits.disruption_budget import INSTEAD_OF, TEMPORARY
 from replace_etcd.kubernetes.edits.flag_copy import copy_of
 from replace_etcd.kubernetes.edits.headless_service import OURS, restore_by_kubectl
@@ -108,7 +108,7 @@ class Steps:
         ours = f"{HOLDER_PREFIX}{target.user_cluster}"
         held = f"field node {node} '{{.metadata.annotations}}' | grep -o '{HOLDER_PREFIX}[^\":]*'"
         others = f"{held} | grep -qvxF {quote(ours)}"
-        exclusive = f"""[ "$(field node {node} '{{.metadata.annotations.{EXCLUSIVE}}}')" !="""
+        has_other_holder = f"""[ "$(field node {node} '{{.metadata.annotations.{NODE_LOCK}}}')" !="""
         off, run = (quote(f"{prefix}{target.user_cluster}") for prefix in (TAINT_PREFIX, RUN_PREFIX))
         tainted = held.replace(HOLDER_PREFIX, TAINT_PREFIX)
         has_our_taint = f"field node {node} '{{.spec.taints[*].value}}' | grep -qw {OUR_TAINT.value}"
@@ -126,7 +126,7 @@ class Steps:
                 "fi",
                 f"! field node {node} '{{.metadata.annotations}}' | grep -qF {run} ||",
                 f"  kubectl annotate node {node} {run}-",
-                f"{exclusive} {quote(target.user_cluster)} ] || kubectl annotate node {node} {EXCLUSIVE}-",
+                f"{has_other_holder} {quote(target.user_cluster)} ] || kubectl annotate node {node} {NODE_LOCK}-",
             ],
             explanation="A cordon or a taint that somebody else made stays.",
         )

@@ -12,7 +12,7 @@ from activities import node
 from activities.node import NodeActivities
 from replace_etcd.cluster import NAMESPACE, NODE, Patch
 from replace_etcd.errors import FINAL
-from replace_etcd.kubernetes.edits.cordon import EXCLUSIVE, exclusive_holder, release_node
+from replace_etcd.kubernetes.edits.cordon import NODE_LOCK, lock_holder, release_node
 from replace_etcd.models.phase import Phase
 from replace_etcd.models.steps import NodeTaken, StepInput, StepResult, UncordonInput
 from replace_etcd.record.fence import fenced
@@ -25,7 +25,7 @@ pytestmark = pytest.mark.tier("ci")
 
 
 async def holder(harness: ActivityHarness) -> str:
-    return exclusive_holder(await harness.cluster.get(NODE, harness.target.node))
+    return lock_holder(await harness.cluster.get(NODE, harness.target.node))
 
 
 @pytest.mark.parametrize("phase", [Phase.HELD, Phase.ADDING])
@@ -126,7 +126,7 @@ async def test_wait_for_a_node_locked_by_another_run_is_reported(harness: Activi
     waiting = asyncio.ensure_future(environment.run(NodeActivities(harness.tools).take_node, input))
     await asyncio.wait_for(said.wait(), 30)
     assert await holder(harness) == "another-cluster"
-    change = [{"op": "remove", "path": "/metadata/annotations/" + EXCLUSIVE.replace("/", "~1")}]
+    change = [{"op": "remove", "path": "/metadata/annotations/" + NODE_LOCK.replace("/", "~1")}]
     await harness.cluster.patch(NODE, harness.target.node, None, change)
     taken = await asyncio.wait_for(waiting, 30)
     assert isinstance(taken, NodeTaken)
@@ -146,7 +146,7 @@ async def test_long_wait_frees_its_slot_and_the_next_attempt_knows_that_it_waite
         await harness.run(activities.take_node, harness.input(StepInput, Phase.WAITING_FOR_NODE))
     assert (caught.value.type, caught.value.category) == ("NotYet", ApplicationErrorCategory.BENIGN)
     assert "NotYet" not in FINAL
-    change: Patch = [{"op": "remove", "path": "/metadata/annotations/" + EXCLUSIVE.replace("/", "~1")}]
+    change: Patch = [{"op": "remove", "path": "/metadata/annotations/" + NODE_LOCK.replace("/", "~1")}]
     await harness.cluster.patch(NODE, harness.target.node, None, change)
     second = ActivityEnvironment()
     second.info = dataclasses.replace(second.info, attempt=2)

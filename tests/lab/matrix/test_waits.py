@@ -11,7 +11,7 @@ from pathlib import Path
 import pytest
 
 from lab.kube_client import KubeClient
-from replace_etcd.kubernetes.edits.cordon import EXCLUSIVE
+from replace_etcd.kubernetes.edits.cordon import NODE_LOCK
 from replace_etcd.models.phase import Phase
 from replace_etcd.models.request import ReplacementRequest
 from replace_etcd.models.result import Outcome
@@ -76,5 +76,5 @@ async def _until_it_waits(run: replacements.Handle) -> None:
 
 
 async def _give_node(client: KubeClient, user_cluster: str, *, to: str | None) -> None:
-    annotations = {"metadata": {"annotations": {EXCLUSIVE: to}}}
+    annotations = {"metadata": {"annotations": {NODE_LOCK: to}}}
     await client.patch("nodes", node_of(user_cluster, FAILED), annotations)

@@ -6,7 +6,7 @@ from contextlib import suppress
 
 from replace_etcd.cluster import CONFIG_MAP, NAMESPACE, NODE
 from replace_etcd.errors import Conflict
-from replace_etcd.kubernetes.edits.cordon import EXCLUSIVE
+from replace_etcd.kubernetes.edits.cordon import NODE_LOCK
 from replace_etcd.kubernetes.objects import Object
 from replace_etcd.models.record import Record
 from tests.support.activity_harness import SETTINGS, ActivityHarness
@@ -34,5 +34,5 @@ async def give_to(harness: ActivityHarness, other: str) -> None:
     """Mark the node as locked by the replacement of another user cluster, whose namespace exists."""
     with suppress(Conflict):
         await harness.cluster.create(NAMESPACE, {"metadata": {"name": other}})
-    change = [{"op": "add", "path": "/metadata/annotations", "value": {EXCLUSIVE: other}}]
+    change = [{"op": "add", "path": "/metadata/annotations", "value": {NODE_LOCK: other}}]
     await harness.cluster.patch(NODE, harness.target.node, None, change)

@@ -43,12 +43,7 @@ def sentence(text: str, opening: str) -> str:
 
 
 def activity_names() -> set[str]:
-    return {
-        name
-        for kind in worker.STEPS
-        for name in dir(kind)
-        if hasattr(getattr(kind, name), "__temporal_activity_definition")
-    }
+    return {method.__name__ for group in worker.STEPS for method in worker.ACTIVITIES[group]}
 
 
 def definition() -> workflow._Definition:
