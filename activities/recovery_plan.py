@@ -1,15 +1,11 @@
 """The steps that plan a recovery: from the objects, as root, and again after a wait for a person or a reset.
 
-`plan_recovery` observes etcd, chooses a *procedure* (such as a restore, a repair, or the addition of members), and
-returns the checks and the *target*: the objects and facts that every later step gets. A *repair* restores nothing: it
-edits the pod template or a ConfigMap, restarts members, or frees space. The plan reads no volume, so a later step, the
-*examination*, completes the plan and may still choose another procedure. If the members deny their status,
-`examine_repair` asks them from a *client Pod*, our Pod with root's credentials. `confirm_recovery_plan` plans again,
-and refuses if the approval does not cover the new plan.
+`plan_recovery` observes etcd, chooses a procedure, and returns the checks and the target. The plan reads no volume, so
+a later step, the *examination*, completes the plan and may still choose another procedure. If the members deny their
+status, `examine_repair` asks them from a client Pod. `confirm_recovery_plan` plans again, and refuses if the approval
+does not cover the new plan.
 
-A *record* is the ConfigMap that locks the etcd for one run, and stays if that run is unfinished. A replacement and a
-recovery each have their own record. A run *holds* while it waits for a person. `Judged` is a value together with the
-checks about it.
+A replacement and a recovery each have their own record, which stays if the run is unfinished.
 """
 
 import asyncio

@@ -403,7 +403,7 @@ async def _attempt_of(described: WorkflowExecutionDescription, pending: PendingA
     has_heartbeat = pending.HasField("last_heartbeat_time")
     heard_at = pending.last_heartbeat_time if has_heartbeat else pending.last_started_time
     text, metadata = await _heartbeat(described, pending.heartbeat_details) if has_begun else (NOT_BEGUN, {})
-    if pending.HasField("next_attempt_schedule_time"):  # only during the pause before it
+    if pending.HasField("next_attempt_schedule_time"):  # set only during the pause before a retry
         text = NEXT_ATTEMPT
         metadata = {}
     failure = await _last_failure(described, pending.last_failure)

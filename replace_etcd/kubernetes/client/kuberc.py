@@ -50,7 +50,7 @@ def _preference_in(file: Path) -> dict[str, Any]:
 
 
 def _names(entry: object, command: str) -> bool:
-    """Both are looked for on PATH. Kubernetes 1.35 calls the field `name`, and later releases `command`."""
+    """Whether the entry names the command, also through PATH. Its field is `name` in 1.35, and `command` later."""
     allowed = str(entry.get("command") or entry.get("name") or "") if isinstance(entry, dict) else ""
     found = shutil.which(command)
     return allowed == command or (found is not None and found == shutil.which(allowed))
