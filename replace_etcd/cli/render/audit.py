@@ -61,7 +61,7 @@ def _wide(page: Page) -> Table:
             view.subject or "-",
             view.state,
             view.incident or "-",
-            view.who_asked,
+            _requester(view) or NOT_RECORDED,
             view.run_id[:SHORT_ID],
         )
         table.add_row(*map(Text, cells))
@@ -163,8 +163,8 @@ def _print_plan(console: Console, recorded: RecordedPlan, before: Plan | None) -
     if changes and before and changes == changes_of(before):
         print_prose(console, f"the same steps as plan {recorded.number - 1}", label=indent)
         return
-    for number, change in enumerate(changes, start=1):
-        print_prose(console, change, label=indent + f"{number}. ")
+    for change in changes:
+        print_prose(console, change, label=indent + "- ")
 
 
 def _why_ended(details: ReplacementDetails) -> Failure:
@@ -185,9 +185,14 @@ def _what(view: ReplacementView) -> str:
     return f"{view.subject or 'the failed replica'} of {view.where}: {view.state}"
 
 
+def _requester(view: ReplacementView) -> str | None:
+    is_stated = view.requested_by and not view.requester_verified
+    return f"{view.requested_by} (name only stated)" if is_stated else view.requested_by
+
+
 def _who(view: ReplacementView) -> str:
     incident = f"{view.incident}, " if view.incident else ""
-    requested = f"requested by {view.requested_by or f'somebody ({NOT_RECORDED})'}"
+    requested = f"requested by {_requester(view) or f'somebody ({NOT_RECORDED})'}"
     approved = f", approved by {view.approved_by}" if view.approved_by else ""
     approved += " (name only stated)" if view.approval_verified is False else ""
     return f"{incident}{requested}{approved}"

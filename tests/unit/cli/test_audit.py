@@ -95,6 +95,10 @@ def test_list_finds_a_person(audit: Audit) -> None:
     assert "no replacement in the audit matches" in audit("list", "--person", "an").stdout
 
 
+def test_list_marks_a_requester_whom_no_token_has_verified(audit: Audit) -> None:
+    assert "ann (name only stated)" in audit("list", "--person", "ann").stdout
+
+
 def test_show_prints_text_json_and_html(audit: Audit, tmp_path: Path) -> None:
     shown = audit("show", "aaaa")
     assert "kube-etcd-1 of user-cluster-1: replaced, INC-1, requested by ann" in shown.stdout
