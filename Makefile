@@ -113,7 +113,7 @@ explore: setup
 on-call: setup
 	$(BIN)/python -m tests.nodes.on_call --seeds $(or $(SEED),1-$(SEEDS)) $(ARGS)
 
-# The documents' pictures of the Web UI and of our pages, by the system's Chromium.
+# Every screenshot of the manual, from two labs. It needs the programs chromium and prometheus-alertmanager.
 screenshots: setup
 	$(BIN)/python -m tests.temporal.ui.screenshots
 	$(BIN)/python -m tests.lab.ui.page_screenshots
@@ -128,7 +128,6 @@ $(SPHINX)/.ready: requirements-docs.lock
 docs: $(SPHINX)/.ready
 	@rm -rf site .docs/doctrees
 	@$(SPHINX)/bin/python -m sphinx --quiet --fail-on-warning --conf-dir scripts/docs --doctree-dir .docs/doctrees . site
-	@cp site/README.html site/index.html
 	@echo "The manual is in site/. To read it: python3 -m http.server --bind 127.0.0.1 --directory site"
 
 # The pages of docs/reference/ that are generated from the code, and committed.

@@ -1,12 +1,15 @@
 """Sphinx's configuration for `make docs`.
 
 The source is the checkout itself, so a link means the same on the site as on GitHub. The pages have no syntax of
-Sphinx: the navigation is appended to the README while the README is read.
+Sphinx: the navigation and the search's keywords are added to a page while the page is read.
 """
 
+import re
 import runpy
 from pathlib import Path
 from typing import Any
+
+ROOT = Path(__file__).parents[2]
 
 
 def pages(folder: str, names: str) -> list[str]:
@@ -16,7 +19,7 @@ def pages(folder: str, names: str) -> list[str]:
 
 # The build fails for a page that is missing here.
 NAVIGATION = {
-    "Start": pages("start", "install tutorial local-mode"),
+    "Start": ["README", *pages("start", "install tutorial local-mode")],
     "Symptoms": pages(
         "symptoms",
         """
@@ -24,14 +27,15 @@ NAVIGATION = {
         quorum-is-lost all-data-is-lost database-is-full etcd-is-slow members-disagree
         bad-template-change no-member-finds-data members-have-left replicas-were-changed pods-are-held-back
         etcd-was-renamed wrong-password
-        run-was-refused run-is-held run-must-stop-or-continue recovery-has-failed temporal-is-lost defect
+        run-was-refused run-is-held compensation-has-failed run-must-stop-or-continue
+        recovery-has-failed temporal-is-lost defect
         """,
     ),
     "For a team": pages(
         "team",
         """
         install temporal helm kustomize compose permissions restricted-clusters
-        temporal-clients api alerts audit monitoring gitops threat-model
+        temporal-clients api alerts audit monitoring gitops threat-model secrets
         """,
     ),
     "Concepts": pages("concepts", "runbook in-place checks approval snapshot recovery repairs"),
@@ -51,12 +55,12 @@ NAVIGATION = {
 }
 
 project = "replace-etcd"
-release = runpy.run_path(str(Path(__file__).parents[2] / "replace_etcd/version.py"))["__version__"]
-root_doc = "README"
+release = runpy.run_path(str(ROOT / "replace_etcd/version.py"))["__version__"]
+root_doc = "docs/README"
 include_patterns = ["README.md", "CHANGELOG.md", "CONTRIBUTING.md", "docs/**"]
 exclude_patterns = [".*", "site"]
 
-extensions = ["myst_parser"]
+extensions = ["myst_parser", "sphinx_copybutton"]
 myst_enable_extensions = ["html_image", "strikethrough"]
 myst_heading_anchors = 6
 smartquotes = False  # they would turn the two hyphens of a flag into a dash
@@ -67,18 +71,41 @@ html_theme = "furo"
 html_title = f"{project} {release}"
 html_static_path = ["static"]
 html_css_files = ["manual.css"]
+html_extra_path = ["extra"]  # leads from the top of the site to the first page
 html_copy_source = False
 html_show_copyright = False
 html_use_index = False
+
+# Of a transcript, the button copies only the command, with the lines that follow a backslash.
+copybutton_prompt_text = "$ "
+copybutton_line_continuation_character = "\\"
+copybutton_copy_empty_lines = False
 
 
 def append_navigation(_app: object, name: str, source: list[str]) -> None:
     """Give the home page one hidden table of contents for each part of the manual."""
     if name == root_doc:
         for part, names in NAVIGATION.items():
-            source[0] += "\n".join(["\n\n```{toctree}", ":hidden:", f":caption: {part}", "", *names, "```\n"])
+            paths = [f"/{each}" for each in names]
+            source[0] += "\n".join(["\n\n```{toctree}", ":hidden:", f":caption: {part}", "", *paths, "```\n"])
+
+
+def phrases_of(name: str) -> list[str]:
+    """Return the phrases of the first page's link to a page, which has the words that somebody on call would type."""
+    link = rf"\[([^]]+)\]\({re.escape(name.removeprefix('docs/'))}\.md\)"
+    texts = re.findall(link, (ROOT / f"{root_doc}.md").read_text().partition("\n## Start")[2])
+    phrases = (each.strip() for text in texts for each in re.split(r'[;:,()"`?]| or ', text))
+    return [each for each in phrases if each]
+
+
+def add_keywords(_app: object, name: str, source: list[str]) -> None:
+    """The search ranks an entry of the index first. In the text, it would ignore the "no" of "no leader"."""
+    if phrases := phrases_of(name):
+        entries = "".join(f"   ! {each}\n" for each in phrases)
+        source[0] = f"```{{eval-rst}}\n.. index::\n{entries}```\n\n{source[0]}"
 
 
 def setup(app: Any) -> None:
     """Register with Sphinx, which only the environment of `make docs` has."""
     app.connect("source-read", append_navigation)
+    app.connect("source-read", add_keywords)

@@ -1,7 +1,7 @@
 """The transcripts in the manual, produced by the real commands in local mode, on one lab.
 
-`python -m tests.lab.docs.samples` rewrites every `console` block; test_samples.py checks that they are current. Both
-need etcd 3.6 in ETCD_ASSETS.
+`python -m tests.lab.docs.samples` rewrites their `console` blocks; test_samples.py checks that they are current. Both
+need etcd 3.6 in ETCD_ASSETS. team_samples.py has the transcripts of a shared worker.
 """
 
 import asyncio
@@ -23,14 +23,15 @@ from tests.support.remedies.diagnosing import diagnosed_when, is_healthy
 from tests.support.repository.documents import ROOT
 from tests.support.rights.tenant import tenant_of
 
-SAMPLE = re.compile(r"^```console\n\$ ([^\n]*)\n(.*?)^```$", re.MULTILINE | re.DOTALL)
+SAMPLE = re.compile(r"^```console\n\$ ((?:\\\n|[^\n])*)\n(.*?)^```$", re.MULTILINE | re.DOTALL)
+"""A command continues after a backslash."""
 DIAGNOSE = "kubectl replace-etcd diagnose -n milvus"
 PLAN = "kubectl replace-etcd plan -n milvus"
 START = "kubectl replace-etcd start -n milvus --yes"
 STATUS = "kubectl replace-etcd status -n milvus"
 RECOVER = "kubectl replace-etcd recover -n milvus --dry-run"
 PAGES = {
-    "README.md": (DIAGNOSE, PLAN),
+    "README.md": (DIAGNOSE, START),
     "docs/symptoms/member-crashes.md": (START,),
     "docs/symptoms/run-is-held.md": (STATUS,),
     "docs/team/permissions.md": (PLAN,),
@@ -39,6 +40,8 @@ PAGES = {
 """The commands that each page shows."""
 VARIABLE = re.compile(r"(?:\b[\d.]+ ?(?:ms|s|min)\b ?)+|\b[0-9a-f]{4,}\b|\d+(?:\.\d+)*|leader|follower")
 """Durations, ids, the result of an election, and numbers, which include times, ports and versions."""
+RENAMED = {NAMESPACE: "milvus", "kcp-etcd": "app-etcd"}
+NOT_IN_README = r"\A.*?(?=^will)|^will  copy.*?(?=^will)|^how .*?(?=^etcd can take)|^the snapshot from.*"
 WIDTH = 96
 WAIT = re.compile(r"[\d. mins]+… ")
 
@@ -62,9 +65,10 @@ async def capture(directory):
     ):
         await _damage(backend.lab, "corrupt-wal", second)
         await record("README.md", ann, DIAGNOSE, code=1)
-        await record("README.md", ann, PLAN)
         await record("docs/team/permissions.md", tenant, PLAN)
         await record("docs/symptoms/member-crashes.md", ann, START)
+        whole = transcripts["docs/symptoms/member-crashes.md", START]
+        transcripts["README.md", START] = excerpt(whole, NOT_IN_README)
 
         await _damage(backend.lab, "corrupt-wal", third)
         kubectl = Kubectl(backend.lab.kubeconfig, NAMESPACE, directory)
@@ -101,19 +105,23 @@ def _arguments(command):
     return shlex.split(command.replace("milvus", NAMESPACE))[2:]
 
 
-def as_shown(output, home):
+def as_shown(output, home, renamed=RENAMED):
     """Give the lab and this machine names that the reader might have, and omit the lines that only report a wait.
 
     How many such lines a command prints depends on the speed of the machine. The StatefulSet's new name is as long as
     its name in the lab, so that columns stay aligned.
     """
-    names = {str(home): "~", NAMESPACE: "milvus", "kcp-etcd": "app-etcd"}
-    for old, new in names.items():
+    for old, new in {str(home): "~", **renamed}.items():
         output = output.replace(old, new)
-    output = re.sub(r"https?://127\.0\.0\.1:\S+", "https://kubernetes.example", output)
+    output = re.sub(r"https?://127\.0\.0\.1:(?!8080\b)[^\s`]+", "https://kubernetes.example", output)
     output = re.sub(rf"(?<=[ @]){re.escape(socket.gethostname())}(?![\w-])", "laptop", output)
     lines = [_folded(line.rstrip()) for line in output.splitlines() if not WAIT.match(line)]
     return "\n".join(lines).strip("\n") + "\n"
+
+
+def excerpt(output, omitted):
+    """Put `...` in place of the lines that an expression matches."""
+    return re.sub(omitted, "...\n", output, flags=re.MULTILINE | re.DOTALL)
 
 
 def _folded(line):

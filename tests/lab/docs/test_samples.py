@@ -4,17 +4,18 @@ from pathlib import Path
 
 import pytest
 
+from tests.lab.docs import team_samples
 from tests.lab.docs.samples import PAGES, as_shown, capture, differences, samples_of
 from tests.support.repository.documents import MANUAL, ROOT
 
 
 def test_each_sample_has_a_command_that_is_run():
     samples = {page: samples_of(page) for page in (str(path.relative_to(ROOT)) for path in MANUAL)}
-    assert {page: tuple(shown) for page, shown in samples.items() if shown} == PAGES
+    assert {page: tuple(shown) for page, shown in samples.items() if shown} == PAGES | team_samples.PAGES
     assert all(output for shown in samples.values() for output in shown.values())
 
 
-@pytest.mark.parametrize("page", [page for page in PAGES if "/symptoms/" in page])
+@pytest.mark.parametrize("page", [page for page in PAGES | team_samples.PAGES if "/symptoms/" in page])
 def test_page_for_somebody_on_call_shows_its_transcript_before_the_risks(page):
     before, heading, _ = (ROOT / page).read_text().partition("\n## What it risks")
     assert heading
@@ -25,13 +26,24 @@ def test_page_for_somebody_on_call_shows_its_transcript_before_the_risks(page):
 @pytest.mark.timeout(900)
 @pytest.mark.needs("namespaces", "kubectl", "etcd-3.6")
 async def test_the_samples_match_the_output_of_the_commands(tmp_path):
-    transcripts = await capture(tmp_path)
-    outdated = {
+    outdated = outdated_lines(await capture(tmp_path))
+    assert not outdated, f"run: python -m tests.lab.docs.samples\n{outdated}"
+
+
+@pytest.mark.tier("all")
+@pytest.mark.timeout(900)
+@pytest.mark.needs("namespaces", "kubectl", "etcd-3.5", "alertmanager", "curl", "jq")
+async def test_the_samples_for_a_team_match_the_output_of_their_commands(tmp_path):
+    outdated = outdated_lines(await team_samples.capture(tmp_path))
+    assert not outdated, f"run: python -m tests.lab.docs.team_samples\n{outdated}"
+
+
+def outdated_lines(transcripts):
+    return {
         (page, command): lines
         for (page, command), output in transcripts.items()
         if (lines := differences(samples_of(page)[command], output))
     }
-    assert not outdated, f"run: python -m tests.lab.docs.samples\n{outdated}"
 
 
 def test_the_comparison_ignores_times_ids_and_line_breaks():

@@ -14,7 +14,7 @@ from lab.binaries import default_control_plane
 from lab.demo.run import ROLLED_BACK
 from tests.support.clients.demo import Demo, demo, interrupted_cleanly, leaves_nothing, marked_processes
 from tests.support.clients.demo_report import holds
-from tests.support.repository.documents import CODE_BLOCK, ROOT
+from tests.support.repository.documents import CODE_BLOCK, page
 
 __all__ = ["demo"]
 
@@ -50,12 +50,10 @@ async def test_the_demo_replaces_the_member_and_reports(
 
 
 @pytest.mark.tier("ci")
-async def test_failed_step_shows_the_rollback_that_the_readme_shows(demo: Demo) -> None:
+async def test_failed_step_shows_the_rollback_that_the_manual_shows(demo: Demo) -> None:
     await demo.start("--fail-step", "drain_node", *SIMULATED)
     assert await demo.end() == 0, demo.text
-    (shown,) = (
-        block for block in CODE_BLOCK.findall((ROOT / "README.md").read_text()) if "during" in block[:60]
-    )
+    (shown,) = (block for block in CODE_BLOCK.findall(page("concepts/runbook")) if "during" in block[:60])
     assert [line for line in shown.splitlines() if line not in demo.text] == [], demo.text
     assert re.search(r"failed draining the node.*\n.* s  rolling back:\n", demo.text), demo.text
     assert re.search(r" s    done +uncordoning the node", demo.text), demo.text

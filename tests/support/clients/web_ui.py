@@ -6,7 +6,6 @@ import re
 import shutil
 from collections.abc import AsyncIterator
 from contextlib import asynccontextmanager
-from pathlib import Path
 
 from playwright.async_api import Locator, Page, async_playwright, expect
 
@@ -77,9 +76,9 @@ class WebUi:
         for text in texts:
             await expect(markdown.get_by_text(text).first).to_be_visible()
 
-    async def picture(self, path: Path) -> None:
+    async def picture(self) -> bytes:
         """Take a screenshot of the window."""
-        await self.page.screenshot(path=path)
+        return await self.page.screenshot()
 
     async def _open(self, path: str) -> None:
         await self.page.goto(f"{self._workflows}/{path}", wait_until="domcontentloaded")

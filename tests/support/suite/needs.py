@@ -139,6 +139,7 @@ NEEDS = {
     "postgresql": Need(postgres.has_a_user, "no user but root for PostgreSQL: run as an ordinary user"),
     "busybox": Need(lambda: shutil.which("busybox") is not None, "no BusyBox: apt install busybox"),
     "curl": Need(lambda: shutil.which("curl") is not None, "no curl"),
+    "jq": Need(lambda: shutil.which("jq") is not None, "no jq: apt install jq"),
     "promtool": Need(lambda: shutil.which("promtool") is not None, "no promtool: apt install prometheus"),
     "git": Need(lambda: shutil.which("git") is not None, "no git"),
     "helm": Need(lambda: shutil.which("helm") is not None, "no helm for the chart: make programs"),

@@ -9,8 +9,9 @@ import shlex
 import pytest
 
 from lab.binaries import temporal_program
+from tests.lab.docs.samples import samples_of
 from tests.support.clients.api import standing, working
-from tests.support.repository.documents import CODE_BLOCK, MANUAL, page
+from tests.support.repository.documents import CODE_BLOCK, MANUAL, ROOT, page
 from tests.support.scripted.holds import waiting
 from tests.support.scripted.scripted_recovery import asked, script_recovery
 
@@ -18,8 +19,17 @@ CLIENTS = page("team/temporal-clients")
 
 
 def commands(text, beginning, word=""):
-    lines = "".join(CODE_BLOCK.findall(text)).replace("\\\n", "").splitlines()
-    return [line for line in lines if line.startswith(beginning) and word in line]
+    """A command continues after a backslash, and inside quotes."""
+    blocks = "".join(CODE_BLOCK.findall(text)).replace("\\\n", "")
+    found = re.findall(rf"^(?:\$ )?({re.escape(beginning)}(?:'[^']*'|[^\n'])*)", blocks, re.MULTILINE)
+    return [line for line in found if word in line]
+
+
+def sample_of(name, word):
+    """The JSON that a page shows as the answer to its first command with this word."""
+    return next(
+        json.loads(shown) for command, shown in samples_of(f"docs/{name}.md").items() if word in command
+    )
 
 
 def test_every_request_in_the_manual_asks_for_approval():
@@ -33,7 +43,7 @@ def test_every_request_in_the_manual_asks_for_approval():
 
 @pytest.fixture
 def paste(server, script, user_cluster, tmp_path):
-    async def run(line):
+    async def run(line, code=0):
         line = re.sub("user-cluster-1|milvus", user_cluster, line).replace(
             "queue replace-etcd", f"queue {script.queue}"
         )
@@ -41,7 +51,7 @@ def paste(server, script, user_cluster, tmp_path):
         process = await asyncio.create_subprocess_exec(
             temporal_program(), *shlex.split(line)[1:], env=environment
         )
-        assert await asyncio.wait_for(process.wait(), 60) == 0, line
+        assert await asyncio.wait_for(process.wait(), 60) == code, line
 
     return run
 
@@ -57,21 +67,43 @@ async def test_temporal_cli_starts_a_run_that_waits(path, client, script, user_c
         await paste(start)
         await waiting(run)
         assert script.calls == ["preflight"]
-        for line in commands(
-            CLIENTS, ("temporal workflow query", "temporal workflow update"), "replace-etcd."
-        ):
-            await paste(line)
+        assert script.inputs["preflight"]["requested_by"] == "ann"
+        await paste(start, code=1)
+        await paste(start.replace("--fail-existing", ""))
+        for verb in ("metadata", "update"):
+            await paste(*commands(CLIENTS, f"temporal workflow {verb}", "replace-etcd."))
         assert (await asyncio.wait_for(run.result(), 60))["approved_by"] == "alice"
 
 
 @pytest.mark.tier("ci")
-async def test_request_to_the_http_api_starts_a_run_that_waits(api, client, script, user_cluster):
-    (words,) = map(shlex.split, commands(page("team/api"), "curl http://127.0.0.1:8080"))
-    body = json.loads(words[words.index("--data") + 1]) | {"user_cluster": user_cluster}
+@pytest.mark.parametrize("path", ["README.md", "docs/team/api.md"])
+async def test_request_to_the_http_api_starts_a_run_that_waits(path, api, client, script, user_cluster):
+    (words,) = map(shlex.split, commands((ROOT / path).read_text(), "curl ", ":8080/v1/replacements "))
+    body = json.loads(words[words.index("--json") + 1]) | {"user_cluster": user_cluster}
     async with working(client, script):
-        started = await api.post(words[1].removeprefix("http://127.0.0.1:8080"), body)
-        await standing(api, started.json()["id"], waiting_for="approval")
-    assert script.calls == ["preflight"]
+        started = (await api.post("/v1/replacements", body)).json()
+        await standing(api, started["id"], waiting_for="approval")
+        assert script.calls == ["preflight"]
+        approval = f"/v1/replacements/{started['id']}/approve"
+        assert (await api.post(approval, {})).json() == sample_of("team/api", "'{}'")
+        approved = (await api.post(approval, {}, "bob")).json()
+        await standing(api, started["id"], running=False)
+    ids = {"id": started["id"], "workflow_id": f"replace-etcd.{user_cluster}"}
+    assert started == sample_of("team/api", "user_cluster") | ids
+    assert approved == sample_of("team/api", "TOKEN_OF_BOB") | {"replacement": started["id"]}
+
+
+@pytest.mark.tier("ci")
+async def test_payload_of_the_page_on_alerts_starts_one_plan(api, client, script, user_cluster):
+    payload = re.search(r"```json\n(.*?)```", page("team/alerts"), re.DOTALL)[1]
+    alerts = json.loads(payload.replace("user-cluster-1", user_cluster))
+    async with working(client, script):
+        (started,) = (await api.post("/v1/webhooks/alertmanager", alerts, "monitoring")).json()["alerts"]
+        await standing(api, started["replacement"], outcome="planned")
+        (repeated,) = (await api.post("/v1/webhooks/alertmanager", alerts, "monitoring")).json()["alerts"]
+    (shown,) = sample_of("team/alerts", "alert.json")["alerts"]
+    assert started == shown | {name: started[name] for name in ("alert", "replacement")}
+    assert repeated["replacement"] == started["replacement"]
 
 
 @pytest.mark.tier("ci")

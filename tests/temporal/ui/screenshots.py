@@ -4,7 +4,6 @@ from __future__ import annotations
 
 import asyncio
 import json
-from pathlib import Path
 
 from rich.console import Console
 
@@ -13,8 +12,8 @@ from lab.options import LabOptions
 from replace_etcd.cli.render.progress import Narrator
 from replace_etcd.temporal import replacements
 from tests.support.clients.web_ui import web_ui
+from tests.support.repository.pictures import save
 
-IMAGES = Path(__file__).parents[3] / "docs" / "images"
 USER_CLUSTER = "user-cluster-1"
 ID = f"replace-etcd.{USER_CLUSTER}"
 ASKED = {
@@ -43,14 +42,13 @@ async def take() -> None:
         await ui.start()
         await ui.timeline(ID, "waits for: approve or decline")
         await ui.details(ID, "replace-etcd approve user-cluster-1", "Plan for kube-etcd-1")
-        await ui.picture(IMAGES / "waiting-for-approval.png")
+        save("waiting-for-approval.png", await ui.picture())
         run = replacements.handle(system.client, ID, None)
         await run.execute_update("approve", {"approver": "alice"})
         narrator.say((await asyncio.wait_for(run.result(), 120)).outcome.value)
         await ui.timeline(ID, "verify: 3 voters")
-        await ui.picture(IMAGES / "timeline.png")
+        save("timeline.png", await ui.picture())
 
 
 if __name__ == "__main__":
-    IMAGES.mkdir(parents=True, exist_ok=True)
     asyncio.run(take())

@@ -36,7 +36,7 @@ DRAINED = [
 async def test_replacement_is_started_from_the_form_and_shown_to_its_end(
     server: TemporalServer, client: Client, script: Script
 ) -> None:
-    found = re.search(r"--input '(\{.*\"failed_replica\".*\})'", GUIDE)
+    found = re.search(r"--input '(\{[^']*\"failed_replica\"[^']*\})'", GUIDE)
     assert found is not None
     asked = json.loads(found[1]) | {"require_approval": True}
     script.queue = "replace-etcd"  # as the form of the docs says

@@ -1,6 +1,7 @@
-"""The README lists the whole manual, and its commands exist. test_contract.py checks its links and its tables."""
+"""The first page lists the whole manual, whose commands exist. test_contract.py checks its links and its tables."""
 
 import re
+import runpy
 import shlex
 
 import pytest
@@ -22,7 +23,7 @@ from tests.support.repository.documents import (
 )
 from tests.support.suite.shards import SHARDS
 
-README = (ROOT / "README.md").read_text()
+INDEX = page("README")
 SYMPTOMS = [path for path in PAGES if path.parent.name == "symptoms" and path.name != "diagnose.md"]
 COMMAND = re.compile(r"^(?:\$ |\w+=\S+ +)*(kubectl )?replace-etcd (.*)", re.MULTILINE)
 
@@ -34,9 +35,18 @@ def commands():
     return sorted({found for block in blocks for found in COMMAND.findall(block.replace("\\\n", ""))})
 
 
-def test_the_readme_lists_every_page():
-    listed = re.findall(r"\((docs/[\w/-]+\.md)\)", section(README, "The manual"))
-    assert sorted(listed) == sorted(map(name_of, PAGES))
+def test_the_first_page_lists_every_page():
+    listed = re.findall(r"\(([\w/-]+\.md)\)", INDEX.partition("\n## Start")[2])
+    assert sorted(f"docs/{name}" for name in [*listed, "README.md"]) == sorted(map(name_of, PAGES))
+
+
+@pytest.mark.parametrize(
+    ("words", "name"),
+    [("no leader", "quorum-is-lost"), ("NOSPACE", "database-is-full"), ("split brain", "members-disagree")],
+)
+def test_the_search_knows_a_page_by_the_words_of_the_first_page(words, name):
+    configuration = runpy.run_path(str(ROOT / "scripts/docs/conf.py"))
+    assert words in configuration["phrases_of"](f"docs/symptoms/{name}")
 
 
 @pytest.mark.parametrize("path", SYMPTOMS, ids=name_of)
@@ -45,9 +55,9 @@ def test_page_of_a_symptom_has_the_same_four_parts(path):
     assert [title for title in headings(path.read_text()).values() if title in parts] == parts
 
 
-def test_the_readme_lists_every_command():
+def test_the_first_page_lists_every_command():
     group = typer.main.get_command(app)
-    listed = [name for row in rows(section(README, "Commands")) for name in quoted(row[1])]
+    listed = [name for row in rows(section(INDEX, "Commands")) for name in quoted(row[1])]
     assert sorted(listed) == sorted(group.list_commands(typer.Context(group)))
 
 
