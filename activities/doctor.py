@@ -6,7 +6,6 @@ is replaced by its *runbook*, which drains the node and so needs more permission
 workflow that cleans up after terminated runs.
 """
 
-import asyncio
 import os
 from collections.abc import AsyncIterator
 from contextlib import suppress
@@ -14,6 +13,7 @@ from datetime import timedelta
 
 from activities import Activities
 from replace_etcd.cluster import STATEFUL_SET
+from replace_etcd.diagnosis.evidence.health import why_uncompared
 from replace_etcd.diagnosis.next_action import assess
 from replace_etcd.errors import Forbidden, ReplacementError
 from replace_etcd.kinds_of_run import check_kinds_of_run
@@ -49,6 +49,7 @@ from replace_etcd.preflight.stages.objects import ExaminedObjects, examine_budge
 from replace_etcd.preflight.stages.site import observe_holders
 from replace_etcd.preflight.template import examine_as_written, judge
 from replace_etcd.runtime.gather import gather
+from replace_etcd.runtime.time_limit import OutOfTime, time_limit
 from replace_etcd.settings import PUBLIC_UTILITY_IMAGE, Settings
 from replace_etcd.snapshot.on_worker import host
 from replace_etcd.step import FIRST, step
@@ -259,14 +260,15 @@ async def _until_error(name: str, checks: AsyncIterator[Check]) -> AsyncIterator
 async def examine_health(tools: Toolbox, stateful_set: StatefulSet) -> list[Check]:
     """Report the members' health. A failed member is only a warning, because the worker itself is not at fault."""
     try:
-        async with asyncio.timeout(MEMBERS_SECONDS):
+        async with time_limit(MEMBERS_SECONDS):
             observed = await observe(tools, await read_objects(tools, stateful_set), HURRIED)
-    except TimeoutError:
-        return [
-            Check.warn("members", f"the etcd members did not answer within {MEMBERS_SECONDS:.0f} s", SEE_PLAN)
-        ]
+    except OutOfTime as late:
+        evidence = late.explaining(f"the etcd members did not answer within {MEMBERS_SECONDS:.0f} s")
+        return [Check.warn("members", evidence, SEE_PLAN)]
     of_version = warn_of_etcd_version(observed.statuses.values())
     diagnosis = assess(observed)
+    if diagnosis.is_healthy and why_uncompared(observed):
+        return [*of_version, Check.warn("members", diagnosis.summary, SEE_PLAN)]
     if diagnosis.is_healthy or diagnosis.next is None:
         return [*of_version, Check.ok("members", diagnosis.summary)]
     warning = Check.warn("members", diagnosis.summary, diagnosis.next.remedy)

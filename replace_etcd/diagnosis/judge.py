@@ -18,7 +18,7 @@ against the member itself.
 from collections.abc import Iterable, Mapping
 from datetime import timedelta
 
-from replace_etcd.diagnosis.advice.account import account_of, beginning_with
+from replace_etcd.diagnosis.advice.account import account_of, beginning_with, ending_with
 from replace_etcd.diagnosis.advice.combined import (
     IF_NONE_RETURNS,
     NO_CURE,
@@ -36,17 +36,31 @@ from replace_etcd.diagnosis.causes.table import incident_of
 from replace_etcd.diagnosis.evidence import unfinished_run as unfinished
 from replace_etcd.diagnosis.evidence.clues import NOT_KNOWN, clues_about, what_has_changed
 from replace_etcd.diagnosis.evidence.doubts import doubts_about, suspicions_about, unexplained_slowness
+from replace_etcd.diagnosis.evidence.health import (
+    about_data,
+    about_others,
+    unlisted_pods,
+    why_unasked,
+    why_uncompared,
+)
 from replace_etcd.diagnosis.evidence.lost_quorum import may_need_recovery, may_regain_quorum
 from replace_etcd.diagnosis.evidence.member_state import states_in, unasked, unknown_among
 from replace_etcd.diagnosis.evidence.password import LOGIN_IS_UNTRIED, may_reject_its_clients
 from replace_etcd.diagnosis.evidence.pod import Finding, Mark, seconds_running
-from replace_etcd.diagnosis.evidence.quoting import quoted
 from replace_etcd.diagnosis.evidence.slowness import slow_members
 from replace_etcd.diagnosis.incident import ObservedIncident
 from replace_etcd.diagnosis.repair.never_formed import may_be_empty
 from replace_etcd.kubernetes.objects import Object, StatefulSet
-from replace_etcd.models.etcd_diagnosis import Cause, Cure, Doubt, EtcdDiagnosis, MemberDiagnosis
-from replace_etcd.models.in_words import number_in_words
+from replace_etcd.models.etcd_diagnosis import (
+    Cause,
+    ClusterCause,
+    Cure,
+    Doubt,
+    EtcdDiagnosis,
+    MemberDiagnosis,
+    RootCause,
+)
+from replace_etcd.models.in_words import enumerated, number_in_words
 from replace_etcd.models.remedy import Remedy
 from replace_etcd.observation.value import MemberEvidence, Observation
 from replace_etcd.runtime.passwords import without_passwords
@@ -84,6 +98,7 @@ def diagnosis_of(incident: ObservedIncident) -> EtcdDiagnosis:
     diagnosis = _diagnose_from_findings(incident)
     diagnosis = _revised_by_first_match(states, incident, diagnosis)
     diagnosis = _revised_by_first_match(other_causes, incident, diagnosis)
+    diagnosis = _with_unlisted(diagnosis, incident.observed)
     if diagnosis.clues or any(Mark.OF_INPUT in finding.marks for finding in incident.findings.values()):
         diagnosis = diagnosis.model_copy(update={"changes": what_has_changed(incident.observed)})
     if not incident.observed.has_majority and (unknown := unasked(states_in(incident.observed))):
@@ -95,6 +110,17 @@ def diagnosis_of(incident: ObservedIncident) -> EtcdDiagnosis:
         for member in diagnosis.failed
     ]
     return diagnosis.model_copy(update={"remedy": safety_step, "failed": failed})
+
+
+def _with_unlisted(diagnosis: EtcdDiagnosis, observed: Observation) -> EtcdDiagnosis:
+    """Name the pods without a member, unless the cause says so. Curing another cause does not add their members."""
+    if diagnosis.root_cause is RootCause.SCALED_UP or diagnosis.cluster_cause is ClusterCause.MEMBERS_LEFT:
+        return diagnosis
+    is_shown = not diagnosis.root_cause
+    removed = {member.pod for member in diagnosis.failed if is_shown and member.cause is Cause.REMOVED}
+    if not (pods := [pod for pod in unlisted_pods(observed) if pod not in removed]):
+        return diagnosis
+    return ending_with(diagnosis, f"The member list has no member for {enumerated(pods)}.")
 
 
 def _revised_by_first_match(
@@ -204,40 +230,41 @@ def _diagnose_with_majority(
     Without a failed member no cure is needed, even if members are doubted or slow. Otherwise the failed member whose
     cure comes last in `CONCLUSIONS` decides, so the cure is a replacement only if that cures every failed member.
     """
-    healthy_count = len(observed.members) - len(failed)
     failed_pods = {member.pod for member in failed}
     doubts = [doubt for doubt in doubts_about(observed) if doubt.pod not in failed_pods]
     slow = [Doubt(pod=pod, finding=slowness.text) for pod, slowness in slow_members(observed).items()]
-    about_data = ""
-    if (sample := observed.majority.sample) and not sample.difference and healthy_count > 1:
-        about_data = f" Their data is {sample.agreement}."
-    why_no_hashes = observed.majority.why_no_hashes
-    caveat = f" Their data could not be compared ({quoted(why_no_hashes)})." if why_no_hashes else about_data
     if not failed:
-        if doubts or slow:
-            no_cure = "" if observed.learner_pods else ", and a replacement does not cure this"
-            account = _account_fields(observed, {}, f"Every member answers{no_cure}.{caveat}")
-            return EtcdDiagnosis(cure=Cure.NONE_NEEDED, doubts=doubts, slow=slow, **account)
-        if may_reject_its_clients(observed):
-            return EtcdDiagnosis(cure=Cure.NONE_NEEDED, summary=f"{LOGIN_IS_UNTRIED}{caveat}")
-        subject = (
-            "The only member is"
-            if healthy_count == 1
-            else f"All {number_in_words(healthy_count)} members are"
-        )
-        return EtcdDiagnosis(cure=Cure.NONE_NEEDED, summary=f"{subject} healthy.{caveat}")
+        return _diagnose_without_failure(observed, doubts, slow)
     worst = max(failed, key=lambda member: list(CONCLUSIONS).index(member.cause.cure))
     cure = worst.cause.cure
     conclusions = IF_NOT_KNOWN if worst.is_symptom else CONCLUSIONS
     conclusion = findings[worst.pod].conclusion or conclusions[cure]
     if len(failed) > 1 and cure is Cure.REPLACE:
         conclusion = "They form a quorum, so new members cure this."
-    count, is_one = number_in_words(healthy_count), healthy_count == 1
-    others = f"The other {count} {'is' if is_one else 'are'} healthy."
-    if doubts or slow:
-        others = f"{count.capitalize()} of the members still {'answers' if is_one else 'answer'}."
-    account = _account_fields(observed, findings, others + (caveat if healthy_count > 1 else ""), conclusion)
+    others = about_others(observed, failed_pods, are_doubted=bool(doubts or slow))
+    account = _account_fields(observed, findings, others, conclusion)
     return EtcdDiagnosis(cure=cure, failed=failed, remedy=worst.remedy, doubts=doubts, slow=slow, **account)
+
+
+def _diagnose_without_failure(observed: Observation, doubts: list[Doubt], slow: list[Doubt]) -> EtcdDiagnosis:
+    """Diagnose a cluster in which no member is known to have failed. That alone does not make the cluster healthy."""
+    data = about_data(observed)
+    if doubts or slow:
+        no_cure = "" if observed.learner_pods else ", and a replacement does not cure this"
+        state = [f"Every member answers{no_cure}.", data]
+        if why_unasked(observed):
+            state = [about_others(observed, (), are_doubted=True)]
+        account = _account_fields(observed, {}, *state)
+        return EtcdDiagnosis(cure=Cure.NONE_NEEDED, doubts=doubts, slow=slow, **account)
+    count = len(observed.members)
+    if may_reject_its_clients(observed):
+        summary = f"{LOGIN_IS_UNTRIED} {data}"
+    elif why_uncompared(observed):
+        summary = f"No member is known to have failed, but it is not known whether the members agree. {data}"
+    else:
+        subject = "The only member is" if count == 1 else f"All {number_in_words(count)} members are"
+        summary = f"{subject} healthy. {data}"
+    return EtcdDiagnosis(cure=Cure.NONE_NEEDED, summary=summary.strip())
 
 
 def _diagnose_without_majority(incident: ObservedIncident) -> EtcdDiagnosis:

@@ -39,6 +39,7 @@ from replace_etcd.models.remedy import Remedy
 from replace_etcd.models.steps import MemberAdded
 from replace_etcd.models.target import ReplacementTarget
 from replace_etcd.runtime.gather import gather
+from replace_etcd.runtime.time_limit import OutOfTime, time_limit
 from replace_etcd.step import report_progress
 from replace_etcd.toolbox import Toolbox
 
@@ -100,7 +101,7 @@ class NewMember:
         words = ["add", self.name, f"--peer-urls={','.join(self.peer_urls)}", *(["--learner"] * as_learner)]
         refusals, said = 0, "the voters do not list it"
         try:
-            async with asyncio.timeout(ADD_SECONDS):
+            async with time_limit(ADD_SECONDS):
                 while True:
                     added, members = await read()
                     if added:
@@ -111,10 +112,11 @@ class NewMember:
                         refusals, said = refusals + 1, refusal
                         report_progress(f"etcd does not accept the new member yet: {said}")
                         await asyncio.sleep(POLL_SECONDS)
-        except TimeoutError:
+        except OutOfTime as late:
             raise OutcomeUnknown(
                 f"etcd has not added {self.name} within {ADD_SECONDS:.0f} s",
                 said=said,
+                findings=late.findings,
                 remedies=[Remedy.of("check that all other members run and reach each other")],
             ) from None
 

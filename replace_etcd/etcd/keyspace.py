@@ -2,21 +2,27 @@
 
 A hash covers everything, but its member applies no write meanwhile. So the members take turns, and a database that is
 too large for a short hash is compared by a sample (docs/concepts/checks.md#the-comparison-of-the-members).
+
+A member that has skipped writes has the same hash as the others at its own revision, and none at theirs. So equal
+hashes count only at a revision that no member had passed when the comparison began.
 """
 
 import asyncio
 import time
 from collections.abc import Mapping, Sequence
 from contextlib import suppress
+from functools import partial
 
 from replace_etcd.cluster import CommandResult
-from replace_etcd.errors import HashWithheld, NotYet
+from replace_etcd.errors import HashWithheld, NotSent, NotYet, ReplacementError
 from replace_etcd.etcd.client import EtcdClient, Place, may_be_hashed, output_of
-from replace_etcd.etcd.command_results import error_message
+from replace_etcd.etcd.command_results import answer_of, error_message
 from replace_etcd.etcd.etcdctl import MemberStatus, parse_hash
+from replace_etcd.etcd.revisions import compare_revisions
 from replace_etcd.etcd.sample.comparison import compare_sample
-from replace_etcd.models.failure import Failure
 from replace_etcd.models.hashes import DataComparison, Difference, HashKv
+from replace_etcd.runtime.gather import gather
+from replace_etcd.runtime.time_limit import OutOfTime, retrying, time_limit
 from replace_etcd.step import reporting
 
 NEWEST_HASH = ["endpoint", "hashkv", "-w", "json"]
@@ -24,25 +30,65 @@ HASH_SECONDS = 30.0
 HASH_TRIES = 20
 HASH_PAUSE_SECONDS = 0.3
 CONFIRM_SECONDS = 1.0
+FUTURE_REVISION = "is a future revision"
+
+
+class _OtherCompaction(NotYet, released_as="NotYet"):
+    """The members are compacted at different revisions, which lasts if one of them has missed a compaction."""
 
 
 async def compare_data(
     etcd: EtcdClient, place: Place, statuses: Mapping[str, MemberStatus]
 ) -> DataComparison:
-    """Compare the voters that have given these statuses, by pod; `NotYet` if they cannot be compared now."""
+    """Compare the voters that have given these statuses, by pod; `NotYet` if they cannot be compared now.
+
+    After an error, weaker evidence may still show a difference. It never stands in for an agreement.
+    """
+    try:
+        return await _compare_keys(etcd, place, statuses)
+    except NotSent:
+        raise
+    except ReplacementError as error:
+        if len(statuses) > 1 and (difference := await _difference_despite(error, etcd, place, statuses)):
+            return DataComparison(frozenset(statuses), difference)
+        raise
+
+
+async def _compare_keys(
+    etcd: EtcdClient, place: Place, statuses: Mapping[str, MemberStatus]
+) -> DataComparison:
     if all(map(may_be_hashed, statuses.values())):
         with suppress(HashWithheld):  # a database has just grown, or the alarm CORRUPT has just ended
-            return await compare_hashes(etcd, place, [*statuses])
+            newest = max(status.revision for status in statuses.values())
+            return await compare_hashes(etcd, place, [*statuses], newest)
     return await compare_sample(etcd, place, statuses)
 
 
-async def compare_hashes(etcd: EtcdClient, place: Place, pods: Sequence[str]) -> DataComparison:
-    """Compare all the data. A difference is read twice, because a compaction makes hashes differ for a moment."""
-    hashes = await read_hashes(etcd, place, pods)
-    if _difference_of(hashes):
+async def _difference_despite(
+    error: ReplacementError, etcd: EtcdClient, place: Place, statuses: Mapping[str, MemberStatus]
+) -> Difference | None:
+    """A status needs fewer permissions than a hash, and a sample needs no common compaction."""
+    difference = (await answer_of(partial(compare_revisions, etcd, place, [*statuses]))).value
+    if difference is None and isinstance(error, _OtherCompaction):
+        sample = (await answer_of(partial(compare_sample, etcd, place, statuses))).value
+        return sample.difference if sample else None
+    return difference
+
+
+async def compare_hashes(
+    etcd: EtcdClient, place: Place, pods: Sequence[str], since: int | None = None
+) -> DataComparison:
+    """Compare all the data. `since` is the highest revision in the members' statuses, if the caller has read them.
+
+    Different hashes are read twice, because a compaction makes them differ for a moment.
+    """
+    if since is None:
+        since = max(status.revision for status in await gather(*(etcd.status(place, pod) for pod in pods)))
+    compared = await compare_hashes_once(etcd, place, pods, since)
+    if compared.hashes and compared.difference:
         await asyncio.sleep(CONFIRM_SECONDS)
-        hashes = await read_hashes(etcd, place, pods)
-    return comparison_of(hashes)
+        return await compare_hashes_once(etcd, place, pods, since)
+    return compared
 
 
 def comparison_of(hashes: dict[str, HashKv]) -> DataComparison:
@@ -51,53 +97,75 @@ def comparison_of(hashes: dict[str, HashKv]) -> DataComparison:
     return DataComparison(frozenset(hashes), _difference_of(hashes), "equal hashkv", hashes, has_history)
 
 
-async def read_hashes(etcd: EtcdClient, place: Place, pods: Sequence[str]) -> dict[str, HashKv]:
-    """Return the members' hashes at one revision, by pod; `NotYet` if no comparable hashes can be read in time."""
-    why = Failure(cause="")
+async def compare_hashes_once(
+    etcd: EtcdClient, place: Place, pods: Sequence[str], since: int = 0
+) -> DataComparison:
+    """Compare the hashes at one revision, `since` or later; `NotYet` if no comparable hashes can be read in time."""
+    last = NotYet()
     seconds = HASH_SECONDS + 2 * len(pods) * etcd.seconds_to_read(place)
     began = time.monotonic()
     try:
-        async with asyncio.timeout(seconds):
-            for _ in range(HASH_TRIES):
-                try:
-                    return await _hash_in_turn(etcd, place, pods)
-                except NotYet as error:
-                    why = error.failure
-                if time.monotonic() - began > HASH_SECONDS:
-                    break
-                await asyncio.sleep(HASH_PAUSE_SECONDS)
-    except TimeoutError:
-        raise NotYet(f"hashkv of {', '.join(pods)} takes more than {seconds:.0f} s") from None
-    raise NotYet(why.prefixed(f"hashkv of {', '.join(pods)} could not be compared at one revision"))
+        async with time_limit(seconds):
+            with retrying() as has_failed:
+                for _ in range(HASH_TRIES):
+                    try:
+                        return await _hash_in_turn(etcd, place, pods, since)
+                    except NotYet as error:
+                        has_failed(last := error)
+                    if time.monotonic() - began > HASH_SECONDS:
+                        break
+                    await asyncio.sleep(HASH_PAUSE_SECONDS)
+    except OutOfTime as late:
+        raise type(last)(
+            late.explaining(f"hashkv of {', '.join(pods)} takes more than {seconds:.0f} s")
+        ) from None
+    raise type(last)(
+        last.failure.prefixed(f"hashkv of {', '.join(pods)} could not be compared at one revision")
+    )
 
 
-async def _hash_in_turn(etcd: EtcdClient, place: Place, pods: Sequence[str]) -> dict[str, HashKv]:
-    """Return each pod's hash; `NotYet` at the first that has another revision or compact revision.
+async def _hash_in_turn(etcd: EtcdClient, place: Place, pods: Sequence[str], since: int) -> DataComparison:
+    """Hash each member at the first member's newest revision; `NotYet` at the first hash that is not comparable.
 
+    A member that lacks the revision has diverged, or it lags. In that case it is asked for the same revision again,
+    because it may never have the newest revision of a busy etcd.
     https://etcd.io/docs/v3.5/op-guide/data_corruption/
     """
     hashes = dict[str, HashKv]()
+    first, question = pods[0], NEWEST_HASH  # without `--rev`, etcd hashes its newest revision
 
-    async def ask(pod: str, question: list[str]) -> CommandResult:
+    async def ask(pod: str) -> CommandResult:
         with reporting(f"hashing the data of {pod}, member {len(hashes) + 1} of {len(pods)}"):
             return await etcd.ask(place, pod, question)
 
-    first, *others = pods
-    # Without `--rev`, etcd hashes its newest revision and reports that revision.
-    newest = await ask(first, NEWEST_HASH)
-    own = hashes[first] = parse_hash(output_of("etcdctl endpoint hashkv", newest))
-    question = hash_at_revision_of(newest)
-    for pod in others:
-        answer = await ask(pod, question)
-        if answer.exit_code != 0:
+    for pod in pods:
+        answer = await ask(pod)
+        if _is_behind(answer, since):
+            if difference := await compare_revisions(etcd, place, pods):
+                return DataComparison(frozenset(pods), difference)
+            answer = await ask(pod)
+        if answer.exit_code != 0 and pod != first:
             raise NotYet(pod, said=error_message(answer.stderr))
-        other = parse_hash(answer.stdout)
-        if other.compact_revision != own.compact_revision:
-            raise NotYet(f"{first} is compacted at {own.compact_revision}, {pod} at {other.compact_revision}")
-        if question == NEWEST_HASH and other.revision != own.revision:
-            raise NotYet(f"{first} is at revision {own.revision}, {pod} at {other.revision}")
-        hashes[pod] = other
-    return hashes
+        found = hashes[pod] = parse_hash(output_of("etcdctl endpoint hashkv", answer))
+        own = hashes[first]
+        if found.revision < since:
+            raise NotYet(f"{pod} is at revision {found.revision}, and has not reached {since}")
+        if found.compact_revision != own.compact_revision:
+            raise _OtherCompaction(
+                f"{first} is compacted at {own.compact_revision}, {pod} at {found.compact_revision}"
+            )
+        if question == NEWEST_HASH and found.revision != own.revision:
+            raise NotYet(f"{first} is at revision {own.revision}, {pod} at {found.revision}")
+        if pod == first:
+            question = hash_at_revision_of(answer)
+    return comparison_of(hashes)
+
+
+def _is_behind(answer: CommandResult, since: int) -> bool:
+    """Every hash comes with the member's newest revision."""
+    return (
+        FUTURE_REVISION in answer.stderr if answer.exit_code else parse_hash(answer.stdout).revision < since
+    )
 
 
 def hash_at_revision_of(newest: CommandResult) -> list[str]:

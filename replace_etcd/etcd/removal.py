@@ -14,6 +14,7 @@ from replace_etcd.etcd.etcdctl import same_member
 from replace_etcd.etcd.survivors import Survivors
 from replace_etcd.models.plan import Member
 from replace_etcd.models.target import ReplacementTarget
+from replace_etcd.runtime.time_limit import OutOfTime, time_limit
 from replace_etcd.step import report_progress
 
 POLL_SECONDS = 0.2
@@ -69,15 +70,16 @@ def must_leave_no_member(members: list[Member], target: ReplacementTarget) -> No
 async def wait_until_applied(survivors: Survivors, target: ReplacementTarget) -> list[Member]:
     """Wait until no survivor lists the removed member, and return the list; `OutcomeUnknown` on a timeout."""
     try:
-        async with asyncio.timeout(APPLIED_SECONDS):
+        async with time_limit(APPLIED_SECONDS):
             while True:
                 members = await survivors.members(target)
                 if not is_listed(members, target.member_id):
                     return members
                 await asyncio.sleep(POLL_SECONDS)
-    except TimeoutError:
+    except OutOfTime as late:
         raise OutcomeUnknown(
-            f"the survivors still list member {target.member_id}; its removal may be applied at any moment"
+            f"the survivors still list member {target.member_id}; its removal may be applied at any moment",
+            findings=late.findings,
         ) from None
 
 

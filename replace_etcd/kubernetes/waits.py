@@ -29,7 +29,8 @@ async def wait_for(
         try:
             return await tools.cluster.wait_for(*place, holds, seconds=seconds, after=after)
         except NotYet as error:
-            raise NotYet(f"waited {seconds:.0f} s until {until}", said=why) from error
+            findings = error.failure.findings
+            raise NotYet(f"waited {seconds:.0f} s until {until}", said=why, findings=findings) from error
 
 
 async def until_gone(

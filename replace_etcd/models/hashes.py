@@ -1,7 +1,7 @@
 """What a comparison of the members' data has read: a hash of everything, or a sample. No I/O."""
 
 from collections.abc import Mapping
-from dataclasses import dataclass
+from dataclasses import dataclass, field
 
 from replace_etcd.models import Message
 
@@ -22,6 +22,8 @@ class Difference:
     readings: Mapping[str, str]
     """By pod, a text that is equal for the members that agree."""
     revision: int = 0
+    reached: Mapping[str, int] = field(default_factory=dict, compare=False)
+    """If the measure is the revision: the readings as numbers."""
 
     def __str__(self) -> str:
         when = f" at revision {self.revision}" if self.revision else ""
@@ -38,6 +40,6 @@ class DataComparison:
     agreement: str = ""
     """Without a difference, a clause that says what was compared."""
     hashes: dict[str, HashKv] | None = None
-    """By pod; None for a sample."""
+    """By pod; None for a sample, and if the revisions differ."""
     has_history: bool = True
     """False if the members are known to be compacted at their newest revision."""

@@ -116,6 +116,8 @@ class EtcdNow(Message):
 
     def __str__(self) -> str:
         state = f"{self.healthy} of {self.voters} voters {'is' if self.healthy == 1 else 'are'} healthy"
+        if self.unasked and not self.healthy:
+            return f"etcd's health is unknown: {', '.join(self.unasked)} could not be asked"
         if self.unasked:
             return f"{state}, and {', '.join(self.unasked)} could not be asked"
         if self.tolerance < 0:

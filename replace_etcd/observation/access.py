@@ -94,7 +94,7 @@ async def try_other_accesses(
             signs = OF_VARIABLES if after_silence else (*OF_VARIABLES, "deadline exceeded")
             telling = {pod: each for pod, each in found.silent.items() if any(s in each.words for s in signs)}
             return asked.with_answers(ClusterHealth({}, telling))
-    for access in [] if asked.statuses else _other_identities(asked, tools.settings):
+    for access in [] if asked.statuses else other_identities(asked, tools.settings):
         if (found := await ask(access, asked.health.denied)).statuses:
             return replace(asked.with_answers(found), etcdctl=access)
     if not asked.statuses and asked.etcdctl and inherited_secrets(asked.container):
@@ -112,7 +112,7 @@ def _is_listening(asked: Observation, pods: Collection[str]) -> bool:
     return bool(is_local) and all(_ONLY_A_TIMEOUT.fullmatch(each) for each in said)
 
 
-def _other_identities(observed: Observation, settings: Settings) -> list[EtcdctlAccess]:
+def other_identities(observed: Observation, settings: Settings) -> list[EtcdctlAccess]:
     """Return the current options with each other identity of the container: root's password, or another certificate."""
     container, current = observed.container, observed.etcdctl or documented_access(settings)
     has_password = any(variable.name in ROOT_PASSWORD for variable in credentials_of(container))

@@ -7,17 +7,16 @@ members are asked again for as long as the caller's `patience` says.
 import asyncio
 import time
 from collections.abc import Awaitable, Callable, Collection, Iterable
-from contextlib import suppress
 from dataclasses import dataclass, replace
 from functools import partial
 from typing import Any
 
 from replace_etcd.cluster import POD, STATEFUL_SET, AdminCluster
-from replace_etcd.errors import NotSent
+from replace_etcd.errors import NotSent, NotYet
 from replace_etcd.etcd.client import EtcdClient
 from replace_etcd.etcd.client_pod import TrialClient
 from replace_etcd.etcd.command_results import CommandOutcome, answer_of
-from replace_etcd.etcd.etcdctl import ALARM_LIST, MEMBER_LIST
+from replace_etcd.etcd.etcdctl import ALARM_LIST, MEMBER_LIST, MemberStatus
 from replace_etcd.etcd.health import read_statuses
 from replace_etcd.etcd.keyspace import compare_data
 from replace_etcd.kubernetes.edits.stateful_set import pods_of
@@ -26,7 +25,7 @@ from replace_etcd.kubernetes.shapes.etcdctl_access import accesses
 from replace_etcd.models.hashes import DataComparison
 from replace_etcd.models.plan import Check
 from replace_etcd.observation import replica
-from replace_etcd.observation.access import ReachedBy, client_secrets, try_other_accesses
+from replace_etcd.observation.access import ReachedBy, client_secrets, other_identities, try_other_accesses
 from replace_etcd.observation.container import with_container_files
 from replace_etcd.observation.files import read_certificates, with_hooks
 from replace_etcd.observation.learner_pods import with_learner_pods
@@ -40,6 +39,7 @@ from replace_etcd.observation.starts import needs_starts, with_starts
 from replace_etcd.observation.value import MajorityView, MemberEvidence, Observation, of_objects
 from replace_etcd.observation.whole_etcd import with_service_and_templates
 from replace_etcd.runtime.gather import gather
+from replace_etcd.runtime.time_limit import OutOfTime, time_limit
 from replace_etcd.toolbox import Toolbox
 
 TRIES = 2  # a single lost connection does not mean that the member has failed
@@ -263,11 +263,13 @@ async def with_majority_of_others(tools: Toolbox, observed: Observation, pod: st
 
 
 async def _ask_majority_within(etcd: EtcdClient, observed: Observation, limits: WaitLimits) -> MajorityView:
-    with suppress(TimeoutError):
-        async with asyncio.timeout(limits.comparison):
+    try:
+        async with time_limit(limits.comparison):
             return await _ask_majority(etcd, observed)
+    except OutOfTime as late:
+        why = late.explaining("the comparison takes too long for an overview")
     view = await _ask_majority(etcd, observed, with_data=False)
-    return replace(view, why_no_hashes=view.why_no_hashes or "the comparison takes too long for an overview")
+    return replace(view, why_no_hashes=view.why_no_hashes or why)
 
 
 async def _ask_majority(
@@ -292,13 +294,27 @@ async def _ask_majority(
     alarms = await answer_of(partial(etcd.alarms_by, place, voters[0]))
     compared = CommandOutcome[DataComparison]()
     if with_data:
-        statuses = {pod: observed.following[pod] for pod in voters}
-        compared = await answer_of(partial(compare_data, etcd, place, statuses))
+        compared = await _compare(etcd, observed, {pod: observed.following[pod] for pod in voters})
     _raise_if_not_sent([alarms, compared])
     is_agreed = all(each.value == lists[0].value for each in lists)
     hashes = compared.value.hashes if compared.value else None
     sample = None if hashes else compared.value
     return MajorityView(lists[0].value, alarms.value, hashes, compared.words, failed.error, is_agreed, sample)
+
+
+async def _compare(
+    etcd: EtcdClient, observed: Observation, statuses: dict[str, MemberStatus]
+) -> CommandOutcome[DataComparison]:
+    """Only root may read a hash. The identity that has sufficed for a status may not be the pod's best."""
+    place = ReachedBy.of(observed)
+    compared = await answer_of(partial(compare_data, etcd, place, statuses))
+    for access in other_identities(observed, etcd.tools.settings) if compared.is_denied else []:
+        as_other = await answer_of(partial(compare_data, etcd, replace(place, etcdctl=access), statuses))
+        _raise_if_not_sent([as_other])
+        # Any other error may be that of the identity: an image without a shell, or a certificate for peers.
+        if as_other.value or isinstance(as_other.error, NotYet):
+            return as_other
+    return compared
 
 
 def _raise_if_not_sent(answers: Iterable[CommandOutcome[Any]]) -> None:

@@ -10,8 +10,10 @@ from replace_etcd.cluster import CONFIG_MAP, POD, STATEFUL_SET
 from replace_etcd.diagnosis.advice.cautions import Cautions, cautions_about
 from replace_etcd.diagnosis.advice.combined import remedy_for_healthy_etcd
 from replace_etcd.diagnosis.advice.outside_template import FIX_ACCESS
+from replace_etcd.diagnosis.advice.uncompared import remedy_to_compare
 from replace_etcd.diagnosis.advice.whose_data import remedy_to_bring_back
 from replace_etcd.diagnosis.causes.table import incident_of
+from replace_etcd.diagnosis.evidence.health import why_uncompared
 from replace_etcd.diagnosis.evidence.password import may_reject_its_clients, remedy_to_try_password
 from replace_etcd.diagnosis.evidence.quoting import quoted
 from replace_etcd.errors import Forbidden, ReplacementError
@@ -27,7 +29,7 @@ from replace_etcd.models.etcd_diagnosis import ActionKind, Cure
 from replace_etcd.models.invalid import did_you_mean
 from replace_etcd.models.record import Record
 from replace_etcd.models.remedy import Remedy
-from replace_etcd.models.survey import SurveyedMember
+from replace_etcd.models.survey import Health, SurveyedMember
 from replace_etcd.observation.kept_data import Kept, find_kept_data
 from replace_etcd.observation.reading import if_permitted
 from replace_etcd.observation.value import Observation
@@ -192,7 +194,8 @@ def _state(found: ExaminedEtcd) -> State:
         return State.UNHEALTHY
     statuses = found.evidence.statuses.values()
     is_proved = statuses and all(each.is_healthy_voter for each in statuses) and not found.refusals
-    return State.HEALTHY if is_proved and not may_reject_its_clients(found.evidence) else State.UNKNOWN
+    is_in_doubt = may_reject_its_clients(found.evidence) or why_uncompared(found.evidence)
+    return State.HEALTHY if is_proved and not is_in_doubt else State.UNKNOWN
 
 
 def _diagnosed(
@@ -205,7 +208,7 @@ def _diagnosed(
         name=surveyed.name,
         state=state,
         summary=_summary(found, state),
-        members=[_member(each, statuses.get(each.pod)) for each in surveyed.members],
+        members=[_member(each, statuses.get(each.pod), found.refusals) for each in surveyed.members],
         replacement=surveyed.replacement,
         diagnosis=surveyed.diagnosis,
         next=next_step(found)
@@ -233,7 +236,8 @@ def next_step(found: ExaminedEtcd) -> Remedy:
     if diagnosis is None or diagnosis.next is None or diagnosis.next.kind is ActionKind.NOTHING:
         if found.evidence and may_reject_its_clients(found.evidence):
             return remedy_to_try_password(found.evidence)
-        return FIX_ACCESS.then("diagnose again", again)
+        why = why_uncompared(found.evidence) if found.evidence else ""
+        return (remedy_to_compare(why) if why else FIX_ACCESS).then("diagnose again", again)
     step = diagnosis.next.remedy.with_prose(without_passwords)
     if diagnosis.cure is Cure.RESTORE and diagnosis.next.kind is ActionKind.RESTORE:
         report = ours("diagnose", user_cluster=found.etcd.namespace, report="etcd-report.json")
@@ -259,16 +263,21 @@ def _summary(found: ExaminedEtcd, state: State) -> str:
         return "The pods could not be read."
     if state is State.HEALTHY and len(found.evidence.statuses) < len(found.evidence.members):
         return "All pods are Ready, and a member reports a leader and no alarm."
-    if state is not State.UNKNOWN or not found.diagnosis.is_healthy or may_reject_its_clients(found.evidence):
-        return found.diagnosis.summary
     errors = [error for each in found.evidence.statuses.values() for error in each.errors]
+    have_answered = found.evidence.statuses and not (errors or found.refusals)
+    is_explained = may_reject_its_clients(found.evidence) or (
+        have_answered and why_uncompared(found.evidence)
+    )
+    if state is not State.UNKNOWN or not found.diagnosis.is_healthy or is_explained:
+        return found.diagnosis.summary
     said = next(map(quoted, [*errors, *found.refusals]), "no answer within the time limit")
     return f"All pods are Ready, but etcd has not confirmed its health ({said})."
 
 
-def _member(member: SurveyedMember, status: MemberStatus | None) -> DiagnosedMember:
+def _member(member: SurveyedMember, status: MemberStatus | None, refusals: Sequence[str]) -> DiagnosedMember:
     if status is None:
-        return DiagnosedMember(pod=member.pod, node=member.node, health=member.health)
+        health = Health.UNKNOWN if refusals and member.is_healthy else member.health
+        return DiagnosedMember(pod=member.pod, node=member.node, health=health)
     role = {status.member_id: "leader", NOBODY: "no leader"}.get(status.leader_id, "follower")
     return DiagnosedMember(
         pod=member.pod,

@@ -12,6 +12,7 @@ import asyncio
 from collections.abc import Container, Sequence
 from dataclasses import dataclass, replace
 
+from replace_etcd.diagnosis.evidence.health import why_unasked
 from replace_etcd.diagnosis.judge import diagnose
 from replace_etcd.diagnosis.next_action import assess
 from replace_etcd.diagnosis.repair.expiry import says_expired
@@ -45,6 +46,7 @@ from replace_etcd.record.unfinished_recovery import (
     unfinished_recovery,
 )
 from replace_etcd.record.unfinished_replacement import with_unfinished_replacement
+from replace_etcd.runtime.time_limit import OutOfTime, time_limit
 from replace_etcd.settings import Settings
 from replace_etcd.survey import conclusions
 from replace_etcd.toolbox import Toolbox
@@ -66,7 +68,7 @@ class ExaminedEtcd:
     evidence: Observation | None
     diagnosis: EtcdDiagnosis | None
     refusals: list[str]
-    """The errors of the queries to Ready pods that could not be asked, and that count as healthy."""
+    """The errors of the queries to Ready pods that could not be asked."""
     recovery: UnfinishedRecovery | None = None
 
 
@@ -160,7 +162,7 @@ class EtcdSurvey:
             diagnosis=diagnosis if has_findings and not recovery else None,
             examined=bool(observed and observed.statuses),
         )
-        refusals = [fact.why for fact in observed.unread if fact.what == STATUS] if observed else []
+        refusals = why_unasked(observed) if observed else []
         return ExaminedEtcd(etcd, surveyed, observed, diagnosis, refusals, recovery)
 
     async def _observed(
@@ -191,7 +193,7 @@ class EtcdSurvey:
                 if observed is listed:
                     ready = [member.name for member in members if member.is_only_ready]
                     observed = await self._asking(listed, also=ready)
-                why = str(error) or "the survey's time limit has expired"
+                why = _in_words(error, "the survey's time limit has expired")
                 unread = (*observed.unread, Unread(f"part of the evidence ({why})", why))
                 observed = replace(observed, majority=MajorityView(why_no_hashes=why), unread=unread)
         if any(member.logs.is_forbidden and not member.status for member in observed.members):
@@ -212,18 +214,26 @@ class EtcdSurvey:
             name for name, pod in pods.items() if name in also or conclusions.can_be_asked(pod, self._nodes)
         ]
         try:
-            async with asyncio.timeout_at(self._deadline), self._at_once:
+            async with time_limit(_seconds_until(self._deadline)), self._at_once:
                 objects = await read_objects(self._tools, listed.stateful_set, pods=[])
                 return await observe(self._tools, replace(objects, members=listed.members), only=only)
         except (TimeoutError, NotSent, ClusterError, Unreachable) as error:
-            unread = Logs(unread=str(error) or TOO_LATE, is_forbidden=isinstance(error, Forbidden))
+            unread = Logs(unread=_in_words(error, TOO_LATE), is_forbidden=isinstance(error, Forbidden))
             return replace(listed, members=[replace(each, logs=unread) for each in listed.members])
 
     async def _in_full(self, stateful_set: StatefulSet) -> Observation:
         deadline = None if self._deadline is None else self._deadline + EXAMINATION_SECONDS
-        async with asyncio.timeout_at(deadline), self._at_once:
+        async with time_limit(_seconds_until(deadline)), self._at_once:
             objects = await read_objects(self._tools, stateful_set)
             return await observe(self._tools, objects, BRIEFLY if deadline is None else HURRIED)
+
+
+def _seconds_until(deadline: float | None) -> float | None:
+    return None if deadline is None else deadline - asyncio.get_running_loop().time()
+
+
+def _in_words(error: Exception, if_late: str) -> str:
+    return error.explaining(if_late) if isinstance(error, OutOfTime) else str(error) or if_late
 
 
 def _needs_examination(observed: Observation) -> bool:

@@ -23,6 +23,7 @@ from replace_etcd.models.steps import StepInput
 from replace_etcd.models.target import ReplacementTarget
 from replace_etcd.preflight.members.rehearsed_start import RehearsedStart
 from replace_etcd.record.fence import Attempt
+from replace_etcd.runtime.time_limit import LAST_ERROR
 from replace_etcd.step import report_progress
 from replace_etcd.toolbox import Toolbox
 from replace_etcd.utility.examination import final_error
@@ -102,7 +103,7 @@ class Rehearsal:
 
     async def _until_etcd_is_called(self, pod: Pod) -> tuple[Pod, RehearsedStart]:
         deadline = time.monotonic() + SCRIPT_SECONDS
-        name, container = pod.name, self.target.container
+        name, container, unread = pod.name, self.target.container, ""
         while time.monotonic() < deadline:
             found = await self.tools.cluster.get(POD, name, pod.namespace)
             if found is None or found.has_ended or found.is_terminating:
@@ -110,14 +111,17 @@ class Rehearsal:
             pod, status = found, found.container(container)
             await self._must_not_fail(pod)
             if status.is_running:
-                with suppress(NotStarted, OutcomeUnknown):  # the script may just have exited
+                try:
                     if start := RehearsedStart.of(await self._read(pod, wrapper.SEEN)):
                         return pod, start
+                    unread = ""
+                except (NotStarted, OutcomeUnknown) as error:  # the script may just have exited
+                    unread = f"; {LAST_ERROR}: {error}"
             await asyncio.sleep(POLL_SECONDS)
         if not (pod.container(container).is_running or pod.container(container).restarts):
             late = f"pod {name} has not started within {SCRIPT_SECONDS:.0f} s"
             raise final_error(self.target, Failure.of(late, lifecycle.obstacle_of(pod)))
-        raise await self._failed_script(pod, f"has not started etcd within {SCRIPT_SECONDS:.0f} s")
+        raise await self._failed_script(pod, f"has not started etcd within {SCRIPT_SECONDS:.0f} s{unread}")
 
     async def _must_not_fail(self, pod: Pod) -> None:
         installer = next((each for each in pod.init_container_statuses if each.name == wrapper.NAME), None)

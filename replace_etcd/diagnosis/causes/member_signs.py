@@ -28,6 +28,16 @@ def other_hash(case: Case) -> Evidence | None:
     return Evidence(names={"difference": f"{measure} {values[pod]}, not {usual}{alarm}"})
 
 
+def higher_revision(case: Case) -> Evidence | None:
+    """A quorum agrees on the data, and this voter has applied writes that the quorum has skipped."""
+    etcd, pod = case.etcd, case.member.name
+    difference = etcd.majority.sample.difference if etcd and etcd.majority.sample else None
+    if etcd is None or difference is None or pod not in difference.reached or pod in etcd.given_up:
+        return None
+    ((usual, _),) = Counter(difference.reached.values()).most_common(1)
+    return other_hash(case) if difference.reached[pod] > usual else None
+
+
 def corrupt_alarm(case: Case) -> Evidence | None:
     """No hash differs, the alarm names only this voter, and the other voters are a quorum."""
     etcd = case.etcd
@@ -47,20 +57,12 @@ def have_different_data(etcd: Observation, statuses: Mapping[str, MemberStatus])
 
 
 def fingerprints(etcd: Observation, statuses: Mapping[str, MemberStatus]) -> tuple[dict[str, Hashable], str]:
-    """Return, by pod, a value that is equal for equal data, and the name of that value, such as "hashkv".
-
-    A member that has lost its newest writes cannot compute a hash at the other members' revision. The revisions are
-    compared in that case, because members that have applied the same Raft entries must have the same revision.
-    """
+    """Return, by pod, a value that is equal for equal data, and the name of that value, such as "hashkv"."""
     if hashes := etcd.majority.hashes:
         return {pod: f"{hashes[pod].hash:x}" for pod in statuses if pod in hashes}, "hashkv"
     if (sample := etcd.majority.sample) and sample.difference:
         readings = sample.difference.readings
         return {pod: readings[pod] for pod in statuses if pod in readings}, f"{sample.difference.measure} is"
-    voters = {pod: status for pod, status in statuses.items() if not status.learner}
-    was_tried = bool(etcd.majority.why_no_hashes)
-    if was_tried and len({status.raft_applied_index for status in voters.values()}) == 1:
-        return {pod: status.revision for pod, status in voters.items()}, "revision"
     return {}, ""
 
 

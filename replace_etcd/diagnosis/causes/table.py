@@ -87,6 +87,9 @@ TABLE: list[EtcdEntry | Entry] = [
     EtcdEntry("members without a pod", Explains.STATE, etcd.members_without_pod, None),
 
     # The member answers.
+    Entry("higher revision", PodStage.FOLLOWING, member.higher_revision, Cause.NEWER_DATA,
+          "has writes that the majority lacks ({difference})",
+          decision=member.choice_of_data, conclusion="Only a person can say whose data is right."),
     Entry("other hash", PodStage.FOLLOWING, member.other_hash, Cause.DIFFERENT_DATA,
           "has other data than the majority ({difference})"),
     Entry("corrupt alarm", PodStage.FOLLOWING, member.corrupt_alarm, Cause.DIFFERENT_DATA,

@@ -8,7 +8,7 @@ from contextlib import aclosing, suppress
 from functools import partial
 
 from replace_etcd.cluster import POD
-from replace_etcd.errors import NotSent
+from replace_etcd.errors import NotSent, NotYet
 from replace_etcd.etcd.client import EtcdClient, Place
 from replace_etcd.etcd.command_results import answer_of
 from replace_etcd.etcd.etcdctl import MemberStatus
@@ -80,7 +80,14 @@ class _Sample:
     async def findings(self) -> AsyncGenerator[Difference | None, None]:
         """Yield the result of each piece of evidence. A read is cheap only if the earlier ones found no difference."""
         earlier = {pod: status.revision for pod, status in self._statuses.items()}
-        yield differences.of_revisions(earlier, await self._readers.revisions())
+        for _ in range(COUNT_TRIES):
+            later = await self._readers.revisions()
+            yield differences.of_revisions(earlier, later)
+            if min(later.values()) >= max(earlier.values()):
+                break
+            earlier = later  # a member has diverged, but the interval of a slow member has hidden the gap
+        else:
+            raise NotYet(f"the revisions differ: {', '.join(f'{at} in {pod}' for pod, at in later.items())}")
 
         revision, pages = await self._count_keys()
         self._count = _count_in(pages)

@@ -20,21 +20,21 @@ def of_numbers(measure: str, numbers: Mapping[str, int], revision: int) -> Diffe
     return Difference(measure, {pod: str(number) for pod, number in numbers.items()}, revision)
 
 
-def of_revisions(earlier: Mapping[str, int], linearizable: Mapping[str, int]) -> Difference | None:
-    """Find members whose linearizable read is older than a revision that another member had reported before.
+def of_revisions(earlier: Mapping[str, int], later: Mapping[str, int]) -> Difference | None:
+    """Find members that have caught up, and `later` still lack a revision that another member had reported before.
 
     The two revisions of a member are an interval. The intervals of sound members overlap, so only a gap counts.
     """
-    readings = dict[str, str]()
+    revisions = dict[str, int]()
     group = list[str]()
     reached = 0
     for pod in sorted(earlier, key=earlier.__getitem__):
         group = [*group, pod] if earlier[pod] <= reached else [pod]
-        reached = max(linearizable[name] for name in group)
-        readings |= dict.fromkeys(group, str(reached))
-    if len(set(readings.values())) == 1:
+        reached = max(later[name] for name in group)
+        revisions |= dict.fromkeys(group, reached)
+    if len(set(revisions.values())) == 1:
         return None
-    return Difference("the revision", {pod: readings[pod] for pod in earlier})
+    return Difference("the revision", {pod: str(revisions[pod]) for pod in earlier}, reached=revisions)
 
 
 def of_versions(versions: Mapping[str, Iterable[Version]], revision: int) -> Difference | None:

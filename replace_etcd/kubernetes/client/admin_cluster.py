@@ -1,6 +1,5 @@
 """The implementation of `AdminCluster` over HTTP: each method is one request, a watch, or a command in a pod."""
 
-import asyncio
 import json
 import math
 import os
@@ -42,6 +41,7 @@ from replace_etcd.kubernetes.client.responses import (
 )
 from replace_etcd.kubernetes.client.websocket import ConnectionBroken, WebSockets
 from replace_etcd.kubernetes.objects import Object, R, Resource, ResourceRule
+from replace_etcd.runtime.time_limit import OutOfTime, time_limit
 from replace_etcd.runtime.token_bucket import TokenBucket
 
 __all__ = ["ConfigException", "Configuration", "KubernetesCluster", "connect"]
@@ -212,13 +212,14 @@ class KubernetesCluster:
             return []
 
         try:
-            async with asyncio.timeout(seconds):
+            async with time_limit(seconds):
                 while True:
                     if met := await repeated(watch):
                         return met[0]
-        except TimeoutError:
+        except OutOfTime as late:
             raise NotYet(
-                f"{kind.kind} {name}: the expected change did not come within {seconds:.0f} s"
+                f"{kind.kind} {name}: the expected change did not come within {seconds:.0f} s",
+                findings=late.findings,
             ) from None
 
     async def execute(

@@ -17,7 +17,7 @@ import aiohttp
 from replace_etcd.cluster import Kind, Patch
 from replace_etcd.errors import ClusterError, Unreachable
 from replace_etcd.kubernetes.client.connection import Connection
-from replace_etcd.kubernetes.client.repeated_reads import repeated
+from replace_etcd.kubernetes.client.repeated_reads import keeping_last_error, repeated
 from replace_etcd.kubernetes.client.responses import cluster_error, is_about_budget, is_busy, retry_after
 from replace_etcd.kubernetes.objects import Object, Resource
 from replace_etcd.runtime.token_bucket import TokenBucket
@@ -105,9 +105,11 @@ class ApiServer:
                     is_answer = pause is not None or is_about_budget(bytes(text))
                     may_be_repeated = is_read and not is_answer
                     raise self._error(request, response.status, bytes(text))
+                was_rejected(self._error(request, response.status, bytes(text)))
                 await asyncio.sleep(pause)
 
-        return await repeated(send, only_if=lambda: may_be_repeated and end - clock() > ANSWER_SECONDS)
+        with keeping_last_error() as was_rejected:
+            return await repeated(send, only_if=lambda: may_be_repeated and end - clock() > ANSWER_SECONDS)
 
     def _set_clock(self, date: str, sent: datetime) -> None:
         """`Date` has whole seconds, and was written during the request. An offset that explains it stays as it is."""

@@ -6,16 +6,19 @@ repeated either, because its caller has waited as long as it can.
 
 import asyncio
 import re
-from collections.abc import Awaitable, Callable
+from collections.abc import Awaitable, Callable, Iterator
+from contextlib import contextmanager
 from http import HTTPStatus
 from typing import TypeVar
 
 import aiohttp
 
-from replace_etcd.errors import ClusterError, ConnectionLost, Invalid, ReplacementError
+from replace_etcd.errors import ClusterError, ConnectionLost, Invalid, ReplacementError, Unreachable
 from replace_etcd.kubernetes.client.connection import ExecRefused
 from replace_etcd.kubernetes.client.connection_errors import NoConnection
 from replace_etcd.kubernetes.client.responses import is_busy
+from replace_etcd.models.failure import Failure
+from replace_etcd.runtime.time_limit import LAST_ERROR, retrying
 
 T = TypeVar("T")
 PAUSES = (0.05, 0.1, 0.2, 0.4, 0.8)
@@ -29,14 +32,35 @@ ABOUT_THE_POD = re.compile(
 
 async def repeated(read: Callable[[], Awaitable[T]], *, only_if: Callable[[], bool] = lambda: True) -> T:
     """Return the result of the read; raise its last error if every try has failed."""
-    for pause in PAUSES:
+    pauses = iter(PAUSES)
+    with keeping_last_error() as has_failed:
+        while True:
+            try:
+                return await read()
+            except ReplacementError as error:
+                if (pause := next(pauses, None)) is None or not (may_pass(error) and only_if()):
+                    raise
+                has_failed(error)
+            await asyncio.sleep(pause)
+
+
+@contextmanager
+def keeping_last_error() -> Iterator[Callable[[ReplacementError], None]]:
+    """Surround the tries of a request. If the last try gets no answer in time, quote the error of the try before."""
+    errors = list[ReplacementError]()
+    with retrying() as note:
+
+        def has_failed(error: ReplacementError) -> None:
+            errors.append(error)
+            note(error)
+
         try:
-            return await read()
-        except ReplacementError as error:
-            if not (may_pass(error) and only_if()):
-                raise
-        await asyncio.sleep(pause)
-    return await read()
+            yield has_failed
+        except (Unreachable, ConnectionLost) as error:
+            if errors and any(isinstance(cause, TimeoutError) for cause in _causes_of(error)):
+                failure = Failure.of(error.failure, f"{LAST_ERROR}: {errors[-1]}")
+                raise type(error)(failure) from error.__cause__
+            raise
 
 
 def may_pass(error: ReplacementError) -> bool:

@@ -10,7 +10,7 @@ import pytest
 
 from replace_etcd.cli.commands.diagnose import exit_code
 from replace_etcd.cli.render.diagnose import print_diagnosed
-from replace_etcd.errors import ClusterError, ConnectionLost, NotSent, Unreachable
+from replace_etcd.errors import ClusterError, ConnectionLost, NotSent, NotStarted, Unreachable
 from replace_etcd.models.diagnosed import State
 from replace_etcd.models.etcd_diagnosis import Cure
 from replace_etcd.preflight.template import describe
@@ -142,3 +142,28 @@ async def test_survey_reports_everything_else_if_the_hashes_outlast_it(backend, 
     (found,) = (await all_etcds.examine_all(intercepted(never_hash), cluster.namespace, describe)).etcds
     assert "Their data could not be compared" in found.diagnosis.summary
     assert (len(found.evidence.majority.members), found.evidence.majority.alarms) == (3, [])
+
+
+async def refuse(words, read):
+    if words in read:
+        raise NotStarted("the exec was refused with 503")
+
+
+async def test_health_is_unknown_after_a_failed_comparison(backend, intercepted):
+    cluster = await backend.make("Parallel")
+    found = await direct._survey(intercepted(partial(refuse, "hashkv")), cluster.namespace, describe)
+    (etcd,) = found.result.etcds
+    assert (etcd.state, exit_code(found.result)) == (State.UNKNOWN, 3)
+    assert "could not be compared (`the exec was refused with 503`)" in etcd.summary
+    assert "wait until the API server" in etcd.next.sentence
+
+
+async def test_ready_survivors_are_unknown_if_no_exec_works(backend, intercepted):
+    cluster = await backend.make("Parallel")
+    await backend.fail(cluster)
+    found = await direct._survey(intercepted(partial(refuse, "execute")), cluster.namespace, describe)
+    (etcd,) = found.result.etcds
+    assert [member.health for member in etcd.members] == ["unknown", "failed", "unknown"]
+    assert "kube-etcd-0 and kube-etcd-2 are Ready, but could not be asked" in etcd.summary
+    assert "healthy" not in etcd.summary
+    assert "Wait until the API server" in etcd.next.sentence

@@ -122,6 +122,43 @@ async def test_hashes_are_compared_after_a_compaction_at_the_newest_revision(bin
 
 
 @RELEASES
+@pytest.mark.parametrize("odd", NAMES[:2])
+async def test_member_that_skips_writes_is_found_while_a_client_writes_and_compacts(binaries, odd, tmp_path):
+    has_ended = asyncio.Event()
+
+    async def write():
+        while not has_ended.is_set():
+            written = json.loads(await etcd.do(NAMES[2], "put", "key", "value", "-w", "json"))
+            if (revision := written["header"]["revision"]) % 20 == 0:
+                await etcd.do(NAMES[2], "compact", str(revision))
+
+    async def compared():
+        return await read_health(Survivors(etcd.tools()), target, NAMES, listed_by=NAMES)
+
+    async with loopback_etcd(binaries, tmp_path) as etcd:
+        target = await etcd.target()
+        await etcd.enable_authentication()
+        await etcd.make_leader(NAMES[2])
+        writer = asyncio.create_task(write())
+        try:
+            for _ in range(10):
+                assert (await compared()).comparison == "equal hashkv"
+            etcd.stop(odd)
+            database = tmp_path / odd / "member/snap/db"
+            database.write_bytes(re.sub(rb"(?s)(authRevision\0{7}).", b"\\1\x40", database.read_bytes()))
+            await etcd.do(NAMES[2], "put", "skipped", "value")
+            etcd.start(odd)
+            await etcd.do(odd, "get", "key")
+            for _ in range(3):
+                readings = dict((await compared()).readings)
+                assert readings.pop(odd) not in readings.values()
+                assert len({*readings.values()}) == 1
+        finally:
+            has_ended.set()
+            await writer
+
+
+@RELEASES
 async def test_sample_is_read_through_the_client_pod(binaries, tmp_path, monkeypatch):
     monkeypatch.setattr("replace_etcd.models.large_database.LONGEST_HASH_SECONDS", 0)
     async with loopback_etcd(binaries, tmp_path) as etcd:

@@ -155,7 +155,10 @@ def test_member_gets_no_other_cause_without_the_entry_of_its_own(name, monkeypat
         for pod, true in table.incident_of(observed).findings.items():
             if not (true.is_symptom or true.entry.revises):
                 monkeypatch.setattr(table, "TABLE", [each for each in entries if each is not true.entry])
-                other = table.incident_of(observed).findings[pod]
+                other = table.incident_of(observed).findings.get(pod)
+                if other is None:
+                    assert pod in observed.following
+                    continue
                 is_general = other.cause is true.cause and other.entry.name in (
                     "scheduler",
                     "kubelet",

@@ -258,13 +258,8 @@ def corrupt(member):
             Cure.REPAIR,
         ),
         ((answering(1, version="3.5.0"),), {"hashes": hashes(1, 2, 1)}, [], Cure.REPAIR),
-        ((answering(1, revision=4),), {"why_no_hashes": "future revision"}, ["etcd-1"], Cure.REPLACE),
-        (
-            (answering(1, revision=4, raft_applied_index=8),),
-            {"why_no_hashes": "future"},
-            [],
-            Cure.NONE_NEEDED,
-        ),
+        # A status may have an older revision than its applied index.
+        ((answering(1, revision=4),), {"why_no_hashes": "future revision"}, [], Cure.NONE_NEEDED),
         ((crashed(DAMAGED),), {"hashes": hashes(1, 0, 2)}, ["etcd-1"], Cure.REPAIR),
         ((crashed(DAMAGED),), {"hashes": hashes(1, 0, 1), "alarms": corrupt("a1")}, ["etcd-1"], Cure.REPLACE),
         ((crashed(DAMAGED),), {"hashes": hashes(1, 0, 1), "alarms": corrupt("a2")}, ["etcd-1"], Cure.REPAIR),

@@ -29,10 +29,7 @@ REJECTS = {"state": ex.running(), "answer": REJECTED}
 def test_etcd_is_not_called_healthy_if_nothing_has_tried_its_password(container, said, is_doubted):
     etcd = Installed(**container | {"env": [*CONTAINER["env"], *container.get("env", [])]})
     diagnosis = etcd.diagnosis(*[serves()] * 3, majority=MajorityView(why_no_hashes=said))
-    assert ("it is not known" in diagnosis.summary, "healthy" in diagnosis.summary) == (
-        is_doubted,
-        not is_doubted,
-    )
+    assert ("root's password" in diagnosis.summary, "healthy" in diagnosis.summary) == (is_doubted, not said)
 
 
 @pytest.mark.parametrize(("option", "words"), [("yes", " patch statefulset "), ("no", " recover ")])

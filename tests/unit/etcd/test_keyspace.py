@@ -49,11 +49,13 @@ async def test_no_hash_begins_while_an_abandoned_hash_runs():
     etcd = WatchedEtcd()
     tools = etcd.tools()
     tools.note_database(TARGET.user_cluster, 2**20)
-    abandoned = asyncio.create_task(keyspace.read_hashes(EtcdClient(tools), TARGET, NAMES))
+    abandoned = asyncio.create_task(keyspace.compare_hashes_once(EtcdClient(tools), TARGET, NAMES))
     await etcd.has_begun.wait()
     abandoned.cancel()
     await asyncio.wait([abandoned])
-    later = [asyncio.create_task(keyspace.read_hashes(EtcdClient(tools), TARGET, NAMES)) for _ in range(2)]
+    later = [
+        asyncio.create_task(keyspace.compare_hashes_once(EtcdClient(tools), TARGET, NAMES)) for _ in range(2)
+    ]
     etcd.may_end.set()
     await asyncio.gather(*later)
     assert (etcd.most_at_once, len(hashed(etcd)), tools.hashing) == (1, 7, {})
@@ -65,7 +67,7 @@ async def test_slow_hashes_are_not_repeated_twenty_times(monkeypatch):
     etcd.members[2].hashes = False
     large = TARGET.model_copy(update={"database_bytes": 4 * 10**9})
     with pytest.raises(NotYet, match="could not be compared"):
-        await keyspace.read_hashes(EtcdClient(etcd.tools()), large, ["kube-etcd-0", "kube-etcd-2"])
+        await keyspace.compare_hashes_once(EtcdClient(etcd.tools()), large, ["kube-etcd-0", "kube-etcd-2"])
     assert hashed(etcd).count("kube-etcd-0") == 1
 
 
@@ -99,7 +101,7 @@ async def test_every_recheck_compares_again(size, said):
 
 async def test_database_that_has_shrunk_is_hashed_again():
     planned = TARGET.model_copy(update={"database_bytes": 4 * 10**9})
-    assert await keyspace.read_hashes(EtcdClient(of_size(10**6).tools()), planned, SURVIVORS)
+    assert await keyspace.compare_hashes_once(EtcdClient(of_size(10**6).tools()), planned, SURVIVORS)
 
 
 async def test_client_itself_withholds_a_long_hash_except_during_the_alarm_corrupt():

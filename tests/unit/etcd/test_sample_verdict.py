@@ -300,3 +300,9 @@ async def test_members_that_are_compacted_at_their_newest_revision_have_no_histo
 async def test_no_verdict_is_given_if_a_retry_can_read_more(member, error, said):
     with pytest.raises(error, match=said):
         await Etcd(member, member).compare()
+
+
+async def test_slow_member_does_not_hide_a_member_that_has_skipped_writes():
+    etcd = Etcd(USUAL, Member("/a/1 /a/2"))
+    etcd.members["c"], etcd.received["c"], etcd._ranges["c"] = Member(status={"revision": 3}), 0, 0
+    assert (await etcd.compare()).difference.readings == {"a": "5", "b": "3", "c": "5"}

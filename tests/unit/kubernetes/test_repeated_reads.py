@@ -244,3 +244,24 @@ def test_only_commands_of_etcdctl_that_read_may_be_repeated():
     changes = [line(*each.split()) for each in words]
     assert all(isinstance(each, ReadOnly) for each in [*reads, in_one_command(reads)])
     assert not any(isinstance(each, ReadOnly) for each in [*changes, in_one_command([*reads, *changes])])
+
+
+@pytest.mark.parametrize("headers", [{}, {"Retry-After": "0"}])
+@pytest.mark.parametrize("read", ["get", "watch"])
+async def test_read_that_runs_out_of_time_keeps_the_error_of_an_earlier_try(read, headers, monkeypatch):
+    limits, requests, has_ended = [], [], asyncio.Event()
+    name = "timeout" if read == "watch" else "timeout_at"
+    limit = getattr(asyncio, name)
+    monkeypatch.setattr(asyncio, name, lambda time: limits.append(limit(time)) or limits[-1])
+
+    async def handle(request):
+        requests.append(request)
+        if len(requests) > 1:
+            limits[0 if read == "watch" else -1].reschedule(0)
+            await has_ended.wait()
+        return web.json_response({"kind": "Status", "message": "overloaded"}, status=429, headers=headers)
+
+    async with client_of(handle) as cluster:
+        with pytest.raises(ReplacementError, match=r"the last error was: .*429.*overloaded"):
+            await READS[read](cluster)
+        has_ended.set()

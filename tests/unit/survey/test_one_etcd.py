@@ -3,6 +3,7 @@
 from __future__ import annotations
 
 from collections import Counter
+from copy import deepcopy
 
 import pytest
 
@@ -12,12 +13,12 @@ from replace_etcd.etcd import keyspace
 from replace_etcd.kubernetes.objects import StatefulSet
 from replace_etcd.models.plan import Check, Verdict
 from tests.support.doubles.stateful_sets import KUBECEPTION
-from tests.support.etcd.scripted_etcd import NAMES, ScriptedEtcd
+from tests.support.etcd.scripted_etcd import DENIED, NAMES, ScriptedEtcd
 
 STATEFUL_SET = StatefulSet({**KUBECEPTION, "metadata": {**KUBECEPTION["metadata"], "uid": "set"}})
 
 
-async def checked(etcd: ScriptedEtcd) -> Check:
+async def checked(etcd: ScriptedEtcd, stateful_set=STATEFUL_SET) -> Check:
     container = STATEFUL_SET["spec"]["template"]["spec"]["containers"][0]["name"]
     running = {"containerStatuses": [{"name": container, "state": {"running": {}}}]}
     owned = {"ownerReferences": [{"uid": "set"}]}
@@ -29,7 +30,7 @@ async def checked(etcd: ScriptedEtcd) -> Check:
         }
         for name in NAMES
     }
-    (check,) = await examine_health(etcd.tools(), STATEFUL_SET)
+    (check,) = await examine_health(etcd.tools(), stateful_set)
     return check
 
 
@@ -86,3 +87,23 @@ async def test_corrupt_alarm_is_explained_by_the_hashes_even_of_a_large_database
     vars(etcd.members[0]).update(database_bytes=4 * 2**30, hash=1, errors=["memberID:12 alarm:CORRUPT "])
     etcd.alarms = [{"memberID": 12, "alarm": 2}]  # the leader blames a member whose data is right
     assert (await checked(etcd)).evidence.startswith(f"{NAMES[0]} has other data than the majority")
+
+
+class WithPassword(ScriptedEtcd):
+    """As up to etcd 3.5.27, only a hash needs the login."""
+
+    async def execute(self, namespace, pod, container, command, *, seconds):
+        logs_in = "ETCD_ROOT_PASSWORD" in " ".join(command[:3]) and "sh" not in self.lacks
+        if "hashkv" in command and "sh" not in command:
+            return DENIED
+        return await super().execute(namespace, pod, container, command[4 * logs_in :], seconds=seconds)
+
+
+@pytest.mark.parametrize(("lacks", "verdict"), [(set(), Verdict.OK), ({"sh"}, Verdict.WARN)])
+async def test_hashes_are_read_with_the_password_although_a_status_needs_none(lacks, verdict) -> None:
+    etcd = WithPassword()
+    etcd.members[1].answers, etcd.lacks = True, lacks
+    spec = deepcopy(KUBECEPTION["spec"])
+    spec["template"]["spec"]["containers"][0]["env"] = [{"name": "ETCD_ROOT_PASSWORD", "value": "secret"}]
+    check = await checked(etcd, StatefulSet({"metadata": STATEFUL_SET["metadata"], "spec": spec}))
+    assert (check.verdict, "permission denied" in check.evidence) == (verdict, bool(lacks))

@@ -1,0 +1,54 @@
+"""A time limit that keeps the last error of the retries that it interrupts.
+
+`asyncio.timeout` cancels a retry loop, and the loop's errors are lost with it. People would then read that something
+takes too long, although it has failed again and again for a known reason.
+"""
+
+import asyncio
+from collections.abc import AsyncIterator, Callable, Iterator
+from contextlib import asynccontextmanager, contextmanager
+from contextvars import ContextVar
+
+LAST_ERROR = "the last error was"
+_open_limits = ContextVar[tuple[list[str], ...]]("open_limits", default=())
+
+
+class OutOfTime(TimeoutError):
+    """A time limit has expired."""
+
+    def __init__(self, last_error: str) -> None:
+        super().__init__()
+        self.findings = [f"{LAST_ERROR}: {last_error}"] if last_error else []
+        """A statement about the outermost retry loop that was interrupted; none if no try had failed."""
+
+    def explaining(self, message: str) -> str:
+        """Return the caller's message about the time limit, followed by the last error."""
+        return "; ".join([message, *self.findings])
+
+
+@asynccontextmanager
+async def time_limit(seconds: float | None) -> AsyncIterator[None]:
+    """Like `asyncio.timeout`, but raise `OutOfTime`."""
+    errors = [""]
+    token = _open_limits.set((*_open_limits.get(), errors))
+    try:
+        async with asyncio.timeout(seconds):
+            yield
+    except OutOfTime:
+        raise
+    except TimeoutError as error:
+        raise OutOfTime(errors[-1]) from error
+    finally:
+        _open_limits.reset(token)
+
+
+@contextmanager
+def retrying() -> Iterator[Callable[[object], None]]:
+    """Surround a retry loop, which passes each error to the yielded function. A loop that ends leaves no error."""
+    errors = list[object]()
+    try:
+        yield errors.append
+    except asyncio.CancelledError:
+        for of_limit in _open_limits.get():
+            of_limit.extend(map(str, errors[-1:]))
+        raise
