@@ -5,11 +5,15 @@ an etcd with Ready pods may still refuse every write, so the result counts such 
 request names one user cluster, the members there are always asked.
 """
 
+from contextlib import suppress
 from datetime import timedelta
 
 from activities import Activities
+from replace_etcd.cluster import NODE
+from replace_etcd.errors import Forbidden
 from replace_etcd.kubernetes.cluster_identity import identify_for_plan
-from replace_etcd.models.survey import SurveyRequest, SurveyResult
+from replace_etcd.models.invalid import did_you_mean
+from replace_etcd.models.survey import SurveyedEtcd, SurveyRequest, SurveyResult
 from replace_etcd.preflight.template import describe
 from replace_etcd.step import FIRST, step
 from replace_etcd.survey.all_etcds import examine_all
@@ -37,6 +41,8 @@ class SurveyActivities(Activities):
         found = await examine_all(tools, request.user_cluster, describe, suspects=suspects)
         etcds, not_seen = [each.surveyed for each in found.etcds], [*found.not_seen, *found.not_read]
         wanted = sorted((each for each in etcds if matches_filters(each, request)), key=urgency_key)
+        if request.node and not wanted:
+            not_seen += await self._unknown_node(request.node, etcds)
         listed = truncate_to_payload(wanted)
         if left_out := len(wanted) - len(listed):
             not_seen.append(f"{left_out} more not listed, the least endangered: {NARROW}")
@@ -49,3 +55,11 @@ class SurveyActivities(Activities):
             not_seen=not_seen,
             cluster=cluster,
         )
+
+    async def _unknown_node(self, node: str, etcds: list[SurveyedEtcd]) -> list[str]:
+        """A mistyped node has no failed member, which must not read as good news."""
+        known = {member.node for etcd in etcds for member in etcd.members if member.node}
+        with suppress(Forbidden):  # then it is not known whether the node exists
+            if node not in known and await self._tools.cluster.get(NODE, node) is None:
+                return [f"there is no node {node}{did_you_mean(node, known) or '; check the name'}"]
+        return []

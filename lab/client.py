@@ -189,6 +189,9 @@ class LabClient:
                 method, f"http://lab/{path}", json=body, timeout=timeout
             ) as response:
                 answer: dict[str, Any] = await response.json(content_type=None)
+        except aiohttp.ClientConnectorError as error:
+            remedy = "name the --dir of `replace-etcd lab up`, which has to keep running"
+            raise LabError(f"no lab answers in {self.layout.directory}; {remedy}") from error
         except (aiohttp.ClientError, OSError, ValueError) as error:
             raise LabError(f"no lab answers in {self.layout.directory}: {error}") from error
         if response.status != 200:

@@ -16,6 +16,7 @@ from replace_etcd.api import (
     probes,
     replacement_routes,
 )
+from replace_etcd.api.authentication import is_page
 from replace_etcd.api.middleware import ApiMiddleware
 from replace_etcd.api.problems import Problem, ProblemBody
 from replace_etcd.api.schema_names import released_schemas
@@ -96,12 +97,20 @@ def _handle_errors(app: FastAPI, services: Services) -> None:
     async def _http_error(request: Request, error: HTTPException) -> Response:
         kinds = {404: "not-found", 405: "method-not-allowed", 400: "bad-request"}
         kind = kinds.get(error.status_code, "http")
-        problem = Problem(error.status_code, kind, str(error.detail), headers=error.headers)
+        problem = Problem(error.status_code, kind, _detail_of(error, request), headers=error.headers)
         return await _problem(request, problem)
 
     @app.exception_handler(RequestValidationError)
     async def _invalid_input(request: Request, error: RequestValidationError) -> Response:
         return await _problem(request, invalid_input(error))
+
+
+def _detail_of(error: HTTPException, request: Request) -> str:
+    """The router's own errors only repeat the title of their status."""
+    if is_page(request.scope["path"]) or error.status_code not in (404, 405):
+        return str(error.detail)
+    what = "has this path" if error.status_code == 404 else f"with this path takes {request.method}"
+    return f"no route {what}; /openapi.json lists the routes and their methods"
 
 
 def invalid_input(error: RequestValidationError) -> Problem:

@@ -67,9 +67,19 @@ SECTIONS = {
     },
 }
 COMMANDS = {name: command for section in SECTIONS.values() for name, command in section.items()}
-MEANT = {"replace": "start", "restore": "recover"} | dict.fromkeys(
-    ("get", "describe", "fix", "repair"), "diagnose"
-)
+MEANT = {
+    **dict.fromkeys(("get", "describe", "fix", "repair"), "diagnose"),
+    **dict.fromkeys(("cancel", "stop", "rollback"), "abort"),
+    "replace": "start",
+    "restore": "recover",
+    "retry": "resolve retry",
+    "abandon": "resolve abandon",
+    "reject": "decline",
+    "logs": "watch",
+    "history": "audit list",
+    "help": "--help",
+    "version": "--version",
+}
 """Words that people try. They are no aliases: a guess must not change a cluster."""
 EXIT_CODES = """Exit codes: 0 done; 1 failed (no worker, or an error of Temporal); 2 bad input;
 3 refused or declined; 4 rolled back; 5 cancelled; 6 left incomplete or

@@ -51,7 +51,9 @@ UserCluster = Annotated[
         autocompletion=completion.user_clusters,
     ),
 ]
-RequestedBy = Annotated[Text, "Your name, for the audit. Default: your login name."]
+RequestedBy = Annotated[
+    Text, typer.Option("--requested-by", "--by", help="Your name, for the audit. Default: your login name.")
+]
 Pdb = Annotated[
     PdbModeName | None,
     typer.Option(

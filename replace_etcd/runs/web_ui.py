@@ -300,11 +300,17 @@ def refusal(plan: Plan) -> str:
 
 
 def invalid_input(error: ValidationError, kind: type[BaseModel] = ReplacementRequest) -> str:
-    """Return the error message for invalid input: each invalid field with the reason, and the names of all fields."""
+    """Return the error message for invalid input: each invalid field with the reason.
+
+    The names of all fields follow if a name is wrong or missing.
+    """
+    message = f"invalid input: {'; '.join(problems(error, kind))}"
+    if all(each["loc"] and each["type"] not in ("missing", "extra_forbidden") for each in error.errors()):
+        return message
     fields = kind.model_fields
     required = ", ".join(name for name, field in fields.items() if field.is_required())
     known = ", ".join(fields) + (f"; {required} is required" if required else "")
-    return f"invalid input: {'; '.join(problems(error, kind))} (the fields are: {known})"
+    return f"{message} (the fields are: {known})"
 
 
 def invalid_answer(error: ValidationError, kind: type[BaseModel], name: str, workflow_type: str) -> str:

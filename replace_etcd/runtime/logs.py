@@ -100,6 +100,7 @@ def configure(log_format: str, handler: logging.Handler | None = None) -> None:
     root = logging.getLogger()
     root.handlers = [handler]
     root.setLevel(logging.INFO)
+    logging.getLogger("alembic").setLevel(logging.WARNING)  # it logs each of its plugins, and each connection
     activity.logger.base_logger.addFilter(_is_not_logged_yet)
     structlog.configure(
         processors=[*shared, structlog.stdlib.ProcessorFormatter.wrap_for_formatter],

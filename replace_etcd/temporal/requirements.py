@@ -10,6 +10,7 @@ from datetime import timedelta
 
 from temporalio.api.common.v1 import WorkflowExecution
 from temporalio.api.enums.v1 import IndexedValueType, NamespaceState
+from temporalio.api.errordetails.v1 import NamespaceNotFoundFailure
 from temporalio.api.operatorservice.v1 import ListSearchAttributesRequest
 from temporalio.api.update.v1 import UpdateRef
 from temporalio.api.workflowservice.v1 import (
@@ -190,6 +191,8 @@ def explain(error: RPCError) -> str:
     """Return the message for a request that has failed, with the remedy if a feature is off."""
     message = f"Temporal returned an error: {in_words(error)}"
     remedy = remedy_to_enable(error)
+    if any(detail.Is(NamespaceNotFoundFailure.DESCRIPTOR) for detail in error.grpc_status.details):
+        remedy = Remedy.of("set TEMPORAL_NAMESPACE to the Temporal namespace of the worker")
     return f"{message.rstrip('.')}; {remedy}" if remedy else message
 
 

@@ -24,7 +24,7 @@ from replace_etcd.models.channel import Channel
 from replace_etcd.models.commands import Command, ours
 from replace_etcd.models.request import NodeDown, SignedReason
 from replace_etcd.runs.answers import about_run, command
-from replace_etcd.temporal import replacements, requirements, stalls
+from replace_etcd.temporal import any_id, replacements, requirements, stalls
 
 if TYPE_CHECKING:
     from replace_etcd.local.session import Session
@@ -137,6 +137,8 @@ async def send_answer(name: str, update: str, fields: Mapping[str, object]) -> i
     async with connection.connect_without_worker() as (client, session):
         described = await connection.find_run(client, name)
         _check_fits(described, update, argument)
+        if update == "abort" and not session:
+            _check_can_abort(client, described)
         is_suspended = session and attend.is_suspended(session, described)
         if session and is_suspended and await session.lock_queue(described.task_queue):
             return await _answer_and_attend(session, described, update, argument)
@@ -172,6 +174,19 @@ def _check_fits(described: WorkflowExecutionDescription, update: str, argument: 
         )
     if isinstance(argument, NodeDown) and argument.out_of_service and not kind.moves_volume:
         raise CliError(f"a {kind.noun} moves no volume and taints no node; leave out --out-of-service")
+
+
+def _check_can_abort(client: Client, described: WorkflowExecutionDescription) -> None:
+    """The run of many replicas has no update `abort`."""
+    if kinds.of_type(described.workflow_type).has_children and any_id.is_running(described):
+        cancel = requirements.temporal_command(client, "workflow cancel", "--workflow-id", described.id)
+        raise CliError(
+            [
+                "the run of many replicas takes no abort, so cancel it; the running replacements finish:\n  ",
+                cancel,
+            ],
+            Exit.REFUSED,
+        )
 
 
 async def _send(

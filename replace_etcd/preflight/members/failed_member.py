@@ -84,7 +84,9 @@ def find_failed_member(
     replaced, resumption = found
     checks = resume.warn_of_resumption(resumption)
     named = None if procedure.has_approved(unfinished, replaced.replica) else request.failed_replica
-    if fatal := _refuse_other_replica(replaced, named) or refuse_without_peer_url(members, replaced):
+    if fatal := _refuse_other_replica(manifest, replaced, named) or refuse_without_peer_url(
+        members, replaced
+    ):
         return Identification(replaced, resumption, [*checks, fatal])
     member = replaced.member.model_copy(
         update={"client_urls": reachable_urls(replaced.member, members.listed)}
@@ -187,7 +189,7 @@ def _later(replaced: ReplacedMember) -> str:
     return f"; {pods} has no member and needs its own replacement after this one" if pods else ""
 
 
-def _refuse_other_replica(replaced: ReplacedMember, named: str | None) -> Check | None:
+def _refuse_other_replica(manifest: Manifest, replaced: ReplacedMember, named: str | None) -> Check | None:
     replica = replaced.replica
     if named in (None, replica, *(other.replica for other in replaced.other_members)):
         return None
@@ -197,7 +199,12 @@ def _refuse_other_replica(replaced: ReplacedMember, named: str | None) -> Check 
             f"replace {replica} first", why="etcd adds no member while an existing member is disconnected"
         )
     else:
-        evidence = f"{named} answers and is healthy"
+        is_ours = named in manifest.stateful_set.pod_names
+        evidence = (
+            f"{named} answers and is healthy"
+            if is_ours
+            else f"StatefulSet {manifest.name} has no replica {named}"
+        )
         remedy = Remedy.of(
             f"name {replica} in the request, or name no replica", why=f"the failed replica is {replica}"
         )

@@ -292,6 +292,11 @@ class TestProbes:
             assert "a worker cannot write the events of a run" in (await api.get("/")).text
             await delivery.terminate()
 
+    async def test_wrong_path_or_method_leads_to_the_list_of_routes(self, api: Api) -> None:
+        path, method = await api.post(f"{ONE}/retry"), await api.get(f"{ONE}/approve")
+        assert path.json()["detail"].startswith("no route has this path; /openapi.json lists")
+        assert method.json()["detail"].startswith("no route with this path takes GET; /openapi.json lists")
+
     async def test_revoked_token_is_told_from_no_token(self, apis: Apis) -> None:
         api = apis.one()
         (line,) = (each for each in apis.tokens_file.read_text().splitlines() if each.startswith("bob "))

@@ -14,6 +14,7 @@ from temporalio.client import Client, WorkflowUpdateRPCTimeoutOrCancelledError
 from lab.temporal_server import TemporalServer
 from replace_etcd.cli.commands import answer as command
 from replace_etcd.cli.exits import CliError, Exit
+from replace_etcd.models.failed_replicas import FailedReplicasRequest
 from replace_etcd.models.request import ReplacementRequest, SignedReason
 from replace_etcd.models.result import EtcdNow
 from replace_etcd.models.steps import PreflightResult, StepResult
@@ -113,6 +114,13 @@ async def test_approval_that_comes_too_early_or_twice_gets_its_cause(client, ter
     assert "the plan is not ready; wait until" in early.err
     assert "ann has already approved the plan; nothing more is needed" in twice.err
     assert "ann has already approved the plan; to stop the run, use abort" in against.err
+
+
+async def test_abort_of_many_replicas_names_the_command_that_stops_them(client, terminal, script):
+    run = await replacements.start(client, FailedReplicasRequest(node=script.queue), script.queue)
+    ended = await terminal("abort", run.id)
+    await run.terminate()
+    assert (ended.code, "workflow cancel" in ended.err, run.id in ended.err) == (3, True, True)
 
 
 async def test_second_retry_names_the_first(client, terminal, script, user_cluster):

@@ -80,6 +80,11 @@ async def test_waiting_replacement_shows_the_decision_it_waits_for(
     assert (programs.json["actions"], programs.json["drained"][0]["name"]) == (plan["actions"], "dns-0")
 
 
+async def test_mistyped_temporal_namespace_names_its_variable(terminal):
+    ended = await terminal("list", TEMPORAL_NAMESPACE="typo")
+    assert (ended.code, "typo is not found; set TEMPORAL_NAMESPACE" in ended.err) == (1, True)
+
+
 async def test_missing_worker_is_reported(
     client: Client, terminal: Terminal, request_: ReplacementRequest
 ) -> None:

@@ -249,6 +249,15 @@ async def test_a_member_is_found_by_its_lost_node_after_its_pod_was_deleted(
     assert etcd.replacement is Replacement.POSSIBLE
 
 
+async def test_mistyped_node_is_no_good_news() -> None:
+    cluster = FakeAdminCluster()
+    cluster.nodes.append({"metadata": {"name": "without-etcd"}, "status": {}})
+    assert (await surveyed(cluster, node="nn", failed=True)).not_seen == [
+        "there is no node nn; did you mean n?"
+    ]
+    assert (await surveyed(cluster, node="without-etcd", failed=True)).not_seen == []
+
+
 async def test_missing_permissions_are_reported() -> None:
     found = await surveyed(FakeAdminCluster(forbidden=(POD,)))
     assert found.etcds[0].replacement is Replacement.UNCLEAR

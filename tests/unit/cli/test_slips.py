@@ -105,3 +105,21 @@ def test_audit_in_postgresql_names_its_extra(monkeypatch, command):
 def test_misspelled_url_of_the_audit_gets_an_example(url):
     said = error_of(f"REPLACE_ETCD_AUDIT={url} audit list")
     assert ("such as sqlite:////path/audit.db" in said, "hunter2" in said) == (True, False)
+
+
+@pytest.mark.parametrize(
+    ("line", "said", "not_said"),
+    [
+        ("retry milvus", "Did you mean 'resolve retry'?", "Traceback"),
+        ("cancel milvus", "Did you mean 'abort'?", "Traceback"),
+        ("version", "Did you mean '--version'?", "Traceback"),
+        ("resolve milvus retry", "'milvus' is not one of 'retry', 'abandon'", "Value error"),
+        ("start User_Cluster", "must consist of lower-case letters", "the fields are"),
+        ("""start milvus --input '{"colour": 1}'""", "the fields are", "lower-case"),
+        ("start milvus --by ann", "Temporal does not answer", "No such option"),
+        ("lab status --dir .", "name the --dir of `replace-etcd lab up`", "socket"),
+    ],
+)
+def test_slip_on_the_command_line_gets_what_was_meant(line, said, not_said):
+    error = error_of(line)
+    assert (said in error, not_said in error) == (True, False), error
