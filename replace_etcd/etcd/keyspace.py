@@ -9,8 +9,10 @@ hashes count only at a revision that no member had passed when the comparison be
 
 import asyncio
 import time
+from collections import Counter
 from collections.abc import Mapping, Sequence
 from contextlib import suppress
+from dataclasses import replace
 from functools import partial
 
 from replace_etcd.cluster import CommandResult
@@ -45,13 +47,36 @@ async def compare_data(
     After an error, weaker evidence may still show a difference. It never stands in for an agreement.
     """
     try:
-        return await _compare_keys(etcd, place, statuses)
+        compared = await _compare_keys(etcd, place, statuses)
     except NotSent:
         raise
     except ReplacementError as error:
-        if len(statuses) > 1 and (difference := await _difference_despite(error, etcd, place, statuses)):
-            return DataComparison(frozenset(statuses), difference)
-        raise
+        if len(statuses) < 2 or not (difference := await _difference_despite(error, etcd, place, statuses)):
+            raise
+        compared = DataComparison(frozenset(statuses), difference)
+    return await _with_largest_group(etcd, place, statuses, compared)
+
+
+async def _with_largest_group(
+    etcd: EtcdClient, place: Place, statuses: Mapping[str, MemberStatus], compared: DataComparison
+) -> DataComparison:
+    """After a difference of the revisions, compare the members of the usual revision, which need not agree either."""
+    difference = compared.difference
+    if not (difference and difference.reached):
+        return compared
+    ((usual, size),) = Counter(difference.reached.values()).most_common(1)
+    if size < 2:
+        return compared
+    group = {pod: status for pod, status in statuses.items() if difference.reached[pod] == usual}
+    answer = await answer_of(partial(compare_data, etcd, place, group))
+    if answer.value is None:
+        return replace(compared, why_incomplete=answer.words)
+    if (within := answer.value.difference) is None:
+        return compared
+    readings = {pod: f"{usual} ({within.measure}: {reading})" for pod, reading in within.readings.items()}
+    reached = {**difference.reached, **within.reached}
+    difference = Difference(difference.measure, {**difference.readings, **readings}, reached=reached)
+    return replace(compared, difference=difference, why_incomplete=answer.value.why_incomplete)
 
 
 async def _compare_keys(

@@ -43,3 +43,5 @@ class DataComparison:
     """By pod; None for a sample, and if the revisions differ."""
     has_history: bool = True
     """False if the members are known to be compacted at their newest revision."""
+    why_incomplete: str = ""
+    """If the revisions differ: the error that has kept the members of one revision from being compared."""

@@ -11,7 +11,8 @@ from replace_etcd.observation.value import STATUS, Observation
 
 def why_uncompared(observed: Observation) -> str:
     """Return the error of a comparison that was tried and has failed. An only member needs no permission for one."""
-    why = observed.majority.why_no_hashes
+    sample = observed.majority.sample
+    why = observed.majority.why_no_hashes or (sample.why_incomplete if sample else "")
     return "" if len(observed.members) == 1 and denial_in(why) else why
 
 

@@ -57,3 +57,8 @@ def test_pod_without_a_member_is_named_whatever_else_is_wrong(fate, has_stranger
 def test_members_that_could_not_be_asked_are_not_counted_as_failed():
     etcd = EtcdNow(voters=3, healthy=0, unasked=["a", "b", "c"])
     assert str(etcd) == "etcd's health is unknown: a, b, c could not be asked"
+
+
+def test_members_of_the_usual_revision_are_healthy_only_if_they_were_compared():
+    sample = replace(with_revisions(46, 51, 51).majority.sample, why_incomplete="503")
+    assert "The other two answer. Their data could not be compared" in ex.diagnosed(sample=sample).summary

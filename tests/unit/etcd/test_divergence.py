@@ -138,7 +138,14 @@ async def test_revisions_need_no_permission_and_prove_no_agreement():
     with pytest.raises(CommandFailed, match="permission denied"):
         await etcd.compare()
     etcd.members["etcd-1"].skips = FOREVER
-    assert minority(await etcd.compare()) == [1]
+    compared = await etcd.compare()
+    assert (minority(compared), "permission denied" in compared.why_incomplete) == ([1], True)
+
+
+@pytest.mark.parametrize(("size", "odd"), [(3, [0, 1, 2]), (5, [0, 1])])
+async def test_member_with_a_lower_revision_does_not_hide_other_data_of_another(size, odd):
+    members = [Member(FOREVER), Member(range(3, 4)), *[Member(range(4, 5))] * (size - 2)]
+    assert minority(await BusyEtcd(members, (0, 1)).compare()) == odd
 
 
 @pytest.mark.parametrize(
