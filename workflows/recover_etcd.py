@@ -42,7 +42,7 @@ class RecoverEtcd(RunWorkflow):
     CLAIM = Record.claim_recovery_record.__name__
 
     def __init__(self) -> None:
-        self._run = Run()
+        self._run = Run(self._confirm_plan)
         super().__init__(self._run)
 
     @workflow.run
@@ -62,8 +62,8 @@ class RecoverEtcd(RunWorkflow):
             if not self._is_still_approved():
                 await self._wait_for_approval()
             # Plan again and compare, also if the approval is from before a reset and nobody was asked.
-            run.steps.is_plan_outdated = True
-            await run.steps.confirm_plan()
+            run.outdate_plan()
+            await run.confirm_plan()
             if run.plan.resume:
                 await self._take_over()
             success = await self._procedure.carry_out(run)
@@ -153,7 +153,7 @@ class RecoverEtcd(RunWorkflow):
     async def _wait_for_approval(self) -> None:
         run = self._run
         run.shown = run.target
-        run.questions.approved = None
+        run.questions.forget_approval()
         declined = await run.ask_for_approval(run.request.limits.approval, run.unchanged)
         if run.steps.stop_requested:
             raise Stopped

@@ -51,7 +51,7 @@ class ReplaceEtcdReplica(RunWorkflow):
     CLAIM = Record.claim_replacement_record.__name__
 
     def __init__(self) -> None:
-        self._run = Run(PROCEDURES)
+        self._run = Run(PROCEDURES, self._confirm_plan)
         super().__init__(self._run)
         self._utility_pods_lost = 0
 

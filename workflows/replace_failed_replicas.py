@@ -67,7 +67,7 @@ class ReplaceFailedReplicas(TakesAnswers):
     def __init__(self, submitted: Any = None, state: Continued | None = None) -> None:
         """Take the state here and not in `run`: a child may send a signal right after a continue-as-new."""
         del submitted
-        self._audit = AuditTrail(self._publish)
+        self._audit = AuditTrail(self._publish, self._situation)
         self._replicas = FailedReplicas(state, self._audit_replica)
         self._approval = FleetApproval(self._replicas, self._audit, self._publish)
         super().__init__(self._approval, Rejections(self._audit, self._publish))
@@ -76,7 +76,6 @@ class ReplaceFailedReplicas(TakesAnswers):
         self._reason = ""
         self._is_good_news = False
         self._ending = Situation()
-        self._audit.situation = self._situation
 
     @workflow.run
     async def run(self, submitted: Any = None, state: Continued | None = None) -> FailedReplicasResult:

@@ -99,14 +99,14 @@ class RestoreInterruptedReplacement:
             self._set_search_attributes(found.records[0], request)
             self._records = [await self._restore(record, request) for record in found.records]
         if self._steps.phase is not Phase.PREFLIGHT:
-            self._steps.phase = Phase.DONE
+            self._steps.end()
         self._publish()
         for record in self._records:
             if record.outcome is Outcome.INTERRUPTED:
                 # The steps know etcd only as the last record has left it.
                 is_last = record is self._records[-1]
                 # Write the interrupted run's end into the audit, and notify people.
-                await hand_over(*of_interrupted(record, self._steps.etcd if is_last else None))
+                await hand_over(*of_interrupted(record, self._steps.journal.etcd if is_last else None))
         return RestoreResult(records=self._records, let_go=released)
 
     async def _release_deleted_etcd(self, namespace: str) -> str:
@@ -211,7 +211,7 @@ class RestoreInterruptedReplacement:
         settled = await self._settle_removal(taken)
         if not settled.may_be_sent:
             await compensations.roll_back()
-            return [ended, before, steps.restoration]
+            return [ended, before, steps.journal.restoration]
         removed = settled.is_removed
         stays = taken.target.what_stays(taken.furthest, removed=removed)
         more = await compensations.leave_safe_state(removed=removed)
@@ -238,10 +238,10 @@ class RestoreInterruptedReplacement:
             found,
             verdict=verdict,
             outcome=outcome,
-            restored=steps.restored,
-            left=[*map(str, steps.leftovers)],
-            typed_left=steps.leftovers,
-            steps=steps.done,
+            restored=steps.journal.restored,
+            left=[*map(str, steps.journal.leftovers)],
+            typed_left=steps.journal.leftovers,
+            steps=steps.journal.done,
         )
 
     def _set_search_attributes(self, found: Restored, request: RestoreRequest) -> None:
@@ -259,7 +259,7 @@ class RestoreInterruptedReplacement:
         """Update the search attribute of the phase, and the page in the Web UI."""
         if upserts_phase and self._steps.phase is not Phase.PREFLIGHT:
             workflow.upsert_search_attributes([PHASE.value_set(self._steps.phase.value)])
-        show_page(restored_details(self._records, self._steps.done, self._steps.current))
+        show_page(restored_details(self._records, self._steps.journal.done, self._steps.journal.current))
 
 
 def _how_it_ended(found: Restored, by_hand: str | None) -> str:

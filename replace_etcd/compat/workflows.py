@@ -125,11 +125,15 @@ def _compensations_of_both_procedures(init: Function) -> Function:
     return adapted
 
 
+async def _accept_any_plan(_reset: Any) -> None:
+    """Up to 0.3.0, a run did not compare plans after a wait."""
+
+
 def _run_of_both_procedures(init: Function) -> Function:
     """The same for the run of a replacement."""
 
-    def adapted(self: Any, procedures: Any = None) -> None:
-        init(self, procedures or _procedures())
+    def adapted(self: Any, procedures: Any = None, compare_plan: Any = _accept_any_plan) -> None:
+        init(self, procedures or _procedures(), compare_plan)
 
     return adapted
 
@@ -271,13 +275,15 @@ NAMES = OldNames(
         "workflows.replacement.removal_state.Removal": {"has_way_back": "can_roll_back"},
         "workflows.replacement.steps.Steps": {
             "removal": "member_removal.state",
-            "how_much_is_back": property(lambda self: str(self.restoration)),
-            "rollback_summary": property(lambda self: str(self.restoration)),
-            "left": property(lambda self: [*map(str, self.leftovers)]),
+            "how_much_is_back": property(lambda self: str(self.journal.restoration)),
+            "rollback_summary": property(lambda self: str(self.journal.restoration)),
+            "left": property(lambda self: [*map(str, self.journal.leftovers)]),
             "knows_all_that_was_begun": "covers_earlier_runs",
             "pins": "target",
             "way_back": "can_roll_back",
-            "steps": "done",
+            "steps": "journal.done",
+            **{name: f"journal.{name}" for name in ("current", "current_since", "done", "restored")},
+            **{name: f"interruptions.{name}" for name in ("request_stop", "stops")},
             "knows_every_way_back": "covers_earlier_runs",
             "look": "run_read_only",
             "past_the_point_of_no_return": property(_Saga.is_past_the_removal, _Saga.set_past_the_removal),
@@ -307,7 +313,10 @@ NAMES = OldNames(
             "Run.__init__": _run_of_both_procedures,
             "Run.step": _step_filled_from(_known_to_a_replacement),
         },
-        "workflows.recovery.run": {"Run.step": _step_filled_from(_known_to_a_recovery)},
+        "workflows.recovery.run": {
+            "Run.__init__": lambda init: lambda self, compare_plan=_accept_any_plan: init(self, compare_plan),
+            "Run.step": _step_filled_from(_known_to_a_recovery),
+        },
         "workflows.engine.audit": {
             "AuditTrail.begin_about": renaming(told="earlier_events"),
             "AuditTrail.bind": _bind_with_target,

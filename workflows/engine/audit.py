@@ -58,11 +58,18 @@ class Parent(Protocol):
 class AuditTrail:
     """The audit events and the notifications of one run.
 
-    `changed` publishes the run's progress again.
+    `changed` publishes the run's progress again. `situation` and `plan` return the run's present values.
     """
 
-    def __init__(self, changed: Callable[[], None]) -> None:
+    def __init__(
+        self,
+        changed: Callable[[], None],
+        situation: Callable[[], Situation] = Situation,
+        plan: Callable[[], Plan | None] = lambda: None,
+    ) -> None:
         self._changed = changed
+        self._situation = situation
+        self._plan = plan
         self._events: list[AuditEvent] = []
         self._delivered = 0
         self._due = 0
@@ -77,15 +84,11 @@ class AuditTrail:
         self._sending: asyncio.Task[None] | None = None
         self._last_notice: Notice | None = None
         self._earlier_events = 0
-        self.has_noted_a_reset = False
+        self._has_noted_a_reset = False
         self.parent: Parent | None = None
         """The parent workflow, if there is one; the parent sends the notification of the outcome."""
         self.first_diagnosis: EtcdDiagnosis | None = None
         """What was broken. A later plan may find a healthy etcd, or the run's own changes."""
-        self.situation: Callable[[], Situation] = Situation
-        """Returns what the run tells people at this moment."""
-        self.plan: Callable[[], Plan | None] = lambda: None
-        """Returns the run's latest plan."""
 
     @property
     def event_count(self) -> int:
@@ -137,6 +140,12 @@ class AuditTrail:
             self.note(EventKind.PLANNED, plan=result.plan.model_dump(mode="json"))
             self.first_diagnosis = self.first_diagnosis or result.plan.diagnosis
 
+    def note_reset(self, step: Step, phase: Phase, result: StepResult) -> None:
+        """Note the examination of a reset, and deliver it."""
+        self.step(step, phase, result)
+        self._has_noted_a_reset = True
+        self.deliver()
+
     def note_answer(self, kind: EventKind, answer: Input, sent_as: str | None = None) -> None:
         """Note an accepted answer. An answer that arrives before the start event is noted right after that event."""
         data = data_of(answer) | {SENT_AS: current_update_id() if sent_as is None else sent_as}
@@ -166,7 +175,7 @@ class AuditTrail:
             choices=choices,
             deadline=deadline.isoformat(),
             reason=reason,
-            situation=self.situation().model_dump(mode="json"),
+            situation=self._situation().model_dump(mode="json"),
         )
         self.deliver()
         notice = self._notice(asks, reason, choices=choices, deadline=deadline)
@@ -253,12 +262,12 @@ class AuditTrail:
     def _undelivered(self) -> Sequence[AuditEvent]:
         """After a workflow reset all events are delivered again, since the early ones had the previous run's ID."""
         info = workflow.info()
-        is_reset = self.has_noted_a_reset or info.run_id != info.first_execution_run_id
+        is_reset = self._has_noted_a_reset or info.run_id != info.first_execution_run_id
         return self._events if is_reset else self._events[self._delivered :]
 
     def _notice(self, event: WaitReason | Outcome, reason: str, **fields: Any) -> Notice:
         info = workflow.info()
-        plan = self.plan()
+        plan = self._plan()
         return Notice(
             key=f"{info.run_id}:{len(self._events):04}",
             event=event,
@@ -271,7 +280,7 @@ class AuditTrail:
             procedure=procedure_in(plan.recovery) if plan and plan.recovery else "",
             diagnosis=self.first_diagnosis.summary if self.first_diagnosis else "",
             reason=reason,
-            situation=self.situation(),
+            situation=self._situation(),
             **self._subject,
             **fields,
         )

@@ -149,13 +149,17 @@ class Questions(Asker):
         """Accept a request to stop, which needs no open question, and add it to the audit."""
         self.aborted = reason
         self._audit.note_answer(EventKind.ABORTED, reason)
-        self._steps.request_stop()
+        self._steps.interruptions.request_stop()
 
     def recall_abort(self, reason: SignedReason) -> None:
         """Stop again for a request that a reset has removed from the history."""
         self.aborted = reason
         self._audit.note(EventKind.ABORTED, **data_of(reason))
-        self._steps.request_stop()
+        self._steps.interruptions.request_stop()
+
+    def forget_approval(self) -> None:
+        """Let people approve another plan."""
+        self.approved = None
 
     def forget_answers_to_holds(self) -> None:
         """Temporal repeats the answers after a reset, but a hold's answer was for an earlier state of the cluster."""
@@ -211,15 +215,14 @@ class Questions(Asker):
     async def _ask(
         self, waiting_for: str, choices: list[str], limit: timedelta, why: Why, until: Callable[[], bool]
     ) -> bool:
-        self._steps.raise_if_reset()
+        self._steps.interruptions.raise_if_reset()
         in_time = await super()._ask(waiting_for, choices, limit, why, until)
-        self._steps.raise_if_reset()
-        # The cluster may have changed during the wait, so the plan has to be confirmed before the next step.
-        self._steps.is_plan_outdated = True
+        self._steps.interruptions.raise_if_reset()
+        self._steps.planner.outdate_plan()  # the cluster may have changed during the wait
         return in_time
 
     def _or_stopped(self, answered: Callable[[], bool]) -> Callable[[], bool]:
         """A halt or a reset also ends a wait, and so does a request to stop that is newer than the question."""
-        steps = self._steps
-        before = steps.stops
-        return lambda: answered() or steps.stops > before or steps.halted is not None or steps.is_reset()
+        seen = self._steps.interruptions
+        before = seen.stops
+        return lambda: answered() or seen.stops > before or seen.halted is not None or seen.is_reset()

@@ -63,6 +63,7 @@ class RunReport(Generic[RequestT]):
 
     def __init__(self, steps: StepRunner, questions: Questions, audit: AuditTrail) -> None:
         self._steps = steps
+        self._journal = steps.journal
         self._questions = questions
         self._audit = audit
         self.rejections = Rejections(audit, self.show)
@@ -76,8 +77,6 @@ class RunReport(Generic[RequestT]):
         self._ending = Situation()
         self._why_down: Failure | None = None
         """Why members are down that the run did not wait for. Kept, because later steps report only their number."""
-        audit.situation = self.situation
-        audit.plan = lambda: self.plan
 
     @property
     def kind(self) -> kinds.RunKind:
@@ -105,22 +104,21 @@ class RunReport(Generic[RequestT]):
 
     def show(self, upserts_phase: bool = True) -> None:
         """Update the page in the Web UI, and with `upserts_phase` the search attribute of the phase."""
-        if self._steps.etcd and self._steps.etcd.typed_failure:
-            self._why_down = self._steps.etcd.typed_failure
+        if self._journal.etcd and self._journal.etcd.typed_failure:
+            self._why_down = self._journal.etcd.typed_failure
         if upserts_phase:
             workflow.upsert_search_attributes([PHASE.value_set(self._steps.phase.value)])
         show_page(details(workflow.info().workflow_id, self.request, self.plan, self.progress()))
 
     def progress(self) -> Progress:
         """Return the answer to the query `progress`."""
-        steps = self._steps
         question = self._questions.open
         return Progress(
-            phase=steps.phase,
+            phase=self._steps.phase,
             outcome=self.outcome,
-            steps=steps.done,
-            current=steps.current,
-            current_since=steps.current_since,
+            steps=self._journal.done,
+            current=self._journal.current,
+            current_since=self._journal.current_since,
             waiting_for=question.waiting_for if question else None,
             waiting_since=question.since if question else None,
             choices=self._questions.choices,
@@ -135,25 +133,25 @@ class RunReport(Generic[RequestT]):
             overview=Overview(changes=changes_of(self.plan)) if self.plan else None,
             confirm=self.plan.recovery.stateful_set if self.plan and self.plan.recovery else "",
             rejected_signal=self.rejections.last,
-            etcd=steps.etcd,
+            etcd=self._journal.etcd,
             situation=self.situation(),
         )
 
     def situation(self) -> Situation:
         """Return how etcd is, with the open question or with the end of the run."""
-        steps = self._steps
         question = self._questions.open
         plan = self.plan
         situation = (question and question.situation) or self._ending
-        if steps.etcd:
+        if self._journal.etcd:
             return situations.with_health(
-                situation, steps.etcd, steps.done[-1].finished_at, situations.pods_of(plan)
+                situation, self._journal.etcd, self._journal.done[-1].finished_at, situations.pods_of(plan)
             )
         if plan is None:
             return situation
         # The plan's view of etcd is current only until the run changes something.
-        has_just_planned = steps.done[-1].name == "preflight" and not steps.done[-1].error
-        is_current = has_just_planned or steps.furthest in BEFORE_ANY_CHANGE
+        last = self._journal.done[-1]
+        has_just_planned = last.name == "preflight" and not last.error
+        is_current = has_just_planned or self._steps.furthest in BEFORE_ANY_CHANGE
         situation = situations.with_plan(situation, plan, is_current=is_current)
         is_proposal = self.outcome is Outcome.PLANNED or (question and question.waiting_for == APPROVAL)
         if is_proposal and plan.diagnosis and situation.state != plan.diagnosis.summary:
@@ -182,7 +180,7 @@ class RunReport(Generic[RequestT]):
         observation of etcd contradicts the outcome, the run fails as incomplete instead: `etcd.missing` has those
         failed pods that ought to serve by now. A success ends with the members that have gone down meanwhile.
         """
-        etcd = self._steps.etcd
+        etcd = self._journal.etcd
         if etcd and etcd.missing and outcome in CLAIM_SERVICE:
             cause = f"{enumerated(etcd.missing)} {'does' if len(etcd.missing) == 1 else 'do'} not serve"
             self.fail(Outcome.LEFT_INCOMPLETE, cause, reason, *stays)
@@ -194,7 +192,7 @@ class RunReport(Generic[RequestT]):
         self._ending = self._explain(outcome, reason, stays)
         if outcome is self.kind.success:
             self._steps.enter(Phase.DONE)
-        self._steps.phase = Phase.DONE  # after a failure without the command of `enter`, which no history has
+        self._steps.end()  # after a failure without the command of `enter`, which no history has
         workflow.upsert_search_attributes([OUTCOME.value_set(outcome.value)])
         self.show()
         result = self._result(outcome)
@@ -202,25 +200,24 @@ class RunReport(Generic[RequestT]):
         return result
 
     def _result(self, outcome: Outcome) -> ReplacementResult:
-        steps = self._steps
         approved = self._questions.approved
         return ReplacementResult(
             outcome=outcome,
             user_cluster=self.request.user_cluster,
             reason=self._reason,
             typed_excerpt=self._excerpt,
-            restored=steps.restored,
-            left=[*map(str, steps.leftovers)],
-            typed_left=steps.leftovers,
-            kept=steps.kept,
-            cancel_requested=steps.stop_requested,
+            restored=self._journal.restored,
+            left=[*map(str, self._journal.leftovers)],
+            typed_left=self._journal.leftovers,
+            kept=self._journal.kept,
+            cancel_requested=self._steps.stop_requested,
             approved_by=approved.approver if approved else None,
-            steps=steps.done,
+            steps=self._journal.done,
             members=self.members,
             snapshot=self.snapshot,
             resumed_from=self.plan.resume.step if self.plan and self.plan.resume else None,
             plan=self.plan,
-            etcd=steps.etcd,
+            etcd=self._journal.etcd,
             situation=self.situation(),
             **self._subject_of_result(),
         )
@@ -235,9 +232,9 @@ class RunReport(Generic[RequestT]):
 
     def _explain(self, outcome: Outcome, reason: Failure | str, stays: Sequence[Statement]) -> Situation:
         """Return the situation at the end. If etcd may still need help and no next step is known, advise `diagnose`."""
-        etcd = self._steps.etcd
-        situation = situations.with_left(situations.after(reason, *stays), self._steps.leftovers)
-        situation = situations.with_kept(situation, self._steps.kept)
+        etcd = self._journal.etcd
+        situation = situations.with_left(situations.after(reason, *stays), self._journal.leftovers)
+        situation = situations.with_kept(situation, self._journal.kept)
         if isinstance(reason, Refusal):
             return situation
         if outcome is self.kind.success:

@@ -74,9 +74,7 @@ class Resets:
                 note=found.note,
                 **times,
             )
-            self._audit.step(step, phase, found)
-            self._audit.has_noted_a_reset = True
-            self._audit.deliver()
+            self._audit.note_reset(step, phase, found)
         return found
 
 

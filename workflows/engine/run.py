@@ -23,7 +23,7 @@ from workflows.engine.errors import GIVES_UP, WasReset
 from workflows.engine.questions import Questions
 from workflows.engine.report import RequestT, RunReport
 from workflows.engine.resets import Resets
-from workflows.engine.steps import Changed, Noted, StepRunner
+from workflows.engine.steps import Changed, Noted, Planner, StepRunner
 
 with workflow.unsafe.imports_passed_through():
     from replace_etcd.models import Input
@@ -33,6 +33,7 @@ with workflow.unsafe.imports_passed_through():
     from replace_etcd.models.request import SignedReason
     from replace_etcd.models.reset import ResetExamined
     from replace_etcd.models.result import Outcome, Progress, ReplacementResult
+    from replace_etcd.models.situation import Situation
     from replace_etcd.models.steps import PreflightResult, StepResult
 
 T = TypeVar("T")
@@ -40,23 +41,27 @@ StepsT = TypeVar("StepsT", bound=StepRunner)
 ReportT_co = TypeVar("ReportT_co", bound=RunReport[Any], covariant=True)
 Work = Callable[[ResetExamined | None], Awaitable[ReplacementResult]]
 """A whole run. After a reset, the argument says what the run's record shows."""
+ComparePlan = Callable[[ResetExamined | None], Awaitable[None]]
+"""Observes and plans again. Raises if the cause is gone, or if the plan would now do something else."""
 
 
-class BaseRun(Generic[RequestT, StepsT, ReportT_co]):
+class BaseRun(Planner, Generic[RequestT, StepsT, ReportT_co]):
     """The plan of one run, and the engine that runs its steps."""
 
     def __init__(
         self,
-        steps: Callable[[Changed, Noted], StepsT],
+        steps: Callable[[Changed, Noted, Planner], StepsT],
         report: Callable[[StepsT, Questions, AuditTrail], ReportT_co],
+        compare_plan: ComparePlan,
     ) -> None:
-        self.audit = AuditTrail(self.publish)
-        self.steps = steps(self.publish, self.audit.step)
+        self.audit: AuditTrail = AuditTrail(self.publish, self._situation, lambda: self.report.plan)
+        self.steps = steps(self.publish, self.audit.step, self)
         self.questions = Questions(self.steps, self.audit, self.publish)
-        self.report = report(self.steps, self.questions, self.audit)
+        self.report: ReportT_co = report(self.steps, self.questions, self.audit)
         self.resets = Resets(self.audit)
-        self.steps.is_reset = self.resets.has_happened
-        self.new_reset: ResetExamined | None = None
+        self._compare_plan = compare_plan
+        self._is_plan_outdated = False
+        self._new_reset: ResetExamined | None = None
         """In a history of release 0.7.0, the reset that has outdated the plan."""
 
     @property
@@ -81,20 +86,37 @@ class BaseRun(Generic[RequestT, StepsT, ReportT_co]):
     ) -> Plan:
         """Run the step that plans."""
         await self.notice_reset()
-        self.steps.is_plan_outdated = False
-        self.new_reset = None
+        self._is_plan_outdated = False
+        self._new_reset = None
         result = await self.steps.run_read_only(activity, request, summary)
         self.resets.note_planned_in(result.run_id)
         await self.notice_reset()
-        self.steps.raise_if_stopped()
+        self.steps.interruptions.raise_if_stopped()
         return result.plan
+
+    def outdate_plan(self) -> None:
+        """Have the plan confirmed before the next step."""
+        self._is_plan_outdated = True
+
+    async def confirm_plan(self) -> None:
+        """An approval is for one plan. Every step calls this method, so no procedure can run on an outdated plan."""
+        await self.notice_reset()
+        while self._is_plan_outdated and versions.plan_is_confirmed():
+            self._is_plan_outdated = False
+            self.steps.interruptions.raise_if_stopped()
+            reset, self._new_reset = self._new_reset, None
+            await self._compare_plan(reset)
+
+    def is_reset(self) -> bool:
+        """Whether there is a reset after which the run has to start again."""
+        return self.resets.has_happened()
 
     async def notice_reset(self) -> None:
         """Raise `WasReset` after a reset. In a history of release 0.7.0, a reset only outdates the plan."""
-        self.steps.raise_if_reset()
+        self.steps.interruptions.raise_if_reset()
         if reset := await self.examine_reset():
-            self.steps.is_plan_outdated = True
-            self.new_reset = reset
+            self.outdate_plan()
+            self._new_reset = reset
 
     async def examine_reset(self) -> ResetExamined | None:
         """Examine a new reset, if there is one. A run that somebody has stopped stays stopped."""
@@ -106,6 +128,7 @@ class BaseRun(Generic[RequestT, StepsT, ReportT_co]):
 
     def forget_progress(self) -> None:
         """Forget all that the procedure has found and done. The approval and a request to stop stay."""
+        self._is_plan_outdated = False
         self.steps.forget_progress()
         self.questions.forget_answers_to_holds()
 
@@ -125,6 +148,9 @@ class BaseRun(Generic[RequestT, StepsT, ReportT_co]):
         """Update the run's page in the Web UI, and the search attribute of its phase."""
         self.report.show(upserts_phase)
 
+    def _situation(self) -> Situation:
+        return self.report.situation()
+
     def _remember(self, result: StepResult) -> None:
         """Take from the result of a step what later steps and the report need."""
         raise NotImplementedError
@@ -143,7 +169,6 @@ class RunWorkflow(TakesAnswers):
         self._had_record_at_a_reset = False
         self._was_irreversible_at_a_reset = False
         """Whether the workflow was past its point of no return at a reset. A stop then rolls nothing back."""
-        run.steps.confirm_plan = self._confirm_outdated_plan
 
     @property
     def only_verified(self) -> bool:
@@ -181,20 +206,6 @@ class RunWorkflow(TakesAnswers):
         if name == "abort" and isinstance(answer, SignedReason):
             self._base.questions.abort(answer)
 
-    async def _confirm_outdated_plan(self) -> None:
-        """An approval is for one plan. Every step passes here, so no procedure can leave that promise out."""
-        steps = self._base.steps
-        await self._base.notice_reset()
-        while steps.is_plan_outdated and versions.plan_is_confirmed():
-            steps.is_plan_outdated = False
-            steps.raise_if_stopped()
-            reset, self._base.new_reset = self._base.new_reset, None
-            await self._confirm_plan(reset)
-
-    async def _confirm_plan(self, reset: ResetExamined | None) -> None:
-        """Observe and plan again. Raise if the cause is gone, or if the plan would now do something else."""
-        raise NotImplementedError
-
     async def _carry_out(self, work: Work) -> ReplacementResult:
         """Run the work to its end despite cancellations and resets, and then deliver the audit."""
         self._base.resets.begin()
@@ -211,7 +222,7 @@ class RunWorkflow(TakesAnswers):
         run = self._base
         unfinished = None
         while True:
-            with suppress(WasReset), run.steps.interrupted_by_a_reset():
+            with suppress(WasReset), run.steps.interruptions.cancelling_at_a_reset():
                 return await work(unfinished)
             self._was_irreversible_at_a_reset |= not run.steps.can_roll_back
             run.forget_progress()
@@ -222,11 +233,11 @@ class RunWorkflow(TakesAnswers):
         """Return what the record shows; None if the run has never had a record. End a run whose record is gone."""
         reset = await self._base.examine_reset()
         assert reset is not None  # noqa: S101 - `WasReset` was raised
-        # The furthest phase in the record; None without a record.
-        if reset.furthest:
+        if reset.furthest:  # the record exists
             self._had_record_at_a_reset = True
             return reset
-        has_claimed = any(step.name == self.CLAIM and not step.error for step in self._base.steps.done)
+        done = self._base.steps.journal.done
+        has_claimed = any(step.name == self.CLAIM and not step.error for step in done)
         if has_claimed or self._had_record_at_a_reset:
             await self._end_without_record(reset)
         return None
@@ -261,7 +272,7 @@ class RunWorkflow(TakesAnswers):
 
     def _handle_cancellation(self) -> None:
         self._base.audit.note(EventKind.STOP_REQUESTED, by="a cancel of the workflow")
-        self._base.steps.request_stop()
+        self._base.steps.interruptions.request_stop()
         self._publish_stop()
 
     def _publish_stop(self) -> None:

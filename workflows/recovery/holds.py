@@ -53,7 +53,7 @@ async def wait_until_nodes_are_off(run: Run) -> None:
         abort
     )
     await _Holds(run).confirm_nodes_off(run.request.limits, why, ["confirm_node_down", "abort"])
-    await run.steps.confirm_plan()  # before the procedure makes any compensation due
+    await run.confirm_plan()  # before the procedure makes any compensation due
 
 
 async def with_holds(run: Run, steps: Callable[[Run], Awaitable[Success]]) -> Success:

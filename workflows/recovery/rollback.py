@@ -112,7 +112,7 @@ def _forgotten_phase(run: Run) -> Phase | None:
 
 def _what_stays(run: Run) -> str:
     """Say what stays of a step that has run, and that no compensation undoes."""
-    has_succeeded = {step.name: not step.error for step in run.steps.done}
+    has_succeeded = {step.name: not step.error for step in run.steps.journal.done}
     for lasting in filter(None, (each.lasting for each in PROCEDURES.values())):
         if (name := lasting.step.__name__) in has_succeeded:
             return lasting.once_done if has_succeeded[name] and lasting.once_done else lasting.words
@@ -122,7 +122,9 @@ def _what_stays(run: Run) -> str:
 def _restoration(steps: Steps, lasting: str) -> Restoration:
     """Return the result's statement about the rollback: what stays, or that everything is restored."""
     achieved = INCOMPLETE if steps.is_rollback_incomplete else lasting
-    return Restoration(achieved, steps.leftovers, is_partial=True) if achieved else steps.restoration
+    if achieved:
+        return Restoration(achieved, steps.journal.leftovers, is_partial=True)
+    return steps.journal.restoration
 
 
 async def roll_back_or_close(steps: Steps, taken: RecoveryTakenOver, ended: str) -> list[Statement]:
@@ -130,11 +132,11 @@ async def roll_back_or_close(steps: Steps, taken: RecoveryTakenOver, ended: str)
 
     The janitor never switches data, because that needs an approval.
     """
-    steps.target = taken.target
+    steps.retarget(taken.target)
     steps.inherit(Limits(), taken.previous_run_ids, taken.furthest)
     steps.enter(taken.furthest)
     if taken.furthest in IRREVERSIBLE:
-        steps.switch.may_be_applied = True
+        steps.switch.note(may_be_applied=True)
         state = taken.typed_failure or failure_in(taken.note)
         reason = reason_fields(ended, state)
         await steps.run_compensation(Record.note_recovery_reason, outcome=Outcome.INTERRUPTED, **reason)

@@ -9,7 +9,7 @@ from collections.abc import Collection, Sequence
 from temporalio import workflow
 
 from workflows.engine.report import RunReport
-from workflows.engine.run import BaseRun
+from workflows.engine.run import BaseRun, ComparePlan
 from workflows.engine.snapshot_copy import SnapshotCopy
 from workflows.recovery.steps import Steps
 
@@ -85,8 +85,8 @@ class Report(RunReport[RecoveryRequest]):
 class Run(BaseRun[RecoveryRequest, Steps, Report]):
     """What the procedures of one recovery share."""
 
-    def __init__(self) -> None:
-        super().__init__(Steps, Report)
+    def __init__(self, compare_plan: ComparePlan) -> None:
+        super().__init__(Steps, Report, compare_plan)
         self.unexamined: RecoveryTarget
         """The target before its examination, with which a later plan is compared."""
         self.shown: RecoveryTarget | None = None
@@ -124,7 +124,7 @@ class Run(BaseRun[RecoveryRequest, Steps, Report]):
 
     @target.setter
     def target(self, target: RecoveryTarget) -> None:
-        self.steps.target = target
+        self.steps.retarget(target)
 
     @property
     def with_volume(self) -> list[str]:
@@ -143,11 +143,11 @@ class Run(BaseRun[RecoveryRequest, Steps, Report]):
 
     def pass_point_of_no_return(self) -> None:
         """From here on no stop interrupts the run, and a failed step leads to a hold."""
-        self.steps.switch.may_be_applied = True
+        self.steps.switch.note(may_be_applied=True)
 
     def return_before_the_switch(self) -> None:
         """No volume is switched after all, so a stop or a failed step rolls back again."""
-        self.steps.switch.may_be_applied = False
+        self.steps.switch.note(may_be_applied=False)
         self.steps.enter(Phase.STOPPING)
 
     def note_verified(self, failed: Sequence[str] = (), *, has_written: bool = False) -> None:
@@ -155,15 +155,15 @@ class Run(BaseRun[RecoveryRequest, Steps, Report]):
 
         `has_written` if the verification has written a key, and so proved that etcd takes writes.
         """
-        if self.steps.etcd and self.steps.etcd.missing:  # a later observation contradicts the verification
+        last = self.steps.journal.etcd
+        if last and last.missing:  # a later observation contradicts the verification
             return
         voters = self.target.voters
         states = dict.fromkeys(failed, "does not serve")
-        last_seen = self.steps.etcd.typed_writes if self.steps.etcd else writes.UNKNOWN
+        last_seen = last.typed_writes if last else writes.UNKNOWN
         found = writes.TRIED if has_written else last_seen
-        self.steps.etcd = EtcdNow(
-            voters=voters, healthy=voters - len(failed), failed=states, typed_writes=found
-        )
+        etcd = EtcdNow(voters=voters, healthy=voters - len(failed), failed=states, typed_writes=found)
+        self.steps.journal.note_health(etcd)
 
     def apply_checks(self, impacts: Collection[Impact]) -> None:
         """Give the plan the checks that apply to a procedure with these impacts, and withhold the others.

@@ -5,7 +5,7 @@ from dataclasses import dataclass
 from temporalio import workflow
 
 from workflows.engine.saga import Saga
-from workflows.engine.steps import Changed, Noted, StepRunner
+from workflows.engine.steps import Changed, Noted, Planner, StepRunner
 
 with workflow.unsafe.imports_passed_through():
     from replace_etcd.errors import ALWAYS_FINAL, FINAL, NoProgress, PreconditionFailed
@@ -26,28 +26,36 @@ class Switch:
         """Whether every volume certainly has its former data."""
         return not self.may_be_applied
 
+    def note(self, *, may_be_applied: bool) -> None:
+        """Note that the switch begins, or that no volume was switched after all."""
+        self.may_be_applied = may_be_applied
+
 
 class Steps(StepRunner):
     """The steps of one recovery, with its target and the state of its switch."""
 
     target: RecoveryTarget
+    # Unlike a replacement, a recovery waits for Pods and learners while it can still roll back, so a lack of progress
+    # has to end the step.
+    final_errors = (*FINAL, NoProgress.type_name)
+    # etcd is down meanwhile, so past the point of no return the run holds at once if a precondition fails.
+    final_errors_afterwards = (*ALWAYS_FINAL, PreconditionFailed.type_name)
 
-    def __init__(self, changed: Changed, noted: Noted | None = None) -> None:
+    def __init__(self, changed: Changed, noted: Noted | None = None, planner: Planner | None = None) -> None:
         self.switch = Switch()
-        super().__init__(self.switch, saga.compensations_of, changed, noted)
+        super().__init__(self.switch, saga.compensations_of, changed, noted, planner)
         self.covers_earlier_runs = True  # every compensation finds what to undo in the cluster
-        # Final errors are not retried. Unlike a replacement, a recovery waits for Pods and learners while it can
-        # still roll back, so a lack of progress has to end the step.
-        self.final_errors = [*FINAL, NoProgress.type_name]
-        # etcd is down meanwhile, so past the point of no return the run holds at once if a precondition fails.
-        self.final_errors_afterwards = [*ALWAYS_FINAL, PreconditionFailed.type_name]
 
     @property
     def mounted_pods(self) -> list[str]:
         """The pods that keep their volumes, and those whose new volume a step has mounted."""
         return [member.pod for member in self.target.members if member.node or not member.needs_volume]
 
+    def retarget(self, target: RecoveryTarget) -> None:
+        """Give every later step this target."""
+        self.target = target
+
     def forget_progress(self) -> None:
         """Also forget the switch, which the record shows."""
         super().forget_progress()
-        self.switch.may_be_applied = False
+        self.switch.note(may_be_applied=False)

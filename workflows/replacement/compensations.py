@@ -45,7 +45,7 @@ async def uncordon_node(steps: Steps) -> None:
             Node.uncordon_node, "checking that the node has no taint of ours"
         )
         if result.typed_is_idle:
-            steps.restored = [name for name in steps.restored if name != Node.uncordon_node.__name__]
+            steps.journal.forget_restored(Node.uncordon_node.__name__)
 
 
 @saga.compensation(undoes=[NewVolume.try_new_volume])
@@ -96,9 +96,7 @@ class Compensations:
 
         `backup` has the original PodDisruptionBudget. An empty backup makes the step use the one in the record.
         """
-        self._steps.backup = backup or self._steps.backup or Backup()
-        self._steps.make_due(*saga.compensations)
-        self._steps.covers_earlier_runs = True
+        self._steps.cover_earlier_runs(backup)
 
     async def roll_back(self) -> None:
         """Before the removal, run all compensations that are due."""

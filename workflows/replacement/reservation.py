@@ -45,7 +45,7 @@ async def reserve_node(run: Run) -> None:
             break
         await _wait_for_usable_node(run)
     run.enter(Phase.PROTECTING)
-    run.steps.backup = (await run.step(Budget.back_up_pod_disruption_budget)).backup
+    run.steps.note_backup((await run.step(Budget.back_up_pod_disruption_budget)).backup)
 
 
 async def _inherit_earlier_changes(run: Run, resume: Resume | None) -> None:

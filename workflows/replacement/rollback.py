@@ -87,8 +87,8 @@ class Rollback(Holds):
         except StepFailed as lost:
             self._report.fail(Outcome.LEFT_INCOMPLETE, lost.failure, GIVES_UP)
         if stopped:
-            await self._report.end_as_cancelled(self._steps.restoration)
-        self._report.fail(Outcome.ROLLED_BACK, error.failure, self._steps.restoration)
+            await self._report.end_as_cancelled(self._steps.journal.restoration)
+        self._report.fail(Outcome.ROLLED_BACK, error.failure, self._steps.journal.restoration)
 
     async def hold(self, error: Stopped | StepFailed, limits: Limits) -> None:
         """After the removal, restore what is safe and ask people; returns only if somebody answers `retry`."""
@@ -99,7 +99,7 @@ class Rollback(Holds):
         steps = self._steps
         removed = steps.member_removal.has_removed_a_member
         stays = steps.target.what_stays(
-            steps.furthest, removed=removed, steps=[each.name for each in steps.done]
+            steps.furthest, removed=removed, steps=[each.name for each in steps.journal.done]
         )
         return [*stays, await self._compensations.leave_safe_state(removed=removed)]
 
@@ -189,7 +189,7 @@ class Rollback(Holds):
             if not error.lacks_earlier_changes:
                 raise
             earlier = await steps.run_compensation(Members.recall_what_was_begun)
-            steps.target = earlier.target
+            steps.retarget(earlier.target)
             compensations.expect_everything()
             if not earlier.can_roll_back:
                 await self._leave_safe_after_reset(earlier, why)

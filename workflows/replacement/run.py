@@ -11,7 +11,7 @@ from typing import TypedDict
 from temporalio import workflow
 
 from workflows.engine import versions
-from workflows.engine.run import BaseRun
+from workflows.engine.run import BaseRun, ComparePlan
 from workflows.engine.snapshot_copy import SnapshotCopy
 from workflows.replacement.compensations import Compensations, ProcedureRollback
 from workflows.replacement.report import Report
@@ -81,8 +81,8 @@ class NewMemberFields(TypedDict):
 class Run(BaseRun[ReplacementRequest, Steps, Report]):
     """What the procedures of one replacement share."""
 
-    def __init__(self, procedures: Mapping[Procedure, ProcedureRollback]) -> None:
-        super().__init__(Steps, Report)
+    def __init__(self, procedures: Mapping[Procedure, ProcedureRollback], compare_plan: ComparePlan) -> None:
+        super().__init__(Steps, Report, compare_plan)
         self.compensations = Compensations(self.steps, procedures)
         self.snapshot_copy = SnapshotCopy(self.steps, self.report)
         self.rollback = Rollback(

@@ -17,7 +17,7 @@ from workflows.engine import versions
 from workflows.engine.activities import Activity, InputT, ResultT, timeouts_of
 from workflows.engine.errors import StepFailed, Stopped
 from workflows.engine.saga import Saga
-from workflows.engine.steps import Changed, Noted, StepRunner
+from workflows.engine.steps import Changed, Noted, Planner, StepRunner
 from workflows.replacement.removal_state import MemberRemoval, Removal
 
 with workflow.unsafe.imports_passed_through():
@@ -39,9 +39,9 @@ class Steps(StepRunner):
 
     target: ReplacementTarget
 
-    def __init__(self, changed: Changed, noted: Noted | None = None) -> None:
+    def __init__(self, changed: Changed, noted: Noted | None = None, planner: Planner | None = None) -> None:
         self.member_removal = MemberRemoval()
-        super().__init__(self.member_removal, saga.compensations_of, changed, noted)
+        super().__init__(self.member_removal, saga.compensations_of, changed, noted, planner)
         self.backup: Backup | None = None
         """The original PodDisruptionBudget, once it is backed up. If this is empty, the record has the backup."""
 
@@ -59,6 +59,20 @@ class Steps(StepRunner):
         """
         self.target = target
         self.inherit(limits, previous_run_ids, furthest)
+
+    def retarget(self, target: ReplacementTarget) -> None:
+        """Act on the target that the record has, as after a reset."""
+        self.target = target
+
+    def note_backup(self, backup: Backup) -> None:
+        """Keep the original PodDisruptionBudget for its restoration."""
+        self.backup = backup
+
+    def cover_earlier_runs(self, backup: Backup | None) -> None:
+        """Make every compensation due."""
+        self.backup = backup or self.backup or Backup()
+        self.make_due(*saga.compensations)
+        self.covers_earlier_runs = True
 
     def forget_progress(self) -> None:
         """Also forget the removal and the backup, which the record shows."""
@@ -81,7 +95,7 @@ class Steps(StepRunner):
 
         If the step fails, the removal counts as sent until the survivors show that it was not.
         """
-        await self.confirm_plan()
+        await self.planner.confirm_plan()
         if self.stop_requested and (self.can_roll_back or not versions.second_removal_ignores_a_stop()):
             raise Stopped
         self.member_removal.note_sent()

@@ -1,0 +1,84 @@
+"""Remembers what the steps of a run have done and found, for the run's progress and result."""
+
+from collections.abc import Iterator
+from contextlib import contextmanager
+from datetime import datetime
+from itertools import chain
+
+from temporalio import workflow
+
+with workflow.unsafe.imports_passed_through():
+    from replace_etcd.models.ending import Restoration
+    from replace_etcd.models.failure import Failure
+    from replace_etcd.models.kept_data import KeptDirectory
+    from replace_etcd.models.phase import Phase
+    from replace_etcd.models.result import EtcdNow, Step
+    from replace_etcd.models.steps import LeftInPlace, StepResult
+    from replace_etcd.models.stored_failures import failure_in
+
+
+class Journal:
+    """The running step, the steps that have ended, and their findings."""
+
+    def __init__(self) -> None:
+        self.current: str | None = None
+        self.current_since: datetime | None = None
+        self.done: list[Step] = []
+        self.restored: list[str] = []
+        """The names of the steps that have restored an object completely."""
+        self.kept: list[KeptDirectory] = []
+        self.etcd: EtcdNow | None = None
+        """etcd's health according to the last step that has asked; None once a later step may have changed it."""
+        self._left: dict[str, list[Failure]] = {}
+        """By the name of a step, what that step has deliberately left in place."""
+
+    @property
+    def leftovers(self) -> list[Failure]:
+        """What the steps have deliberately left in place. Of two steps that report the same, the first counts."""
+        found = dict[str, Failure]()
+        for each in chain.from_iterable(self._left.values()):
+            found.setdefault(each.description, each)
+        return [*found.values()]
+
+    @property
+    def restoration(self) -> Restoration:
+        """The last statement of a run that has rolled back."""
+        if self.etcd and (self.etcd.tolerance < 0 or self.etcd.missing):
+            return Restoration("the changes of this run are rolled back", self.leftovers)
+        return Restoration("everything is restored", self.leftovers)
+
+    @contextmanager
+    def running(self, name: str) -> Iterator[None]:
+        """Show this step as the current step during the block."""
+        # If a new worker answers a query before its first task, `now()` is still the time of the previous step.
+        ended = [step.finished_at for step in self.done[-1:]]
+        self.current = name
+        self.current_since = max([workflow.now(), *ended])
+        try:
+            yield
+        finally:
+            self.current = None
+
+    def note_step(self, step: Step) -> None:
+        """List a step that has ended."""
+        self.done.append(step)
+
+    def note_findings(self, name: str, result: StepResult, phase: Phase, *, restores: bool) -> None:
+        """Keep what a successful step says about etcd's health, and about the objects that it restores or leaves."""
+        # An earlier observation stays valid only in the last phases, in which etcd already serves again.
+        self.etcd = result.etcd or (self.etcd if phase in (Phase.VERIFYING, Phase.RESTORING) else None)
+        if isinstance(result, LeftInPlace):
+            # A step that restores replaces its earlier report; other steps add to theirs, one volume after another.
+            earlier = [] if restores else self._left.get(name, [])
+            self._left[name] = [*earlier, *(result.typed_left or map(failure_in, result.left))]
+            self.kept = result.kept_after(self.kept)
+        if restores and not self._left.get(name):
+            self.restored.append(name)
+
+    def note_health(self, etcd: EtcdNow | None) -> None:
+        """Replace what the last step has said about etcd's health."""
+        self.etcd = etcd
+
+    def forget_restored(self, name: str | None = None) -> None:
+        """No longer report that this step, or any step, has restored an object."""
+        self.restored = [each for each in self.restored if name not in (None, each)]
