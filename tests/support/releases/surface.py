@@ -107,10 +107,14 @@ def of_the_settings():
 
 
 def patch_ids():
-    """The ids of `workflow.patched` in the workflows."""
+    """The ids of `workflow.patched` in the workflows, which since 0.9.0 are in the table of `versions.py`."""
     sources = Path(importlib.import_module("workflows").__file__).parent.rglob("*.py")
     return sorted(
-        {found for path in sources for found in re.findall(r'\bpatched\(\s*"(.+?)"', path.read_text())}
+        {
+            found
+            for path in sources
+            for found in re.findall(r'\b(?:patched|_patch)\(\s*"(.+?)"', path.read_text())
+        }
     )
 
 
