@@ -48,7 +48,7 @@ class StepFailed(Exception):
     @property
     def lost_lock(self) -> bool:
         """Whether another run or a later step owns the record, so that this run must not even compensate."""
-        # `RemovalForgotten`: the record shows a member's removal that a reset has removed from the history.
+        # `RemovalForgotten`: the record shows a member's removal, but a reset has discarded that step.
         return self.kind in ("LockLost", "RemovalForgotten")
 
     def explaining(self, consequence: str) -> Failure:

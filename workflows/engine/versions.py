@@ -18,7 +18,7 @@ def _deprecated_patch(patch_id: str) -> Callable[[], None]:
     return lambda: workflow.deprecate_patch(patch_id)
 
 
-# Release 0.1.0. Every released history has these markers, so their old branches are gone.
+# Release 0.1.0. Every release writes these markers, so their old branches are gone.
 mark_earlier_changes_inherited = _deprecated_patch("nothing-begun-is-forgotten")
 """Mark that the run takes responsibility for what earlier runs have changed or sent."""
 mark_left_alarm_disarmed = _deprecated_patch("disarm-left-alarm")

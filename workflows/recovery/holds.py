@@ -82,7 +82,6 @@ async def hold_until_paused(run: Run, error: StepFailed) -> None:
     if target.repair and target.repair.space and not target.repair.is_final:
         stays.append("etcd still refuses writes")
     question = held(failure, stays, [RETRY_STATES_PAUSE])
-    # `run_compensation` runs any step that no stop may interrupt; here it writes the reason into the record.
     await run.steps.run_compensation(
         Record.note_recovery_reason, outcome=None, **reason_fields(quoted_reason(question))
     )

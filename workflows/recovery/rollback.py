@@ -39,7 +39,6 @@ async def roll_back(steps: Steps, *, after: Phase | None = None) -> None:
     """Run the compensations that are due; `after` is the phase of an earlier run, whose changes are not known."""
     procedure = procedure_of(steps.target)
     also_due: Sequence[saga.Compensation[Steps]] = ()
-    # `changes_in` is the only phase in which the procedure changes etcd; None if there are several.
     if after is not None and procedure.changes_in in (None, after):
         also_due = procedure.compensations
     elif procedure.changes_in:  # a run that nobody has approved must restart no pod
