@@ -51,6 +51,7 @@ with workflow.unsafe.imports_passed_through():
     from replace_etcd.models.repair import Edit, Space
     from replace_etcd.models.repair_steps import Defragmented, Restarted
     from replace_etcd.recovery.repair.plan import repair_in
+    from replace_etcd.runs.situations import ANOTHER_PROBLEM
 
 
 async def examine(run: Run) -> None:
@@ -80,7 +81,7 @@ async def carry_out(run: Run) -> Success:
     run.report.members, diagnosis = verified.members, verified.diagnosis
     left = [] if diagnosis.is_healthy or not diagnosis.next else [diagnosis.next.remedy]
     staying = [f"this change stays: {change}" for change in changes_in_words(repair.edits)]
-    findings = [*staying, *done, *([diagnosis.summary] if left else [])]
+    findings = [*staying, *done, *([f"{ANOTHER_PROBLEM}: {diagnosis.summary}"] if left else [])]
     # A lasting edit also has to be made where the StatefulSet comes from, such as Helm's values or Git.
     remedies = [*left, *repair_in(run.target).remedies_to_commit]
     data = "etcd starts as an empty cluster" if repair.has_no_data else "no write was lost"

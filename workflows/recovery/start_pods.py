@@ -20,6 +20,7 @@ with workflow.unsafe.imports_passed_through():
     from activities.recovery_workloads import RecoveryWorkloadActivities as Workloads
     from replace_etcd.models.phase import Phase
     from replace_etcd.models.result import Outcome
+    from replace_etcd.runs.situations import ANOTHER_PROBLEM
 
 
 # fmt: off
@@ -36,7 +37,7 @@ async def carry_out(run: Run) -> Success:
     run.note_verified([each.pod for each in diagnosis.failed])  # etcd's health, for the result
     done = f"etcd has a quorum with {', '.join(sorted(pods))}, which OrderedReady held back; nothing was restored"
     left = [] if diagnosis.is_healthy or not diagnosis.next else [diagnosis.next.remedy]
-    return Success(done, diagnosis.summary if left else "", remedies=left)
+    return Success(done, f"{ANOTHER_PROBLEM}: {diagnosis.summary}" if left else "", remedies=left)
 # fmt: on
 
 
