@@ -1,4 +1,4 @@
-"""Runs a member's start script on an empty directory before the removal, to see how the new member will start."""
+"""Runs the rehearsal before the removal, to see how the new member will start."""
 
 import asyncio
 import time
@@ -137,7 +137,7 @@ class Rehearsal:
             raise await self._failed_script(pod, f"exits with code {code} before it starts etcd")
 
     async def _others_must_change_no_member(self, pod: Pod) -> None:
-        """In the learner Pod only etcd's container has the wrapper, so there these commands would run."""
+        """In the learner Pod only etcd's container has the wrapper, so other containers' changes would take effect."""
         if changes := [*dict.fromkeys((await self._read(pod, wrapper.CHANGES)).splitlines())]:
             failure = Failure.of(*changes, "nobody else may change the members during the replacement")
             remedy = Remedy.of("take that command out until the end of the replacement", why=KEEP_SURVIVORS)
@@ -197,7 +197,7 @@ class Rehearsal:
         )
 
     async def _delete_pod(self) -> None:
-        """Should a run not get to this, the Pod ends with its owner."""
+        """Delete the rehearsal's Pod. If the run ends earlier, Kubernetes deletes that Pod with its owner."""
         target = self.target
         if pod := await self.tools.cluster.get(POD, rehearsal_pod_name(target.replica), target.user_cluster):
             await lifecycle.delete(self.tools, self.attempt, pod, grace=1)

@@ -112,7 +112,7 @@ class ApiServer:
             return await repeated(send, only_if=lambda: may_be_repeated and end - clock() > ANSWER_SECONDS)
 
     def _set_clock(self, date: str, sent: datetime) -> None:
-        """`Date` has whole seconds, and was written during the request. An offset that explains it stays as it is."""
+        """Move the clock offset into the range that `Date` allows: it has whole seconds, and dates from the request."""
         with suppress(TypeError, ValueError):
             written = parsedate_to_datetime(date)
             least, most = written - datetime.now(UTC), written + timedelta(seconds=1) - sent
@@ -166,7 +166,7 @@ class ApiServer:
             raise ClusterError(0, "RateLimit", f"{request} was not sent: the {RATE_LIMIT}")
 
     def _error(self, request: str, status: int, text: bytes) -> ClusterError:
-        """Other errors name their object; that of a busy or failing server does not."""
+        """Return the response's error. Add the request for a busy or failing server, which names no object."""
         error = cluster_error(status, text, self._connection.identity_problem if status == 401 else "")
         if is_busy(status):
             error.failure = error.failure.prefixed(request)

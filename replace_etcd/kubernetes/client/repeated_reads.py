@@ -1,4 +1,4 @@
-"""Sends a read again if it has failed for a reason that may pass, so that one failure does not repeat a whole step.
+"""Sends a read again if it has failed for a transient reason, so that one failure does not repeat a whole step.
 
 A request that changes something never comes here: its outcome would be unknown. A read that has timed out is not
 repeated either, because its caller has waited as long as it can.
@@ -27,7 +27,7 @@ ABOUT_THE_POD = re.compile(
     r"container not found|container is not running|is not created or running|is not valid for pod|completed pod"
     r"|does not have a host assigned|error dialing backend: dial tcp|/containerLogs/.*dial tcp"
 )
-"""These errors are answers: they describe the pod or its node."""
+"""These errors describe the pod or its node, so a retry would get the same error."""
 
 
 async def repeated(read: Callable[[], Awaitable[T]], *, only_if: Callable[[], bool] = lambda: True) -> T:
