@@ -225,6 +225,7 @@ NAMES = OldNames(
         "workflows.replacement.member_removal": "workflows.replacement.removal",
         "workflows.replacement.new_volume": "workflows.replacement.removal",
         "workflows.replacement.recovery": "workflows.replacement.rollback",
+        "workflows.replacement.reservation": "workflows.replacement.locks",
         "workflows.replacement.todo": "workflows.replacement.run",
         "workflows.replacement.without_claim": "workflows.replacement.removal",
         "workflows.saga": "workflows.replacement.steps workflows.engine.errors",

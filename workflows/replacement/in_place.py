@@ -18,8 +18,8 @@ from workflows.replacement.compensations import (
     try_to_delete_utility_pod,
     uncordon_node,
 )
+from workflows.replacement.locks import lock_record
 from workflows.replacement.removal import move_to_new_volume, remove_member, try_new_volume
-from workflows.replacement.reservation import reserve
 from workflows.replacement.run import Run
 from workflows.replacement.steps import Steps, saga
 
@@ -39,12 +39,12 @@ with workflow.unsafe.imports_passed_through():
 # fmt: off
 async def replace_member(run: Run) -> None:
     """Replace the first failed member. A resumed run skips the parts that the preflight found done."""
-    await reserve(run)                                            # lock the record
+    await lock_record(run)                                        # lock the record
     while run.target.volume_to_leave:                             # --new-volume
         run.enter(Phase.DRAINING)
         await try_new_volume(run)
         await move_to_new_volume(run)                             # removes the member, then plans again
-        await reserve(run)
+        await lock_record(run)
 
     if run.todo.wipe:
         run.enter(Phase.DRAINING)

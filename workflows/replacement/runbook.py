@@ -22,6 +22,7 @@ from workflows.replacement.compensations import (
     try_to_delete_utility_pod,
     uncordon_node,
 )
+from workflows.replacement.locks import lock_node_and_back_up, lock_record
 from workflows.replacement.removal import (
     evict_and_mount_volume,
     move_to_new_volume,
@@ -29,7 +30,6 @@ from workflows.replacement.removal import (
     remove_member_then_pod,
     try_new_volume,
 )
-from workflows.replacement.reservation import reserve, reserve_node
 from workflows.replacement.run import Run
 from workflows.replacement.steps import Steps, saga
 
@@ -52,8 +52,8 @@ with workflow.unsafe.imports_passed_through():
 # fmt: off
 async def replace_member(run: Run) -> None:
     """Replace the failed member. A resumed run skips the parts that the preflight found done."""
-    await reserve(run)                                                    # lock the record
-    await reserve_node(run)                                               # lock the node; 1: back up the PDB
+    await lock_record(run)                                                # lock the record
+    await lock_node_and_back_up(run)                                      # lock the node; 1: back up the PDB
     while run.target.volume_to_leave:                                     # --new-volume
         await _leave_volume(run)
 
@@ -108,8 +108,8 @@ async def _leave_volume(run: Run) -> None:
     if not run.target.leaves_ready_node:
         await run.step(Node.cordon_node)                                  # 4
     await move_to_new_volume(run)                                         # removes the member, then plans again
-    await reserve(run)
-    await reserve_node(run)
+    await lock_record(run)
+    await lock_node_and_back_up(run)
 # fmt: on
 
 

@@ -25,7 +25,7 @@ with workflow.unsafe.imports_passed_through():
     from replace_etcd.models.request import PdbMode
 
 
-async def reserve(run: Run) -> None:
+async def lock_record(run: Run) -> None:
     """Decide what is left to do, lock the record, and wait until the node is usable."""
     resume = run.plan.resume
     run.todo = todo_after(resume)
@@ -37,7 +37,7 @@ async def reserve(run: Run) -> None:
     await _wait_for_usable_node(run)
 
 
-async def reserve_node(run: Run) -> None:
+async def lock_node_and_back_up(run: Run) -> None:
     """Lock the node if the replacement disturbs its other pods, and back up the PodDisruptionBudget."""
     while run.todo.wipe and _needs_node_lock(run):
         await _lock_node(run)
