@@ -12,6 +12,7 @@ from contextlib import suppress
 from datetime import timedelta
 
 from activities import Activities
+from replace_etcd.audit.log import TriedAuditLog
 from replace_etcd.cluster import STATEFUL_SET
 from replace_etcd.diagnosis.evidence.health import why_uncompared
 from replace_etcd.diagnosis.next_action import assess
@@ -32,6 +33,7 @@ from replace_etcd.observation.namespace import find_budget
 from replace_etcd.observation.observe import HURRIED, observe, read_objects
 from replace_etcd.observation.permissions import missing_rights
 from replace_etcd.observation.surroundings import read_nodes
+from replace_etcd.preflight.closed_namespace import refuse_closed_namespace
 from replace_etcd.preflight.credentials.rights import (
     GRANT,
     GRANT_LIST,
@@ -73,6 +75,9 @@ class DoctorActivities(Activities):
     async def diagnose(self, request: DoctorRequest) -> DoctorResult:
         """Run every check of the worker's setup. An error in a check is reported as a refusal, and the others run."""
         user_cluster = request.user_cluster or ""
+        closed = await refuse_closed_namespace(self._tools, user_cluster) if user_cluster else None
+        if closed:  # every check in that namespace would only repeat this refusal
+            user_cluster = ""
         examinations = {
             "admin cluster": self._admin_cluster(),
             "rights": self._rights(user_cluster),
@@ -82,11 +87,12 @@ class DoctorActivities(Activities):
             "node lock": self._node_lock(),
             "settings": self._settings(user_cluster),
             "approvals": self._approvals(),
+            "audit": self._audit(),
         }
         if user_cluster:
             examinations["user cluster"] = self._user_cluster(user_cluster)
         checks = [check for name, each in examinations.items() async for check in _until_error(name, each)]
-        return DoctorResult(checks=checks, host=host(), version=__version__)
+        return DoctorResult(checks=[*checks, closed] if closed else checks, host=host(), version=__version__)
 
     async def _admin_cluster(self) -> AsyncIterator[Check]:
         yield Check.ok(
@@ -210,6 +216,14 @@ class DoctorActivities(Activities):
             yield Check.warn("approvals", policy, remedy)
         else:
             yield Check.ok("approvals", policy)
+
+    async def _audit(self) -> AsyncIterator[Check]:
+        """Try a write. No run fails for want of its audit, so no other check would notice."""
+        audit = self._tools.audit
+        if isinstance(audit, TriedAuditLog):
+            problem = await audit.why_unwritable()
+            remedy = "let the worker write to the audit; Temporal keeps the events of each run for 30 days"
+            yield Check.require("audit", not problem, problem or "events can be appended", remedy)
 
     async def _user_cluster(self, user_cluster: str) -> AsyncIterator[Check]:
         found = await find_stateful_set(self._tools, user_cluster)

@@ -9,15 +9,18 @@ import pytest
 from temporalio.testing import ActivityEnvironment
 
 from activities.doctor import DoctorActivities
+from replace_etcd.audit.keeper import AuditKeeper
 from replace_etcd.cluster import STATEFUL_SET, AdminCluster
 from replace_etcd.models.doctor import DoctorRequest, DoctorResult
 from replace_etcd.models.plan import Check, Verdict
+from replace_etcd.observation.permissions import Right
 from replace_etcd.settings import Settings
 from replace_etcd.toolbox import Toolbox
 from tests.support.activity_harness import IDENTITY, ActivityHarness
 from tests.support.doubles.stateful_sets import KUBECEPTION
 from tests.support.lab.scratch_namespace import ScratchNamespace
-from tests.support.rights.limited_worker import worker
+from tests.support.rights.limited_worker import grant, worker
+from tests.support.waiting import until
 
 __all__ = ["worker"]
 
@@ -79,6 +82,12 @@ async def test_worker_with_all_rights_passes(
 async def test_a_worker_without_rights_names_what_is_missing(
     harness: ActivityHarness, scratch: ScratchNamespace, worker: AdminCluster
 ) -> None:
+    seen = await diagnosed(harness, worker, scratch.namespace)
+    assert "which may not exist" in seen["namespace"].evidence
+    assert not {"user cluster", f"permissions, {scratch.namespace}"} & seen.keys()
+
+    await grant(scratch, [Right("get", "", "namespaces")])
+    await until(lambda: worker.permitted("get", "", "namespaces", None))
     seen = await diagnosed(harness, worker, scratch.namespace, snapshot_dir="/no/such/place")
     for name in (
         "permissions, everywhere",
@@ -93,6 +102,20 @@ async def test_a_worker_without_rights_names_what_is_missing(
     assert "patch nodes" in seen["permissions, everywhere"].evidence
     assert "create pods/exec" in seen[f"permissions, {scratch.namespace}"].evidence
     assert seen["utility image"].verdict is Verdict.WARN
+
+
+async def test_audit_that_can_only_be_read_is_refused(harness: ActivityHarness, tmp_path: Path) -> None:
+    async def check_of(url: str) -> Check:
+        audit = AuditKeeper(url)
+        tools = Toolbox(harness.cluster, Settings(), IDENTITY, harness.tools.runs, audit)
+        seen = await ActivityEnvironment().run(DoctorActivities(tools).diagnose, DoctorRequest())
+        assert await audit.ask(lambda store: store.verify().events) == 0
+        await audit.close()
+        return next(check for check in seen.checks if check.name == "audit")
+
+    assert (await check_of(f"sqlite:///{tmp_path}/audit.db")).verdict is Verdict.OK
+    check = await check_of(f"sqlite:///file:{tmp_path}/audit.db?mode=ro&uri=true")
+    assert (check.verdict, "readonly database" in check.evidence) == (Verdict.REFUSE, True)
 
 
 async def test_a_janitor_that_may_not_find_the_records_is_named(

@@ -8,13 +8,18 @@ from unittest import mock
 
 import pytest
 import trustme
+from structlog.testing import capture_logs
 from typer.testing import CliRunner
 
+import worker
 from replace_etcd.api import tokens
 from replace_etcd.cli import invocation
 from replace_etcd.cli.app import app
+from replace_etcd.monitoring import collector
 from replace_etcd.runtime import logs
+from replace_etcd.settings import Settings
 from tests.support.network.addresses import refused_address
+from tests.support.waiting import until
 
 HUGE = 300 * 2**20
 
@@ -99,6 +104,19 @@ def test_audit_in_postgresql_names_its_extra(monkeypatch, command):
     )
     assert "install replace-etcd again, with the extra postgres" in said
     assert "hunter2" not in said
+
+
+async def test_worker_logs_a_missing_extra_and_reports_it_as_a_metric(monkeypatch):
+    monkeypatch.setitem(sys.modules, "psycopg", None)
+    with capture_logs() as logged:
+        async with worker._checked_audit(Settings(audit="postgresql:///audit")) as audit:
+
+            async def has_logged():
+                return logged
+
+            await until(has_logged)
+            assert await collector._read_audit(audit) == {collector.AUDIT_UNWRITABLE: {"": 1}}
+    assert "with the extra postgres" in logged[0]["reason"]
 
 
 @pytest.mark.parametrize("url", ["sqlite://audit.db", "postgresql://ann:hunter2/audit", "audit.db"])
