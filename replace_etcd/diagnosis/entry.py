@@ -58,8 +58,8 @@ class Entry:
     """An alternative, which begins with its condition."""
     change: Callable[[Finding, MemberEvidence, Templates], Change | None] | None = None
     """The change of the pod template, which takes the place of the remedy if there is one."""
-    commands: Callable[[Remedy, MemberEvidence, StatefulSet, bool], Remedy] | None = None
-    """Adds the commands to the remedy. The function also gets whether etcd has a quorum."""
+    commands: Callable[[Remedy, MemberEvidence, StatefulSet, Observation | None], Remedy] | None = None
+    """Adds the commands to the remedy. The function also gets the etcd, unless a step has read only one pod."""
     is_symptom: bool = False
     """Whether the entry only describes the failure, whose cause is then not known."""
     is_waiting: bool = False

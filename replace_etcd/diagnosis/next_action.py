@@ -29,10 +29,11 @@ from replace_etcd.diagnosis.changes.memory import (
     shortfall_of,
 )
 from replace_etcd.diagnosis.changes.template_proof import has_unproved_template
-from replace_etcd.diagnosis.evidence.doubts import failing_probe, has_slow_disk, unexplained_slowness
+from replace_etcd.diagnosis.evidence.doubts import has_slow_disk, unexplained_slowness
 from replace_etcd.diagnosis.evidence.lost_quorum import may_regain_quorum
 from replace_etcd.diagnosis.evidence.member_state import states_in, unknown_among
 from replace_etcd.diagnosis.evidence.password import untried_password
+from replace_etcd.diagnosis.evidence.readiness import why_not_ready
 from replace_etcd.diagnosis.evidence.unfinished_run import (
     continuation,
     held_back_by_replacement,
@@ -291,13 +292,10 @@ def _after_doubts(incident: ObservedIncident, pods: list[str]) -> Remedy:
     first = incident.observed.member(pods[0])
     if slowness := unexplained_slowness(incident.observed).get(first.name):
         remedy = slowness.remedy
-    elif (probe := failing_probe(first)) and not has_slow_disk(first):
-        remedy = advise(
-            f"compare the {probe} of container {first.container} with etcd's ports, TLS and login"
-        ).because(
-            "the kubelet has no client certificate, so its requests need a plain URL of --listen-metrics-urls"
-        )
-    return _with_description(remedy.because("replace nothing"), incident.observed, pods[0])
+    elif (unready := why_not_ready(first, incident.observed.now)) and not has_slow_disk(first):
+        remedy = unready.remedy
+    remedy = remedy.because("replace nothing")
+    return remedy if remedy.commands else _with_description(remedy, incident.observed, pods[0])
 
 
 def _with_description(remedy: Remedy, observed: Observation, pod: str) -> Remedy:

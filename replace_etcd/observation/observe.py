@@ -34,7 +34,7 @@ from replace_etcd.observation.namespace import read_options
 from replace_etcd.observation.opening import is_opening_its_data
 from replace_etcd.observation.originals import with_originals
 from replace_etcd.observation.outsiders import with_comparisons
-from replace_etcd.observation.peers import try_peers
+from replace_etcd.observation.peers import try_peers, with_trials_of_stopped
 from replace_etcd.observation.starts import needs_starts, with_starts
 from replace_etcd.observation.value import MajorityView, MemberEvidence, Observation, of_objects
 from replace_etcd.observation.whole_etcd import with_service_and_templates
@@ -131,7 +131,10 @@ async def observe(
             else:
                 asked = await _ask(tools, replace(asked, trial_client=client), limits.answer)
         etcd = EtcdClient(tools, learner_pods=asked.learner_pods)
-        observed, trials = await gather(_ask_silent_again(etcd, asked, limits, hung), try_peers(etcd, asked))
+        observed, trials = await gather(
+            _ask_silent_again(etcd, asked, limits, hung),
+            try_peers(etcd, asked, is_thorough=bool(limits.slow_answer)),
+        )
         observed = await _with_causes(cluster, replace(observed, peer_trials=trials))
         if observed.health.leader is None:
             # Raises if the API server is unreachable, so that its outage is not reported as a lost quorum.
@@ -153,6 +156,8 @@ async def observe(
     majority, observed = await gather(
         _ask_majority_within(etcd, observed, limits), _with_the_rest(cluster, observed)
     )
+    if limits.slow_answer:
+        observed = await with_trials_of_stopped(etcd, observed)
     observed = await with_comparisons(etcd, replace(observed, majority=majority))
     observed = await with_originals(etcd, observed, limits.answer)
     root_secrets, _ = client_secrets(observed, tools.settings)
@@ -242,8 +247,7 @@ async def _with_the_rest(cluster: AdminCluster, observed: Observation) -> Observ
             replica.recent_log(cluster, observed.namespace, member),
             replica.with_storage(cluster, observed.namespace, member, observed.stateful_set),
         )
-        member = replace(member, logs=logs)
-        return member if member.is_ready else await replica.with_events(cluster, observed.namespace, member)
+        return await replica.with_readiness(cluster, observed.namespace, replace(member, logs=logs))
 
     members, observed = await gather(
         gather(*map(completed, observed.members)), replica.with_unused_volumes(cluster, observed)

@@ -1,13 +1,16 @@
-"""Tries whether a member that complains about its peers can connect to them, and a serving peer to that member.
+"""Tries whether a running member that does not serve can connect to its peers, and a serving peer to that member.
 
 A log shows only that a connection has failed, at some time and to the address in the member list. `etcdctl` asks for
 the status at the URL that the peer advertises now. Whether anything answers that request does not matter: the error
-tells a name, a connection and TLS apart.
+tells a name, a connection and TLS apart. A silent DNS and dropped packets both end in a timeout, so an attempt that has
+led nowhere is repeated at the pod's IP address.
 """
 
 from dataclasses import replace
 from functools import partial
+from urllib.parse import urlsplit
 
+from replace_etcd.cluster import AdminCluster
 from replace_etcd.errors import CommandFailed
 from replace_etcd.etcd.client import EtcdClient
 from replace_etcd.etcd.command_results import answer_of
@@ -15,6 +18,7 @@ from replace_etcd.etcd.etcdctl import NOBODY
 from replace_etcd.kubernetes.shapes.container_options import etcd_options
 from replace_etcd.models.target import EtcdctlAccess
 from replace_etcd.observation.access import ReachedBy
+from replace_etcd.observation.opening import FINDS_DATA, STARTS_SERVER, is_opening_its_data
 from replace_etcd.observation.replica import RECENT_SECONDS, recent_log
 from replace_etcd.observation.value import (
     CLOSED_BY_PEER,
@@ -49,8 +53,11 @@ ERRORS = {
 A peer that rejects the caller's certificate often just closes the connection. So `REACHED` clears only the network."""
 
 
-async def try_peers(etcd: EtcdClient, asked: Observation) -> list[PeerTrial]:
-    """Return the trials that had a result. Variables that cannot be unset would send `etcdctl` to another endpoint."""
+async def try_peers(etcd: EtcdClient, asked: Observation, *, is_thorough: bool = True) -> list[PeerTrial]:
+    """Return the trials that had a result. Variables that cannot be unset would send `etcdctl` to another endpoint.
+
+    Without `is_thorough`, as for a step that polls, nothing is tried from a member that does not complain.
+    """
     running = [each for each in asked.members if each.is_running and not each.is_held]
     outside = [each for each in running if each.name not in asked.following and not each.denies_status]
     if len(running) < 2 or asked.etcdctl is None or asked.etcdctl.already_set:
@@ -61,7 +68,8 @@ async def try_peers(etcd: EtcdClient, asked: Observation) -> list[PeerTrial]:
     pairs = []
     for member, log in zip(outside, logs, strict=True):
         is_cut_off = asked.has_majority and member.status and member.status.leader_id == NOBODY
-        if is_cut_off or any(words in log.current for words in COMPLAINTS):
+        complains = any(words in log.current for words in COMPLAINTS)
+        if is_cut_off or complains or (is_thorough and await _is_silent(cluster, asked.namespace, member)):
             peers = [each for each in (*serving, *outside) if each is not member]
             pairs += [(member, peer) for peer in peers[:MOST_PEERS]]
             pairs += [(peer, member) for peer in serving[:1]]
@@ -69,6 +77,37 @@ async def try_peers(etcd: EtcdClient, asked: Observation) -> list[PeerTrial]:
             pairs += [(peer, member) for peer in serving[:1]]
     trials = await gather(*(_try(etcd, asked, asked.etcdctl, *each) for each in pairs))
     return [*filter(None, trials)]
+
+
+async def _is_silent(cluster: AdminCluster, namespace: str, member: MemberEvidence) -> bool:
+    """A member that is opening its data needs no network yet, but all the CPU and memory of its container."""
+    return member.has_timed_out and not await is_opening_its_data(cluster, namespace, member)
+
+
+async def with_trials_of_stopped(etcd: EtcdClient, observed: Observation) -> Observation:
+    """Add the missing trials of each pod whose container ends before etcd has looked at its data.
+
+    Nothing runs in a container during its back-off. But a pod with a working network then refuses a connection.
+    A container that has ended during its own trials may be running again by now.
+    """
+    access, trials = observed.etcdctl, observed.peer_trials
+    if not observed.following or access is None or access.already_set:
+        return observed
+    serving = observed.member(next(iter(observed.following)))
+    stopped = [each for each in observed.members if _ends_before_etcd(each)]
+    peers = {each.peer for each in trials}
+    sources = {each.source for each in trials if each.by_address or each.reach is not Reach.NO_ANSWER}
+    pairs = [(serving, each) for each in stopped if each.name not in peers]
+    pairs += [(each, serving) for each in stopped if each.is_running and each.name not in sources]
+    further = await gather(*(_try(etcd, observed, access, *pair) for pair in pairs))
+    return replace(observed, peer_trials=[*trials, *filter(None, further)])
+
+
+def _ends_before_etcd(member: MemberEvidence) -> bool:
+    log = member.logs.previous + member.logs.current
+    is_placed = member.address and not member.is_held and (member.node is None or member.node.is_ready)
+    has_ended = member.container_status.last_termination and not member.status
+    return bool(is_placed and has_ended) and not (FINDS_DATA.search(log) or STARTS_SERVER.search(log))
 
 
 async def _try(
@@ -79,12 +118,25 @@ async def _try(
     if not url or (url.startswith("https:") and not (as_peer.cert or as_peer.skips_verification)):
         return None
     place = replace(ReachedBy.of(asked), etcdctl=as_peer, trial_client=None)
-    answer = await answer_of(partial(etcd.status, place, source.name, endpoint=url, seconds=TRIAL_SECONDS))
-    if answer.error is None:
-        return PeerTrial(source.name, peer.name, url, Reach.REACHED)
-    said = answer.words if isinstance(answer.error, CommandFailed) else ""
-    reach = reach_of(said)
-    return PeerTrial(source.name, peer.name, url, reach, said) if reach else None
+
+    async def attempt(endpoint: str) -> tuple[Reach | None, str]:
+        ask = partial(etcd.status, place, source.name, endpoint=endpoint, seconds=TRIAL_SECONDS)
+        answer = await answer_of(ask)
+        said = answer.words if isinstance(answer.error, CommandFailed) else ""
+        return Reach.REACHED if answer.error is None else reach_of(said), said
+
+    reach, said = await attempt(url)
+    by_address = None
+    if reach in (Reach.NO_NAME, Reach.NO_ANSWER) and peer.address:
+        direct = _at_address(url, peer.address)
+        by_address = reach if direct == url else (await attempt(direct))[0]
+    return PeerTrial(source.name, peer.name, url, reach, said, by_address) if reach else None
+
+
+def _at_address(url: str, address: str) -> str:
+    parts = urlsplit(url)
+    host = f"[{address}]" if ":" in address else address
+    return f"{parts.scheme}://{host}:{parts.netloc.rpartition(':')[2]}"
 
 
 def reach_of(said: str) -> Reach | None:

@@ -14,7 +14,7 @@ from replace_etcd.cluster import CLAIM, EVENT, NODE, STORAGE_CLASS, VOLUME, Admi
 from replace_etcd.errors import ClusterError, Forbidden, Unreachable
 from replace_etcd.etcd.command_results import CommandOutcome, answer_of
 from replace_etcd.kubernetes.nearby import nodes_around
-from replace_etcd.kubernetes.objects import Event, Node, Pod, PodTemplate, StatefulSet
+from replace_etcd.kubernetes.objects import ContainerStatus, Event, Node, Pod, PodTemplate, StatefulSet
 from replace_etcd.kubernetes.placement.nodes import node_of_volume
 from replace_etcd.kubernetes.placement.scheduling import unmet_selectors, volume_fits
 from replace_etcd.kubernetes.shapes.container_options import etcd_options
@@ -26,6 +26,7 @@ from replace_etcd.runtime.gather import gather
 BACK_OFF = "CrashLoopBackOff"
 TAIL_LINES = 3000
 """How many log lines to read. After a crash, Go prints the stack of every goroutine below the line with the error."""
+SIDECAR_LINES = 200
 LOG_SECONDS = 5.0
 """The longest silence while a log is read. A kubelet that hangs must not use up the whole timeout of a request."""
 RECENT_SECONDS = 8
@@ -64,6 +65,29 @@ async def with_events(cluster: AdminCluster, namespace: str, member: MemberEvide
     if isinstance(events, Unread):
         return replace(member, unread=(*member.unread, events))
     return replace(member, events=events)
+
+
+async def with_readiness(cluster: AdminCluster, namespace: str, member: MemberEvidence) -> MemberEvidence:
+    """Add why the pod of a member that serves is not Ready. A sidecar in a crash loop is ready whenever it runs."""
+
+    async def logs_of(status: ContainerStatus) -> Logs:
+        read = partial(cluster.read_log, namespace, member.runs_in, status.name, lines=SIDECAR_LINES)
+        has_run = status.is_running or bool(status.last_termination)
+        current, previous = await gather(
+            _log(read, wanted=has_run), _log(partial(read, previous=True), wanted=status.has_previous_state)
+        )
+        return Logs(current.value or "", previous.value or "", unread=current.words or previous.words)
+
+    lately = now_of(cluster) - 2 * RECENTLY
+    failing = [
+        each
+        for each in member.sidecars
+        if not each.is_ready or (each.restarts and each.running_since and each.running_since > lately)
+    ]
+    if member.is_ready and not failing:
+        return member
+    logs, member = await gather(gather(*map(logs_of, failing)), with_events(cluster, namespace, member))
+    return replace(member, sidecar_logs={each.name: log for each, log in zip(failing, logs, strict=True)})
 
 
 async def recent_log(
@@ -185,15 +209,18 @@ def _time_of(event: Event) -> str:
 async def _warning_events(
     cluster: AdminCluster, namespace: str, member: MemberEvidence
 ) -> list[Event] | Unread:
-    about = f"kind=StatefulSet,involvedObject.name={member.name.rpartition('-')[0]},reason=FailedCreate"
+    about = f"kind=StatefulSet,involvedObject.name={member.name.rpartition('-')[0]}"
     about = f"uid={member.pod.uid}" if member.pod else about
     try:
         events = await cluster.find(EVENT, namespace, fields=f"involvedObject.{about}")
     except Forbidden as error:
         return Unread(EVENTS, str(error))
-    wanted = [event for event in events if event.type != "Normal" or event.reason in NORMAL_REASONS]
-    wanted = [event for event in wanted if member.pod or member.name in event.message.split()]
-    return sorted(wanted, key=_time_of)
+    events = sorted(events, key=_time_of)
+    if member.pod:
+        return [event for event in events if event.type != "Normal" or event.reason in NORMAL_REASONS]
+    own = [event for event in events if member.name in event.message.split()]
+    created = max((_time_of(event) for event in own if event.reason == "SuccessfulCreate"), default="")
+    return [event for event in own if event.reason == "FailedCreate" and _time_of(event) >= created]
 
 
 def node_name_of(member: MemberEvidence, nodes: Sequence[Node], last_node: str = "") -> str:

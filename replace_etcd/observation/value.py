@@ -159,6 +159,8 @@ class PeerTrial:
     url: str
     reach: Reach
     said: str = ""
+    by_address: Reach | None = None
+    """The result of a second attempt at the pod's IP address, which is made if the name has led nowhere."""
 
 
 @dataclass(frozen=True)
@@ -199,6 +201,8 @@ class MemberEvidence:
     """According to the pod's resolver settings, which are read only after a failed lookup."""
     throttled: float | None = None
     """The share of its CPU periods in which the container has reached its limit. Read only after slow requests."""
+    sidecar_logs: dict[str, Logs] = field(default_factory=dict)
+    """By container, the logs of the `sidecars` that are not ready or have just restarted. Read if the member serves."""
 
     @property
     def runs_in(self) -> str:
@@ -281,7 +285,17 @@ class MemberEvidence:
         if self.container_status and self.container_status.waiting.reason != "PodInitializing":
             return ContainerStatus()
         statuses = self._pod_with_process.init_container_statuses
-        return next((status for status in statuses if not status.is_ready), ContainerStatus())
+        # The kubelet goes on once a native sidecar has started, whether that is ready or not.
+        started = [status.name for status in self.sidecars if status.has_passed_startup]
+        blocking = (status for status in statuses if not status.is_ready and status.name not in started)
+        return next(blocking, ContainerStatus())
+
+    @property
+    def sidecars(self) -> list[ContainerStatus]:
+        """The statuses of the other containers that run as long as the pod does, native sidecars included."""
+        pod = self._pod_with_process
+        statuses = (pod.container(each.name) for each in pod.lasting_containers)
+        return [status for status in statuses if status and status.name != self.container]
 
     @property
     def _pod_with_process(self) -> Pod:
@@ -385,7 +399,7 @@ class Observation:
     given_up: frozenset[str] = frozenset()
     """The pods whose data needs no decision: a person has chosen the majority's data, or a run has removed them."""
     peer_trials: list[PeerTrial] = field(default_factory=list)
-    """Made only for a running member that is cut off from the majority, or logs failed connections."""
+    """Made only for members that do not serve."""
     originals: list[Original] = field(default_factory=list)
     """The pods of which the members that follow a leader are, or may be, copies. A survey reads none."""
     changed_at: dict[str, datetime | FailedRead] = field(default_factory=dict)

@@ -9,6 +9,7 @@ from typing import Any
 
 from replace_etcd.diagnosis.evidence.etcd_log import own_lines
 from replace_etcd.diagnosis.evidence.quoting import quoted
+from replace_etcd.diagnosis.evidence.readiness import line_to_quote
 from replace_etcd.kubernetes.objects import Object, View
 from replace_etcd.kubernetes.shapes.container_options import etcd_options
 from replace_etcd.observation.value import MemberEvidence, Observation
@@ -50,7 +51,8 @@ def evidence_for_ticket(diagnosed: Object, observed: Observation | None) -> Obje
         ],
         "members": [_member(each) for each in observed.members],
     }
-    return dict(_hidden({**_without_scripts_output(diagnosed), "evidence": details}, _secrets(observed)))
+    ticket = {**_without_scripts_output(diagnosed), "evidence": details}
+    return dict(_hidden(ticket, [*_quotes_of_sidecars(observed), *_secrets(observed)]))
 
 
 def _member(member: MemberEvidence) -> Object:
@@ -90,6 +92,14 @@ def _without_scripts_output(diagnosed: Object) -> Object:
     quotes = [quoted(line) for each in failed for line in each["log"] if not _LEVEL.match(line)]
     diagnosis = {**diagnosed["diagnosis"], "failed": [{**each, "log": []} for each in failed]}
     return dict(_hidden({**diagnosed, "diagnosis": diagnosis}, quotes))
+
+
+def _quotes_of_sidecars(observed: Observation) -> list[str]:
+    """A sidecar can print anything, too."""
+    logs = [each for member in observed.members for each in member.sidecar_logs.values()]
+    return [
+        quoted(line) for each in logs for log in (each.current, each.previous) if (line := line_to_quote(log))
+    ]
 
 
 def _secrets(observed: Observation) -> list[str]:

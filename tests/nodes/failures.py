@@ -220,7 +220,7 @@ OF_A_RUNNING_MEMBER = [
         cut_off_from_its_peers,
         f"{FAILED} runs, but is cut off",
         repair=by_the_diagnosis,
-        marks=(carries_out("diagnosis.advice.outside_template.new_pod"),),
+        marks=(carries_out("diagnosis.advice.new_pod.deletion_before"),),
         in_ci=True,
     ),
 ]

@@ -141,7 +141,7 @@ def recover_instead(stateful_set: StatefulSet) -> Remedy:
 def remedy_for_finding(finding: Finding, member: MemberEvidence, stateful_set: StatefulSet) -> Remedy | None:
     """Return the remedy for the member of a replacement that holds; None if a replacement cures the member."""
     if (change := change_for(finding, member, Templates(stateful_set))) is None:
-        return remedy_outside_template(finding, member, stateful_set, has_quorum=True)
+        return remedy_outside_template(finding, member, stateful_set, None)
     return remedy_to_change(stateful_set, change, member)
 
 
@@ -187,7 +187,7 @@ def remedy_to_repair(incident: ObservedIncident, findings: Mapping[str, Finding]
             changes.append(repair_or(incident, authority.remedy))
         elif change := change_for(finding, member, templates):
             changes.append(_remedy_to_make(change, member, incident))
-        elif remedy := remedy_outside_template(finding, member, observed.stateful_set, has_quorum=has_quorum):
+        elif remedy := remedy_outside_template(finding, member, observed.stateful_set, observed):
             others[pod] = remedy
     if repair := next(filter(advises_repair, changes), None):  # the next diagnosis has what is left
         return repair

@@ -4,18 +4,15 @@ import math
 import re
 from collections.abc import Collection
 
-from replace_etcd.diagnosis.evidence.hooks import has_hook
 from replace_etcd.diagnosis.evidence.pod import Finding
-from replace_etcd.diagnosis.evidence.pod_deletion import why_not_deleted
 from replace_etcd.etcd.command_results import denial_in
 from replace_etcd.kubernetes import kubectl_commands as kubectl
-from replace_etcd.kubernetes.objects import Pod, StatefulSet
+from replace_etcd.kubernetes.objects import StatefulSet
 from replace_etcd.kubernetes.quantity import quantity
-from replace_etcd.kubernetes.shapes.admission import as_stated, template_of
 from replace_etcd.models.commands import ShellLine, ours
 from replace_etcd.models.remedy import Remedy
 from replace_etcd.observation.access import NO_ENV, OF_VARIABLES
-from replace_etcd.observation.value import MemberEvidence
+from replace_etcd.observation.value import MemberEvidence, Observation
 
 GIBIBYTE = 2**30
 FIX_THE_CAUSE = Remedy.of("fix the cause")
@@ -110,7 +107,7 @@ def remedy_to_ask(said: Collection[str]) -> Remedy:
 
 
 def remedy_outside_template(
-    finding: Finding, member: MemberEvidence, stateful_set: StatefulSet, *, has_quorum: bool
+    finding: Finding, member: MemberEvidence, stateful_set: StatefulSet, observed: Observation | None
 ) -> Remedy | None:
     """Return the remedy for a cause that is not in the pod template; None if a replacement cures the cause."""
     entry = finding.entry
@@ -120,10 +117,10 @@ def remedy_outside_template(
         text.format_map(finding.names) for text in (entry.remedy, entry.why, entry.otherwise)
     )
     remedy = Remedy.of(action, why=why).otherwise(otherwise)
-    return entry.commands(remedy, member, stateful_set, has_quorum) if entry.commands else remedy
+    return entry.commands(remedy, member, stateful_set, observed) if entry.commands else remedy
 
 
-def retry(remedy: Remedy, member: MemberEvidence, stateful_set: StatefulSet, _: bool) -> Remedy:
+def retry(remedy: Remedy, member: MemberEvidence, stateful_set: StatefulSet, _: object) -> Remedy:
     """Add the command after which the StatefulSet creates the pod at once."""
     return remedy_to_create(stateful_set.namespace, member.name, remedy)
 
@@ -139,24 +136,7 @@ def dns_pods(remedy: Remedy, *_: object) -> Remedy:
     return remedy.with_aid("to see the pods of the DNS", pods)
 
 
-def new_pod(remedy: Remedy, member: MemberEvidence, stateful_set: StatefulSet, has_quorum: bool) -> Remedy:
-    """Begin with the deletion of a pod that is cut off, unless that could do harm."""
-    if why_not_deleted(member) or not (has_quorum or _returns_safely(member, stateful_set)):
-        return remedy
-    return Remedy.of(
-        f"delete pod {member.name}, so that it gets a new network interface",
-        kubectl.delete_pod(stateful_set.namespace, member.name),
-    ).otherwise(f"if that does not help, {remedy.action}")
-
-
-def _returns_safely(member: MemberEvidence, stateful_set: StatefulSet) -> bool:
-    """Whether a running pod may be deleted without a quorum: it has no hook, and nothing holds it back."""
-    pod = member.pod or Pod()
-    stated = as_stated(pod, template_of(pod.revision, stateful_set), member.container)
-    return not has_hook(stated) and not stateful_set.is_ordered
-
-
-def expansion(remedy: Remedy, member: MemberEvidence, stateful_set: StatefulSet, _: bool) -> Remedy:
+def expansion(remedy: Remedy, member: MemberEvidence, stateful_set: StatefulSet, _: object) -> Remedy:
     """Add the commands that double the member's claims. Only a CSI driver expands a volume."""
     namespace, commands = stateful_set.namespace, []
     for claim in member.claims:

@@ -37,6 +37,7 @@ from replace_etcd.diagnosis.repair.alarms import Statuses, killed_for_alarm, rem
 from replace_etcd.diagnosis.repair.decision import repair_of, templates_of
 from replace_etcd.diagnosis.repair.expiry import expired_certificates, repair_of_authority
 from replace_etcd.diagnosis.repair.never_formed import (
+    IF_IT_HAD_DATA,
     change_to_form,
     has_never_formed,
     may_be_empty,
@@ -129,7 +130,7 @@ def _move_before_all_have_started(incident: ObservedIncident) -> Explanation | N
     if not (moved := move_that_hides_data(replace(observed, members=started))):
         return None
     remedies = [
-        remedy_outside_template(finding, observed.member(pod), observed.stateful_set, has_quorum=False)
+        remedy_outside_template(finding, observed.member(pod), observed.stateful_set, observed)
         for pod, finding in late.items()
     ]
     causes = (f"The data directory has changed: {moved.evidence}.", late)
@@ -155,9 +156,14 @@ def _cure_by_hand(incident: ObservedIncident, remedy: Remedy) -> str:
 
 def never_formed(incident: ObservedIncident, found: EtcdDiagnosis) -> Explanation | None:
     """No member has data, so there is nothing to restore. The next diagnosis shows any further obstacle."""
-    observed = incident.observed
-    if found.cure is not Cure.RESTORE or not has_never_formed(observed):
+    if found.cure is not Cure.RESTORE or not has_never_formed(incident.observed):
         return None
+    explained = _obstacle_to_forming(incident, found)
+    return replace(explained, remedy=explained.remedy and explained.remedy.otherwise(IF_IT_HAD_DATA))
+
+
+def _obstacle_to_forming(incident: ObservedIncident, found: EtcdDiagnosis) -> Explanation:
+    observed = incident.observed
     findings = {
         pod: each for pod, each in incident.findings.items() if pod in observed.pods
     } or incident.findings

@@ -13,8 +13,8 @@ from dataclasses import replace
 from enum import Enum, auto
 
 from replace_etcd.diagnosis.entry import Evidence, Sign
-from replace_etcd.diagnosis.evidence.case import Case, PodStage
-from replace_etcd.diagnosis.evidence.etcd_log import peer_errors
+from replace_etcd.diagnosis.evidence.case import NOT_STARTED, Case, PodStage
+from replace_etcd.diagnosis.evidence.etcd_log import is_etcd_log, peer_errors
 from replace_etcd.diagnosis.evidence.etcd_messages import OF_PEERS, LoggedCause
 from replace_etcd.diagnosis.evidence.pod import (
     STARTUP_SECONDS,
@@ -26,8 +26,12 @@ from replace_etcd.kubernetes.objects import Pod
 from replace_etcd.kubernetes.shapes import probes
 from replace_etcd.models.etcd_diagnosis import Cause, Cure
 from replace_etcd.models.in_words import enumerated
+from replace_etcd.observation.peers import COMPLAINTS
 from replace_etcd.observation.value import NOT_ROUTED, MemberEvidence, PeerTrial, Reach
 
+NEW_POD_SECONDS = 45.0
+"""For this long, the DNS may repeat the address of a pod's predecessor, and a NetworkPolicy may not know the pod."""
+_DELIVERED = (Reach.REFUSED, Reach.NO_TRUST, Reach.REACHED)
 _WORDS = re.compile(r"[\w.-]+")
 _NOT_DELIVERED = re.compile(rf"dial tcp (?!lookup).*(timeout|{'|'.join(NOT_ROUTED)})")
 _ADDRESS = re.compile(r"dial tcp \[?([\d.]+|[\da-f:]+)\]?:\d+")
@@ -71,7 +75,9 @@ def _why_unresolved(case: Case, error: str) -> Lookup:
         return Lookup.RESOLVER_OF_NODE
     if domain and cluster_domain and domain != cluster_domain and not _resolves_in_peer(case):
         return Lookup.OTHER_DOMAIN
-    if not is_answered and _resolves_in_peer(case) and policy != "None":
+    trials = case.etcd.peer_trials if case.etcd else []
+    has_network = any(each.source == case.member.name and each.by_address in _DELIVERED for each in trials)
+    if not is_answered and _resolves_in_peer(case) and policy != "None" and not has_network:
         return Lookup.POD_IS_CUT_OFF
     return Lookup.UNKNOWN_NAME if "no such host" in error else Lookup.NO_ANSWER
 
@@ -97,6 +103,14 @@ def _cluster_domain(case: Case) -> str:
 def _unresolved_name(case: Case) -> Evidence | None:
     if trials := _trials(case, Reach.NO_NAME):
         return _of_trial(trials[0], LoggedCause.NAME_RESOLUTION)
+    if trials := [each for each in _timeouts(case) if each.by_address in _DELIVERED]:
+        found = _of_trial(trials[0], LoggedCause.NAME_RESOLUTION)
+        by_trial = replace(found, facts=[*found.facts, "the pod's IP address answers, but its name does not"])
+        return _logged_lookup(case) or by_trial
+    return _logged_lookup(case)
+
+
+def _logged_lookup(case: Case) -> Evidence | None:
     if _is_refuted(case, Reach.NO_NAME):
         return None
     is_logged = case.logged and case.logged.logged_cause is LoggedCause.NAME_RESOLUTION
@@ -139,7 +153,11 @@ def undelivered_packets(case: Case) -> Evidence | None:
         and not _is_refuted(case, Reach.NO_ANSWER)
     ):
         return Evidence(_cause_in(errors[-1]), logged_cause=LoggedCause.PEERS_UNREACHABLE)
+    if dropped := [each for each in _timeouts(case) if each.by_address in (Reach.NO_ANSWER, Reach.NO_ROUTE)]:
+        found = _of_trial(dropped[0], LoggedCause.PEERS_UNREACHABLE)
+        return replace(found, facts=[*found.facts, "the pod's IP address does not answer either"])
     # The member answers in its own pod, so it does not hang.
+    unanswered = [each for each in unanswered if each.by_address not in _DELIVERED]
     return (
         _of_trial(unanswered[0], LoggedCause.PEERS_UNREACHABLE) if unanswered and case.member.status else None
     )
@@ -203,22 +221,72 @@ def _with_peers_that_are_down(case: Case) -> Evidence:
 def _trials(case: Case, *reaches: Reach) -> list[PeerTrial]:
     """Return the trials from the member to a settled peer, and those from a serving peer to the member.
 
-    A refusal counts only if the peer answers in its own pod.
+    A refusal counts only if the peer answers in its own pod. A member that does not complain about its peers may hang
+    or wait for anything, so only its names and routes count. Its own name may be missing because it is not Ready.
     """
-    if case.etcd is None or case.stage is PodStage.EXITED:
+    if case.etcd is None or (case.stage is PodStage.EXITED and not _ends_before_etcd(case)):
         return []
-    own, settled = case.member.name, {each.name for each in _settled(case)}
-    is_settled = _is_settled(case.member, case)
+    member, settled = case.member, {each.name for each in _settled(case)}
+    is_settled = _is_settled(member, case) or (case.stage is PodStage.EXITED and _is_old(member, case))
+    logged = member.logs.recent + member.logs.current
+    complains = member.status or case.logged or _errors(case) or any(words in logged for words in COMPLAINTS)
+
+    def counts(trial: PeerTrial) -> bool:
+        is_unpublished = trial.peer == member.name and "no such host" in trial.said
+        is_of_network = trial.reach in (Reach.NO_NAME, Reach.NO_ROUTE) and not is_unpublished
+        return bool(complains) or (is_of_network and _is_old(member, case))
+
     return [
         each
         for each in case.etcd.peer_trials
         if each.reach in reaches
+        and counts(each)
         and (each.reach is not Reach.REFUSED or case.etcd.member(each.peer).status)
         and (
-            (each.source == own and each.peer in settled)
-            or (each.peer == own and is_settled and each.source in case.etcd.following)
+            (each.source == member.name and each.peer in settled)
+            or (each.peer == member.name and is_settled and each.source in case.etcd.following)
         )
     ]
+
+
+def _timeouts(case: Case) -> list[PeerTrial]:
+    """Return the trials without an answer for which neither a hanging etcd nor a starved `etcdctl` can account.
+
+    That holds if the member's own port has answered or refused at once, or if no etcd runs in its pod. At the other
+    end is a member that serves, or a pod that has answered at its address.
+    """
+    etcd, member = case.etcd, case.member
+    has_no_etcd = _ends_before_etcd(case)
+    is_responsive = case.stage is not PodStage.EXITED and (member.status or case.is_port_closed)
+    if etcd is None or not (has_no_etcd or is_responsive) or not _is_old(member, case):
+        return []
+
+    def counts(trial: PeerTrial) -> bool:
+        if trial.peer == member.name:
+            return trial.source in etcd.following
+        is_alive = trial.peer in etcd.following or trial.by_address in _DELIVERED
+        return trial.source == member.name and is_alive and _is_old(etcd.member(trial.peer), case)
+
+    return [each for each in etcd.peer_trials if each.reach is Reach.NO_ANSWER and counts(each)]
+
+
+def _ends_before_etcd(case: Case) -> bool:
+    """Whether the container ends in a script, which may have waited for the network. It may end during our request."""
+    member, logs = case.member, case.member.logs
+    # An etcd with a quiet log shows only by its open port.
+    has_listener = member.has_timed_out and not (
+        case.is_port_closed or (member.answer and member.answer.has_no_container)
+    )
+    has_etcd = (
+        is_etcd_log(case.log) or is_etcd_log(logs.current) or logs.unread or has_listener or member.status
+    )
+    has_ended = case.stage is PodStage.EXITED or bool(failed_probe(member))
+    return has_ended and not has_etcd and case.ended.reason not in ("OOMKilled", *NOT_STARTED)
+
+
+def _is_old(member: MemberEvidence, case: Case) -> bool:
+    began = (member.pod or Pod()).started_at
+    return began is None or (case.now - began).total_seconds() >= NEW_POD_SECONDS
 
 
 def _is_refuted(case: Case, *expected: Reach) -> bool:

@@ -15,11 +15,14 @@ from replace_etcd.diagnosis.evidence.pod import (
     describe_exit,
     events_about,
     has_failed_probes,
+    output_of_probe,
+    pull_error_of,
 )
 from replace_etcd.diagnosis.evidence.quoting import quoted
 from replace_etcd.kubernetes.held_back_pods import held_back
 from replace_etcd.kubernetes.objects import Event, Pod, StorageClass, Waiting
 from replace_etcd.kubernetes.placement.scheduling import CORDON
+from replace_etcd.kubernetes.shapes.probes import STARTUP
 from replace_etcd.observation.replica import ATTACHED, PULLING
 
 SCHEDULING, DELETION, CREATION = timedelta(minutes=1), timedelta(minutes=5), timedelta(minutes=10)
@@ -169,8 +172,10 @@ def unbound_claim(*reasons: str, has_class: bool = True) -> Sign:
 
     def sign(case: Case) -> Evidence | None:
         member = case.member
-        failures = [event for event in member.claim_events if event.reason == "ProvisioningFailed"]
-        event = next(reversed(failures or member.claim_events), None)
+        created = [f'"{each.name}" not found' for each in member.storage_classes or []]
+        events = [event for event in member.claim_events if not event.message.endswith(tuple(created))]
+        failures = [event for event in events if event.reason == "ProvisioningFailed"]
+        event = next(reversed(failures or events), None)
         if event is None or event.reason not in reasons:
             return None
         name = event.subject.name
@@ -197,12 +202,10 @@ def rejection(case: Case) -> Evidence:
 
 
 def pull_error(case: Case) -> Evidence | None:
-    """During the back-off, kubelets before 1.32 report the registry's error only in an Event."""
+    """The kubelet cannot pull the container's image."""
     if case.waiting.reason not in IMAGE_REASONS:
         return None
-    events = events_about(case.member, case.container.name)
-    errors = [event.message for event in events if event.message.startswith("Failed to pull")]
-    return Evidence(errors[-1] if errors else _words_of(case.waiting), names={"image": case.container.image})
+    return Evidence(pull_error_of(case.member, case.container), names={"image": case.container.image})
 
 
 def kubelet_error(case: Case) -> Evidence | None:
@@ -236,7 +239,8 @@ def creation(case: Case) -> Evidence | None:
 
 def last_warning(case: Case) -> Evidence:
     """A warning that is not known to stop a pod is only a clue."""
-    warnings = [event for event in case.member.events if event.type != "Normal"]
+    events = events_about(case.member, case.container.name or case.member.container)
+    warnings = [event for event in events if event.type != "Normal"]
     return Evidence(facts=[f"its last warning is {quoted(_words_of(event))}" for event in warnings[-1:]])
 
 
@@ -257,6 +261,16 @@ def init_failure(case: Case) -> Evidence | None:
     return Evidence(said, names={"exit": describe_exit(case.ended)}, log=lines)
 
 
+def unstarted_sidecar(case: Case) -> Evidence | None:
+    """A native sidecar never ends. It holds etcd's container back until its startup probe passes."""
+    name = case.container.name
+    if not (case.container.is_running and any(each.name == name for each in case.member.sidecars)):
+        return None
+    said = output_of_probe(case.member, STARTUP, name, case.container.running_since)
+    is_late = not (progress := init_progress(case)) or (progress.until and progress.until < case.now)
+    return replace(init_log(case), said=said) if said and is_late else None
+
+
 def init_progress(case: Case) -> Evidence | None:
     """An init container has not been running for long."""
     began = case.container.running_since
@@ -268,13 +282,15 @@ def init_progress(case: Case) -> Evidence | None:
 def _last_obstacle(case: Case) -> Event | None:
     """An Event outlives its obstacle. The kubelet pulls an image only when the volumes and the sandbox are ready."""
     events: list[Event] = []
+    own = events_about(case.member, case.container.name or case.member.container)
     for event in case.member.events:
         reason = event.reason
+        is_own = event in own and not event.is_older_than(case.ended.started_at)
         if reason == PULLING:
             events = []
         elif reason == ATTACHED:
             events = [earlier for earlier in events if earlier.reason != "FailedAttachVolume"]
-        elif reason in OBSTACLES and not (events and ONLY_A_TIMEOUT.match(event.message)):
+        elif is_own and reason in OBSTACLES and not (events and ONLY_A_TIMEOUT.match(event.message)):
             events.append(event)
     return events[-1] if events and case.waiting.reason in BEING_CREATED else None
 

@@ -25,8 +25,8 @@ from replace_etcd.diagnosis.evidence.etcd_log import (
     slow_syncs,
     unfinished_defragmentation,
 )
-from replace_etcd.diagnosis.evidence.etcd_messages import OF_FILES, OF_PEERS, LoggedCause
-from replace_etcd.diagnosis.evidence.member_state import Gap, Unknown, may_serve, state_in, states_in
+from replace_etcd.diagnosis.evidence.etcd_messages import LOCKED_LOG, OF_FILES, OF_PEERS, LoggedCause
+from replace_etcd.diagnosis.evidence.member_state import Down, Gap, Unknown, may_serve, state_in, states_in
 from replace_etcd.diagnosis.evidence.pod import (
     SIGNALS,
     STARTUP_SECONDS,
@@ -36,6 +36,7 @@ from replace_etcd.diagnosis.evidence.pod import (
     output_of_probe,
 )
 from replace_etcd.diagnosis.evidence.quoting import quoted
+from replace_etcd.diagnosis.evidence.readiness import OF_KUBELETS_REQUEST
 from replace_etcd.diagnosis.evidence.slowness import slowness_of
 from replace_etcd.diagnosis.evidence.unknown_error import (
     facts_about_error,
@@ -45,7 +46,10 @@ from replace_etcd.diagnosis.evidence.unknown_error import (
     mounted_file,
 )
 from replace_etcd.kubernetes.objects import Pod, Probe
+from replace_etcd.kubernetes.shapes import probes
+from replace_etcd.kubernetes.shapes.container_options import etcd_options
 from replace_etcd.kubernetes.shapes.known_shapes import BEFORE_HIDDEN_START, has_start_scripts
+from replace_etcd.models.in_words import enumerated
 from replace_etcd.models.large_database import LARGE_DATABASE
 from replace_etcd.observation.opening import SERVING, STARTS_SERVER
 from replace_etcd.runtime.read_time import seconds_to_read
@@ -56,14 +60,12 @@ BACK_OFF, DEFRAGMENTATION = timedelta(minutes=6), timedelta(minutes=15)
 UNKNOWN_SIZE_SECONDS = 600.0
 """For the opening of a database whose size no member reports."""
 KILLS = 5
+ON_THE_SERVER = "if there is no such process, release the lock on the file server"
 _DENIED_PATH = re.compile(r"(/\S+): (?:permission denied|operation not permitted)")
 _WITHOUT_FS_GROUP = ("hostPath", "nfs", "cephfs", "glusterfs", "azureFile")
 """The kinds of volumes whose files the kubelet does not give to the pod's fsGroup."""
 _CERTIFICATE_ERROR = re.compile(r"x509:|remote error: tls:")
-_OF_KUBELETS_REQUEST = re.compile(
-    r"tls: (certificate required|bad certificate|client didn't provide a certificate)"
-    r"|HTTP response to HTTPS client|does not look like a TLS handshake|HTTP request to an HTTPS server"
-)
+_PORT = re.compile(r":(\d+): bind: ")
 
 
 def logs(logged_cause: LoggedCause) -> Sign:
@@ -103,6 +105,80 @@ def denied_access(*, by_owner: bool) -> Sign:
     return sign
 
 
+def port_of_node(case: Case) -> Evidence | None:
+    """With hostNetwork, any process on the node may have etcd's port."""
+    return _port_in_use(case) if (case.member.pod or Pod()).uses_host_network else None
+
+
+def port_of_template(case: Case) -> Evidence | None:
+    """The pod's spec gives the port out twice, so a new pod would have the same conflict."""
+    evidence, pod = _port_in_use(case), case.member.pod or Pod()
+    if not (evidence and (found := _PORT.search(evidence.said))) or pod.uses_host_network:
+        return None
+    users = [flag for flag, urls in _listeners(case).items() if re.search(rf":{found[1]}\b", urls)]
+    others = [
+        f"container {each.name}"
+        for each in pod.lasting_containers
+        if each.name != case.member.container
+        and int(found[1]) in (port.container_port for port in each.ports)
+    ]
+    is_twice = (len(users) > 1 or others) and not _has_served_with_template(case)
+    return (
+        replace(evidence, names={"users": enumerated([*(users or ["etcd"]), *others])}) if is_twice else None
+    )
+
+
+def port_in_pod(case: Case) -> Evidence | None:
+    """A process in the pod's network namespace has the port. That namespace outlives a container, but not the pod."""
+    return None if port_of_node(case) or port_of_template(case) else _port_in_use(case)
+
+
+def _port_in_use(case: Case) -> Evidence | None:
+    evidence = logs(LoggedCause.ADDRESS)(case)
+    return evidence if evidence and "already in use" in evidence.said else None
+
+
+def _listeners(case: Case) -> dict[str, str]:
+    options = etcd_options(case.member.own_container)
+    urls = {f"--{name}": options.stated(name) for name in ("listen-client-urls", "listen-peer-urls")}
+    return urls | {"--listen-metrics-urls": probes.metrics_urls_in(case.log)}
+
+
+def _has_served_with_template(case: Case) -> bool:
+    own, etcd = (case.member.pod or Pod()).revision, case.etcd
+    return bool(own and etcd and any(etcd.pods.get(pod, Pod()).revision == own for pod in etcd.following))
+
+
+def locked_file(*, is_log: bool) -> Sign:
+    """Return the sign that another process has locked the write-ahead log, or the database."""
+
+    def sign(case: Case) -> Evidence | None:
+        evidence = logs(LoggedCause.DATA_LOCKED)(case)
+        if evidence is None or bool(re.search(LOCKED_LOG, evidence.said)) != is_log:
+            return None
+        volumes = case.member.volumes.values()
+        is_on_node = volumes and all(volume.is_local or volume.is_host_path for volume in volumes)
+        return replace(evidence, names={"otherwise": "" if is_on_node else ON_THE_SERVER})
+
+    return sign
+
+
+def read_only_volume(*, by_mount: bool) -> Sign:
+    """Return the sign that etcd cannot write. The pod's spec shows whether a mount asks for that."""
+
+    def sign(case: Case) -> Evidence | None:
+        member, evidence = case.member, logs(LoggedCause.READ_ONLY_VOLUME)(case)
+        pod, container = member.pod or Pod(), member.own_container
+        mounts = [(mount, pod.volume(mount.name)) for mount in container.mounts]
+        of_claims = [
+            mount.is_read_only or volume.is_read_only_claim for mount, volume in mounts if volume.claim_name
+        ]
+        is_off_claims = evidence and Mark.ON_ANY_VOLUME in evidence.marks
+        return evidence if by_mount == bool(any(of_claims) or is_off_claims or not of_claims) else None
+
+    return sign
+
+
 def refused_operation(case: Case) -> Evidence | None:
     """The operating system has refused an operation on a file. A new volume may cure a fault of one claim."""
     file = file_of_error(case)
@@ -125,7 +201,7 @@ def certificate_of_probe(case: Case) -> Evidence | None:
 
 def probe_against_tls(case: Case) -> Evidence | None:
     """The kubelet's own request has no client certificate, or the wrong scheme."""
-    return None if _failed_probe_of(case).runs_command else _handshake_of_probe(case, _OF_KUBELETS_REQUEST)
+    return None if _failed_probe_of(case).runs_command else _handshake_of_probe(case, OF_KUBELETS_REQUEST)
 
 
 def _failed_probe_of(case: Case) -> Probe:
@@ -141,9 +217,38 @@ def _handshake_of_probe(case: Case, error: re.Pattern[str]) -> Evidence | None:
 
 
 def slow_start(case: Case) -> Evidence | None:
-    """The probe has ended a run that did not serve yet, or has found the port still closed."""
+    """The probe has ended a run in which etcd was making progress: it was loading, or has served too late.
+
+    A script may wait for something that never comes. So may a member that finds no leader beside a majority.
+    """
     killed = killed_by_probe(case)
-    return killed if killed and (SERVING not in case.log or "connection refused" in killed.said) else None
+    if killed is None or not is_etcd_log(case.log):
+        return None
+    if SERVING not in case.log:
+        return None if case.etcd and case.etcd.has_majority and is_campaigning(case.log) else killed
+    probe, container = _failed_probe_of(case), case.member.own_container
+    was_closed = "connection refused" in killed.said
+    return killed if was_closed and probes.asks_open_port(container, probe, case.log) else None
+
+
+def new_probe(case: Case) -> Evidence | None:
+    """The probe that ends the member differs from that of every member that serves."""
+    etcd, name, killed = case.etcd, failed_probe(case.member), killed_by_probe(case)
+    if not (killed and etcd and etcd.following):
+        return None
+    own = etcd.stated_container(case.member).probe(name)
+    others = [etcd.stated_container(etcd.member(pod)) for pod in etcd.following]
+    return killed if all(each and each.probe(name) != own for each in others) else None
+
+
+def killed_before_etcd(case: Case) -> Evidence | None:
+    """The probe has ended a run in which etcd has logged nothing."""
+    killed = killed_by_probe(case)
+    if killed is None or is_etcd_log(case.log) or case.member.logs.unread:
+        return None
+    lines = last_lines(case.log)
+    facts = [f"its log ends with {quoted(lines[-1])}" if lines else "its log is empty"]
+    return replace(killed, facts=facts, log=lines)
 
 
 def slow_disk(case: Case) -> Evidence | None:
@@ -222,7 +327,9 @@ def _end_counts(case: Case) -> bool:
     if case.stage is PodStage.EXITED:
         return True
     has_served = SERVING in logs.current or SERVING in logs.previous
-    return case.seconds_running < CRASH_LOOP_SECONDS and not (has_served or logs.unread or script(case))
+    return case.seconds_running < CRASH_LOOP_SECONDS and not (
+        has_served or logs.unread or case.has_only_script_log
+    )
 
 
 def unread_log(case: Case) -> Evidence | None:
@@ -284,9 +391,14 @@ def script_error(words: str) -> Sign:
 
 
 def script(case: Case) -> Evidence | None:
-    """Only a start script has logged anything."""
-    lines = last_lines(case.log)
-    return Evidence(lines[-1], log=lines) if case.has_only_script_log else None
+    """Only a start script has logged anything. etcd would long have bound its port, even with a quiet log."""
+    if case.has_only_script_log:
+        lines = last_lines(case.log)
+        return Evidence(lines[-1], log=lines)
+    is_silent = not (case.log or case.member.logs.unread or case.member.container_status.is_ready)
+    is_late = case.stage is PodStage.SILENT and case.seconds_running >= STARTUP_SECONDS
+    has_no_etcd = is_silent and is_late and case.is_port_closed and isinstance(state_in(case), Down)
+    return Evidence(facts=["it has logged nothing, and its client port is closed"]) if has_no_etcd else None
 
 
 def hidden_start(case: Case) -> Evidence | None:

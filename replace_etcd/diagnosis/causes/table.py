@@ -13,6 +13,7 @@ following the majority's leader. `Entry.finding` fills each `{name}` from the ca
 
 from functools import partial
 
+from replace_etcd.diagnosis.advice import new_pod
 from replace_etcd.diagnosis.advice import outside_template as remedies
 from replace_etcd.diagnosis.causes import etcd_signs as etcd
 from replace_etcd.diagnosis.causes import member_signs as member
@@ -28,9 +29,10 @@ from replace_etcd.diagnosis.causes.process_signs import logs
 from replace_etcd.diagnosis.changes import of_template as changes
 from replace_etcd.diagnosis.entry import Entry, findings_in
 from replace_etcd.diagnosis.evidence.case import Case, PodStage
-from replace_etcd.diagnosis.evidence.etcd_messages import LOCKED_LOG, LoggedCause
+from replace_etcd.diagnosis.evidence.etcd_messages import LoggedCause
 from replace_etcd.diagnosis.evidence.password import wrong_password
 from replace_etcd.diagnosis.evidence.pod import Finding, Mark
+from replace_etcd.diagnosis.evidence.readiness import NO_CERTIFICATE, TO_METRICS_PORT
 from replace_etcd.diagnosis.incident import ObservedIncident
 from replace_etcd.diagnosis.repair.decision import decide_repair
 from replace_etcd.diagnosis.repair.never_formed import NEVER_FORMED
@@ -44,10 +46,8 @@ Revision = partial(Entry, revises=True)
 RETRIES = "the kubelet retries automatically, so the pod needs no restart"
 WAITS_FOR_OTHERS = "cure the members for which it waits"
 READ_THE_LOG = "read the log of {pod}, and compare it with what has changed"
-TO_METRICS_PORT = "let the {probe} of container {container} ask a plain HTTP URL of --listen-metrics-urls"
 HAS_A_PAST = "No member has found data, but the data may still exist. A new cluster would be empty."
 FINISH = "finish the replacement"
-ON_THE_SERVER = "if there is no such process, release the lock on the file server"
 NO_RESTART = "restart no member that serves"
 MAY_CURE = "A replacement may cure this. The old data is {fate}."
 UNRESOLVED = "{symptom}: a host name cannot be resolved"
@@ -260,6 +260,9 @@ TABLE: list[EtcdEntry | Entry] = [
           "fix the error of the init container {container}", RETRIES, change=changes.rollback_of_start),
     Entry("initialization", PodStage.INITIALIZING, pod.init_progress, Cause.STARTING,
           "waits for its init container {container}", "wait until that container has ended, at most until {deadline}"),
+    Symptom("sidecar", PodStage.INITIALIZING, pod.unstarted_sidecar, Cause.INIT_CONTAINER,
+            "does not start: its sidecar {container} fails its startupProbe",
+            "fix the quoted error of container {container}", RETRIES, change=changes.rollback_of_start),
     Symptom("endless initialization", PodStage.INITIALIZING, pod.init_log, Cause.INIT_CONTAINER,
             "does not start: its init container {container} does not end",
             "read the log of the init container {container} for what it awaits", change=changes.rollback_of_start),
@@ -293,10 +296,17 @@ TABLE: list[EtcdEntry | Entry] = [
           "{symptom}: its data has content of the v2 API, which etcd 3.6 and later reject",
           "set the image that has run before", change=changes.release_for_v2_data,
           conclusion="A new member may get the same content from the leader."),
-    Entry("port in use", PodStage.STARTED, saying(logs(LoggedCause.ADDRESS), "already in use"), Cause.CONFIGURATION,
-          "{symptom}: another process has its port",
-          "end the process that has the quoted port in {pod}, or on its node with hostNetwork",
+    Entry("port of the node", PodStage.STARTED, process.port_of_node, Cause.CONFIGURATION,
+          "{symptom}: another process on its node has its port",
+          "end the process that has the quoted port on {node}", "the pod has hostNetwork, so a new pod does not help",
           change=changes.rollback_of_options),
+    Entry("port given twice", PodStage.STARTED, process.port_of_template, Cause.CONFIGURATION,
+          "{symptom}: {users} have the same port",
+          "give {users} different ports in the pod template", NO_RESTART, change=changes.rollback_of_options),
+    Entry("port in use", PodStage.STARTED, process.port_in_pod, Cause.CONFIGURATION,
+          "{symptom}: another process has its port",
+          "end the process that has the quoted port in the network namespace of {pod}, from {node}",
+          change=changes.rollback_of_options, commands=new_pod.for_port),
     Entry("address", PodStage.STARTED, saying(logs(LoggedCause.ADDRESS), "^(?!.*already in use)"), Cause.CONFIGURATION,
           "{symptom}: etcd cannot listen on its address",
           "put 0.0.0.0 in place of that address in --listen-client-urls, --listen-peer-urls or --listen-metrics-urls",
@@ -323,10 +333,11 @@ TABLE: list[EtcdEntry | Entry] = [
     Entry("permission", PodStage.STARTED, process.denied_access(by_owner=False), Cause.VOLUME, NO_PERMISSION,
           "correct the ownership and the mode of the quoted path in {pod}, so that {user} has access", RETRIES,
           change=changes.access_to_files),
-    Entry("read-only volume", PodStage.STARTED, logs(LoggedCause.READ_ONLY_VOLUME), Cause.VOLUME,
-          "{symptom}: its volume is read-only",
-          "check readOnly in volumeMounts of container {container}", RETRIES,
-          "if the mount is writable, look in the kernel's log on {node} for errors of {claim}"),
+    Entry("read-only mount", PodStage.STARTED, process.read_only_volume(by_mount=True), Cause.VOLUME,
+          "{symptom}: its volume is read-only", "check readOnly in volumeMounts of container {container}", RETRIES),
+    Entry("read-only volume", PodStage.STARTED, process.read_only_volume(by_mount=False), Cause.VOLUME,
+          "{symptom}: its volume is read-only, although the pod asks for a writable mount",
+          "look in the kernel's log on {node} for errors of {claim}", RETRIES),
     Entry("full volume", PodStage.STARTED, logs(LoggedCause.VOLUME_FULL), Cause.VOLUME_FULL,
           "{symptom}: its volume is full",
           "expand the volume of {claim}, or delete the files on it that are not etcd's", RETRIES,
@@ -339,14 +350,14 @@ TABLE: list[EtcdEntry | Entry] = [
     Entry("large database", PodStage.SILENT, process.unfinished_opening, Cause.STARTING,
           "is still opening its database",
           "wait until the member answers, at most until {deadline}"),
-    Entry("locked log", PodStage.STARTED, saying(logs(LoggedCause.DATA_LOCKED), LOCKED_LOG), Cause.VOLUME,
+    Entry("locked log", PodStage.STARTED, process.locked_file(is_log=True), Cause.VOLUME,
           "{symptom} because another process has locked its write-ahead log",
           "end the process that locks the .wal files of {pod}, as /proc/locks on {node} shows",
-          otherwise=ON_THE_SERVER),
-    Entry("file lock", PodStage.STARTED, saying(logs(LoggedCause.DATA_LOCKED), f"^(?!.*{LOCKED_LOG})"), Cause.VOLUME,
+          otherwise="{otherwise}", commands=new_pod.for_lock),
+    Entry("file lock", PodStage.STARTED, process.locked_file(is_log=False), Cause.VOLUME,
           "{symptom}: another process has locked its files",
           "end the process that has member/snap/db on {claim} open, as /proc/locks on {node} shows",
-          "etcd goes on once the lock is released", ON_THE_SERVER),
+          "etcd goes on once the lock is released", "{otherwise}", commands=new_pod.for_lock),
     Entry("allocation", PodStage.STARTED, logs(LoggedCause.OUT_OF_MEMORY), Cause.OUT_OF_MEMORY,
           "{symptom}: it runs out of memory", "free memory on {node}", RETRIES, change=changes.more_memory),
     Entry("slow disk", PodStage.STARTED | PodStage.LOCKED, process.slow_disk, Cause.VOLUME, "has a slow disk",
@@ -377,7 +388,7 @@ TABLE: list[EtcdEntry | Entry] = [
     Entry("network", PodStage.STARTED, any_of(failed_lookup(Lookup.POD_IS_CUT_OFF), peers.undelivered_packets),
           Cause.NETWORK, "{symptom}: its peers cannot be reached",
           "check the NetworkPolicies for the peers and the DNS, and the network plug-in on {node}",
-          commands=remedies.new_pod),
+          commands=new_pod.for_network),
     Entry("nobody to join", PodStage.EXITED, peers.nobody_to_join, Cause.LOST_DATA,
           "crashes: it has no data, and no peer answers from which it could get the data"),
     Symptom("lost connection", PodStage.STARTED, peers.lost_connection, Cause.NETWORK,
@@ -399,10 +410,17 @@ TABLE: list[EtcdEntry | Entry] = [
             "hangs in a script that hides etcd's log", conclusion=MAY_CURE),
     Entry("probe against TLS", PodStage.EXITED | PodStage.SILENT, process.probe_against_tls, Cause.PROBE,
           "is restarted by its {probe}, whose request fails in the TLS handshake",
-          TO_METRICS_PORT, "the kubelet has no client certificate", change=changes.rollback_of_spec),
+          TO_METRICS_PORT, NO_CERTIFICATE, change=changes.rollback_of_spec),
     Entry("slow start", PodStage.EXITED | PodStage.SILENT, process.slow_start, Cause.PROBE,
           "is restarted by its {probe}",
           "allow the {probe} more time", change=changes.time_to_start),
+    Entry("new probe", PodStage.EXITED | PodStage.SILENT, process.new_probe, Cause.PROBE,
+          "is restarted by its {probe}, which differs from that of the members that serve",
+          "give container {container} the {probe} of those members", change=changes.rollback_of_spec),
+    Symptom("kill before etcd", PodStage.EXITED | PodStage.SILENT, process.killed_before_etcd, Cause.PROBE,
+            "is restarted by its {probe} before etcd has logged anything",
+            "find out what the command of container {container} waits for",
+            "nothing shows that more time would let etcd start", change=changes.rollback_of_spec),
     Symptom("probe", PodStage.EXITED | PodStage.SILENT, process.killed_by_probe, Cause.PROBE,
             "is restarted by its {probe} although it has started",
             "run the check of the {probe} in container {container} by hand, and compare its time with timeoutSeconds",

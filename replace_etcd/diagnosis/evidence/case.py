@@ -109,6 +109,13 @@ class Case:
         """How long etcd's container has been running."""
         return seconds_running(self.member, self.now)
 
+    @property
+    def is_port_closed(self) -> bool:
+        """Whether our request in the container was refused, so that no etcd listens there."""
+        return self.member.has_timed_out and "connection refused" in str(
+            self.member.answer and self.member.answer.words
+        )
+
     @cached_property
     def is_between_crashes(self) -> bool:
         """Whether the container of a crash loop runs again, and has yet to get further than its last run."""

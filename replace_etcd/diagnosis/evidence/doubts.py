@@ -7,18 +7,15 @@ from datetime import datetime, timedelta
 from typing import NamedTuple
 
 from replace_etcd.diagnosis.evidence.etcd_log import slow_syncs
-from replace_etcd.diagnosis.evidence.pod import output_of_probe
 from replace_etcd.diagnosis.evidence.quoting import quoted
+from replace_etcd.diagnosis.evidence.readiness import why_not_ready
 from replace_etcd.diagnosis.evidence.slowness import Slowness, slow_members
 from replace_etcd.kubernetes.objects import Pod
-from replace_etcd.kubernetes.shapes import probes
 from replace_etcd.models.etcd_diagnosis import Doubt
 from replace_etcd.models.failure import Failure
 from replace_etcd.observation.replica import RECENTLY
 from replace_etcd.observation.value import MemberEvidence, Observation
 
-UNREADY_FOR = timedelta(seconds=30)
-"""A pod that has just started needs some periods of its probe."""
 LAG = 5000
 """With more committed entries than this waiting to be applied, etcd itself rejects writes."""
 SLOW_SYNCS = 3
@@ -76,18 +73,8 @@ def _awaits_hand_over(member: MemberEvidence) -> Sign:
 
 
 def _not_ready(member: MemberEvidence, now: datetime) -> Sign:
-    ready = (member.pod or Pod()).condition("Ready")
-    is_lasting = ready.status == "False" and ready.changed_at and now - ready.changed_at > UNREADY_FOR
-    if not is_lasting:
-        return None
-    if probe := failing_probe(member):
-        return f"fails its {probe} although it serves", quoted(output_of_probe(member, probe))
-    return f"is not Ready since {ready.last_transition_time}", ""
-
-
-def failing_probe(member: MemberEvidence) -> str:
-    """Return the probe that keeps a pod from being Ready; empty unless an Event shows that."""
-    return next((each for each in probes.BLOCKING if output_of_probe(member, each)), "")
+    unready = why_not_ready(member, now)
+    return (unready.clause, "; ".join(unready.evidence)) if unready else None
 
 
 def _lags(member: MemberEvidence, newest: int) -> Sign:
@@ -105,6 +92,11 @@ def _slow_disk(member: MemberEvidence) -> Sign:
     return (
         ("has a slow disk", f"{quoted(lines[-1])}, {len(lines)} times") if len(lines) >= SLOW_SYNCS else None
     )
+
+
+def has_restarted_lately(member: MemberEvidence, now: datetime) -> bool:
+    """Whether etcd's container keeps restarting. The kubelet reports its last end for as long as the pod lives."""
+    return _restarts(member, now) is not None
 
 
 def _restarts(member: MemberEvidence, now: datetime) -> Sign:

@@ -174,15 +174,16 @@ def _gap_of_silence(case: Case, members: Sequence[MemberEvidence]) -> Gap | None
         return None
     if is_campaigning(log) or _NOT_PUBLISHED in member.logs.recent:
         return None
+    is_ready = member.is_ready or _passes_own_probe(member)
     if not _TURNED_AWAY.search(said):
-        if member.is_ready and _answers_peers(case):
+        if is_ready and _answers_peers(case):
             return Gap.UNREACHED
-        return Gap.TIMED_OUT if member.is_ready and not _has_witness(members) else None
+        return Gap.TIMED_OUT if is_ready and not _has_witness(members) else None
     if _fails_with_its_template(member, members):
         return None
     # A pod without a readiness probe is Ready while its script waits, too.
     is_in_script = case.has_only_script_log and not member.own_container.readiness_probe
-    may_listen_elsewhere = SERVING in member.logs.beginning + log or (member.is_ready and not is_in_script)
+    may_listen_elsewhere = SERVING in member.logs.beginning + log or (is_ready and not is_in_script)
     return Gap.UNREACHED if may_listen_elsewhere or _CLOSED_PORT not in said else None
 
 
@@ -190,7 +191,13 @@ def _fails_with_its_template(member: MemberEvidence, members: Sequence[MemberEvi
     """Whether the pod fails its probe, while a majority serves with other templates. A rollback restarts that pod."""
     serving = [each.pod for each in members if each.pod and each.status and each.status.leader_id != NOBODY]
     is_different = member.pod is not None and member.pod.revision not in {pod.revision for pod in serving}
-    return is_different and not member.is_ready and len(serving) >= quorum(len(members))
+    is_ready = member.is_ready or _passes_own_probe(member)
+    return is_different and not is_ready and len(serving) >= quorum(len(members))
+
+
+def _passes_own_probe(member: MemberEvidence) -> bool:
+    """A sidecar or a readiness gate that keeps the pod from being Ready says nothing against etcd."""
+    return member.container_status.is_ready and bool(member.own_container.readiness_probe)
 
 
 def _answers_peers(case: Case) -> bool:

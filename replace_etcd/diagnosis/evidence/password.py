@@ -3,6 +3,7 @@
 from collections.abc import Sequence
 from datetime import datetime, timedelta
 
+from replace_etcd.diagnosis.evidence.pod import events_about
 from replace_etcd.diagnosis.evidence.quoting import quoted
 from replace_etcd.etcd.command_results import PASSWORD_REJECTED, denial_in
 from replace_etcd.kubernetes.objects import Event, Probe
@@ -102,7 +103,8 @@ def _is_rejected(member: MemberEvidence, observed: Observation) -> bool:
     if has_logged_in or member.is_ready:
         return False
     return any(
-        PASSWORD_REJECTED in event.message and _is_recent(event, observed.now) for event in member.events
+        PASSWORD_REJECTED in event.message and _is_recent(event, observed.now)
+        for event in events_about(member, member.container)
     )
 
 

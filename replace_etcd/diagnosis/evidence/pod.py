@@ -8,9 +8,9 @@ from enum import Flag, auto
 from typing import Any, Protocol
 
 from replace_etcd.diagnosis.evidence.etcd_messages import OF_PEERS, LoggedCause
-from replace_etcd.kubernetes.objects import Event, Node, Termination
+from replace_etcd.kubernetes.objects import Container, ContainerStatus, Event, Node, Pod, Termination
 from replace_etcd.kubernetes.placement.scheduling import untolerated_taints
-from replace_etcd.kubernetes.shapes.probes import seconds_until_ready
+from replace_etcd.kubernetes.shapes.probes import seconds_of_failures, seconds_until_ready
 from replace_etcd.models.etcd_diagnosis import Cause, Cure
 from replace_etcd.models.failure import Failure
 from replace_etcd.models.remedy import Remedy
@@ -27,6 +27,8 @@ SIGNALS = (137, 143)
 STARTUP_SECONDS = 30.0
 """For this long after its start, a container that does not answer may still be opening its data."""
 _FAILED_PROBE = re.compile(r"failed (liveness|startup) probe")
+_IMAGE = re.compile(r'image "([^"]+)"')
+_COMBINED = "(combined from similar events): "
 
 
 class Mark(Flag):
@@ -113,22 +115,55 @@ def events_about(member: MemberEvidence, container: str) -> list[Event]:
     return [event for event in member.events if event.subject.field_path in paths]
 
 
-def failed_probe(member: MemberEvidence) -> str:
-    """Return "livenessProbe" or "startupProbe" if the kubelet restarts etcd because that probe fails; otherwise ""."""
-    kills = [event.message for event in member.events if event.reason == "Killing"]
-    of_etcd = [message for message in kills if member.container in message.split()]
-    found = [match[1] for message in of_etcd if (match := _FAILED_PROBE.search(message))]
-    return f"{found[-1]}Probe" if found else ""
+def failed_probe(member: MemberEvidence, container: str = "") -> str:
+    """Return "livenessProbe" or "startupProbe" if that probe has ended the last run, or is ending this run; else "".
+
+    The container is etcd's by default. An Event outlives its kill by an hour. But the kubelet also drops Events about a
+    pod that has many, so an older Event counts if the last run has lasted just as long as the probe allows.
+    """
+    pod, name = member.pod or Pod(), container or member.container
+    kills = [event for event in events_about(member, name) if event.reason == "Killing"]
+    found = [(event, match) for event in kills if (match := _FAILED_PROBE.search(event.message))]
+    kill, match = next((each for each in reversed(found) if name in each[0].message.split()), (None, None))
+    if not (kill and match):
+        return ""
+    probe, ended = f"{match[1]}Probe", pod.container(name).last_termination
+    spec = next((each for each in pod.all_containers if each.name == name), Container())
+    return probe if not kill.is_older_than(ended.started_at) or _fits_probe(ended, pod, spec, probe) else ""
 
 
-def output_of_probe(member: MemberEvidence, probe: str) -> str:
-    """Return the kubelet's last report of a failure of this probe; empty if there is none."""
+def _fits_probe(ended: Termination, pod: Pod, container: Container, name: str) -> bool:
+    if not (ended.started_at and ended.finished_at) or ended.reason == "OOMKilled":
+        return False
+    probe, lasted = container.probe(name), (ended.finished_at - ended.started_at).total_seconds()
+    earliest = probe.initial_delay_seconds + seconds_of_failures(container, name)
+    longest_turn = max(probe.period_seconds, probe.timeout_seconds)
+    latest = probe.initial_delay_seconds + (probe.failure_threshold + 1) * longest_turn + pod.grace_seconds
+    return earliest <= lasted <= latest
+
+
+def output_of_probe(
+    member: MemberEvidence, probe: str, container: str = "", since: datetime | None = None
+) -> str:
+    """Return the kubelet's last report of a failure of this probe; empty if there is none `since` that time."""
     failures = [
-        event.message for event in events_about(member, member.container) if event.reason == "Unhealthy"
+        event.message.removeprefix(_COMBINED)
+        for event in events_about(member, container or member.container)
+        if event.reason == "Unhealthy" and not event.is_older_than(since)
     ]
     return next(
         (each for each in reversed(failures) if each.lower().startswith(probe.removesuffix("Probe"))), ""
     )
+
+
+def pull_error_of(member: MemberEvidence, status: ContainerStatus) -> str:
+    """During the back-off, kubelets before 1.32 report the registry's error only in an Event."""
+    events = events_about(member, status.name)
+    errors = [event.message for event in events if event.message.startswith("Failed to pull")]
+    # The image of a pod can be changed, and the back-off's message names the present image.
+    images = _IMAGE.findall(status.waiting.message)[:1]
+    errors = [each for each in errors if not images or _IMAGE.findall(each)[:1] in ([], images)]
+    return errors[-1] if errors else ": ".join(filter(None, (status.waiting.reason, status.waiting.message)))
 
 
 def describe_exit(terminated: Termination) -> str:

@@ -14,7 +14,7 @@ from replace_etcd.diagnosis.changes.quota import (
 )
 from replace_etcd.diagnosis.changes.untried import remedy_to_undo, why_not_restarted, working_members
 from replace_etcd.diagnosis.evidence.etcd_log import has_failed_for_alarm
-from replace_etcd.diagnosis.evidence.pod import SIGNALS, failed_probe, seconds_since_exit
+from replace_etcd.diagnosis.evidence.pod import SIGNALS, events_about, failed_probe, seconds_since_exit
 from replace_etcd.diagnosis.evidence.pod_deletion import in_pod, why_not_deleted
 from replace_etcd.etcd.etcdctl import NOSPACE, MemberStatus, alarms_in
 from replace_etcd.kubernetes.shapes import probes
@@ -58,7 +58,7 @@ def _is_killed(member: MemberEvidence, observed: Observation) -> bool:
 
 
 def _shows_alarm(member: MemberEvidence) -> bool:
-    in_events = any(NOSPACE in event.message for event in member.events)
+    in_events = any(NOSPACE in event.message for event in events_about(member, member.container))
     return (
         in_events or has_failed_for_alarm(member.logs.current) or has_failed_for_alarm(member.logs.previous)
     )

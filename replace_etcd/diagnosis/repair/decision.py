@@ -24,7 +24,13 @@ from dataclasses import replace
 from itertools import chain
 
 from replace_etcd.diagnosis.changes.memory import shortfall_of
-from replace_etcd.diagnosis.changes.of_template import Change, Templates, change_for, more_memory
+from replace_etcd.diagnosis.changes.of_template import (
+    Change,
+    Templates,
+    change_for,
+    more_memory,
+    time_to_start,
+)
 from replace_etcd.diagnosis.changes.owners import service_to_commit, what_makes_it_last, what_to_commit
 from replace_etcd.diagnosis.changes.quota import is_lowered_below_size
 from replace_etcd.diagnosis.changes.safe_start import (
@@ -45,7 +51,8 @@ from replace_etcd.diagnosis.changes.untried import (
     would_leave_data,
 )
 from replace_etcd.diagnosis.evidence.case import Case, PodStage
-from replace_etcd.diagnosis.evidence.doubts import doubts_about
+from replace_etcd.diagnosis.evidence.doubts import doubts_about, has_restarted_lately
+from replace_etcd.diagnosis.evidence.etcd_log import is_etcd_log
 from replace_etcd.diagnosis.evidence.hooks import harm_of_hook
 from replace_etcd.diagnosis.evidence.member_state import states_in, unasked
 from replace_etcd.diagnosis.evidence.password import wrong_password
@@ -122,6 +129,14 @@ def suspension_of_option(incident: ObservedIncident) -> Repair:
         change_for(finding, observed.member(pod), templates)
         for pod, finding in own_findings.items()
         if not finding.is_symptom
+    ]
+    # The log of a run that was killed while it loaded its data is gone by now, and a restored member has to load again.
+    proposed += [
+        time_to_start(finding, observed.member(pod), templates)
+        for pod, finding in own_findings.items()
+        if finding.cause is Cause.PROBE
+        and finding.is_symptom
+        and not is_etcd_log(Case(observed.member(pod), observed.now).log)
     ]
     of_template = _repair_from_changes([change for change in proposed if change and not change.is_by_hand])
     repair = _with_precautions(
@@ -281,7 +296,12 @@ def _is_stuck_in_start_script(member: MemberEvidence, observed: Observation) -> 
 def _repair_of_oom_kills(observed: Observation, _: Findings) -> Repair | None:
     """Return the repair that gives more memory to members that serve, but were OOM-killed; None without a need."""
     doubted = [observed.member(doubt.pod) for doubt in doubts_about(observed)]
-    killed = [member for member in doubted if member.container_status.last_termination.reason == "OOMKilled"]
+    killed = [
+        member
+        for member in doubted
+        if member.container_status.last_termination.reason == "OOMKilled"
+        and has_restarted_lately(member, observed.now)
+    ]
     if not killed:
         return None
     change = more_memory(None, killed[0], templates_of(observed))

@@ -23,8 +23,10 @@ from replace_etcd.models.repair import Edit, Repair
 from replace_etcd.observation.value import MemberEvidence, Observation
 
 NEVER_FORMED = (
-    "No member has found data, so they would form an empty cluster. If etcd did hold data, look for that data first,"
-    " or restore a snapshot (recover --from-snapshot)."
+    "No member has found data, so they would form an empty cluster. That is right only for a new etcd."
+)
+IF_IT_HAD_DATA = (
+    "if etcd did hold data, look for that data instead, or restore a snapshot (recover --from-snapshot)"
 )
 _ELECTION = re.compile(r"\[logterm: (\d+), index: \d+\] sent Msg(?:Pre)?Vote request")
 """The entries of the bootstrap have term 1, and the first leader appends an entry of a higher term."""

@@ -1,5 +1,7 @@
 """The kinds of the core API of which we read only a few fields."""
 
+from datetime import datetime
+
 from replace_etcd.kubernetes.objects.resource import Reference, Resource
 from replace_etcd.kubernetes.objects.view import flag, mapping, one, text
 
@@ -32,3 +34,8 @@ class Event(Resource):
     last_timestamp = text("lastTimestamp")
     event_time = text("eventTime")
     last_observed_time = text("series.lastObservedTime")
+
+    def is_older_than(self, moment: datetime | None) -> bool:
+        """Whether the Event is known to have last occurred before this moment."""
+        seen = self.last_observed_time or self.last_timestamp or self.event_time
+        return bool(seen and moment and datetime.fromisoformat(seen) < moment)

@@ -38,6 +38,12 @@ class Named(View):
     name = text("name")
 
 
+class ReadinessGate(View):
+    """A condition that some controller has to set before the pod is Ready."""
+
+    condition = text("conditionType")
+
+
 class PodTemplate(Resource):
     """A pod's metadata and spec. A function that needs no status takes this view, and so also accepts a `Pod`."""
 
@@ -50,6 +56,9 @@ class PodTemplate(Resource):
     service_account = text("spec.serviceAccountName")
     image_pull_secrets = many(Named, "spec.imagePullSecrets")
     uses_host_network = flag("spec.hostNetwork")
+    grace_seconds = number("spec.terminationGracePeriodSeconds", 30)
+    shares_processes = flag("spec.shareProcessNamespace")
+    readiness_gates = many(ReadinessGate, "spec.readinessGates")
     has_service_links = flag("spec.enableServiceLinks", default=True)
     dns_policy = text("spec.dnsPolicy")
     host_aliases = many(View, "spec.hostAliases")

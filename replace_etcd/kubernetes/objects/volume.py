@@ -48,6 +48,7 @@ class Volume(View):
 
     name = text("name")
     claim_name = text("persistentVolumeClaim.claimName")
+    is_read_only_claim = flag("persistentVolumeClaim.readOnly")
     is_ephemeral = exists("ephemeral")
     is_empty_dir = exists("emptyDir")
     medium = text("emptyDir.medium")

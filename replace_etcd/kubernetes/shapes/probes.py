@@ -22,6 +22,7 @@ _ASKS_FOR_HEALTH = re.compile(r"endpoint\s+health|healthcheck\.sh|/health\b")
 _STOPS_GRPC = re.compile(r"stop.?grpc.?service.?on.?defrag", re.IGNORECASE)
 """The flag, variable or feature gate with which gRPC's health service fails during a defragmentation."""
 _PORT = re.compile(r":(\d+)$")
+_METRICS_URLS = re.compile(r'"listen-metrics-urls": ?\["(.*?)"\]')
 
 
 def needs_quorum(container: Container, name: str) -> bool:
@@ -82,6 +83,24 @@ def ignoring_alarm(container: Container, name: str) -> Object:
 def passes_after_start(container: Container, name: str) -> bool:
     """Whether the probe only connects to the client port, which every member that has started allows."""
     return _port_of(container, container.probe(name).tcp_port) == client_port(container)
+
+
+def asks_open_port(container: Container, probe: Probe, log: str) -> bool:
+    """Whether a probe may reach a member that has started. etcd logs the URLs of its other listeners at its start."""
+    if probe.runs_command:
+        return True
+    port = _port_of(container, probe.http_port or probe.grpc_port or probe.tcp_port)
+    urls = etcd_options(container).stated("listen-client-urls")
+    if port == client_port(container) and (not urls or "$" in urls):
+        return True
+    # The kubelet connects to the pod's address.
+    listeners = " ".join([urls, metrics_urls_in(log)])
+    return re.search(rf"//(?!localhost|127\.|\[::1\])[^/]*:{port}\b", listeners) is not None
+
+
+def metrics_urls_in(log: str) -> str:
+    """Return the value of `--listen-metrics-urls` that etcd has logged at its start."""
+    return " ".join(_METRICS_URLS.findall(log))
 
 
 def can_pass(proved: Container, container: Container, name: str) -> bool:

@@ -450,11 +450,9 @@ def test_only_a_member_that_has_not_started_gets_more_time_from_its_probe(probe,
 )
 def test_probe_that_no_serving_member_has_passed_is_rolled_back(change, words):
     etcd = Installed(livenessProbe={"tcpSocket": {"port": 2381}}).change(**change)
+    log = '{"level":"info","listen-metrics-urls":["http://0.0.0.0:2381"]}\n' + ex.SERVED
     events = [ex.event("Unhealthy", "Liveness probe failed: connect: connection refused"), *KILLED]
-    assert (
-        words
-        in etcd.repair(*[serves() | {"revision": 1}] * 2, crashes(ex.SERVED, events=events)).remedy.action
-    )
+    assert words in etcd.repair(*[serves() | {"revision": 1}] * 2, crashes(log, events=events)).remedy.action
 
 
 def test_member_that_serves_and_is_not_ready_gets_the_output_of_its_probe():

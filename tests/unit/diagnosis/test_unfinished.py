@@ -92,6 +92,7 @@ def test_deletion_leads_to_take_over():
 def test_new_voter_that_its_peers_do_not_reach_keeps_its_pod(is_new):
     logs = Logs(NO_PEERS, recent=NO_PEERS)
     observed = changed(observation(["healthy", "cut off", "healthy"]), "etcd-1", claims=CLAIMS, logs=logs)
+    observed.stateful_set["spec"]["podManagementPolicy"] = "Parallel"
     found = assess(replace(observed, unfinished_replacement=record(new_member_id="b2") if is_new else None))
     failed = found.of("etcd-1")
     assert failed.cause is Cause.NETWORK

@@ -107,8 +107,16 @@ class LacksPod(ScriptedEtcd):
             raise Forbidden(403, "Forbidden", "events")
         failed = "create Pod kube-etcd-1 in StatefulSet kube-etcd failed error"
         return [
-            {"message": f"{failed}: not tonight", "lastTimestamp": "2026-01-01T03:07:00Z"},
-            {"message": f"{failed}: no quota", "lastTimestamp": "2026-01-01T03:01:00Z"},
+            {
+                "reason": "FailedCreate",
+                "message": f"{failed}: not tonight",
+                "lastTimestamp": "2026-01-01T03:07:00Z",
+            },
+            {
+                "reason": "FailedCreate",
+                "message": f"{failed}: no quota",
+                "lastTimestamp": "2026-01-01T03:01:00Z",
+            },
         ]
 
 

@@ -17,6 +17,7 @@ ABOUT_THE_SETUP = ("cli.commands.doctor.", "temporal.replacements.no_worker")
 """The commands of these remedies start a worker or configure Temporal, and so reach no etcd."""
 ONLY_READ = (
     "diagnosis.advice.missing_evidence.",
+    "diagnosis.evidence.readiness._to_read_log",
     "diagnosis.next_action._",
     "diagnosis.next_action.next_action",
     "diagnosis.advice.outside_template.dns_pods",

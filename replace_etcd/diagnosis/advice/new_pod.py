@@ -1,0 +1,86 @@
+"""Advises the deletion of a pod whose fault would end with the pod, if that is known to be harmless. No I/O."""
+
+from replace_etcd.diagnosis.changes.memory import held_back_templates, shortfall_of
+from replace_etcd.diagnosis.changes.untried import would_leave_data
+from replace_etcd.diagnosis.evidence.hooks import has_hook, may_run_harmful_hook
+from replace_etcd.diagnosis.evidence.pod import blocking_taints
+from replace_etcd.diagnosis.evidence.pod_deletion import is_outdated, why_not_deleted
+from replace_etcd.kubernetes import kubectl_commands as kubectl
+from replace_etcd.kubernetes.held_back_pods import held_back
+from replace_etcd.kubernetes.objects import Pod, StatefulSet
+from replace_etcd.kubernetes.ordinals import is_below_partition
+from replace_etcd.models.remedy import Remedy
+from replace_etcd.observation.value import MemberEvidence, Observation
+
+
+def for_network(
+    remedy: Remedy, member: MemberEvidence, _: StatefulSet, observed: Observation | None
+) -> Remedy:
+    """Begin with the deletion of a pod that is cut off."""
+    return deletion_before(remedy, member, observed, "so that it gets a new network interface")
+
+
+def for_port(remedy: Remedy, member: MemberEvidence, _: StatefulSet, observed: Observation | None) -> Remedy:
+    """Begin with the deletion of a pod in whose network namespace another process has etcd's port.
+
+    A sidecar may take that port in every new pod, unless a member serves with the same containers.
+    """
+    own = member.pod or Pod()
+    serving = [observed.member(name).pod or Pod() for name in observed.following] if observed else []
+    if len(own.lasting_containers) > 1 and own.revision not in [pod.revision for pod in serving]:
+        return remedy
+    return deletion_before(remedy, member, observed, "because a new pod has all its ports free")
+
+
+def for_lock(remedy: Remedy, member: MemberEvidence, _: StatefulSet, observed: Observation | None) -> Remedy:
+    """The same for a lock, if a process of the pod can have that lock. A lock from outside would outlast the pod."""
+    pod = member.pod or Pod()
+    volumes = {mount.name for mount in member.own_container.mounts if pod.volume(mount.name).claim_name}
+    others = [each for each in pod.lasting_containers if each.name != member.container]
+    is_shared = any(mount.name in volumes for each in others for mount in each.mounts)
+    if not (is_shared or pod.shares_processes):
+        return remedy
+    return deletion_before(remedy, member, observed, "so that every process in that pod releases its locks")
+
+
+def deletion_before(
+    remedy: Remedy, member: MemberEvidence, observed: Observation | None, purpose: str
+) -> Remedy:
+    """Return the deletion, with the remedy as its alternative; or else the remedy, with the harm of a deletion."""
+    if observed is None or member.pod is None:
+        return remedy
+    if why := why_not_renewed(member, member.pod, observed):
+        return remedy.because(f"do not delete {member.name}, because {why}")
+    command = kubectl.delete_pod(observed.namespace, member.name)
+    deletion = Remedy.of(f"delete pod {member.name}, {purpose}", command)
+    return deletion.otherwise(f"if that does not help, {remedy.action}")
+
+
+def why_not_renewed(member: MemberEvidence, pod: Pod, observed: Observation) -> str:
+    """Return the harm of a deletion; empty if the member keeps its data and its vote, and gets a pod that works."""
+    if member.is_held:
+        return "a replacement holds that pod"
+    if why := why_not_deleted(member, observed):
+        return why
+    # Without a majority, nobody could add a member again.
+    if has_hook(observed.as_stated(pod)) and (may_run_harmful_hook(observed) or not observed.has_majority):
+        return "its preStop hook may remove the member"
+    others = {name: each for name, each in observed.pods.items() if name != member.name}
+    if awaited := held_back(observed.stateful_set, others).get(member.name):
+        return f"the StatefulSet creates no new pod until {awaited} is Ready"
+    if taints := blocking_taints(member):
+        return f"its node has the taint {taints}, and would not take a new pod"
+    return _harm_of_next_template(member, pod, observed)
+
+
+def _harm_of_next_template(member: MemberEvidence, pod: Pod, observed: Observation) -> str:
+    found = observed.stateful_set
+    is_kept_back = is_below_partition(member.name, found, found.update_strategy)
+    revision = found.current_revision if is_kept_back else found.update_revision
+    proved = [observed.pods[name].revision for name in observed.following if name in observed.pods]
+    if revision and revision not in (pod.revision, *proved):
+        return "no member serves with the template of its next pod"
+    if is_outdated(pod, found) and not is_kept_back and would_leave_data(observed, member, []):
+        return "its next pod would look for the data in another place"
+    shortfall = shortfall_of(observed, found.template, *held_back_templates(observed, [member.name]))
+    return "its next pod would have too little memory" if shortfall and not shortfall.is_tolerable else ""
