@@ -71,7 +71,7 @@ def _above(name):
 
 
 CORRECTED = json.loads(Path(__file__).with_name("corrected_summaries.json").read_bytes())
-"""The values of `changed`, `lost` and `approved` that 0.5.0 and 0.6.0 derived wrongly, each with today's value."""
+"""The values of `changed`, `lost`, `approved` and `left` that a release derived wrongly, each with today's value."""
 WITHDRAWN = {"evidence": ["not recorded"], "occasion": "with the data on the volumes"}
 """What the audit of 0.6.0 said of a repair, although the evidence was recorded, and no volume was read."""
 
