@@ -104,7 +104,7 @@ def metrics_urls_in(log: str) -> str:
 
 
 def can_pass(proved: Container, container: Container, name: str) -> bool:
-    """Whether a probe asks what that of the `proved` container asks, apart from a query, or only connects."""
+    """Whether the probe only connects, or sends the request of the `proved` container's probe, apart from a query."""
 
     def request_of(probe: Probe) -> list[object]:
         without_query = probe.http_request | {"path": probe.http_path.partition("?")[0]}
