@@ -134,10 +134,10 @@ def unknown_strategy(stateful_set: StatefulSet) -> str:
     return f"it is not known which pods the updateStrategy {name} deletes, and when"
 
 
-def check_strategy(stateful_set: StatefulSet) -> list[Check]:
+def check_strategy(stateful_set: StatefulSet, then: str = START_AGAIN) -> list[Check]:
     """Return the refusal of an update strategy that is not known."""
     why = unknown_strategy(stateful_set)
-    return [Check.refuse(NAME, why, remedy_to_stop(stateful_set, Rollout([]), START_AGAIN))] if why else []
+    return [Check.refuse(NAME, why, remedy_to_stop(stateful_set, Rollout([]), then))] if why else []
 
 
 def remedy_to_stop(stateful_set: StatefulSet, rollout: Rollout, then: str = "diagnose again") -> Remedy:

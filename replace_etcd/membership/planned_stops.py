@@ -13,7 +13,7 @@ from replace_etcd.diagnosis.changes.untried import (
 )
 from replace_etcd.diagnosis.evidence.pending_changes import edited_template
 from replace_etcd.diagnosis.recovery_checks import check_rollout_before_addition
-from replace_etcd.diagnosis.repair.decision import has_spare_voter
+from replace_etcd.diagnosis.repair.decision import WITHOUT_HOOK, pods_that_may_restart
 from replace_etcd.etcd.quorum import quorum
 from replace_etcd.kubernetes.edits.stateful_set import has_other_revision, pods_of
 from replace_etcd.kubernetes.objects import Pod, StatefulSet
@@ -34,10 +34,6 @@ from replace_etcd.recovery.volumes import in_place
 from replace_etcd.toolbox import Toolbox
 
 CHECK = "start of the members"
-WITHOUT_HOOK = Remedy.of(
-    "put that hook into the pod template, with updateStrategy OnDelete",
-    why="a repair adds a member again only after a hook of the template",
-)
 
 
 async def check_successors(
@@ -148,19 +144,12 @@ async def why_not_all_can_stop(tools: Toolbox, target: RecoveryTarget, *, has_qu
 
 
 def pods_to_restart(target: RecoveryTarget, repair: Repair, outdated: Sequence[str]) -> list[str]:
-    """Return the pods whose members have to come back from a restart.
-
-    Only the compaction shows whether a full database needs a higher quota, and that step cannot be taken back.
-    """
-    changes_template = repair.edits or repair.suspended or repair.suspended_earlier
-    due = {*repair.failed}
-    if repair.together or has_spare_voter(target.voters, repair.down):
-        due |= {*repair.restarted}
-        if repair.rolls_out:
-            due |= {*(target.member_pods if changes_template else outdated)}
-    if repair.space and repair.space.higher_quota:
-        due |= {*target.member_pods}
-    return [pod for pod in target.member_pods if pod in due and pod not in target.pods_known_down]
+    """Return the pods whose members have to come back from a restart."""
+    return [
+        pod
+        for pod in pods_that_may_restart(repair, target.member_pods, outdated)
+        if pod not in target.pods_known_down
+    ]
 
 
 async def _why_repair_fails(tools: Toolbox, target: RecoveryTarget, repair: Repair) -> Failure | None:

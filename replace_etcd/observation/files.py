@@ -129,12 +129,16 @@ async def observe_scripts(tools: Toolbox, observed: Observation, pods: Collectio
 
 
 async def with_hooks(cluster: AdminCluster, observed: Observation, pods: Collection[str]) -> Observation:
-    """Add what each preStop hook of the template runs, unless that has been read."""
-    hooks = dict(observed.hooks)
+    """Add what each preStop hook of the template and of these pods runs, unless that has been read."""
+    hooks, own_hooks = dict(observed.hooks), dict(observed.own_hooks)
     for path, container in containers_with_hook(observed.stateful_set):
         if not isinstance(hooks.get(path), str):
             hooks[path] = await read_hook(cluster, observed, container, pods)
-    return replace(observed, hooks=hooks)
+    for pod in pods:
+        for key, container in observed.hooks_outside_template(pod).items():
+            if key not in own_hooks:
+                own_hooks[key] = await read_hook(cluster, observed, container, [pod])
+    return replace(observed, hooks=hooks, own_hooks=own_hooks)
 
 
 async def read_hook(

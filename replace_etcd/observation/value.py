@@ -376,6 +376,8 @@ class Observation:
     config_maps: ConfigMaps = field(default_factory=ConfigMaps)
     hooks: dict[str, str | FailedRead] = field(default_factory=dict)
     """By the JSON pointer of its `lifecycle`, what each preStop hook runs. A survey reads none."""
+    own_hooks: dict[str, str | FailedRead] = field(default_factory=dict)
+    """The same for the `hooks_outside_template`, by `POD/CONTAINER`."""
     service: Service | Unread | None = NOT_NEEDED
     """The headless Service; None if it does not exist."""
     revisions: list[ControllerRevision] = field(default_factory=list)
@@ -537,6 +539,13 @@ class Observation:
         return as_stated(
             pod, template_of(pod.revision, self.stateful_set, self.revisions), self.container.name
         )
+
+    def hooks_outside_template(self, name: str) -> dict[str, Container]:
+        """Return a pod's containers with a preStop hook of an earlier revision or of admission, by `POD/CONTAINER`."""
+        pod, template = self.pods.get(name), self.stateful_set.template
+        stated = [container.pre_stop for container in template.all_containers]
+        hooked = [each for each in self.as_stated(pod).all_containers if each.pre_stop] if pod else []
+        return {f"{name}/{each.name}": each for each in hooked if each.pre_stop not in stated}
 
     def stated_container(self, member: MemberEvidence) -> Container:
         """Return the member's `own_container` with the probes of its revision."""

@@ -33,6 +33,13 @@ def harm_of_hook(observed: Observation) -> str:
     return next(filter(None, harms), "")
 
 
+def harm_of_own_hook(observed: Observation, pod: str) -> str:
+    """Return the same for the hooks that a pod has, and the template lacks."""
+    hooked = observed.hooks_outside_template(pod).items()
+    harms = (why_hook_may_remove(each, observed.own_hooks.get(key, NOT_READ)) for key, each in hooked)
+    return next(filter(None, harms), "")
+
+
 def may_run_harmful_hook(observed: Observation) -> bool:
     """Whether a hook of the template is harmful, or a pod has another hook, whose script was not read."""
     read = _hooks_in(observed.stateful_set.template)

@@ -50,10 +50,11 @@ from replace_etcd.diagnosis.changes.untried import (
     working_members,
     would_leave_data,
 )
+from replace_etcd.diagnosis.etcd_start import check_force_new_cluster
 from replace_etcd.diagnosis.evidence.case import Case, PodStage
 from replace_etcd.diagnosis.evidence.doubts import doubts_about, has_restarted_lately
 from replace_etcd.diagnosis.evidence.etcd_log import is_etcd_log
-from replace_etcd.diagnosis.evidence.hooks import harm_of_hook
+from replace_etcd.diagnosis.evidence.hooks import harm_of_hook, harm_of_own_hook
 from replace_etcd.diagnosis.evidence.member_state import states_in, unasked
 from replace_etcd.diagnosis.evidence.password import wrong_password
 from replace_etcd.diagnosis.evidence.pending_changes import edited_template
@@ -76,21 +77,28 @@ from replace_etcd.diagnosis.repair.membership import recovery_adds_members, repa
 from replace_etcd.diagnosis.repair.never_formed import has_never_formed, repair_to_form
 from replace_etcd.etcd.quorum import quorum
 from replace_etcd.kubernetes.edits.halted_rollout import former_strategy, is_halted, suspended_in
+from replace_etcd.kubernetes.edits.stateful_set import has_other_revision
 from replace_etcd.kubernetes.shapes import probes
 from replace_etcd.kubernetes.shapes.disaster_recovery import DELETES, VARIABLE
 from replace_etcd.kubernetes.shapes.known_shapes import recognise
 from replace_etcd.kubernetes.shapes.template_edits import applied, differences, setting
 from replace_etcd.models.etcd_diagnosis import Cause
 from replace_etcd.models.in_words import enumerated
+from replace_etcd.models.plan import Check, Verdict
 from replace_etcd.models.remedy import Remedy, joined
 from replace_etcd.models.repair import Edit, Repair
 from replace_etcd.observation.value import MemberEvidence, Observation
+from replace_etcd.runs.situations import remedy_of
 
 Findings = Mapping[str, Finding]
 NOTHING = Repair(sentence="")
 ONLY_THE_OPTION = Remedy.of("turn that variable off until etcd is healthy").because(DELETES, NO_START)
 """Describes a repair that has no cause to cure, and only turns the option off."""
 BY_NO_RUN = "plan the change yourself, because no run can make the change safely"
+WITHOUT_HOOK = Remedy.of(
+    "put that hook into the pod template, with updateStrategy OnDelete",
+    why="a repair adds a member again only after a hook of the template",
+)
 RESTART_SECONDS = 90
 """What the restart of one member may take, with its guard."""
 
@@ -163,6 +171,7 @@ def decide_repair(observed: Observation, findings: Findings) -> RepairAndObstacl
         _dangers_of_defragmentation(observed, repair),
         _obstacles_to(observed, repair),
         _harms_of_pending_change(observed, repair, findings),
+        _harms_of_restarts(observed, repair),
     )
     return repair, next(obstacles, None)
 
@@ -245,6 +254,41 @@ def _harms_of_pending_change(observed: Observation, repair: Repair, findings: Fi
             yield Remedy.of("revert the pod template's data directory or its mount", why=why)
     if not repair.space and is_lowered_below_size(as_changed(observed, repair)):
         yield Remedy.of("revert the pod template's quota, which is below the database's size")
+
+
+def _harms_of_restarts(observed: Observation, repair: Repair) -> Iterator[Remedy]:
+    """Yield an obstacle for each restart after which a member would be outside the cluster."""
+    for check in check_restarts(observed, repair):
+        if check.verdict is Verdict.REFUSE:
+            yield remedy_of(check).because(f"{check.name}: {check.evidence}")
+    outdated = [name for name, pod in observed.pods.items() if has_other_revision(pod, observed.stateful_set)]
+    for pod in pods_that_may_restart(repair, [member.name for member in observed.members], outdated):
+        runs_hook = not repair.hook and pod not in repair.down and observed.member(pod).is_running
+        if runs_hook and (harm := harm_of_own_hook(observed, pod)):
+            yield WITHOUT_HOOK.because(f"the preStop hook of {pod} {harm}").then("diagnose again")
+
+
+def check_restarts(observed: Observation, repair: Repair) -> list[Check]:
+    """Check the options with which the pods of a repair start."""
+    if not (repair.begins_with_restarts or repair.rolls_out):
+        return []
+    return [check_force_new_cluster(replace(as_changed(observed, repair), container=observed.container))]
+
+
+def pods_that_may_restart(repair: Repair, pods: Sequence[str], outdated: Sequence[str]) -> list[str]:
+    """Return those of the members' pods that the repair may restart.
+
+    Only the compaction shows whether a full database needs a higher quota, and that step cannot be taken back.
+    """
+    changes_template = repair.edits or repair.suspended or repair.suspended_earlier
+    due = {*repair.failed}
+    if repair.together or has_spare_voter(len(pods), repair.down):
+        due |= {*repair.restarted}
+        if repair.rolls_out:
+            due |= {*(pods if changes_template else outdated)}
+    if repair.space and repair.space.higher_quota:
+        due |= {*pods}
+    return [pod for pod in pods if pod in due]
 
 
 def _needs_restart_of_working(repair: Repair, working: Sequence[MemberEvidence]) -> bool:

@@ -15,14 +15,12 @@ The repair is stored in the *target*, the plan's data that every step gets. A *c
 `etcdctl` with root's credentials.
 """
 
-from dataclasses import replace
 
 from replace_etcd.diagnosis.advice.combined import advises_repair
 from replace_etcd.diagnosis.causes.table import incident_of
 from replace_etcd.diagnosis.changes.quota import in_mebibytes
-from replace_etcd.diagnosis.etcd_start import check_force_new_cluster
 from replace_etcd.diagnosis.repair.alarms import why_alarm_may_return
-from replace_etcd.diagnosis.repair.decision import as_changed, has_spare_voter, repair_of
+from replace_etcd.diagnosis.repair.decision import check_restarts, has_spare_voter, repair_of
 from replace_etcd.errors import PreconditionFailed
 from replace_etcd.etcd.quorum import quorum
 from replace_etcd.kubernetes.shapes.disaster_recovery import VARIABLE
@@ -119,9 +117,7 @@ def checks_of(observed: Observation, repair: Repair, missing: list[str], setting
     Whether a member may be stopped is checked later, right before each restart.
     """
     checks = [refuse_rights(observed.namespace, observed.name, missing)] if missing else []
-    if repair.begins_with_restarts or repair.rolls_out:
-        edited = replace(as_changed(observed, repair), container=observed.container)
-        checks.append(check_force_new_cluster(edited))
+    checks += check_restarts(observed, repair)
     if repair.space and settings.snapshot_dir is None:
         evidence = "REPLACE_ETCD_SNAPSHOT_DIR is not set, so the history is discarded without a snapshot"
         checks.append(Check.warn(SNAPSHOT, evidence, "set that variable to a directory with free space"))

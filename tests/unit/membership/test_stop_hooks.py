@@ -6,6 +6,7 @@ from dataclasses import replace
 import pytest
 
 from replace_etcd.cluster import POD, CommandResult
+from replace_etcd.diagnosis.evidence.hooks import REMOVES, harm_of_own_hook
 from replace_etcd.errors import CannotStart
 from replace_etcd.kubernetes.held_back_pods import REVISION
 from replace_etcd.membership import stop_guard
@@ -14,6 +15,7 @@ from replace_etcd.membership.stop_rules import Stop
 from replace_etcd.models.repair import Repair, Space
 from replace_etcd.observation.files import with_hooks
 from replace_etcd.observation.observe import read_objects
+from replace_etcd.observation.whole_etcd import read_revisions
 from replace_etcd.preflight.facts import Resumption
 from replace_etcd.preflight.trials.hooks import try_admitted_hook
 from replace_etcd.recovery.repair.state import read_state
@@ -93,6 +95,18 @@ async def test_script_is_read_in_an_image_that_a_policy_has_moved_to_a_mirror():
     cluster.execute = execute
     objects = await read_objects(cluster.tools(), cluster.stateful_set)
     assert await with_hooks(cluster, objects, PODS) == replace(objects, hooks={HOOK_POINTER: "\nsleep 5\n"})
+
+
+async def test_observation_has_the_hooks_that_only_the_pods_have():
+    cluster = under(istio, is_outdated=True, lifecycle=hook("/scripts/stop.sh"))
+
+    async def execute(*_, **__):
+        return CommandResult("etcdctl member remove 1", "", 0)
+
+    cluster.execute = execute
+    observed = await with_hooks(cluster, await read_objects(cluster.tools(), cluster.stateful_set), PODS)
+    observed = replace(observed, revisions=await read_revisions(cluster, cluster.stateful_set))
+    assert [harm_of_own_hook(observed, pod) for pod in PODS] == [REMOVES] * 3
 
 
 async def test_repair_knows_the_probe_behind_the_proxy_of_an_outdated_pod(monkeypatch):
