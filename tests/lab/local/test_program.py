@@ -86,3 +86,15 @@ def test_variables_for_another_temporal_do_not_reach_the_program(tmp_path, monke
     monkeypatch.setenv("TEMPORAL_NAMESPACE", "production")
     monkeypatch.setenv("ASDF_TEMPORAL_VERSION", "1.9.1")
     assert version_of(script(tmp_path, "echo $ASDF_TEMPORAL_VERSION $TEMPORAL_NAMESPACE")) == "1.9.1"
+
+
+@pytest.mark.tier("ci")
+@pytest.mark.needs("namespaces")
+async def test_first_command_with_another_temporal_says_where_the_earlier_runs_are(ann):
+    assert "has changed" not in (await ann.runs("list", "-A")).text
+    await ann.has_no_process()
+    (ann.states[0] / "made-by").write_text("another release")
+    said = (await ann.runs("list", "-A")).text
+    assert "the program `temporal` has changed" in said
+    assert "the audit still has them:\n  kubectl replace-etcd audit list" in said
+    assert "has changed" not in (await ann.runs("list", "-A")).text
