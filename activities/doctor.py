@@ -222,7 +222,9 @@ class DoctorActivities(Activities):
         audit = self._tools.audit
         if isinstance(audit, TriedAuditLog):
             problem = await audit.why_unwritable()
-            remedy = "let the worker write to the audit; Temporal keeps the events of each run for 30 days"
+            remedy = Remedy.of(
+                "let the worker write to the audit", why="Temporal keeps unwritten events for 30 days"
+            )
             yield Check.require("audit", not problem, problem or "events can be appended", remedy)
 
     async def _user_cluster(self, user_cluster: str) -> AsyncIterator[Check]:

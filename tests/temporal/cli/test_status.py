@@ -112,7 +112,7 @@ async def test_worker_that_has_just_stopped_is_named_although_temporal_still_lis
     assert await status.status.__wrapped__(name=request_.user_cluster) == 0
     said = capsys.readouterr().err
     assert f"no worker of the task queue {NOBODY} answers for this run" in said
-    assert "start it again: replace-etcd worker" in said
+    assert "if it has stopped: replace-etcd worker" in said
 
 
 async def test_ended_replacement_shows_its_outcome_without_a_worker(

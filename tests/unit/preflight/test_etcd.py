@@ -539,7 +539,8 @@ async def test_short_hold_limit_requires_certificates_valid_for_one_day() -> Non
 
 async def test_healthy_named_replica_lost_quorum_and_healthy_cluster_are_refused() -> None:
     etcd = ScriptedEtcd()
-    assert "the named replica" in refused(await run_checks(etcd, failed_replica="kube-etcd-2"))
+    for named, said in (("kube-etcd-2", "answers and is healthy"), ("etcd-1", "has no replica etcd-1")):
+        assert said in refused(await run_checks(etcd, failed_replica=named))["the named replica"]
     etcd.members[2].answers = False
     checks = await run_checks(etcd)
     assert "the quorum is lost" in refused(checks)["exactly one failed member"]
