@@ -1,9 +1,7 @@
 """The read-only activity of `doctor`: checks the worker's admin cluster, permissions, settings and access to etcd.
 
-The *admin cluster* is the Kubernetes cluster that hosts etcd, and a *user cluster* is the namespace of one etcd. Each
-check passes, warns or refuses, with its evidence and a remedy. The *vendor* is GKE on-prem. By default, only its etcd
-is replaced by its *runbook*, which drains the node and so needs more permissions. The *janitor* is the scheduled
-workflow that cleans up after terminated runs.
+By default, only the etcd of the *vendor*, GKE on-prem, is replaced by the runbook, which drains the node and so needs
+more permissions.
 """
 
 import os
@@ -184,7 +182,7 @@ class DoctorActivities(Activities):
             yield check
 
     async def _settings(self, user_cluster: str) -> AsyncIterator[Check]:
-        """Check the snapshot directory, and the image of the utility Pod, which empties a failed member's volume."""
+        """Check the snapshot directory, and the image of the utility Pod."""
         settings = self._tools.settings
         if settings.utility_image != type(settings).model_fields["utility_image"].default:
             yield Check.ok("utility image", settings.utility_image)
