@@ -20,11 +20,9 @@ from tests.support.clients.local_mode import hold, person
 from tests.support.lab.kubectl import Kubectl
 from tests.support.product import NAMESPACE
 from tests.support.remedies.diagnosing import diagnosed_when, is_healthy
-from tests.support.repository.documents import ROOT
+from tests.support.repository.documents import ROOT, samples_of
 from tests.support.rights.tenant import tenant_of
 
-SAMPLE = re.compile(r"^```console\n\$ ((?:\\\n|[^\n])*)\n(.*?)^```$", re.MULTILINE | re.DOTALL)
-"""A command continues after a backslash."""
 DIAGNOSE = "kubectl replace-etcd diagnose -n milvus"
 PLAN = "kubectl replace-etcd plan -n milvus"
 START = "kubectl replace-etcd start -n milvus --yes"
@@ -129,11 +127,6 @@ def _folded(line):
     if "  " in line:
         return line
     return textwrap.fill(line, WIDTH, break_long_words=False, break_on_hyphens=False)
-
-
-def samples_of(page):
-    """Return the output that a page shows, by command."""
-    return dict(SAMPLE.findall((ROOT / page).read_text()))
 
 
 def differences(sample, output):

@@ -15,13 +15,13 @@ from tempfile import TemporaryDirectory
 
 from lab.binaries import temporal_program
 from replace_etcd.temporal.replacements import handle
-from tests.lab.docs.samples import as_shown, excerpt, rewrite_pages, samples_of
+from tests.lab.docs.samples import as_shown, excerpt, rewrite_pages
 from tests.lab.ui.incident import GUIDE, incident_tools
 from tests.support.backends.lab import lab_backend, newer_etcd
 from tests.support.lab.kubectl import Kubectl
 from tests.support.product import NAMESPACE, running_product
 from tests.support.replacements.afterwards import BLOCKING
-from tests.support.repository.documents import ROOT
+from tests.support.repository.documents import ROOT, samples_of
 from tests.support.waiting import until
 
 ALERTS, API, AUDIT, CLIENTS = (

@@ -5,8 +5,8 @@ from pathlib import Path
 import pytest
 
 from tests.lab.docs import team_samples
-from tests.lab.docs.samples import PAGES, as_shown, capture, differences, samples_of
-from tests.support.repository.documents import MANUAL, ROOT
+from tests.lab.docs.samples import PAGES, as_shown, capture, differences
+from tests.support.repository.documents import MANUAL, ROOT, samples_of
 
 
 def test_each_sample_has_a_command_that_is_run():

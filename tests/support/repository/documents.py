@@ -8,11 +8,18 @@ PAGES = sorted((ROOT / "docs").rglob("*.md"))
 DOCUMENTS = [*sorted(ROOT.glob("*.md")), *PAGES]
 MANUAL = [ROOT / "README.md", *PAGES]
 CODE_BLOCK = re.compile(r"^```\w*\n(.*?)^```$", re.MULTILINE | re.DOTALL)
+SAMPLE = re.compile(r"^```console\n\$ ((?:\\\n|[^\n])*)\n(.*?)^```$", re.MULTILINE | re.DOTALL)
+"""A command continues after a backslash."""
 
 
 def page(name: str) -> str:
     """Return the text of a page in `docs/`, such as `team/helm`."""
     return (ROOT / "docs" / f"{name}.md").read_text()
+
+
+def samples_of(name: str) -> dict[str, str]:
+    """Return the output that a document shows, by command; `name` is its path in the repository."""
+    return dict(SAMPLE.findall((ROOT / name).read_text()))
 
 
 def name_of(path: Path) -> str:

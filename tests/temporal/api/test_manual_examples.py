@@ -9,9 +9,8 @@ import shlex
 import pytest
 
 from lab.binaries import temporal_program
-from tests.lab.docs.samples import samples_of
 from tests.support.clients.api import standing, working
-from tests.support.repository.documents import CODE_BLOCK, MANUAL, ROOT, page
+from tests.support.repository.documents import CODE_BLOCK, MANUAL, ROOT, page, samples_of
 from tests.support.scripted.holds import waiting
 from tests.support.scripted.scripted_recovery import asked, script_recovery
 
