@@ -4,6 +4,7 @@ The command that is advised accepts the same observation, and every other comman
 """
 
 from collections.abc import Mapping
+from itertools import filterfalse
 
 from replace_etcd.diagnosis.advice.account import ending_with, with_unread
 from replace_etcd.diagnosis.advice.combined import (
@@ -30,6 +31,7 @@ from replace_etcd.diagnosis.changes.memory import (
 )
 from replace_etcd.diagnosis.changes.template_proof import has_unproved_template
 from replace_etcd.diagnosis.evidence.doubts import has_slow_disk, unexplained_slowness
+from replace_etcd.diagnosis.evidence.health import why_unasked
 from replace_etcd.diagnosis.evidence.lost_quorum import may_regain_quorum
 from replace_etcd.diagnosis.evidence.member_state import states_in, unknown_among
 from replace_etcd.diagnosis.evidence.password import untried_password
@@ -72,7 +74,7 @@ from replace_etcd.models.in_words import enumerated
 from replace_etcd.models.plan import NOTHING_TO_REPLACE, Member
 from replace_etcd.models.procedures import InPlace, ReplacementProcedure, Runbook
 from replace_etcd.models.remedy import Remedy, Sentence
-from replace_etcd.observation.value import NO_TEMPLATES, STATUS, Observation
+from replace_etcd.observation.value import NO_TEMPLATES, Observation
 from replace_etcd.runs.situations import remedy_to_let_go
 
 Advice = tuple[ActionKind, Remedy]
@@ -228,8 +230,10 @@ def next_action(  # noqa: PLR0911
         return _after_lost_quorum(incident, diagnosis, remedy)
     if go_on:
         return ActionKind.WAIT, go_on
-    if diagnosis.cure is Cure.REPLACE and (rollback := remedy_to_prove_template(incident)):
-        return ActionKind.REPAIR, rollback
+    if diagnosis.cure is Cure.REPLACE and (
+        first := _to_ask_survivors(observed) or remedy_to_prove_template(incident)
+    ):
+        return ActionKind.REPAIR, first
     if diagnosis.cure is Cure.REPLACE:
         by_learner = procedure.runs_learner_pod and runs_learners(observed)
         return _replacement(incident, diagnosis, which, obstacle, by_learner)
@@ -243,9 +247,22 @@ def next_action(  # noqa: PLR0911
     return _without_failure(observed, diagnosis, which)
 
 
+def _to_ask_survivors(observed: Observation) -> Remedy | None:
+    """Only their answers show that the survivors have a quorum. After a denial, a run asks again as root.
+
+    An overview spares most Ready pods, and gives only a forecast.
+    """
+    errors = why_unasked(observed)
+    is_overview = len(errors) < sum(member.is_only_ready for member in observed.members)
+    if is_overview or not (said := [*filterfalse(denial_in, errors)]):
+        return None
+    ask = remedy_to_ask(said).because("a replacement needs an answer from each of the other members")
+    return _then_diagnose_again(ask, observed)
+
+
 def _without_failure(observed: Observation, diagnosis: EtcdDiagnosis, which: Mapping[str, str]) -> Advice:
     """Nothing is known against a member. Either all have confirmed their health, or some could not be asked."""
-    said = _why_unasked(observed)
+    said = why_unasked(observed)
     is_confirmed = not said and all(status.is_healthy_voter for status in observed.statuses.values())
     if diagnosis.cure is Cure.NONE_NEEDED and is_confirmed:
         return ActionKind.NOTHING, advise(NOTHING_TO_REPLACE)
@@ -357,11 +374,7 @@ def _replacement(
 
 def _is_denied(observed: Observation) -> bool:
     """Whether etcd wants another identity for a status or for the member list."""
-    return any(map(denial_in, (*_why_unasked(observed), str(observed.majority.why_no_members))))
-
-
-def _why_unasked(observed: Observation) -> list[str]:
-    return [fact.why for fact in observed.unread if fact.what == STATUS]
+    return any(map(denial_in, (*why_unasked(observed), str(observed.majority.why_no_members))))
 
 
 def runs_learners(observed: Observation) -> bool:

@@ -15,7 +15,7 @@ from replace_etcd.cluster import POD, STATEFUL_SET, AdminCluster
 from replace_etcd.errors import NotSent, NotYet
 from replace_etcd.etcd.client import EtcdClient
 from replace_etcd.etcd.client_pod import TrialClient
-from replace_etcd.etcd.command_results import CommandOutcome, answer_of
+from replace_etcd.etcd.command_results import CommandOutcome, answer_of, denial_in
 from replace_etcd.etcd.etcdctl import ALARM_LIST, MEMBER_LIST, MemberStatus
 from replace_etcd.etcd.health import read_statuses
 from replace_etcd.etcd.keyspace import compare_data
@@ -312,11 +312,12 @@ async def _compare(
     """Only root may read a hash. The identity that has sufficed for a status may not be the pod's best."""
     place = ReachedBy.of(observed)
     compared = await answer_of(partial(compare_data, etcd, place, statuses))
-    for access in other_identities(observed, etcd.tools.settings) if compared.is_denied else []:
+    is_denied = denial_in(compared.value.why_incomplete) if compared.value else compared.is_denied
+    for access in other_identities(observed, etcd.tools.settings) if is_denied else []:
         as_other = await answer_of(partial(compare_data, etcd, replace(place, etcdctl=access), statuses))
         _raise_if_not_sent([as_other])
         # Any other error may be that of the identity: an image without a shell, or a certificate for peers.
-        if as_other.value or isinstance(as_other.error, NotYet):
+        if as_other.value or (isinstance(as_other.error, NotYet) and not compared.value):
             return as_other
     return compared
 

@@ -7,15 +7,12 @@ and ConfigMaps with which they have started.
 import math
 from datetime import datetime, timedelta
 
-from replace_etcd.diagnosis.advice.outside_template import remedy_to_ask
 from replace_etcd.diagnosis.advice.unknown_members import remedy_for_unknown
-from replace_etcd.diagnosis.evidence.health import why_unasked
 from replace_etcd.diagnosis.evidence.member_state import not_to_stop, states_in, unasked
 from replace_etcd.diagnosis.evidence.pod import seconds_running
 from replace_etcd.diagnosis.evidence.quoting import quoted
 from replace_etcd.diagnosis.incident import ObservedIncident
 from replace_etcd.diagnosis.repair.never_formed import has_no_history
-from replace_etcd.etcd.command_results import denial_in
 from replace_etcd.kubernetes.kubectl_commands import kubectl
 from replace_etcd.models.commands import ours
 from replace_etcd.models.etcd_diagnosis import Cause, Cure
@@ -32,8 +29,6 @@ def what_to_look_at(incident: ObservedIncident) -> Remedy | None:
     """Return the first open question; None if there is none, or if known causes have cost the quorum anyway."""
     observed = incident.observed
     if not observed.has_majority and (look := _unasked(observed) or _unknown_past(observed)):
-        return look
-    if look := _unasked_survivors(observed):
         return look
     to_replace = {
         pod: finding for pod, finding in incident.findings.items() if finding.cause.cure is Cure.REPLACE
@@ -55,14 +50,6 @@ def _unasked(observed: Observation) -> Remedy | None:
     if not (unknown := unasked(not_to_stop(states_in(observed), observed.voters))):
         return None
     remedy = remedy_for_unknown(unknown).because("a Ready member could not be asked, and may serve")
-    return remedy.then("diagnose again", ours("diagnose", user_cluster=observed.namespace))
-
-
-def _unasked_survivors(observed: Observation) -> Remedy | None:
-    """Only their answers show that the survivors have a quorum. After a denial, a run asks again as root."""
-    if not (said := [error for error in why_unasked(observed) if not denial_in(error)]):
-        return None
-    remedy = remedy_to_ask(said).because("a replacement needs an answer from each of the other members")
     return remedy.then("diagnose again", ours("diagnose", user_cluster=observed.namespace))
 
 

@@ -313,9 +313,9 @@ def full_database(incident: ObservedIncident, _: EtcdDiagnosis) -> Explanation |
 
 
 def _survivors(incident: ObservedIncident) -> Statuses:
-    """Return the members of the majority, except those with wrong data."""
+    """Return the members of the majority, except those with other data."""
     following = incident.observed.following if incident.observed.has_majority else {}
-    wrong = [pod for pod, each in incident.findings.items() if each.cause is Cause.DIFFERENT_DATA]
+    wrong = [pod for pod, each in incident.findings.items() if each.cause.has(Trait.OWN_DATA)]
     return {pod: status for pod, status in following.items() if pod not in wrong}
 
 

@@ -166,4 +166,5 @@ async def test_ready_survivors_are_unknown_if_no_exec_works(backend, intercepted
     assert [member.health for member in etcd.members] == ["unknown", "failed", "unknown"]
     assert "kube-etcd-0 and kube-etcd-2 are Ready, but could not be asked" in etcd.summary
     assert "healthy" not in etcd.summary
+    assert etcd.next.commands == [f"replace-etcd diagnose --user-cluster {cluster.namespace}"]
     assert "Wait until the API server" in etcd.next.sentence

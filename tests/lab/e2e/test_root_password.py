@@ -155,7 +155,8 @@ async def test_an_image_without_a_shell_gets_the_password_too(tmp_path):
         await chart.edit(WITHOUT_LIVENESS, *WITHOUT_SCRIPTS, WITHOUT_SHELL, WITHOUT_IDENTITY)
         await chart.lose_password()
         diagnosis = (await product.result(await product.start(dry_run=True))).plan.diagnosis
-        await run_printed(product, diagnosis.next.remedy.commands[0])
+        printed = await run_printed(product, diagnosis.next.remedy.commands[0])
+        assert "0 of 3 voters" not in printed
         assert (await chart.accepts(chart.password), await chart.content()) == (True, content)
 
 
