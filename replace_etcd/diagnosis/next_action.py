@@ -8,6 +8,7 @@ from itertools import filterfalse
 
 from replace_etcd.diagnosis.advice.account import ending_with, with_unread
 from replace_etcd.diagnosis.advice.combined import (
+    DIAGNOSE_AGAIN,
     first_step,
     remedy_to_free_space,
     remedy_to_prove_template,
@@ -44,10 +45,22 @@ from replace_etcd.diagnosis.evidence.unfinished_run import (
 from replace_etcd.diagnosis.incident import ObservedIncident
 from replace_etcd.diagnosis.judge import diagnosis_of
 from replace_etcd.diagnosis.move import with_offer
-from replace_etcd.diagnosis.released_rollout import remedy_to_stop, rollout_in, unknown_strategy
+from replace_etcd.diagnosis.new_member import are_same_peers, why_release_cannot_join
+from replace_etcd.diagnosis.recovery_checks import (
+    check_rollout_before_addition,
+    check_start_of_learners,
+    check_start_of_pods,
+)
+from replace_etcd.diagnosis.released_rollout import (
+    check_strategy,
+    remedy_to_stop,
+    rollout_in,
+    unknown_strategy,
+)
 from replace_etcd.diagnosis.repair.membership import (
     add_by_recovery,
     initial_cluster_of,
+    peer_urls_of,
     recovery_adds_members,
     remedy_to_remove,
     remedy_to_scale_back,
@@ -59,7 +72,7 @@ from replace_etcd.kubernetes.kubectl_commands import kubectl
 from replace_etcd.kubernetes.shapes.data_directory import data_ends_with_pod
 from replace_etcd.kubernetes.shapes.hosted_etcd import is_of_runbook, read_etcd, why_not_in_place
 from replace_etcd.kubernetes.shapes.known_shapes import accepts_learners, recognise
-from replace_etcd.models.commands import Command, ours
+from replace_etcd.models.commands import Command, OurCommand, ours
 from replace_etcd.models.etcd_diagnosis import (
     ActionKind,
     Cause,
@@ -71,11 +84,11 @@ from replace_etcd.models.etcd_diagnosis import (
     Trait,
 )
 from replace_etcd.models.in_words import enumerated
-from replace_etcd.models.plan import NOTHING_TO_REPLACE, Member
+from replace_etcd.models.plan import NOTHING_TO_REPLACE, Member, Verdict
 from replace_etcd.models.procedures import InPlace, ReplacementProcedure, Runbook
 from replace_etcd.models.remedy import Remedy, Sentence
 from replace_etcd.observation.value import NO_TEMPLATES, Observation
-from replace_etcd.runs.situations import remedy_to_let_go
+from replace_etcd.runs.situations import remedy_of, remedy_to_let_go
 
 Advice = tuple[ActionKind, Remedy]
 NO_MEMBER_LIST = (
@@ -116,7 +129,10 @@ def assess(
         # The plan's remedy for an obstacle may end with the return to the update strategy.
         leads_to_plan = remedy.typed_commands == [ours("plan", **which)] and diagnosis.cure is Cure.REPLACE
         run = ActionKind.REPLACE if leads_to_plan else kind
-        if (changes_members or leads_to_plan) and (before := _edit_before(run, incident, procedure, which)):
+        before = _refusal_of_recover(kind, remedy, incident)
+        if changes_members or leads_to_plan:
+            before = before or _edit_before(run, incident, procedure, which)
+        if before:
             why, remedy = before
             kind, diagnosis = ActionKind.REPAIR, ending_with(diagnosis, f"But {why}.")
         elif run in (ActionKind.REPLACE, ActionKind.ADD_MEMBERS) or continuation(observed):
@@ -127,6 +143,29 @@ def assess(
     if not has_other_advice and (look := _look_before(action, incident)):
         return diagnosis.model_copy(update={"next": look, "postponed": action})
     return diagnosis.model_copy(update={"next": action})
+
+
+def _refusal_of_recover(
+    kind: ActionKind, remedy: Remedy, incident: ObservedIncident
+) -> tuple[str, Remedy] | None:
+    """Return why the `recover` of this advice would refuse, and the remedy of that refusal."""
+    observed = incident.observed
+    if not any(isinstance(each, OurCommand) and each.name == "recover" for each in remedy.typed_commands):
+        return None
+    checks = check_strategy(observed.stateful_set, DIAGNOSE_AGAIN)
+    if kind is ActionKind.ADD_MEMBERS:
+        checks += check_rollout_before_addition(incident, DIAGNOSE_AGAIN)
+    if kind in (ActionKind.ADD_MEMBERS, ActionKind.RESTORE) and observed.container:
+        checks += check_start_of_pods(observed, may_restore=True)
+    if kind is ActionKind.ADD_MEMBERS and observed.container:
+        checks += check_start_of_learners(observed)
+    refusal = next((check for check in checks if check.verdict is Verdict.REFUSE), None)
+    if refusal is None:
+        return None
+    first = remedy_of(refusal)
+    goes_on = any(step.text == DIAGNOSE_AGAIN for step in first.advice.steps)
+    about = f"{refusal.name}: " if refusal.name.startswith("--") else ""
+    return f"{about}{refusal.evidence}", first if goes_on else first.then(DIAGNOSE_AGAIN)
 
 
 def _edit_before(
@@ -140,7 +179,7 @@ def _edit_before(
         pods = map(observed.as_started, observed.pods.values())
         if shape.is_reconciled or any(data_ends_with_pod(pod, observed.container.name) for pod in pods):
             return None  # the members keep their pods
-    if not shape.is_reconciled and (why := _why_to_halt(kind, incident, procedure)):
+    if kind is ActionKind.REPLACE and not shape.is_reconciled and (why := _why_to_halt(incident, procedure)):
         return why, remedy_to_stop(stateful_set, rollout_in(incident))
     successors = [stateful_set.template]
     if kind is ActionKind.REPLACE and procedure.runs_learner_pod:
@@ -156,12 +195,10 @@ def _edit_before(
     return shortfall.evidence, remedy_to_raise(observed, shortfall)
 
 
-def _why_to_halt(kind: ActionKind, incident: ObservedIncident, procedure: ReplacementProcedure) -> str:
-    """A restore renews every pod, and the runbook halts a rollout itself."""
-    unknown, rollout = unknown_strategy(incident.observed.stateful_set), rollout_in(incident)
-    if unknown or kind is ActionKind.RESTORE:
-        return unknown
-    return rollout.harm if kind is ActionKind.REPLACE and procedure.uses_template else rollout.danger
+def _why_to_halt(incident: ObservedIncident, procedure: ReplacementProcedure) -> str:
+    """The runbook halts a rollout itself."""
+    unknown = unknown_strategy(incident.observed.stateful_set)
+    return unknown or rollout_in(incident).why_to_halt(run_halts=procedure.uses_template)
 
 
 def _with_rollout(
@@ -359,9 +396,12 @@ def _replacement(
     if listed and len(failed) > 1 and (of_several := _several(observed, diagnosis, leaving, obstacle)):
         return of_several
     pod = next((pod for pod in failed if leaving and belongs_to(leaving[0], pod)), failed[0])
-    stated = {name for name, _ in initial_cluster_of(observed, pod)}
-    if listed and stated and not by_learner and len(stated) != len(staying) + 1:
+    if listed and not by_learner and not _is_named_by_initial_cluster(observed, pod, listed):
         obstacle = obstacle or f"--initial-cluster does not name the members that {pod} would join"
+    obstacle = obstacle or why_release_cannot_join(observed.container, observed.pods, survivors)
+    is_listed = any(belongs_to(member, pod) for member in leaving)
+    if is_listed and recognise(observed.stateful_set, observed.container)[0].is_reconciled:
+        obstacle = obstacle or rollout_in(incident).under_controller
     if has_unproved_template(observed, incident.findings, pod):
         obstacle = obstacle or "no member has run with the pod template"
     if obstacle or (not listed and len(failed) > 1):
@@ -370,6 +410,15 @@ def _replacement(
         needs_root = _is_denied(observed) and not obstacle
         return ActionKind.REPAIR, _as_root(observed, NO_MEMBER_LIST, which) if needs_root else by_plan
     return ActionKind.REPLACE, advise(f"replace {pod}", ours("start", **which))
+
+
+def _is_named_by_initial_cluster(observed: Observation, pod: str, listed: list[Member]) -> bool:
+    """Whether the pod's `--initial-cluster` has the members that are listed once it is added, or cannot be read."""
+    urls = [url for member in listed for url in member.peer_urls]
+    if not any(belongs_to(member, pod) for member in listed):
+        urls += peer_urls_of(observed, pod, observed.option_of(pod, "name") or pod, listed)
+    given = [url for _, url in initial_cluster_of(observed, pod)]
+    return not given or are_same_peers(given, urls)
 
 
 def _is_denied(observed: Observation) -> bool:
