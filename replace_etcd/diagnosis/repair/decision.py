@@ -260,7 +260,7 @@ def _harms_of_restarts(observed: Observation, repair: Repair) -> Iterator[Remedy
     """Yield an obstacle for each restart after which a member would be outside the cluster."""
     for check in check_restarts(observed, repair):
         if check.verdict is Verdict.REFUSE:
-            yield remedy_of(check).because(f"{check.name}: {check.evidence}")
+            yield remedy_of(check).because(f"a new pod would start with {check.name}", check.evidence)
     outdated = [name for name, pod in observed.pods.items() if has_other_revision(pod, observed.stateful_set)]
     for pod in pods_that_may_restart(repair, [member.name for member in observed.members], outdated):
         runs_hook = not repair.hook and pod not in repair.down and observed.member(pod).is_running

@@ -103,10 +103,7 @@ def addition():
 @pytest.mark.parametrize(
     ("made", "edit", "words"),
     [
-        *(
-            (made, forced, "--force-new-cluster: container etcd has it")
-            for made in (repair, restore, addition)
-        ),
+        *((made, forced, "etcd has it in args") for made in (repair, restore, addition)),
         *((made, unknown_strategy, "updateStrategy Recreate") for made in (repair, restore, addition)),
         *((made, partition, "stands at a partition") for made in (restore, addition)),
         (addition, script_changes_members, "init container join runs `member add`"),
