@@ -61,6 +61,7 @@ def mutate(name, collected):
     """Print the figures of one decision and its problems, and return those problems."""
     decision = DECISIONS[name]
     tests = [test for test in collected if test.path.relative_to(UNIT).as_posix() in decision.tests]
+    tests = [test for test in tests if any(text in test.nodeid for text in decision.cases)]
     called = {test: code_run_by(test) for test in tests if passes(test)}
     made, survivors = 0, []
     for module, pattern in decision.functions.items():

@@ -6,11 +6,16 @@ from dataclasses import dataclass
 @dataclass(frozen=True)
 class Decision:
     functions: dict[str, str]
-    """By module of `replace_etcd`, a pattern for the names of its functions and methods."""
+    """By module of `replace_etcd`, `activities` or `workflows`, patterns for the names of its functions and methods."""
     tests: list[str]
     """The files below `tests/unit`. They run without `conftest.py`."""
     has_requests: bool = False
     """Whether the modules' coroutines only send requests to the cluster, and so are not mutated."""
+    cases: tuple[str, ...] = ("",)
+    """Only the tests whose IDs contain one of these texts are run."""
+
+
+TRANSCRIPTS = ["wiring/test_transcripts.py"]
 
 
 DECISIONS = {
@@ -43,5 +48,42 @@ DECISIONS = {
     "sample": Decision(
         {"etcd.sample.comparison": "*", "etcd.sample.differences": "*"},
         ["etcd/test_sample.py", "etcd/test_sample_verdict.py"],
+    ),
+    "restoring": Decision(
+        {
+            "activities.pod_disruption_budget": "restore_* _may_lack_a_voter _recorded",
+            "activities.stateful_set": "restore_flag_and_strategy _restore_*",
+        },
+        TRANSCRIPTS,
+        cases=("[restore_",),
+    ),
+    "removing": Decision(
+        {
+            "activities.etcd_members": "remove_member _accept_* _must_* _check_* _send_* _is_first_* _phase_* _not_*"
+        },
+        TRANSCRIPTS,
+        cases=("[remove_member:",),
+    ),
+    "wiping": Decision(
+        {"activities.data_directory": "clean_data_directory *must_* _beginning_of_log"},
+        TRANSCRIPTS,
+        cases=("[clean_data_directory:",),
+    ),
+    "approving": Decision(
+        {
+            "workflows.replacement.approval": "why_not_covered _placed_like",
+            "workflows.replacement.planning": "wait_for_approval follow_approval_policy plan_again",
+            "workflows.recovery.confirmation": "confirm_plan",
+            "workflows.recover_etcd": "_is_still_approved _wait_for_approval",
+            "activities.recovery_plan": "confirm_recovery_plan _refusals _against_* _is_advised_* _has_quorum_*",
+        },
+        TRANSCRIPTS,
+        cases=(
+            "[approval:",
+            "[confirm_recovery_plan:",
+            "[restore: ",
+            "[add_members: the",
+            "during that wait",
+        ),
     ),
 }

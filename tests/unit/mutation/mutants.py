@@ -1,6 +1,7 @@
 """Finds the functions of a decision, puts a mutant in a function's place, and judges the survivors."""
 
 import inspect
+import re
 from collections import Counter
 from contextlib import contextmanager
 from dataclasses import dataclass
@@ -15,21 +16,24 @@ BEHAVIOUR = ("__code__", "__defaults__", "__kwdefaults__")
 
 def functions_of(module_name, pattern):
     """Return the functions, methods and properties that are written in a module, and whose names match."""
-    module = import_module(f"replace_etcd.{module_name}")
+    is_wiring = module_name.startswith(("activities.", "workflows."))
+    module = import_module(module_name if is_wiring else f"replace_etcd.{module_name}")
     scopes = [module, *filter(inspect.isclass, vars(module).values())]
     values = [value for scope in scopes for value in vars(scope).values()]
     unwrapped = [value.fget if isinstance(value, property) else value for value in values]
     return [
         function
-        for function in filter(inspect.isfunction, unwrapped)
-        if function.__code__.co_filename == module.__file__ and fnmatch(function.__name__, pattern)
+        for function in map(inspect.unwrap, filter(inspect.isfunction, unwrapped))
+        if function.__code__.co_filename == module.__file__
+        and any(fnmatch(function.__name__, each) for each in pattern.split())
     ]
 
 
 @cache
 def source_of(function):
     """mutmut would skip a function with a decorator."""
-    return dedent(inspect.getsource(function)).removeprefix("@property\n")
+    source = dedent(inspect.getsource(function))
+    return source[re.search("^(async )?def ", source, re.MULTILINE).start() :]
 
 
 @dataclass(frozen=True)
