@@ -227,7 +227,7 @@ class OldDataActivities(Activities):
         gone = [KeptDirectory(pod=target.replica, path=f"{OLD_DATA}{target.member_id}")]
         if answer.exit_code == NOT_FOUND:
             return LeftInPlace(
-                note=f"there is no {old_data_on_volume(target)}", typed_is_idle=True, no_longer_kept=gone
+                note=f"there is no {old_data_on_volume(target)}", is_idle=True, no_longer_kept=gone
             )
         if answer.exit_code != 0:
             return _not_deleted(target, why_not_wiped(answer))

@@ -76,7 +76,7 @@ class DeadNodeActivities(Activities):
             await self._must_still_be_down(target)
             node = await guarded_patch(self._tools, attempt, NODE, target.node, None, change=decide)
         if node is None:
-            return StepResult(note=f"nothing to do: {target.node} was deleted", typed_is_idle=True)
+            return StepResult(note=f"nothing to do: {target.node} was deleted", is_idle=True)
         if target.user_cluster not in taint_holders(node):
             return StepResult(note=f"somebody else has set the taint {KEY}, which stays")
         return StepResult(note=f"{target.node} has the taint {KEY} until {target.replica} has started")

@@ -295,7 +295,7 @@ def _summary(objects: ExaminedObjects, etcd: HostedEtcd | None) -> Check:
     why_not = etcd.why_not if etcd else ""
     if refusals:
         first = refusals[0]
-        return Check.refuse("etcd", why_not or first.statements, first.typed_remedy or first.remedy)
+        return Check.refuse("etcd", why_not or first.statements, first.detailed_remedy or first.remedy)
     if why_not:
         return Check.of("etcd", Verdict.REFUSE, why_not, SEE_PLAN)
     joins = "which adds a new member by itself"

@@ -279,7 +279,7 @@ class EtcdMemberActivities(Activities):
             # Read the alarms last, so that an alarm raised in the meantime is not disarmed unchecked.
             alarms = await self._survivors.alarms(target)
             if not alarms:
-                return StepResult(note="no alarm is active", typed_is_idle=True)
+                return StepResult(note="no alarm is active", is_idle=True)
             if not all(
                 alarm.goes_with_failed_member(listed, is_proved_wrong=target.is_proved_wrong)
                 for alarm in alarms

@@ -152,7 +152,7 @@ class InPlaceActivities(Activities):
         async with fenced(self._tools, input, defer=True) as attempt:
             learner = self._learner(attempt, target)
             if input.only_if_begun and (await learner.runs() or not await self._has_new_voter(target)):
-                return StepResult(note="no hand-over has begun, so nothing changes", typed_is_idle=True)
+                return StepResult(note="no hand-over has begun, so nothing changes", is_idle=True)
             creation = await hand_over(learner)
         return StepResult(note=str(creation))
 

@@ -161,8 +161,8 @@ class JanitorActivities(Activities):
             furthest=record.furthest,
             previous_run_ids=record.previous_run_ids,
             note=str(state or ""),
-            typed_excerpt=excerpt_of(state or ""),
-            typed_failure=state,
+            excerpt=excerpt_of(state or ""),
+            failure=state,
         )
 
     @step(

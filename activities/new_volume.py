@@ -120,7 +120,7 @@ class NewVolumeActivities(Activities):
             freed = await NextVolume(self._tools, attempt, input.target).discard()
         return StepResult(
             note=f"PersistentVolume {', '.join(freed)} is free again" if freed else "",
-            typed_is_idle=not freed,
+            is_idle=not freed,
         )
 
     @step(
@@ -135,7 +135,7 @@ class NewVolumeActivities(Activities):
             await self._survivors.must_be_healthy(target)
             status = await self._survivors.status_by_any(target)
             if status.leader_id != target.member_id:
-                return StepResult(note=f"{target.replica} is not the leader", typed_is_idle=True)
+                return StepResult(note=f"{target.replica} is not the leader", is_idle=True)
             await attempt.check_before_change()
             answer = await self._survivors.run(target, target.replica, ["move-leader", status.member_id])
             output_of("etcdctl move-leader", answer)

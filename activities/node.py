@@ -179,7 +179,7 @@ class NodeActivities(Activities):
             _, note = await self._patch(attempt, input.target, change, may_be_gone=True)
             is_continued = input.fence.continues_earlier_run
             others = await self._release_others(attempt, input.target) if is_continued else []
-        return StepResult(note=as_line(note, *others), typed_is_idle=not (was_holder or others))
+        return StepResult(note=as_line(note, *others), is_idle=not (was_holder or others))
 
     @step(
         "let survivors start on {target.node}",
@@ -269,7 +269,7 @@ class NodeActivities(Activities):
             elif not eviction.admitted:
                 raise ClusterError(eviction.status, "TooManyRequests", eviction.reason)
         if eviction.gone:
-            return StepResult(note="the pod was gone already", typed_is_idle=True)
+            return StepResult(note="the pod was gone already", is_idle=True)
         return StepResult(note=f"pod {target.replica}, uid {target.pod_uid}")
 
     async def _check_before_eviction(self, input: EvictionInput, began: float) -> None:
@@ -326,7 +326,7 @@ class NodeActivities(Activities):
         async with fenced(self._tools, input, defer=True) as attempt:
             drain = Drain(self._tools, input, attempt)
             evicted = await drain.run()
-        return StepResult(note=f"evicted: {', '.join(evicted) or 'none'}", typed_is_idle=not evicted)
+        return StepResult(note=f"evicted: {', '.join(evicted) or 'none'}", is_idle=not evicted)
 
     @step(
         "wait until {target.replica} has terminated",

@@ -104,7 +104,7 @@ class PodDisruptionBudgetActivities(Activities):
             await attempt.end()
         return BudgetDeleted(
             note="" if deleted else "there is no PodDisruptionBudget",
-            typed_is_idle=not deleted,
+            is_idle=not deleted,
             seen_to_fail_at=seen,
         )
 
@@ -153,7 +153,7 @@ class PodDisruptionBudgetActivities(Activities):
         """
         async with fenced(self._tools, input, defer=input.backup.manifest is not None) as attempt:
             if attempt.namespace_is_gone:
-                return LeftInPlace(note="nothing to do: the namespace was deleted", typed_is_idle=True)
+                return LeftInPlace(note="nothing to do: the namespace was deleted", is_idle=True)
             manifest = input.backup.manifest or await self._recorded(input, attempt)
             if await self._may_lack_a_voter(input.target, attempt):
                 backup = Backup(manifest=manifest)

@@ -63,7 +63,7 @@ class RecordActivities(Activities):
         """
         etcd = await self._survivors.health_now(input.target)
         await _close(self._tools, input, input.outcome)
-        return StepResult(note=input.reason, typed_excerpt=input.typed_excerpt, etcd=etcd)
+        return StepResult(note=input.reason, excerpt=input.excerpt, etcd=etcd)
 
     @step(
         "delete the record of {target.user_cluster}",
@@ -115,10 +115,10 @@ class RecoveryRecordActivities(RecoveryActivities):
             await _close(self._tools, input, input.outcome)
         else:
             async with fenced(self._tools, input) as attempt:
-                await attempt.write_down(reason=input.reason, typed_excerpt=input.typed_excerpt)
+                await attempt.write_down(reason=input.reason, excerpt=input.excerpt)
         return StepResult(
             note=input.reason,
-            typed_excerpt=input.typed_excerpt,
+            excerpt=input.excerpt,
             etcd=await self._survivors.health_now(input.target),
         )
 
@@ -175,7 +175,7 @@ async def _close(tools: Toolbox, input: ClosingInput | ReasonInput, outcome: Out
             record,
             outcome=outcome,
             reason=input.reason,
-            typed_excerpt=input.typed_excerpt,
+            excerpt=input.excerpt,
             until=now,
             updated_at=now,
         )

@@ -449,7 +449,7 @@ class RecoveryDataActivities(RecoveryActivities):
                 # A later run decides by `furthest` whether to roll back.
                 await attempt.write_down(phase=Phase.STOPPING, furthest=Phase.STOPPING)
         return SwitchedVolumes(
-            pods=pods, unprepared=unprepared, note=", ".join(pods) or "there is none", typed_is_idle=not pods
+            pods=pods, unprepared=unprepared, note=", ".join(pods) or "there is none", is_idle=not pods
         )
 
     @step(

@@ -96,7 +96,7 @@ class RecoveryHeldBackActivities(RecoveryActivities):
             await restore_headless_service(self._tools, attempt, input.target)
         return StepResult(
             note=input.target.service_to_widen or "it was not changed",
-            typed_is_idle=not input.target.service_to_widen,
+            is_idle=not input.target.service_to_widen,
         )
 
     async def _create(self, attempt: Attempt, target: RecoveryTarget, *pods: str) -> None:

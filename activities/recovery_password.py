@@ -298,7 +298,7 @@ class RecoveryPasswordActivities(_PasswordActivities):
         return LeftInPlace.of(
             *filter(None, left),
             note=", ".join(restarted) or "there is none",
-            typed_is_idle=not (restarted or any(left)),
+            is_idle=not (restarted or any(left)),
         )
 
     @step(

@@ -391,7 +391,7 @@ class RecoveryConfirmationActivities(RecoveryActivities):
             examined = await self._repairs.examine_repair(input)
             now, checks = examined.target, [*checks, *examined.checks]
         # A check may be about one impact, such as a stop of all members, and then counts only with that impact.
-        applying = [check for check in checks if check.typed_impact in ("", *input.impacts)]
+        applying = [check for check in checks if check.impact in ("", *input.impacts)]
         if refusals := [check for check in applying if check.verdict is Verdict.REFUSE]:
             return refusals
         assert plan and now  # noqa: S101, PT018 - only a refused plan has no target

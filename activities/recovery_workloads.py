@@ -90,7 +90,7 @@ class RecoveryWorkloadActivities(RecoveryActivities):
         stopped = ", ".join(map(str, input.target.clients)) or "none was found"
         return StepResult(
             note=f"{stopped}; still terminating: {still}" if still else stopped,
-            typed_is_idle=not input.target.clients,
+            is_idle=not input.target.clients,
         )
 
     @step("start etcd's clients", start_to_close_timeout=timedelta(minutes=2), restores=True, priority=FIRST)
@@ -104,7 +104,7 @@ class RecoveryWorkloadActivities(RecoveryActivities):
             await restore_headless_service(self._tools, attempt, input.target)
         return StepResult(
             note=", ".join(map(str, input.target.clients)),
-            typed_is_idle=not (input.target.clients or input.target.service_to_widen),
+            is_idle=not (input.target.clients or input.target.service_to_widen),
         )
 
     @step(
@@ -164,7 +164,7 @@ class RecoveryWorkloadActivities(RecoveryActivities):
                 raise NotYet(f"{target.stateful_set} has created another pod meanwhile")
         return StepResult(
             note=", ".join(pod.name for pod in pods),
-            typed_is_idle=not pods and input.fence.phase is Phase.SWITCHING,
+            is_idle=not pods and input.fence.phase is Phase.SWITCHING,
         )
 
     @step(
@@ -261,9 +261,7 @@ class RecoveryWorkloadActivities(RecoveryActivities):
             pods += await cluster.find(POD, target.user_cluster, labels=f"{trial_pod.LABEL}=template")
             pods = [pod for pod in pods if pod.name != input.spared]
             await gather(*(lifecycle.delete(self._tools, attempt, pod, grace=0) for pod in pods))
-        return StepResult(
-            note=", ".join(pod.name for pod in pods) or "there was none", typed_is_idle=not pods
-        )
+        return StepResult(note=", ".join(pod.name for pod in pods) or "there was none", is_idle=not pods)
 
     async def _stop_client(self, attempt: Attempt, client: Client, off: set[str]) -> list[str]:
         """Return the pods that have not ended in time. No kubelet would report that for the nodes that are `off`."""
@@ -291,7 +289,7 @@ class RecoveryWorkloadActivities(RecoveryActivities):
 
     async def _must_still_be_lost(self, lost: LostNode) -> None:
         """Raise if the node is Ready, or has renewed its Lease since the plan."""
-        if lost.typed_volume:  # no node is known, only a PersistentVolume that no node can use
+        if lost.volume:  # no node is known, only a PersistentVolume that no node can use
             return
         node = await self._tools.cluster.get(NODE, lost.name)
         lease = await self._tools.cluster.get(LEASE, lost.name, NODE_LEASES) or Lease()

@@ -96,7 +96,7 @@ class RepairRestartActivities(RecoveryActivities):
                 repair, state, target.voters, input.stale, uncured
             ),
             note=", ".join(deleted) or "there is none",
-            typed_is_idle=not deleted,
+            is_idle=not deleted,
         )
 
     @step(

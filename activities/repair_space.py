@@ -145,7 +145,7 @@ class RepairSpaceActivities(RecoveryActivities):
             skipped, size = partial(Defragmented, pod=pod, size=status.db_size), bytes_to_copy(status)
             if frees_little(status, space_in(target).quota):
                 in_use = f"{in_mebibytes(size)} of {in_mebibytes(status.db_size)} are in use"
-                return skipped(is_needless=True, note=f"skipped: {in_use}", typed_is_idle=True)
+                return skipped(is_needless=True, note=f"skipped: {in_use}", is_idle=True)
             disk = await self._disk_of(attempt, target, pod)
             if why_not := await disk.why_no_room(size):
                 return skipped(why_not=why_not, note=f"skipped: {why_not}")

@@ -126,7 +126,7 @@ class RepairTemplateActivities(RecoveryActivities):
             try:
                 state = await read_state(tools, target)
             except PreconditionFailed:
-                return Resumed(note="nothing to do: the StatefulSet was deleted", typed_is_idle=True)
+                return Resumed(note="nothing to do: the StatefulSet was deleted", is_idle=True)
             # Add an annotation and remove it again, only to change the resourceVersion.
             for change in (lambda found: [touch(found)] if found else [], untouch):
                 await guarded_patch(tools, attempt, *_address_of(target), change=change)

@@ -74,9 +74,7 @@ class RestartActivities(Activities):
             stateful_set = await read_stateful_set(self._tools, target)
             if flag_of(stateful_set, target) == target.flag.existing:
                 await release_node(self._tools, attempt, target)
-                return LeftInPlace(
-                    note=f"{target.joining.why_no_restart}: nothing to restart", typed_is_idle=True
-                )
+                return LeftInPlace(note=f"{target.joining.why_no_restart}: nothing to restart", is_idle=True)
             if not target.data_volume.follows_replica:  # an earlier attempt may have ended during the restart
                 # Remove the node selector that such a restart puts into the template.
                 await unpin_when_created(self._tools, attempt, target)
@@ -113,7 +111,7 @@ class RestartActivities(Activities):
             for pod in kept
         ]
         return LeftInPlace.of(
-            *left, note=f"restarted: {', '.join(restarted) or 'none'}", typed_is_idle=not (restarted or left)
+            *left, note=f"restarted: {', '.join(restarted) or 'none'}", is_idle=not (restarted or left)
         )
 
     async def _restart_beside_survivors(
@@ -153,21 +151,21 @@ class RestartActivities(Activities):
         """
         target = input.target
         if target.flag.existing == target.flag.original:
-            return LeftInPlace(note="the flag was existing before", typed_is_idle=True)
+            return LeftInPlace(note="the flag was existing before", is_idle=True)
         if not target.data_volume.follows_replica:
             return LeftInPlace(
                 note=f"nothing to do: a pod with {target.data_volume} stays while its member is listed",
-                typed_is_idle=True,
+                is_idle=True,
             )
         async with fenced(self._tools, input) as attempt:
             try:
                 stateful_set = await read_stateful_set(self._tools, target)
             except PreconditionFailed:
-                return LeftInPlace(note="nothing to do: the StatefulSet was deleted", typed_is_idle=True)
+                return LeftInPlace(note="nothing to do: the StatefulSet was deleted", is_idle=True)
             done = await self._replace(attempt, target, stateful_set)
             serving = await self._template.restore_strategy(attempt, target)
-        left = [*done.typed_left, *([Failure(cause=on_delete_stays(serving))] if serving else [])]
-        return LeftInPlace.of(*left, note=done.note, typed_is_idle=done.typed_is_idle and not left)
+        left = [*done.leftovers, *([Failure(cause=on_delete_stays(serving))] if serving else [])]
+        return LeftInPlace.of(*left, note=done.note, is_idle=done.is_idle and not left)
 
     async def _replace(
         self, attempt: Attempt, target: ReplacementTarget, stateful_set: StatefulSet
@@ -175,11 +173,11 @@ class RestartActivities(Activities):
         """Delete the pod if it has `existing`, and if the StatefulSet would re-create it with the original flag."""
         if not _would_recreate_pod(stateful_set, target):
             return LeftInPlace(
-                note="nothing to do: the StatefulSet would not re-create the pod", typed_is_idle=True
+                note="nothing to do: the StatefulSet would not re-create the pod", is_idle=True
             )
         pod = await self._tools.cluster.get(POD, target.replica, target.user_cluster)
         if pod is not None and flag_in_pod(pod, target) != target.flag.existing:
-            return LeftInPlace(note="the pod has the original flag", typed_is_idle=True)
+            return LeftInPlace(note="the pod has the original flag", is_idle=True)
         if (flag := flag_of(stateful_set, target)) != target.flag.original:
             why = f"{target.replica} is not replaced: the new pod would have {flag}, which somebody else has set"
             return LeftInPlace.of(why, note=why)

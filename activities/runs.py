@@ -155,6 +155,6 @@ class ReplacementRunActivities:
         # An outcome that only a newer release knows counts as the worst outcome.
         outcome = ending.result.outcome_to_act_on if ending.result else ending.outcome
         # The changes that the replacement has left in the cluster, as structured values.
-        left = ending.result.typed_left if ending.result else []
+        left = ending.result.leftovers if ending.result else []
         reason = ending.result.quoted_in(ending.reason) if ending.result else ending.reason
-        return ReplacementEnded(outcome=outcome or Outcome.REFUSED, typed_left=left, **reason_fields(reason))
+        return ReplacementEnded(outcome=outcome or Outcome.REFUSED, leftovers=left, **reason_fields(reason))

@@ -86,7 +86,7 @@ class StatefulSetActivities(Activities):
             await self._template.edit(attempt, target, restoring, waits=False)
         is_new_again = target.joining.edits_flag and target.flag.original.rpartition("=")[2] == "new"
         words = "putting --initial-cluster-state back to new" if is_new_again else ""
-        return StepResult(note=target.joining.describe_restored_flag(target.flag), typed_words=words)
+        return StepResult(note=target.joining.describe_restored_flag(target.flag), what_was_done=words)
 
     @step(
         lambda input: f"restore updateStrategy {UpdateStrategy(input.target.update_strategy).type}",
@@ -184,7 +184,7 @@ class GuardActivities(Activities):
     async def note_hold(self, input: HoldInput) -> StepResult:
         """Write the reason for the hold into the record. Idempotent: a retry writes the same text."""
         async with fenced(self._tools, input) as attempt:
-            await attempt.write_down(reason=input.reason, typed_excerpt=input.typed_excerpt)
+            await attempt.write_down(reason=input.reason, excerpt=input.excerpt)
         return StepResult(etcd=await self._survivors.health_now(input.target))
 
     @step(

@@ -80,7 +80,7 @@ class VerificationActivities(Activities):
             else f"{target.voters} started voters"
         )
         note = f"{voters}, {health.comparison}, nothing left behind"
-        etcd = changed(etcd, typed_writes=writes.POSSIBLE)
+        etcd = changed(etcd, writes=writes.POSSIBLE)
         loss, doubt = await absence_on_worker(input.snapshot)
         return MembersSeen(
             members=health.members or [], note=note, etcd=etcd, snapshot_loss=loss, snapshot_doubt=doubt

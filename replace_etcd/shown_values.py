@@ -47,7 +47,7 @@ class Account:
 def account_of(told: Situation) -> Account:
     """Return the account of a run that waits or has ended."""
     told = stored_kept_data.with_quiet_kept_data(told)
-    if failure := told.typed_failure:
+    if failure := told.failure:
         step = failure.step and doing(failure.step)
         return Account(step, failure.cause, failure.said, failure.findings, told.stays, _whole_remedy(told))
     split = stored_texts.lines if told.cause else stored_texts.stays
@@ -62,7 +62,7 @@ def account_of(told: Situation) -> Account:
 
 
 def _whole_remedy(told: Situation) -> Remedy | None:
-    typed = [each.model_copy(update={"typed_commands": commands_of(each)}) for each in told.remedy]
+    typed = [each.model_copy(update={"command_values": commands_of(each)}) for each in told.remedy]
     return told.model_copy(update={"remedy": typed}).whole_remedy
 
 
@@ -75,7 +75,7 @@ def with_new_member(told: Situation, result: ReplacementResult | None) -> Situat
         replaced = f"{result.replica}: member {result.new_member_id} was added"
     achieved = Situation.of(replaced)
     stays = [*filter(None, [told.what_happened]), *told.stays]
-    return changed(told, step="", cause=achieved.cause, typed_failure=achieved.typed_failure, stays=stays)
+    return changed(told, step="", cause=achieved.cause, failure=achieved.failure, stays=stays)
 
 
 def account_of_progress(progress: Progress) -> Account:
@@ -85,17 +85,17 @@ def account_of_progress(progress: Progress) -> Account:
 
 def account_of_failure(failure: Failure) -> Account:
     """Return the account of a failure alone."""
-    return account_of(Situation(typed_failure=failure, remedy=failure.remedies))
+    return account_of(Situation(failure=failure, remedy=failure.remedies))
 
 
 def commands_of(remedy: Remedy) -> list[Command]:
     """Return the commands of a remedy."""
-    return remedy.typed_commands or [*map(stored_texts.command, remedy.commands)]
+    return remedy.command_values or [*map(stored_texts.command, remedy.commands)]
 
 
 def remedy_of(check: Check) -> Remedy:
     """Return the remedy of a check; its sentence is empty if the check has none."""
-    return check.typed_remedy or (stored_texts.remedy(check) if check.remedy else Remedy.of(""))
+    return check.detailed_remedy or (stored_texts.remedy(check) if check.remedy else Remedy.of(""))
 
 
 def without_diagnosis(check: Check, diagnosis: EtcdDiagnosis | None) -> Check:
@@ -105,22 +105,22 @@ def without_diagnosis(check: Check, diagnosis: EtcdDiagnosis | None) -> Check:
     of_members = {str(member) for member in diagnosis.failed if str(member) in diagnosis.summary}
     own = [each.replace(diagnosis.summary, "").strip() for each in check.statements if each not in of_members]
     statements = [*filter(None, own)] or ["see the diagnosis above"]
-    return changed(check, evidence=as_line(*statements), typed_statements=statements)
+    return changed(check, evidence=as_line(*statements), evidence_parts=statements)
 
 
 def left_by(run: ReplacementResult | Restored | None) -> list[Failure]:
     """Return what a run has left in place, each with its remedies."""
-    return (run.typed_left or [*map(stored_failures.failure_in, run.left)]) if run else []
+    return (run.leftovers or [*map(stored_failures.failure_in, run.left)]) if run else []
 
 
 def failure_of_record(record: Restored) -> Failure:
     """Return why the janitor has dealt with a record as it has."""
-    return record.typed_failure or stored_failures.failure_in(record.reason)
+    return record.failure or stored_failures.failure_in(record.reason)
 
 
 def failure_of_step(step: Step) -> Failure:
     """Return why a step has failed."""
-    return step.typed_failure or stored_failures.failure_in(step.error)
+    return step.failure or stored_failures.failure_in(step.error)
 
 
 def failure_of_attempt(message: str, details: Sequence[object]) -> Failure:
@@ -139,36 +139,36 @@ def failure_in_reason(reason: str, plan: Plan | None = None) -> Failure:
 
 def error_of(step: Step) -> str:
     """Return why a step has failed, without the remedies, for a place that shortens or wraps the text."""
-    if step.error and step.typed_excerpt:
-        return _up_to(step.error, step.typed_excerpt)
+    if step.error and step.excerpt:
+        return _up_to(step.error, step.excerpt)
     return failure_of_step(step).description if step.error else ""
 
 
 def note_of(step: Step) -> str:
     """Return a step's note up to its first command."""
-    return _up_to(step.note, step.typed_excerpt)
+    return _up_to(step.note, step.excerpt)
 
 
 def reason_of_record(record: Restored) -> str:
     """Return the janitor's reason, which may quote the record, up to its first command."""
-    return _up_to(record.reason, record.typed_excerpt)
+    return _up_to(record.reason, record.excerpt)
 
 
 def user_cluster_of(finding: Check) -> str:
     """Return one of the user clusters that have this finding of a run of many replicas."""
-    return finding.typed_user_cluster or stored_texts.first_user_cluster(finding.name)
+    return finding.first_user_cluster or stored_texts.first_user_cluster(finding.name)
 
 
 def reason_of_replicas(finding: Check) -> str:
     """Return why replicas among many are refused or warned of, up to the first command."""
-    excerpt = finding.typed_excerpt
+    excerpt = finding.excerpt
     text = _up_to(finding.evidence, excerpt)
     return text[excerpt[0] :] if excerpt else stored_texts.without_heading(text)
 
 
 def why_of(etcd: SurveyedEtcd) -> Failure:
     """Return the reason for the forecast of a survey."""
-    return etcd.typed_failure or (stored_failures.advice_in(etcd.why) if etcd.why else Failure(cause=""))
+    return etcd.failure or (stored_failures.advice_in(etcd.why) if etcd.why else Failure(cause=""))
 
 
 def _up_to(text: str, excerpt: Excerpt | None) -> str:

@@ -177,8 +177,8 @@ def _with_times(result: R) -> R:
 
     info = activity.info()
     times = {"started_at": info.scheduled_time, "finished_at": datetime.now(UTC), "attempts": info.attempt}
-    excerpt = result.typed_excerpt or excerpt_of(result.note)
-    return result.model_copy(update={**times, "typed_excerpt": excerpt if result.note else None})
+    excerpt = result.excerpt or excerpt_of(result.note)
+    return result.model_copy(update={**times, "excerpt": excerpt if result.note else None})
 
 
 @asynccontextmanager

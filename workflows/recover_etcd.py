@@ -100,7 +100,7 @@ class RecoverEtcd(RunWorkflow):
             # A procedure's impacts, such as stopping all members, select the checks that apply. If such a check
             # refuses, no further procedure is examined.
             run.apply_checks(self._procedure.impacts(run.target))
-            if any(check.typed_impact for check in run.plan.refusals):
+            if any(check.impact for check in run.plan.refusals):
                 break
         actions = [] if run.plan.refusals else self._procedure.plan(run.target)
         run.report.plan = changed(run.plan, recovery=run.target, actions=actions)

@@ -209,7 +209,7 @@ class ReplaceFailedReplicas(TakesAnswers):
             steps=_steps(rows)[:MAX_STEPS_IN_RESULT],
             replicas=rows,
             counts=counts(rows),
-            typed_good_news=self._is_good_news,
+            is_good_news=self._is_good_news,
             cluster=self._replicas.state.cluster,
             situation=self._situation(),
         )

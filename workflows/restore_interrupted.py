@@ -240,7 +240,7 @@ class RestoreInterruptedReplacement:
             outcome=outcome,
             restored=steps.journal.restored,
             left=[*map(str, steps.journal.leftovers)],
-            typed_left=steps.journal.leftovers,
+            leftovers=steps.journal.leftovers,
             steps=steps.journal.done,
         )
 

@@ -23,7 +23,7 @@ def with_examined_plan(events: Sequence[AuditEvent], final: Plan | None) -> list
     if plan is None or plan.recovery is None:
         return [*events]
     applied = final.checks if final else []
-    checks = [check for check in plan.checks if not check.typed_impact or check in applied]
+    checks = [check for check in plan.checks if not check.impact or check in applied]
     plan = plan.model_copy(update={"checks": checks, "actions": final.actions if final else plan.actions})
     last = events[position]
     data = {"plan": plan.model_dump(mode="json")}

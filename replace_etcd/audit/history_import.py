@@ -32,6 +32,7 @@ NOT_STEPS = (
     "stand_guard",
     "check_approval",
 )
+NO_EVIDENCE = {*(field.alias or name for name, field in StepResult.model_fields.items()), "plan"}
 
 
 class InvalidHistory(Exception):
@@ -178,9 +179,7 @@ class _HistoryReader:
             note=result.get("note", ""),
             error=error,
             **{name: result[name] for name in ("typed_excerpt", "acted_as") if name in result},
-            evidence={
-                key: value for key, value in result.items() if key not in {*StepResult.model_fields, "plan"}
-            },
+            evidence={key: value for key, value in result.items() if key not in NO_EVIDENCE},
         )
 
     def _event(

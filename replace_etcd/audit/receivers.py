@@ -153,7 +153,7 @@ def chat(notice: Notice) -> tuple[bytes, Headers]:
 def _with_statements_apart(notice: Notice) -> Notice:
     """A chat has room for the tool's words as a quotation, and for a line for each finding."""
     told = notice.situation
-    if told is None or (failure := told.typed_failure) is None or not failure.description:
+    if told is None or (failure := told.failure) is None or not failure.description:
         return notice
     quotation = [f"> {line}" for line in failure.said.splitlines()]
     apart = {"cause": failure.cause, "stays": [*quotation, *failure.findings, *told.stays]}

@@ -198,7 +198,7 @@ class Attendant:
     def was_cut_short(self, steps: list[Step]) -> bool:
         """Whether a step has timed out that was under way when the worker went away."""
         self._note_sleep()
-        timed_out = [step for step in steps if step.typed_failure and step.typed_failure.is_timeout]
+        timed_out = [step for step in steps if step.failure and step.failure.is_timeout]
         return any(step.started_at < self._back_at <= step.finished_at for step in timed_out)
 
     async def stop(self, reason: SignedReason) -> None:

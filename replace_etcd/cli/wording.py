@@ -44,6 +44,6 @@ def text_of(words: Words, spelling: Spelling | None = None) -> str:
 def _in_spelling(remedy: Remedy, spelling: Spelling) -> Remedy:
     commands = shown_values.commands_of(remedy)
     lines = [command.line(spelling) for command in commands]
-    return remedy.model_copy(update={"typed_commands": commands, "commands": lines}).with_quotations_in(
+    return remedy.model_copy(update={"command_values": commands, "commands": lines}).with_quotations_in(
         spelling
     )

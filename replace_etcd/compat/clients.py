@@ -65,7 +65,7 @@ def lines_of(text: str) -> Any:
 
 def way_out_of(check: Any) -> Any:
     """Return the remedy of a check."""
-    return check.typed_remedy or _stored_texts().remedy(check)
+    return check.detailed_remedy or _stored_texts().remedy(check)
 
 
 def _newest_with_recoveries(newest_of: Function) -> Function:

@@ -363,5 +363,5 @@ def remedy_to_regain_quorum(incident: ObservedIncident, findings: Mapping[str, F
         remedy = remedy.because("the data may be intact, so restore nothing yet")
     if advises_repair(remedy) or not (all_wait_for_peers or may_need_recovery(observed, findings)):
         return remedy
-    recover = recover_instead(observed.stateful_set).typed_commands
+    recover = recover_instead(observed.stateful_set).command_values
     return remedy.otherwise([f"{IF_NONE_RETURNS}, recover the cluster with ", *recover])

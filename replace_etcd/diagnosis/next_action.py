@@ -120,14 +120,14 @@ def assess(
         remedy = with_offer(remedy, observed, diagnosis, which)
     changes_members = kind in (ActionKind.REPLACE, ActionKind.ADD_MEMBERS, ActionKind.RESTORE)
     etcd = read_etcd(observed.stateful_set) if changes_members else None
-    if etcd and etcd.typed_own_remedy and not observed.unfinished_recovery:
+    if etcd and etcd.own_detailed_remedy and not observed.unfinished_recovery:
         kind = ActionKind.DECIDE
-        remedy = etcd.typed_own_remedy.because(
+        remedy = etcd.own_detailed_remedy.because(
             f"{etcd.recognised_as} manages this etcd, and has its own remedy"
         )
     elif not has_other_advice:
         # The plan's remedy for an obstacle may end with the return to the update strategy.
-        leads_to_plan = remedy.typed_commands == [ours("plan", **which)] and diagnosis.cure is Cure.REPLACE
+        leads_to_plan = remedy.command_values == [ours("plan", **which)] and diagnosis.cure is Cure.REPLACE
         run = ActionKind.REPLACE if leads_to_plan else kind
         before = _refusal_of_recover(kind, remedy, incident)
         if changes_members or leads_to_plan:
@@ -150,7 +150,7 @@ def _refusal_of_recover(
 ) -> tuple[str, Remedy] | None:
     """Return why the `recover` of this advice would refuse, and the remedy of that refusal."""
     observed = incident.observed
-    if not any(isinstance(each, OurCommand) and each.name == "recover" for each in remedy.typed_commands):
+    if not any(isinstance(each, OurCommand) and each.name == "recover" for each in remedy.command_values):
         return None
     checks = check_strategy(observed.stateful_set, DIAGNOSE_AGAIN)
     if kind is ActionKind.ADD_MEMBERS:
@@ -222,7 +222,7 @@ def _look_before(action: NextAction, incident: ObservedIncident) -> NextAction |
         return None
     instead: Sentence = [
         "only if you find no cause outside the data, continue with ",
-        *action.remedy.typed_commands,
+        *action.remedy.command_values,
     ]
     return NextAction(kind=ActionKind.REPAIR, remedy=look.otherwise(instead))
 

@@ -349,7 +349,7 @@ class VotersOfQuorum:
             healthy=etcd.healthy + len(etcd.failed) - len(down),
             unasked=[*filter(down.get, etcd.unasked)],
             failed=down,
-            typed_failure=failure if down else None,
+            failure=failure if down else None,
         )
         return not any(_is_being_recreated(observed.member(pod)) for pod in down)
 

@@ -97,7 +97,7 @@ class Survivors(EtcdClient):
             found = writes.by_errors(error for each in serving.statuses.values() for error in each.errors)
         else:
             found = writes.WITHOUT_QUORUM if etcd.tolerance + len(unasked) < 0 else writes.UNKNOWN
-        return etcd.model_copy(update={"typed_writes": found})
+        return etcd.model_copy(update={"writes": found})
 
     async def may_serve(self, place: Place, pod: Pod) -> bool:
         """Whether the pod's member may be serving: it answers or denies, is Ready, or runs and cannot be queried.

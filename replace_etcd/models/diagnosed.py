@@ -57,7 +57,7 @@ class DiagnosedEtcd(Message):
     """None if nothing has to be done. A healthy etcd may still need the last step of a remedy."""
     cautions: IfSet[list[str]] = []
     """Why etcd would not come back after a restart of all its pods."""
-    typed_brief_cautions: Internal[list[str]] = []
+    brief_cautions: Internal[list[str]] = Field(default=[], alias="typed_brief_cautions")
     """What a person reads in place of `cautions` while etcd has a more urgent problem."""
     kept: IfSet[list[KeptData]] = []
     kept_not_listed: IfSet[dict[str, str]] = {}

@@ -73,7 +73,7 @@ class HostedEtcd(Message):
     join_method: JoinMethod = Field(default=JoinMethod.ADDED, alias="way_back")
     own_remedy: str = Field(default="", alias="own_way")
     """The product's own procedure for replacing a member; empty if replace-etcd can be used."""
-    typed_own_remedy: Internal[Remedy | None] = None
+    own_detailed_remedy: Internal[Remedy | None] = Field(default=None, alias="typed_own_remedy")
     """What `own_remedy` was rendered from."""
     is_reconciled: bool = False
     """Whether a controller reverts every change of the StatefulSet and its PodDisruptionBudget."""

@@ -35,7 +35,7 @@ class _Refused:
     @property
     def before_commands(self) -> str:
         check = self.check
-        remedy = check.typed_remedy or Remedy(sentence="" if check.commands else check.remedy)
+        remedy = check.detailed_remedy or Remedy(sentence="" if check.commands else check.remedy)
         if len(remedy.before_commands) == len(check.remedy):
             return str(self)
         return f"{check.name}: {check.evidence} ({remedy.before_commands}"
@@ -105,12 +105,12 @@ class ReasonFields(TypedDict):
     """The two fields in which a model stores a reason."""
 
     reason: str
-    typed_excerpt: Excerpt | None
+    excerpt: Excerpt | None
 
 
 def reason_fields(*statements: Statement | Quotation) -> ReasonFields:
-    """Return the fields `reason` and `typed_excerpt` of a model."""
-    return {"reason": reason_from(*statements), "typed_excerpt": excerpt_of(*statements)}
+    """Return the fields `reason` and `excerpt` of a model."""
+    return {"reason": reason_from(*statements), "excerpt": excerpt_of(*statements)}
 
 
 def excerpt_of(*statements: Statement | Quotation) -> Excerpt | None:

@@ -112,9 +112,9 @@ class FailedReplica(Message):
     stage: Stage = Stage.FOUND
     outcome: Outcome | None = None
     reason: str = ""
-    typed_excerpt: Internal[Excerpt | None] = None
+    excerpt: Internal[Excerpt | None] = Field(default=None, alias="typed_excerpt")
     """Of `reason`. A row has no room for the values."""
-    typed_news: Internal[str] = ""
+    good_news: Internal[str] = Field(default="", alias="typed_news")
     """What people are told if the member has recovered."""
     workflow_id: str = ""
     run_id: str = ""
@@ -149,19 +149,19 @@ class FailedReplica(Message):
         self.ended_at = at
         self.explain(reason)
         news = f"{self.replica or 'the member'} has recovered, and needs no replacement"
-        self.typed_news = _truncated(
+        self.good_news = _truncated(
             as_line(news, in_short(Restoration("everything is restored", left)) if left else "")
         )
 
     def explain(self, reason: Statement | Quotation = "", *more: Statement) -> None:
         """Store the reason, truncated to `LONGEST_REASON` characters."""
         self.reason = _truncated(reason_from(reason, *more))
-        self.typed_excerpt = excerpt_of(reason, *more) if self.reason else None
+        self.excerpt = excerpt_of(reason, *more) if self.reason else None
 
     def as_step(self) -> Step:
         """Return this replica as a step of the `progress` query, so that `watch` prints a line when it has ended."""
         ended = self.ended_at or LONG_AGO
-        reason = Quotation(self.reason, self.typed_excerpt)
+        reason = Quotation(self.reason, self.excerpt)
         error = reason.after(f"{self.state}: ") if self.outcome and self.outcome not in GOOD else None
         note = reason if self.stage is Stage.RECOVERED else None
         shown = error or note
@@ -173,8 +173,8 @@ class FailedReplica(Message):
             attempts=1,
             note=str(note or ""),
             error=str(error or ""),
-            typed_excerpt=shown.excerpt if shown else None,
-            typed_news=self.typed_news,
+            excerpt=shown.excerpt if shown else None,
+            good_news=self.good_news,
         )
 
 
@@ -243,8 +243,8 @@ class ReplacementEnded(StepResult):
 
     outcome: Outcome
     reason: str = ""
-    typed_excerpt: Internal[Excerpt | None] = None
-    typed_left: Internal[list[Failure]] = []
+    excerpt: Internal[Excerpt | None] = Field(default=None, alias="typed_excerpt")
+    leftovers: Internal[list[Failure]] = Field(default=[], alias="typed_left")
 
 
 class ApprovedPlan(Message):

@@ -34,7 +34,7 @@ def room_for(row: FailedReplica, workflow_id: str, *, new_volume: bool) -> int:
         "stage": Stage.ALREADY_RUNNING,
         "outcome": Outcome.LEFT_INCOMPLETE,
         "reason": "\0" * SHORTEST_REASON + "…",
-        "typed_excerpt": None,
+        "excerpt": None,
         "workflow_id": row.workflow_id or workflow_id,
         "run_id": "x" * 36,
         "started_at": moment,
@@ -63,5 +63,5 @@ def _shortened(row: FailedReplica, length: int) -> FailedReplica:
     lengths = {"reason": length, "claim_to_delete": of_name, "volume_to_keep": of_name}
     texts = {field: (getattr(row, field), most) for field, most in lengths.items()}
     cut = {field: f"{text[:most]}…" for field, (text, most) in texts.items() if len(text) > most}
-    excerpt = row.typed_excerpt if length > SHORTEST_REASON else None  # the shortest reason has no command
-    return row.model_copy(update={**cut, "typed_excerpt": excerpt})
+    excerpt = row.excerpt if length > SHORTEST_REASON else None  # the shortest reason has no command
+    return row.model_copy(update={**cut, "excerpt": excerpt})

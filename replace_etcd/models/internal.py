@@ -1,6 +1,6 @@
 """Fields with the structured values from which the released strings are rendered.
 
-Temporal and the audit store them, under names that begin with `typed_`. They are left out of `--json` and of the HTTP
+Temporal and the audit store them, under aliases that begin with `typed_`. They are left out of `--json` and of the HTTP
 API, so that no program comes to depend on them. Only the audit's export as JSON Lines has them, because its hashes have
 to be reproducible.
 """
@@ -12,7 +12,7 @@ from pydantic.json_schema import SkipJsonSchema
 
 T = TypeVar("T")
 Internal = Annotated[T, Field(exclude_if=lambda value: not value), SkipJsonSchema()]
-"""The name of such a field has to be in `NAMES`."""
+"""Such a field is stored under an alias, which has to be in `NAMES`."""
 Excerpt = tuple[int, int]
 """Where the prose of a released text begins, and where its first command begins or the text ends.
 

@@ -75,22 +75,20 @@ class Restored(Message):
     """The changes that the janitor has undone."""
     left: list[str] = []
     """The changes that remain in the cluster."""
-    typed_left: Internal[list[Failure]] = []
+    leftovers: Internal[list[Failure]] = Field(default=[], alias="typed_left")
     """What `left` was rendered from."""
     steps: list[Step] = []
     reason: str = ""
-    typed_failure: Internal[Failure | None] = None
+    failure: Internal[Failure | None] = Field(default=None, alias="typed_failure")
     """The statements and the remedies of `reason`; None if the reason is only quoted from the record."""
-    typed_excerpt: Internal[Excerpt | None] = None
+    excerpt: Internal[Excerpt | None] = Field(default=None, alias="typed_excerpt")
     """Of `reason`."""
     action: IfSet[Action | None] = None
     """Set only for the record of a recovery, whose `replica` is the name of the StatefulSet."""
 
     def because(self, *statements: Statement) -> Self:
         """Return the record with these statements as its reason."""
-        return self.model_copy(
-            update={**reason_fields(*statements), "typed_failure": as_failure(*statements)}
-        )
+        return self.model_copy(update={**reason_fields(*statements), "failure": as_failure(*statements)})
 
 
 class RestoreResult(Shown):
@@ -145,7 +143,7 @@ class RecoveryTakenOver(StepResult):
     target: RecoveryTarget
     furthest: Phase
     previous_run_ids: list[str]
-    typed_failure: Internal[Failure | None] = None
+    failure: Internal[Failure | None] = Field(default=None, alias="typed_failure")
     """What `note` was rendered from."""
 
 

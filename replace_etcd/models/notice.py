@@ -88,7 +88,7 @@ def unnamed_subject(event: WaitReason | Outcome | None) -> str:
 
 def event_in_words(event: WaitReason | Outcome, action: str = "", told: Situation | None = None) -> str:
     """Name an event for people. Every action of a recovery ends as `recovered`, but only a restore recovers etcd."""
-    if event is Outcome.ROLLED_BACK and told and told.typed_leaves_changes:
+    if event is Outcome.ROLLED_BACK and told and told.leaves_changes:
         return NOT_FINISHED
     return names_of(action).success if event is Outcome.RECOVERED else event.value.replace("_", " ")
 
@@ -116,7 +116,7 @@ def _answers(notice: Notice) -> list[str]:
 def sentence(notice: Notice) -> str:
     """Format the notice as one line: how etcd is, what has happened, and the possible answers."""
     told = notice.situation or Situation()
-    state = ". ".join(filter(None, [told.typed_writes, told.state_at(notice.at)]))
+    state = ". ".join(filter(None, [told.writes, told.state_at(notice.at)]))
     return ". ".join(each.removesuffix(".") for each in (*_statements(notice, [state]), *_answers(notice)))
 
 

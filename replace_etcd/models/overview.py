@@ -110,7 +110,7 @@ def findings_of_replicas(replicas: Sequence[FailedReplica]) -> list[Check]:
     """Return the warnings and refusals of the replicas' plans; user clusters with the same text share one check."""
     found: dict[tuple[Verdict, Quotation], list[str]] = defaultdict(list)
     for each in replicas:
-        reason = Quotation(each.reason, each.typed_excerpt)
+        reason = Quotation(each.reason, each.excerpt)
         if each.stage is Stage.ENDED:
             found[Verdict.REFUSE, reason].append(each.user_cluster)
         elif each.stage is Stage.ALREADY_RUNNING:
@@ -122,8 +122,8 @@ def findings_of_replicas(replicas: Sequence[FailedReplica]) -> list[Check]:
             name=", ".join(names),
             verdict=verdict,
             evidence=reason.text,
-            typed_excerpt=reason.excerpt,
-            typed_user_cluster=names[0],
+            excerpt=reason.excerpt,
+            first_user_cluster=names[0],
         )
         for (verdict, reason), names in found.items()
     ]

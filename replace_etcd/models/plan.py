@@ -54,7 +54,7 @@ class Impact(StrEnum):
 
     def concerns(self, *checks: "Check") -> list["Check"]:
         """Return the checks, each as one about this impact."""
-        return [each.model_copy(update={"typed_impact": self.value}) for each in checks]
+        return [each.model_copy(update={"impact": self.value}) for each in checks]
 
 
 class Check(Message):
@@ -67,23 +67,23 @@ class Check(Message):
     """The remedy as one text for people, including its commands."""
     commands: IfSet[list[str]] = []
     """The commands of the remedy in the order to run them, each a single shell line."""
-    typed_statements: Internal[list[str]] = []
+    evidence_parts: Internal[list[str]] = Field(default=[], alias="typed_statements")
     """What `evidence` was rendered from, if that is more than one statement."""
-    typed_remedy: Internal[Remedy | None] = None
+    detailed_remedy: Internal[Remedy | None] = Field(default=None, alias="typed_remedy")
     """What `remedy` and `commands` were rendered from. None in a check of a release up to 0.4.0."""
-    typed_excerpt: Internal[Excerpt | None] = None
+    excerpt: Internal[Excerpt | None] = Field(default=None, alias="typed_excerpt")
     """Of `evidence`, if that is the reason of replicas among many."""
-    typed_good_news: Internal[bool] = False
+    is_good_news: Internal[bool] = Field(default=False, alias="typed_good_news")
     """Whether the check refuses only because the member answers."""
-    typed_user_cluster: Internal[str] = ""
+    first_user_cluster: Internal[str] = Field(default="", alias="typed_user_cluster")
     """The first user cluster, if the check is a finding of many replicas and is named after their user clusters."""
-    typed_impact: Internal[str] = ""
+    impact: Internal[str] = Field(default="", alias="typed_impact")
     """The `Impact` that the check is about; empty if the check applies to every procedure."""
 
     @property
     def statements(self) -> list[str]:
         """The statements of the evidence."""
-        return self.typed_statements or [self.evidence]
+        return self.evidence_parts or [self.evidence]
 
     @classmethod
     def of(cls, name: str, verdict: Verdict, evidence: Evidence, remedy: Remedy | str = "") -> Self:
@@ -96,8 +96,8 @@ class Check(Message):
             evidence="; ".join(statements),
             remedy=str(typed),
             commands=typed.commands,
-            typed_statements=statements if len(statements) > 1 else [],
-            typed_remedy=typed if str(typed) else None,
+            evidence_parts=statements if len(statements) > 1 else [],
+            detailed_remedy=typed if str(typed) else None,
         )
 
     @classmethod
@@ -121,7 +121,7 @@ class Check(Message):
         check = cls.refuse(name, evidence, remedy)
         # Releases up to 0.4.0 recognise good news by its first words, in lower case.
         text = check.remedy[:1].lower() + check.remedy[1:]
-        return check.model_copy(update={"typed_good_news": True, "remedy": text})
+        return check.model_copy(update={"is_good_news": True, "remedy": text})
 
     @classmethod
     def require(cls, name: str, holds: bool, evidence: Evidence, remedy: Remedy | str) -> Self:
@@ -154,7 +154,7 @@ def any_refusal(checks: Iterable[Check]) -> bool:
 
 def of_every_procedure(checks: Iterable[Check]) -> list[Check]:
     """Return the checks that apply whichever procedure a recovery selects."""
-    return [each for each in checks if not each.typed_impact]
+    return [each for each in checks if not each.impact]
 
 
 def summary_of(checks: list[Check]) -> str:
@@ -192,11 +192,11 @@ class DrainedPod(Message):
     uid: str
     evict: bool
     reason: str = ""
-    typed_is_worker: Internal[bool] = False
+    runs_worker: Internal[bool] = Field(default=False, alias="typed_is_worker")
     """Whether the pod stays only because it runs a worker of replace-etcd."""
-    typed_workload: Internal[str] = ""
+    workload: Internal[str] = Field(default="", alias="typed_workload")
     """The controller that re-creates the pod under another name, such as `Deployment/web`; empty if there is none."""
-    typed_has_ended: Internal[bool] = False
+    has_ended: Internal[bool] = Field(default=False, alias="typed_has_ended")
 
 
 class Resume(Successor):

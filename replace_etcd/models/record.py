@@ -80,7 +80,7 @@ class Record(Successor):
     outcome: Outcome | None = None
     """Set if the run has ended without deleting the record."""
     reason: str = ""
-    typed_excerpt: Internal[Excerpt | None] = None
+    excerpt: Internal[Excerpt | None] = Field(default=None, alias="typed_excerpt")
     """Of `reason`."""
     by_hand: str = ""
     """The instructions for continuing by hand. Stored under the ConfigMap key `BY_HAND`, not in the JSON."""
@@ -105,7 +105,7 @@ class Record(Successor):
     @property
     def quoted_reason(self) -> Quotation:
         """The reason, for a text that repeats it."""
-        return Quotation(self.reason, self.typed_excerpt)
+        return Quotation(self.reason, self.excerpt)
 
     @property
     def action(self) -> Action | None:

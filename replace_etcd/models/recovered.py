@@ -11,7 +11,7 @@ from replace_etcd.models.result import Outcome, ReplacementResult, Step
 
 def is_good_news(check: Check) -> bool:
     """Whether a check refuses because the member answers."""
-    return check.typed_good_news if check.typed_remedy else stored_news.is_good_news(check)
+    return check.is_good_news if check.detailed_remedy else stored_news.is_good_news(check)
 
 
 def needs_no_replacement(plan: Plan) -> bool:
@@ -22,19 +22,19 @@ def needs_no_replacement(plan: Plan) -> bool:
 
 def news_of_step(step: Step) -> str:
     """Return the news if a step, or a replica among many, has ended because the member answers; else nothing."""
-    is_stored = bool(step.error or step.note) and not (step.typed_failure or step.typed_excerpt)
-    member = step.typed_failure.recovered_member if step.typed_failure else ""
+    is_stored = bool(step.error or step.note) and not (step.failure or step.excerpt)
+    member = step.failure.recovered_member if step.failure else ""
     if is_stored:
         member = stored_news.recovered_member(step.error)
     if member:
         return f"{member} has recovered by itself"
-    return step.typed_news or (stored_news.news_of_replica(step) if is_stored else "")
+    return step.good_news or (stored_news.news_of_replica(step) if is_stored else "")
 
 
 def news_of_result(result: ReplacementResult) -> str:
     """Return the news if a run has ended without a replacement because none is needed; else nothing."""
-    is_stored = result.situation is None or result.situation.typed_failure is None
-    if result.typed_good_news or (is_stored and stored_news.has_none_to_replace(result)):
+    is_stored = result.situation is None or result.situation.failure is None
+    if result.is_good_news or (is_stored and stored_news.has_none_to_replace(result)):
         return f"nothing is to be replaced: {result.reason}"
     if result.outcome is not Outcome.ROLLED_BACK or not result.user_cluster:
         return ""

@@ -269,13 +269,13 @@ class LostNode(Message):
     name: str
     lease: str = ""
     """When the node last renewed its Lease. A confirmation that the machine is off expires if this changes."""
-    typed_volume: Internal[str] = ""
+    volume: Internal[str] = Field(default="", alias="typed_volume")
     """The PersistentVolume, if no node can use it and it names none. `name` is then only a description."""
 
     @classmethod
     def of_volume(cls, volume: str) -> Self:
         """Return the node of a PersistentVolume that names no node."""
-        return cls(name=UNNAMED_NODE + volume, typed_volume=volume)
+        return cls(name=UNNAMED_NODE + volume, volume=volume)
 
     @model_validator(mode="before")
     @classmethod

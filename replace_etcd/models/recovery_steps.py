@@ -1,5 +1,7 @@
 """The inputs and results of the steps of `RecoverEtcd`."""
 
+from pydantic import Field
+
 from replace_etcd.models import Message
 from replace_etcd.models.etcd_diagnosis import Cure, EtcdDiagnosis
 from replace_etcd.models.failure import Failure
@@ -78,7 +80,7 @@ class ReasonInput(RecoveryInput):
     """The input of the step that writes into the record why the run holds, or why it has ended."""
 
     reason: str
-    typed_excerpt: Internal[Excerpt | None] = None
+    excerpt: Internal[Excerpt | None] = Field(default=None, alias="typed_excerpt")
     outcome: Outcome | None = None
 
 

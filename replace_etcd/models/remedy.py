@@ -4,6 +4,8 @@ from collections.abc import Callable, Sequence
 from itertools import takewhile
 from typing import Any, Self
 
+from pydantic import Field
+
 from replace_etcd.models import Message
 from replace_etcd.models.advice import Advice, Instruction, Parts, Sentence, parts_of, text_of
 from replace_etcd.models.commands import PLAIN, Command, ShellLine, Spelling
@@ -22,8 +24,8 @@ class HeldWords(Message):
 
     sentence: str
     afterwards: str = ""
-    typed_sentence: Internal[Parts] = []
-    typed_afterwards: Internal[Parts] = []
+    sentence_with_commands: Internal[Parts] = Field(default=[], alias="typed_sentence")
+    afterwards_with_commands: Internal[Parts] = Field(default=[], alias="typed_afterwards")
 
 
 class Remedy(Message):
@@ -35,15 +37,15 @@ class Remedy(Message):
     sentence: str
     commands: list[str] = []
     afterwards: str = ""
-    typed_advice: Internal[Advice | None] = None
+    full_advice: Internal[Advice | None] = Field(default=None, alias="typed_advice")
     """What the other fields were rendered from. None for one action alone, and in releases up to 0.7.0."""
-    typed_commands: Internal[list[Command]] = []
+    command_values: Internal[list[Command]] = Field(default=[], alias="typed_commands")
     """What `commands` was rendered from. Empty in a remedy that a release up to 0.4.0 has stored."""
-    typed_sentence: Internal[Parts] = []
+    sentence_with_commands: Internal[Parts] = Field(default=[], alias="typed_sentence")
     """What `sentence` was rendered from, if it quotes a command."""
-    typed_afterwards: Internal[Parts] = []
+    afterwards_with_commands: Internal[Parts] = Field(default=[], alias="typed_afterwards")
     """What `afterwards` was rendered from, if it quotes a command."""
-    typed_hold: Internal[HeldWords | None] = None
+    held_words: Internal[HeldWords | None] = Field(default=None, alias="typed_hold")
 
     @classmethod
     def of(
@@ -69,9 +71,9 @@ class Remedy(Message):
         is_one_action = advice == Advice(steps=[Instruction(words=action.words, commands=action.commands)])
         return cls(
             commands=[*map(str, commands)],
-            typed_commands=commands,
-            typed_advice=None if is_one_action else advice,
-            typed_hold=None if held == advice else HeldWords(**_fields(*_released(held))),
+            command_values=commands,
+            full_advice=None if is_one_action else advice,
+            held_words=None if held == advice else HeldWords(**_fields(*_released(held))),
             **_fields(*_released(advice)),
         )
 
@@ -79,22 +81,22 @@ class Remedy(Message):
     def from_released(cls, sentence: Sentence, commands: Sequence[Command], afterwards: Sentence) -> Self:
         """Return a remedy whose parts are not known, because a release up to 0.4.0 has stored only its text."""
         return cls(
-            commands=[*map(str, commands)], typed_commands=[*commands], **_fields(sentence, afterwards)
+            commands=[*map(str, commands)], command_values=[*commands], **_fields(sentence, afterwards)
         )
 
     @property
     def advice(self) -> Advice:
         """The parts. Of an earlier release's remedy, the sentence counts as the action."""
-        if self.typed_advice:
-            return self.typed_advice
-        held = self.typed_hold or HeldWords(sentence="")
+        if self.full_advice:
+            return self.full_advice
+        held = self.held_words or HeldWords(sentence="")
         action = Instruction(
             words=self.sentence_parts,
-            commands=self.typed_commands or [ShellLine(parts=[each]) for each in self.commands],
-            while_held=parts_of(held.typed_sentence or held.sentence),
+            commands=self.command_values or [ShellLine(parts=[each]) for each in self.commands],
+            while_held=parts_of(held.sentence_with_commands or held.sentence),
         )
         rest = Instruction(
-            words=self.afterwards_parts, while_held=parts_of(held.typed_afterwards or held.afterwards)
+            words=self.afterwards_parts, while_held=parts_of(held.afterwards_with_commands or held.afterwards)
         )
         return Advice(steps=[action], otherwise=[rest] if self.afterwards else [])
 
@@ -106,12 +108,12 @@ class Remedy(Message):
     @property
     def sentence_parts(self) -> Parts:
         """The released sentence, with the commands that it quotes."""
-        return self.typed_sentence or [self.sentence]
+        return self.sentence_with_commands or [self.sentence]
 
     @property
     def afterwards_parts(self) -> Parts:
         """The same for what remains to be done."""
-        return self.typed_afterwards or [self.afterwards]
+        return self.afterwards_with_commands or [self.afterwards]
 
     def because(self, *clauses: str) -> Self:
         """Return the remedy with a sentence for each clause, before its other reasons."""
@@ -170,12 +172,12 @@ class Remedy(Message):
     def with_hold(self, *, sentence: Sentence = "", afterwards: Sentence = "") -> Self:
         """Return a remedy of a release up to 0.4.0 with other words for a run that is held."""
         held = HeldWords(**_fields(sentence or self.sentence_parts, afterwards or self.afterwards_parts))
-        return self.model_copy(update={"typed_hold": held})
+        return self.model_copy(update={"held_words": held})
 
     def while_held(self) -> Self:
         """Return the remedy for a run that is held: no new run can start until that run has ended."""
-        advice = self.typed_advice and self.typed_advice.with_each(_as_held)
-        return self.model_copy(update={**dict(self.typed_hold or {}), "typed_advice": advice})
+        advice = self.full_advice and self.full_advice.with_each(_as_held)
+        return self.model_copy(update={**dict(self.held_words or {}), "full_advice": advice})
 
     def with_quotations_in(self, spelling: Spelling) -> Self:
         """Return the remedy for display, with the commands that its sentences quote in this spelling."""
@@ -183,22 +185,22 @@ class Remedy(Message):
             lambda step: step.model_copy(update={"words": [text_of(step.words, spelling)]})
         )
         fields = _fields(self.sentence_parts, self.afterwards_parts, spelling)
-        return self.model_copy(update={**fields, "typed_advice": advice})
+        return self.model_copy(update={**fields, "full_advice": advice})
 
     @property
     def has_commands(self) -> bool:
         """Whether the remedy has a command, quoted or not."""
-        return bool(self.commands or self.typed_sentence or self.typed_afterwards)
+        return bool(self.commands or self.sentence_with_commands or self.afterwards_with_commands)
 
     @property
     def before_commands(self) -> str:
         """The released text up to its first command, quoted or not; the whole text if it has none."""
-        if self.typed_sentence:
-            return _leading_prose(self.typed_sentence)
+        if self.sentence_with_commands:
+            return _leading_prose(self.sentence_with_commands)
         if self.commands:
             return f"{self.sentence}: "
-        if self.typed_afterwards:
-            return f"{self.sentence}; {_leading_prose(self.typed_afterwards)}"
+        if self.afterwards_with_commands:
+            return f"{self.sentence}; {_leading_prose(self.afterwards_with_commands)}"
         return str(self)
 
     def _with(self, **parts: object) -> Self:
@@ -257,7 +259,7 @@ def _fields(sentence: Sentence, afterwards: Sentence, spelling: Spelling = PLAIN
     for name, words in (("sentence", sentence), ("afterwards", afterwards)):
         parts = parts_of(words)
         fields[name] = text_of(parts, spelling)
-        fields[f"typed_{name}"] = [] if all(isinstance(each, str) for each in parts) else parts
+        fields[f"{name}_with_commands"] = [] if all(isinstance(each, str) for each in parts) else parts
     return fields
 
 

@@ -2,6 +2,8 @@
 
 from typing import Any, Self
 
+from pydantic import Field
+
 from replace_etcd.models import Message, changed
 from replace_etcd.models.internal import Internal
 from replace_etcd.models.remedy import Remedy
@@ -58,7 +60,7 @@ class Repair(Message):
     """The changes and the restarts that cure an etcd. `diagnose` and `recover` derive the same value."""
 
     sentence: str
-    typed_remedy: Internal[Remedy | None] = None
+    detailed_remedy: Internal[Remedy | None] = Field(default=None, alias="typed_remedy")
     """What `sentence` was rendered from: the reasons, and a step for each change. None in releases up to 0.7.0."""
     edits: list[Edit] = []
     """The changes that last."""
@@ -104,16 +106,16 @@ class Repair(Message):
     @classmethod
     def of(cls, remedy: Remedy, **fields: object) -> Self:
         """Return the repair that this remedy describes."""
-        return cls.model_validate({"sentence": remedy.sentence, "typed_remedy": remedy, **fields})
+        return cls.model_validate({"sentence": remedy.sentence, "detailed_remedy": remedy, **fields})
 
     def described_by(self, remedy: Remedy) -> Self:
         """Return the same repair with other words."""
-        return changed(self, sentence=remedy.sentence, typed_remedy=remedy)
+        return changed(self, sentence=remedy.sentence, detailed_remedy=remedy)
 
     @property
     def remedy(self) -> Remedy:
         """Why the repair is needed, and what it does, without a command."""
-        return self.typed_remedy or Remedy.of(self.sentence)
+        return self.detailed_remedy or Remedy.of(self.sentence)
 
     @property
     def all_edits(self) -> list[Edit]:

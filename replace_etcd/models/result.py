@@ -3,6 +3,8 @@
 from datetime import datetime
 from enum import StrEnum
 
+from pydantic import Field
+
 from replace_etcd.models import Message
 from replace_etcd.models.cluster_identity import ClusterIdentity
 from replace_etcd.models.ending import Quotation
@@ -41,13 +43,13 @@ class Snapshot(Message):
     sha256: str
     revision: int
     total_keys: int = 0
-    typed_is_in_doubt: Internal[bool] = False
+    is_in_doubt: Internal[bool] = Field(default=False, alias="typed_is_in_doubt")
     """Whether a worker of another host has looked for the file in vain."""
 
     @property
     def caveat(self) -> str:
         """The end of a sentence that names the file."""
-        return ", if that file still exists" if self.typed_is_in_doubt else ""
+        return ", if that file still exists" if self.is_in_doubt else ""
 
 
 class Step(Message):
@@ -60,29 +62,29 @@ class Step(Message):
     attempts: int
     note: str = ""
     error: str = ""
-    typed_failure: Internal[Failure | None] = None
+    failure: Internal[Failure | None] = Field(default=None, alias="typed_failure")
     """What `error` was rendered from."""
-    typed_excerpt: Internal[Excerpt | None] = None
+    excerpt: Internal[Excerpt | None] = Field(default=None, alias="typed_excerpt")
     """Of `note`; of `error` if this step stands for a replica among many that has failed."""
-    typed_news: Internal[str] = ""
+    good_news: Internal[str] = Field(default="", alias="typed_news")
     """The good news, if this step stands for a replica among many whose member has recovered."""
-    typed_words: Internal[str] = ""
+    what_was_done: Internal[str] = Field(default="", alias="typed_words")
     """What the step has done. Empty in a step of a release up to 0.4.0, and for a replica among many."""
-    typed_is_idle: Internal[bool] = False
+    is_idle: Internal[bool] = Field(default=False, alias="typed_is_idle")
     """Whether the step has found nothing to do."""
-    typed_is_rollback: Internal[bool] = False
+    is_rollback: Internal[bool] = Field(default=False, alias="typed_is_rollback")
     """Whether the step is a compensation that a rollback has run. False in releases up to 0.8.0."""
 
     @property
     def is_news(self) -> bool:
         """Whether the progress shows the step: it has failed, or has done what a person would have done by hand."""
-        is_bookkeeping = self.typed_words and self.name in BOOKKEEPING
-        return bool(self.error) or not (self.typed_is_idle or is_bookkeeping)
+        is_bookkeeping = self.what_was_done and self.name in BOOKKEEPING
+        return bool(self.error) or not (self.is_idle or is_bookkeeping)
 
     @property
     def words(self) -> str:
         """What the step does, for people. In the run of many replicas, a step is named after its namespace."""
-        return self.typed_words or self._words_up_to_0_4()
+        return self.what_was_done or self._words_up_to_0_4()
 
     def _words_up_to_0_4(self) -> str:
         """Only the summary or the note of such a step shows a special case."""
@@ -104,9 +106,9 @@ class EtcdNow(Message):
     """The state of each pod without a healthy voter, such as "does not answer"."""
     missing: IfSet[list[str]] = []
     """The failed pods that served before a rollback or after a restart, or whose quorum a recovery has promised."""
-    typed_failure: Internal[Failure | None] = None
+    failure: Internal[Failure | None] = Field(default=None, alias="typed_failure")
     """Why the failed members are down, with the next step of `diagnose`; only from a step that has diagnosed them."""
-    typed_writes: Internal[str] = ""
+    writes: Internal[str] = Field(default="", alias="typed_writes")
     """Whether etcd takes writes, in the words of `models/writes.py`. Empty in releases up to 0.7.0."""
 
     @property
@@ -137,17 +139,17 @@ class ReplacementResult(Shown):
     old_member_id: str | None = None
     new_member_id: str | None = None
     reason: str = ""
-    typed_excerpt: Internal[Excerpt | None] = None
+    excerpt: Internal[Excerpt | None] = Field(default=None, alias="typed_excerpt")
     """Of `reason`."""
     restored: list[str] = []
     """The changes that the run has undone."""
     left: list[str] = []
     """The changes and objects that remain in the cluster."""
-    typed_left: Internal[list[Failure]] = []
+    leftovers: Internal[list[Failure]] = Field(default=[], alias="typed_left")
     """What `left` was rendered from."""
     kept: IfSet[list[KeptDirectory]] = []
     """The data that this run has set aside on the volumes. Nothing has to be done about it."""
-    typed_good_news: Internal[bool] = False
+    is_good_news: Internal[bool] = Field(default=False, alias="typed_good_news")
     """Whether the run of many replicas has found none that needs a replacement, and has nothing else to report."""
     cancel_requested: bool = False
     approved_by: str | None = None
@@ -166,9 +168,9 @@ class ReplacementResult(Shown):
 
     def quoted_in(self, message: str) -> Quotation:
         """Return a message that ends with the reason, as the message of the run's error does."""
-        if self.typed_excerpt is None:
+        if self.excerpt is None:
             return Quotation(message, None)
-        start, end = self.typed_excerpt
+        start, end = self.excerpt
         before = len(message) - len(self.reason)
         return Quotation(message, (0 if before else start, before + end))
 

@@ -5,6 +5,8 @@ from datetime import datetime, timedelta
 from functools import reduce
 from typing import Self
 
+from pydantic import Field
+
 from replace_etcd.models import Message
 from replace_etcd.models.failure import Failure, as_one
 from replace_etcd.models.internal import Internal
@@ -28,15 +30,15 @@ class Situation(Message):
     stays: list[str] = []
     """What the run has undone, and what it leaves in place."""
     remedy: list[Remedy] = []
-    typed_alternatives: Internal[list[str]] = []
+    alternatives: Internal[list[str]] = Field(default=[], alias="typed_alternatives")
     """The entries of `remedy` that are no further steps. Each begins with its condition."""
-    typed_failure: Internal[Failure | None] = None
+    failure: Internal[Failure | None] = Field(default=None, alias="typed_failure")
     """What `step` and `cause` were rendered from, without its remedies. None in a situation of release 0.4.0."""
-    typed_state: Internal[list[str]] = []
+    state_lines: Internal[list[str]] = Field(default=[], alias="typed_state")
     """If `state` is a diagnosis, its lines: each cause, followed by its evidence."""
-    typed_writes: Internal[str] = ""
+    writes: Internal[str] = Field(default="", alias="typed_writes")
     """Whether etcd took writes at `seen_at`, if a step has looked."""
-    typed_leaves_changes: Internal[bool] = False
+    leaves_changes: Internal[bool] = Field(default=False, alias="typed_leaves_changes")
     """Whether the run has made a change that its rollback has not taken back."""
 
     @classmethod
@@ -49,21 +51,21 @@ class Situation(Message):
             cause=failure.description,
             stays=[*stays],
             remedy=[*failure.remedies, *remedy],
-            typed_failure=shown,
+            failure=shown,
         )
 
     def otherwise(self, *clauses: str) -> Self:
         """Return the situation with these alternatives to its remedies."""
         remedy = [*self.remedy, *map(Remedy.of, clauses)]
-        alternatives = [*self.typed_alternatives, *clauses]
-        return self.model_copy(update={"remedy": remedy, "typed_alternatives": alternatives})
+        alternatives = [*self.alternatives, *clauses]
+        return self.model_copy(update={"remedy": remedy, "alternatives": alternatives})
 
     @property
     def whole_remedy(self) -> Remedy | None:
         """All that is left to do, as people see it: one action, the further steps, and the alternatives."""
-        alternatives = [*map(Remedy.of, self.typed_alternatives)]
+        alternatives = [*map(Remedy.of, self.alternatives)]
         whole = as_one([each for each in self.remedy if each not in alternatives])
-        return whole and reduce(Remedy.otherwise, self.typed_alternatives, whole)
+        return whole and reduce(Remedy.otherwise, self.alternatives, whole)
 
     @property
     def what_happened(self) -> str:
@@ -81,7 +83,7 @@ class Situation(Message):
 
     def lines_of_state(self, now: datetime | None = None) -> list[str]:
         """The state for a medium that has room for lines. It has its time, unless it is current at `now`."""
-        *first, last = [*filter(None, [self.typed_writes]), *(self.typed_state or [self.state])]
+        *first, last = [*filter(None, [self.writes]), *(self.state_lines or [self.state])]
         return [*first, self._dated(last) if now is None or self._is_old(now) else last] if self.state else []
 
     def _dated(self, text: str) -> str:

@@ -199,7 +199,7 @@ class HoldInput(StepInput):
     """The input of the step that writes the reason for a hold into the record."""
 
     reason: str
-    typed_excerpt: Internal[Excerpt | None] = None
+    excerpt: Internal[Excerpt | None] = Field(default=None, alias="typed_excerpt")
 
 
 class RunReference(Message):
@@ -216,11 +216,11 @@ class StepResult(Message):
     finished_at: datetime = LONG_AGO
     attempts: int = 1
     note: str = ""
-    typed_excerpt: Internal[Excerpt | None] = None
+    excerpt: Internal[Excerpt | None] = Field(default=None, alias="typed_excerpt")
     """Of `note`. Only a note with a command sets this; `@step` marks any other note as prose."""
-    typed_words: Internal[str] = ""
+    what_was_done: Internal[str] = Field(default="", alias="typed_words")
     """What the step has done, if it knows more than the usual words for its name."""
-    typed_is_idle: Internal[bool] = False
+    is_idle: Internal[bool] = Field(default=False, alias="typed_is_idle")
     """Whether the step has found nothing to do, and has nothing to report."""
     etcd: IfSet[EtcdNow | None] = None
     """etcd's health, from a step after which a run holds or ends."""
@@ -313,7 +313,7 @@ class LeftInPlace(StepResult):
     """The result of a step that may deliberately leave something in the cluster. `left` describes each leftover."""
 
     left: list[str] = []
-    typed_left: Internal[list[Failure]] = []
+    leftovers: Internal[list[Failure]] = Field(default=[], alias="typed_left")
     """What `left` was rendered from. Empty in the result of a release up to 0.4.0."""
     kept: IfSet[list[KeptDirectory]] = []
     """The data that the step has set aside, which is no leftover."""
@@ -336,9 +336,9 @@ class LeftInPlace(StepResult):
         noted = [note] if isinstance(note, Failure | str) else note
         return cls(
             left=[*map(str, typed)],
-            typed_left=typed,
+            leftovers=typed,
             note=reason_from(*noted),
-            typed_excerpt=excerpt_of(*noted),
+            excerpt=excerpt_of(*noted),
             **fields,
         )
 
@@ -348,7 +348,7 @@ class ClosingInput(StepInput):
 
     outcome: Outcome
     reason: str
-    typed_excerpt: Internal[Excerpt | None] = None
+    excerpt: Internal[Excerpt | None] = Field(default=None, alias="typed_excerpt")
 
 
 class PreflightResult(StepResult):

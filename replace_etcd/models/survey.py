@@ -85,7 +85,7 @@ class SurveyedEtcd(Message):
     members: list[SurveyedMember] = []
     replacement: Replacement
     why: str = ""
-    typed_failure: Internal[Failure | None] = None
+    failure: Internal[Failure | None] = Field(default=None, alias="typed_failure")
     """What `why` was rendered from."""
     diagnosis: IfSet[EtcdDiagnosis | None] = Field(
         default=None, description="why members have failed, and what cures that; absent if none has"

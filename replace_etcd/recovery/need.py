@@ -118,9 +118,9 @@ def action_instead(diagnosis: EtcdDiagnosis) -> NextAction | None:
     if (action := diagnosis.postponed or diagnosis.next) is None:
         return None
     advised = action.remedy
-    if any(map(_runs_recover, advised.typed_commands)):
+    if any(map(_runs_recover, advised.command_values)):
         remedies = [member.remedy for member in diagnosis.failed if member.remedy]
-        repairs = [remedy for remedy in remedies if not any(map(_runs_recover, remedy.typed_commands))]
+        repairs = [remedy for remedy in remedies if not any(map(_runs_recover, remedy.command_values))]
         return NextAction(kind=action.kind, remedy=joined(repairs)) if repairs else None
     advice = advised.advice
     alternatives = [entry for entry in advice.otherwise if not any(map(_runs_recover, entry.words))]

@@ -198,8 +198,8 @@ async def on_lost_node(cluster: AdminCluster, member: RecoveryMember, lost: Lost
 
     A person has to confirm that the machine is off. That confirmation expires if the node renews its Lease.
     """
-    # `typed_volume` is set if only the PersistentVolume is known, and not its node, so that no Lease can be read.
-    if not lost.typed_volume:
+    # `volume` is set if only the PersistentVolume is known, and not its node, so that no Lease can be read.
+    if not lost.volume:
         lease = await cluster.get(LEASE, lost.name, NODE_LEASES)
         lost = LostNode(name=lost.name, lease=lease.renew_time if lease else "")
     return changed(without_volume(member), lost_node=lost)

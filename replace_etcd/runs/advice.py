@@ -29,7 +29,7 @@ def instead_of_replacement(outcome: Outcome | WaitReason | None, plan: Plan | No
     action = plan.diagnosis.next
     if action is None or action.kind not in NEEDS:
         return None
-    commands = action.remedy.typed_commands
+    commands = action.remedy.command_values
     refers_to_plan = any(isinstance(command, OurCommand) and command.name == "plan" for command in commands)
     is_unknown = plan.diagnosis.cure is Cure.UNKNOWN
     return None if refers_to_plan or is_unknown or needs_no_replacement(plan) else action
@@ -40,7 +40,7 @@ def with_next_action(notice: Notice, plan: Plan | None) -> Notice:
     action = instead_of_replacement(notice.event, plan) if of_action(notice.action).replaces_members else None
     if action is None or notice.situation is None:
         return notice
-    told = notice.situation.model_copy(update={"cause": "", "typed_failure": None, "remedy": [action.remedy]})
+    told = notice.situation.model_copy(update={"cause": "", "failure": None, "remedy": [action.remedy]})
     return notice.model_copy(update={"situation": told})
 
 
@@ -48,7 +48,7 @@ def repair_command(action: NextAction | None) -> OurCommand | None:
     """Return the `recover` that a button may start: it is the whole next action, and chooses no data."""
     if action is None or action.kind not in (ActionKind.REPAIR, ActionKind.ADD_MEMBERS):
         return None
-    match action.remedy.typed_commands:
+    match action.remedy.command_values:
         case [OurCommand(name=RECOVERY.command) as command] if {*command.options} == {
             NAMESPACE,
             STATEFUL_SET,

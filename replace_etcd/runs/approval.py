@@ -48,14 +48,14 @@ def further_evictions(approved: Sequence[DrainedPod], now: Sequence[DrainedPod])
     """Return a statement for each pod to evict whose workload was not among the approved evictions."""
     shown = [pod for pod in approved if pod.evict]
     names = {(pod.namespace, pod.name) for pod in shown}
-    workloads = {(pod.namespace, pod.typed_workload) for pod in shown if pod.typed_workload}
+    workloads = {(pod.namespace, pod.workload) for pod in shown if pod.workload}
     return [
         f"the drain would now also evict pod {pod.namespace}/{pod.name}"
         for pod in now
         if pod.evict
-        and not pod.typed_has_ended
+        and not pod.has_ended
         and (pod.namespace, pod.name) not in names
-        and (pod.namespace, pod.typed_workload) not in workloads
+        and (pod.namespace, pod.workload) not in workloads
     ]
 
 

@@ -35,12 +35,12 @@ CHECK_ORIGINAL = (
 
 def remedy_of(check: Check) -> Remedy:
     """Return the remedy of a check, which a worker of an earlier release may have made."""
-    return check.typed_remedy or remedy_in(check)
+    return check.detailed_remedy or remedy_in(check)
 
 
 def failure_of_checks(checks: Sequence[Check]) -> Failure:
     """Return the evidence and the remedies of checks that refuse."""
-    statements = [each for check in checks for each in check.typed_statements or [check.evidence]]
+    statements = [each for check in checks for each in check.evidence_parts or [check.evidence]]
     remedies = {check.remedy: remedy_of(check) for check in checks if check.remedy}
     return Failure.of(*statements).with_remedies(*remedies.values())
 
@@ -55,7 +55,7 @@ def after(cause: Failure | str, *stays: Statement) -> Situation:
     for each in stays:  # `with_left` lists the changes that a rollback has left
         situation = _with_statement(situation, each.heading if isinstance(each, Restoration) else each)
     leaves_changes = any(isinstance(each, Restoration) and (each.is_partial or each.left) for each in stays)
-    return situation.model_copy(update={"typed_leaves_changes": leaves_changes})
+    return situation.model_copy(update={"leaves_changes": leaves_changes})
 
 
 def _with_statement(situation: Situation, statement: Failure | str) -> Situation:
@@ -70,7 +70,7 @@ def after_recovery(situation: Situation, target: RecoveryTarget) -> Situation:
     obstacles = target.restart_obstacles
     if target.held_back and obstacles:
         warnings = introduced("the next restart of all pods would stop in the same way", obstacles)
-        cause = Failure.of(situation.typed_failure or "", *warnings)
+        cause = Failure.of(situation.failure or "", *warnings)
         return Situation.of(cause, *situation.remedy, stays=situation.stays)
     if not target.procedure.switches_data:
         return situation
@@ -80,7 +80,7 @@ def after_recovery(situation: Situation, target: RecoveryTarget) -> Situation:
     no_return = "etcd would not come back after a restart of all pods"
     warnings = introduced(no_return, obstacles) if renamed and obstacles else []
     cause = Failure.of(
-        renamed, restored, situation.typed_failure or "", *warnings, CHECK_ORIGINAL if renamed else ""
+        renamed, restored, situation.failure or "", *warnings, CHECK_ORIGINAL if renamed else ""
     )
     return Situation.of(cause, RESTART_CLIENTS, *situation.remedy, stays=situation.stays)
 
@@ -137,7 +137,7 @@ def with_health(
 ) -> Situation:
     """Add etcd's health, from a step that has asked the members in these pods."""
     members = dict.fromkeys(pods, "healthy") | etcd.failed | dict.fromkeys(etcd.unasked, "could not be asked")
-    state = {"state": str(etcd), "typed_state": [], "typed_writes": etcd.typed_writes}
+    state = {"state": str(etcd), "state_lines": [], "writes": etcd.writes}
     return situation.model_copy(update={**state, "members": members, "seen_at": at})
 
 
@@ -147,7 +147,7 @@ def with_plan(situation: Situation, plan: Plan, *, is_current: bool) -> Situatio
     diagnosis = plan.diagnosis
     if diagnosis is None:
         return situation
-    state: dict[str, object] = {"state": diagnosis.summary, "typed_state": diagnosis.lines}
+    state: dict[str, object] = {"state": diagnosis.summary, "state_lines": diagnosis.lines}
     if not is_current:
         state = {"state": ""}
     elif target and not target.is_removed:
@@ -174,11 +174,11 @@ def as_reason(question: Situation) -> str:
 
 def quoted_reason(question: Situation) -> Quotation:
     """The same text with its excerpt, for the record."""
-    statements = [*question.typed_failure.statements] if question.typed_failure else [question.cause]
+    statements = [*question.failure.statements] if question.failure else [question.cause]
     prose = None
     for each in question.remedy:
         if prose is None and each.has_commands:
-            prose = [*statements, each.before_commands if each.typed_sentence else each.sentence]
+            prose = [*statements, each.before_commands if each.sentence_with_commands else each.sentence]
         statements += [
             f"{each.sentence}:" if each.commands else each.sentence,
             *each.commands,

@@ -113,7 +113,7 @@ class RunView:
         if self.advice:
             return NEEDS[self.advice.kind], "bad"
         if self.view.outcome:
-            is_partial = self.view.outcome is Outcome.ROLLED_BACK and self.situation.typed_leaves_changes
+            is_partial = self.view.outcome is Outcome.ROLLED_BACK and self.situation.leaves_changes
             return NOT_FINISHED if is_partial else self.view.state, tone_of(self.view)
         if self.progress.waiting_for:
             question = question_of(self.progress.waiting_for)
@@ -208,11 +208,11 @@ def without_brief_retry(
     """Leave out the last error of a step that is retried, unless that error has a remedy or the step takes long."""
     if attempt is None or not attempt.failure or progress.current_since is None:
         return attempt
-    has_remedy = attempt.typed_failure and attempt.typed_failure.remedies
+    has_remedy = attempt.detailed_failure and attempt.detailed_failure.remedies
     if has_remedy or now - progress.current_since >= BRIEF_RETRY:
         return attempt
     words = "" if attempt.is_between_attempts else attempt.words
-    return replace(attempt, number=1, failure="", typed_failure=None, words=words)
+    return replace(attempt, number=1, failure="", detailed_failure=None, words=words)
 
 
 def stored_phase(run: WorkflowExecution) -> str | None:

@@ -85,7 +85,7 @@ def details(workflow_id: str, request: Request, plan: Plan | None, progress: Pro
     answers = (
         _answers(progress.choices, progress.needs_token, workflow_id, kind) if progress.waiting_for else []
     )
-    steps = _checklist([each for each in progress.steps if not each.typed_is_idle], progress.current)
+    steps = _checklist([each for each in progress.steps if not each.is_idle], progress.current)
     diagnosis = _diagnosis(progress.diagnosis) if progress.diagnosis else []
     if plan is None:
         return "\n".join([*lines, *answers, *steps, *diagnosis])

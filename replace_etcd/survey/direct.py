@@ -215,7 +215,7 @@ def _diagnosed(
         if state in (State.UNHEALTHY, State.UNKNOWN)
         else _last_step(found, state, records),
         cautions=[*cautions.in_detail],
-        typed_brief_cautions=[*cautions.in_brief],
+        brief_cautions=[*cautions.in_brief],
         kept=[
             KeptData(**dict(each), rollback=remedy_to_bring_back(surveyed.namespace, surveyed.name, each))
             for on_volume in kept.values()

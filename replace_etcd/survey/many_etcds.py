@@ -158,7 +158,7 @@ class EtcdSurvey:
             members=members,
             replacement=replacement,
             why=str(why),
-            typed_failure=why if str(why) else None,
+            failure=why if str(why) else None,
             diagnosis=diagnosis if has_findings and not recovery else None,
             examined=bool(observed and observed.statuses),
         )

@@ -100,18 +100,18 @@ class AttemptStatus:
     failure: str = ""
     words: str = ""
     heard_at: datetime | None = None
-    typed_failure: Failure | None = None
+    detailed_failure: Failure | None = None
     """What `failure` was rendered from."""
-    typed_report: Failure | None = None
+    report: Failure | None = None
     """What `words` was rendered from, if they have a command."""
-    typed_transfer: TransferProgress | None = None
+    transfer: TransferProgress | None = None
     """What `words` was rendered from, if they describe a transfer."""
     is_between_attempts: bool = field(default=False, compare=False)
 
     @property
     def words_before_commands(self) -> str:
         """The heartbeat's text, for a place that shortens or wraps it."""
-        return in_short(self.typed_report or self.words)
+        return in_short(self.report or self.words)
 
 
 class ReplacementAlreadyRunning(Exception):
@@ -391,7 +391,7 @@ async def current_step(run: WorkflowHandle[Any, Any]) -> str:
     described = await run.describe()
     for pending in described.raw_description.pending_activities:
         found = await _attempt_of(described, pending)
-        failure = found.typed_failure
+        failure = found.failure
         error = f"attempt {found.number}, last error: {failure.description}" if failure else ""
         parts = [doing(pending.activity_type.name), error, found.words_before_commands]
         return printable(one_line("; ".join(filter(None, parts))))

@@ -62,7 +62,7 @@ async def missing_attributes(client: Client) -> Failure | None:
     if check.verdict is not Verdict.REFUSE:
         return None
     cause = f"Temporal's search attributes are not usable: {check.evidence}"
-    return Failure(cause=cause, remedies=[check.typed_remedy or Remedy.of(check.remedy)])
+    return Failure(cause=cause, remedies=[check.detailed_remedy or Remedy.of(check.remedy)])
 
 
 async def _failed_task(client: Client, run: WorkflowExecutionDescription) -> Failure:

@@ -32,9 +32,9 @@ async def delete_pod_of_run(tools: Toolbox, input: StepInput, name: str) -> Left
     async with fenced(tools, input, defer=True) as attempt:
         pod = await tools.cluster.get(POD, name, target.user_cluster)
         if pod is None:
-            return LeftInPlace(note=f"pod {name} was gone already", typed_is_idle=True)
+            return LeftInPlace(note=f"pod {name} was gone already", is_idle=True)
         if not is_ours(pod, input) and not is_left_over(pod, input):
-            return LeftInPlace(note=f"nothing to do: pod {name} belongs to somebody else", typed_is_idle=True)
+            return LeftInPlace(note=f"nothing to do: pod {name} belongs to somebody else", is_idle=True)
         try:
             await lifecycle.delete(tools, attempt, pod, grace=1, seconds=GONE_SECONDS)
         except NotYet:

@@ -137,7 +137,7 @@ async def test_options_of_a_command_keep_their_order():
     command = ours("recover", user_cluster="a", source="etcd-0")
     recorded = await failure_of(NotYet("two histories", remedies=[Remedy.of("decide", command)]))
     (remedy,) = errors.failure_of(await DataConverter.default.decode_failure(recorded)).remedies
-    assert [*map(str, remedy.typed_commands)] == ["replace-etcd recover --user-cluster a --source etcd-0"]
+    assert [*map(str, remedy.command_values)] == ["replace-etcd recover --user-cluster a --source etcd-0"]
 
 
 async def test_largest_error_that_is_retried_is_encrypted_and_still_fits(tmp_path):

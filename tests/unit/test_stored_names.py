@@ -1,10 +1,14 @@
 """A value of this release has its own field. Only what an earlier release has stored is read from a text."""
 
+import importlib
+import pkgutil
 from datetime import UTC, datetime
 
 import pytest
+from pydantic.json_schema import SkipJsonSchema
 
-from replace_etcd import shown_values
+from replace_etcd import models, shown_values
+from replace_etcd.models import Message, internal
 from replace_etcd.models.plan import Check, Verdict
 from replace_etcd.models.recovery import LostNode
 from replace_etcd.models.result import Step
@@ -33,7 +37,7 @@ def test_words_of_a_step(fields, words):
 
 def test_stored_node_without_a_name_equals_the_node_that_is_observed_now():
     assert LostNode.model_validate_json('{"name": "the node of pv-1"}') == LostNode.of_volume("pv-1")
-    assert LostNode.of_volume("pv-1").typed_volume == "pv-1"
+    assert LostNode.of_volume("pv-1").volume == "pv-1"
 
 
 def test_node_with_a_name_is_stored_as_in_earlier_releases():
@@ -44,3 +48,21 @@ def test_node_with_a_name_is_stored_as_in_earlier_releases():
 def test_user_cluster_of_a_finding_of_many_replicas(fields, user_cluster):
     finding = Check(name="a, b", verdict=Verdict.WARN, evidence="slow", **fields)
     assert shown_values.user_cluster_of(finding) == user_cluster
+
+
+def messages(base=Message):
+    for each in base.__subclasses__():
+        yield each
+        yield from messages(each)
+
+
+def test_every_internal_field_is_stored_under_a_name_that_other_programs_do_not_get():
+    for module in pkgutil.walk_packages(models.__path__, "replace_etcd.models."):
+        importlib.import_module(module.name)
+    stored = {
+        field.alias
+        for model in messages()
+        for field in model.model_fields.values()
+        if any(isinstance(each, SkipJsonSchema) for each in field.metadata)
+    }
+    assert stored == internal.NAMES

@@ -310,7 +310,7 @@ def of_interrupted(restored: Restored, etcd: EtcdNow | None = None) -> tuple[lis
         for number, step in enumerate(restored.steps, start=1)
     ]
     found = restored.model_dump(mode="json", exclude={"steps"})
-    situation = situations.with_diagnose(Situation.of(restored.typed_failure or ""), restored.user_cluster)
+    situation = situations.with_diagnose(Situation.of(restored.failure or ""), restored.user_cluster)
     situation = situations.with_health(situation, etcd, now) if etcd else situation
     end = event(0, EventKind.INTERRUPTED, restored.outcome, reason=restored.reason, found=found)
     notice = Notice(

@@ -70,7 +70,7 @@ class Journal:
         if isinstance(result, LeftInPlace):
             # A step that restores replaces its earlier report; other steps add to theirs, one volume after another.
             earlier = [] if restores else self._left.get(name, [])
-            self._left[name] = [*earlier, *(result.typed_left or map(failure_in, result.left))]
+            self._left[name] = [*earlier, *(result.leftovers or map(failure_in, result.left))]
             self.kept = result.kept_after(self.kept)
         if restores and not self._left.get(name):
             self.restored.append(name)

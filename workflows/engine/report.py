@@ -104,8 +104,8 @@ class RunReport(Generic[RequestT]):
 
     def show(self, upserts_phase: bool = True) -> None:
         """Update the page in the Web UI, and with `upserts_phase` the search attribute of the phase."""
-        if self._journal.etcd and self._journal.etcd.typed_failure:
-            self._why_down = self._journal.etcd.typed_failure
+        if self._journal.etcd and self._journal.etcd.failure:
+            self._why_down = self._journal.etcd.failure
         if upserts_phase:
             workflow.upsert_search_attributes([PHASE.value_set(self._steps.phase.value)])
         show_page(details(workflow.info().workflow_id, self.request, self.plan, self.progress()))
@@ -156,7 +156,7 @@ class RunReport(Generic[RequestT]):
         is_proposal = self.outcome is Outcome.PLANNED or (question and question.waiting_for == APPROVAL)
         if is_proposal and plan.diagnosis and situation.state != plan.diagnosis.summary:
             lines = Failure.of(*plan.diagnosis.lines)
-            return changed(situation, cause=plan.diagnosis.summary, typed_failure=lines)
+            return changed(situation, cause=plan.diagnosis.summary, failure=lines)
         return situation
 
     async def end_as_cancelled(self, what: Statement) -> NoReturn:
@@ -205,10 +205,10 @@ class RunReport(Generic[RequestT]):
             outcome=outcome,
             user_cluster=self.request.user_cluster,
             reason=self._reason,
-            typed_excerpt=self._excerpt,
+            excerpt=self._excerpt,
             restored=self._journal.restored,
             left=[*map(str, self._journal.leftovers)],
-            typed_left=self._journal.leftovers,
+            leftovers=self._journal.leftovers,
             kept=self._journal.kept,
             cancel_requested=self._steps.stop_requested,
             approved_by=approved.approver if approved else None,

@@ -70,7 +70,7 @@ class Resets:
             step = Step(
                 name=RunActivities.examine_reset.__name__,
                 summary=SUMMARY,
-                typed_words=WORDS,
+                what_was_done=WORDS,
                 note=found.note,
                 **times,
             )

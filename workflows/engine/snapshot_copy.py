@@ -131,7 +131,7 @@ class SnapshotCopy:
         if seen.snapshot_loss:
             self._report.snapshot = None
         elif seen.snapshot_doubt and (snapshot := self._report.snapshot):
-            self._report.snapshot = changed(snapshot, typed_is_in_doubt=True)
+            self._report.snapshot = changed(snapshot, is_in_doubt=True)
         if why := seen.snapshot_loss or seen.snapshot_doubt:
             self._warn(Failure(cause=f"warning: {why}"), why)
 

@@ -339,10 +339,10 @@ class StepRunner:
             finished_at=result.finished_at,
             attempts=result.attempts,
             note=result.note,
-            typed_excerpt=result.typed_excerpt,
-            typed_words=result.typed_words or words,
-            typed_is_idle=result.typed_is_idle,
-            typed_is_rollback=self._reverts_changes,
+            excerpt=result.excerpt,
+            what_was_done=result.what_was_done or words,
+            is_idle=result.is_idle,
+            is_rollback=self._reverts_changes,
         )
         self._note(step, result)
         self.journal.note_findings(name, result, self.phase, restores=restores)
@@ -360,9 +360,9 @@ class StepRunner:
             finished_at=workflow.now(),
             attempts=0,
             error=str(failure),
-            typed_failure=failure,
-            typed_words=words,
-            typed_is_rollback=self._reverts_changes,
+            failure=failure,
+            what_was_done=words,
+            is_rollback=self._reverts_changes,
         )
         self._note(step, None)
         self._publish(step_ended=True)

@@ -137,8 +137,8 @@ class FailedReplicas:
             row.run_id = run_id
             row.workflow_id = running.workflow_ids.get(etcd.namespace) or self._workflow_id_of(row)
         elif etcd.replacement in (Replacement.REFUSED, Replacement.RESTORE):
-            row.end(Outcome.REFUSED, etcd.typed_failure or Quotation(etcd.why, None), workflow.now())
-            if advice := etcd.typed_failure:
+            row.end(Outcome.REFUSED, etcd.failure or Quotation(etcd.why, None), workflow.now())
+            if advice := etcd.failure:
                 self._explain(row, after(changed(advice, cause=advice.cause or "refused")))
         return row
 
@@ -254,21 +254,16 @@ class FailedReplicas:
 
     def _explain(self, row: FailedReplica, situation: Situation | None) -> None:
         """Keep a replica's whole failure with its remedies, because the row has only a shortened reason."""
-        if (
-            situation
-            and situation.typed_failure
-            and situation.cause
-            and size_of(situation) <= LARGEST_EXPLANATION
-        ):
+        if situation and situation.failure and situation.cause and size_of(situation) <= LARGEST_EXPLANATION:
             self._explained[row.user_cluster, row.stateful_set] = situation
 
     def first_failure(self, outcome: Outcome) -> Failure | str:
         """Return why the first replica with this outcome has ended, with the remedies if this run knows them."""
         row = next((each for each in self.state.replicas if each.outcome is outcome and each.reason), None)
         situation = self._explained.get((row.user_cluster, row.stateful_set)) if row else None
-        if row is None or situation is None or situation.typed_failure is None:
+        if row is None or situation is None or situation.failure is None:
             return first_reason(self.state.replicas, outcome)
-        failure = Failure.of(situation.typed_failure, *situation.stays).with_remedies(*situation.remedy)
+        failure = Failure.of(situation.failure, *situation.stays).with_remedies(*situation.remedy)
         where = f"{row.user_cluster}: {doing(situation.step)} failed" if situation.step else row.user_cluster
         return changed(failure.prefixed(where), step="")
 
@@ -284,14 +279,14 @@ class FailedReplicas:
                 outcome, reason, failed = _ending(error.cause)
                 self._explain(row, failed.situation if failed else None)
                 quoted = failed.quoted_in(reason) if failed else reason
-                await self._end(row, outcome, quoted, failed.typed_left if failed else [])
+                await self._end(row, outcome, quoted, failed.leftovers if failed else [])
             self._count(row)
 
     async def follow(self, row: FailedReplica) -> None:
         """Wait for the end of a replacement that an earlier run of this workflow has started."""
         child = RunReference(workflow_id=row.workflow_id, run_id=row.run_id)
         ended = await start(Runs.wait_for_replacement, child, f"the end of {row.workflow_id}")
-        await self._end(row, ended.outcome, Quotation(ended.reason, ended.typed_excerpt), ended.typed_left)
+        await self._end(row, ended.outcome, Quotation(ended.reason, ended.excerpt), ended.leftovers)
         self._count(row)
 
     def note_event(self, report: ReplicaEvent) -> None:

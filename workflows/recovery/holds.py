@@ -150,7 +150,7 @@ class _Holds(Holds):
     async def _record_hold(self, question: Situation) -> None:
         await self._write_into_record(
             quoted_reason(question),
-            Failure.of(question.typed_failure or "").with_remedies(*filter(None, [question.whole_remedy])),
+            Failure.of(question.failure or "").with_remedies(*filter(None, [question.whole_remedy])),
             question.stays,
         )
 

@@ -136,7 +136,7 @@ async def roll_back_or_close(steps: Steps, taken: RecoveryTakenOver, ended: str)
     steps.enter(taken.furthest)
     if taken.furthest in IRREVERSIBLE:
         steps.switch.note(may_be_applied=True)
-        state = taken.typed_failure or failure_in(taken.note)
+        state = taken.failure or failure_in(taken.note)
         reason = reason_fields(ended, state)
         await steps.run_compensation(Record.note_recovery_reason, outcome=Outcome.INTERRUPTED, **reason)
         return [ended, state]

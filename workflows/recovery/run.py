@@ -160,9 +160,9 @@ class Run(BaseRun[RecoveryRequest, Steps, Report]):
             return
         voters = self.target.voters
         states = dict.fromkeys(failed, "does not serve")
-        last_seen = last.typed_writes if last else writes.UNKNOWN
+        last_seen = last.writes if last else writes.UNKNOWN
         found = writes.TRIED if has_written else last_seen
-        etcd = EtcdNow(voters=voters, healthy=voters - len(failed), failed=states, typed_writes=found)
+        etcd = EtcdNow(voters=voters, healthy=voters - len(failed), failed=states, writes=found)
         self.steps.journal.note_health(etcd)
 
     def apply_checks(self, impacts: Collection[Impact]) -> None:
@@ -172,7 +172,7 @@ class Run(BaseRun[RecoveryRequest, Steps, Report]):
         always applies.
         """
         known = [*self.plan.checks, *self.withheld_checks]
-        self.withheld_checks = [each for each in known if each.typed_impact not in ("", *impacts)]
+        self.withheld_checks = [each for each in known if each.impact not in ("", *impacts)]
         checks = [each for each in known if each not in self.withheld_checks]
         self.report.plan = changed(self.plan, checks=checks)
 

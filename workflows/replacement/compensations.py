@@ -44,7 +44,7 @@ async def uncordon_node(steps: Steps) -> None:
         result = await steps.run_compensation(
             Node.uncordon_node, "checking that the node has no taint of ours"
         )
-        if result.typed_is_idle:
+        if result.is_idle:
             steps.journal.forget_restored(Node.uncordon_node.__name__)
 
 

@@ -88,7 +88,7 @@ def _block(etcd: DiagnosedEtcd, *, verbose: bool) -> list[str]:
         kept += _advice(use)
     paragraphs = diagnosis.paragraphs if diagnosis else [Statement(text=etcd.summary)]
     in_detail = verbose or etcd.state is State.HEALTHY
-    cautions = etcd.cautions if in_detail else etcd.typed_brief_cautions
+    cautions = etcd.cautions if in_detail else etcd.brief_cautions
     return [*lines, *lines_about(paragraphs, etcd.next, kept, cautions)]
 
 

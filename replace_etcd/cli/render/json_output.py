@@ -1,6 +1,5 @@
 """The JSON documents of `--json`; other programs read them, so fields are only ever added."""
 
-from dataclasses import asdict
 from typing import Any
 
 from temporalio.client import Client, WorkflowExecution
@@ -42,7 +41,13 @@ def status(run: RunView, *, has_worker: bool) -> dict[str, Any]:
     if run.is_live:
         state = run.progress.model_dump(mode="json", exclude={"overview"})
     if attempt := run.attempt:
-        state["attempt"] = {**asdict(attempt), "heard_at": attempt.heard_at and attempt.heard_at.isoformat()}
+        state["attempt"] = {
+            "number": attempt.number,
+            "failure": attempt.failure,
+            "words": attempt.words,
+            "heard_at": attempt.heard_at and attempt.heard_at.isoformat(),
+            "is_between_attempts": attempt.is_between_attempts,
+        }
     return {
         "workflow_id": run.found.workflow_id,
         "run_id": run.found.run_id,

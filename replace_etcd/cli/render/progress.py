@@ -206,15 +206,15 @@ class ProgressView:
         compact = console.is_terminal and console.width < WIDE_TERMINAL
         new = [each for each in steps[self._printed_steps :] if each.finished_at >= self._since]
         for step in (each for each in new if self._verbose or each.is_news):
-            if step.typed_is_rollback and not self._is_in_rollback:
+            if step.is_rollback and not self._is_in_rollback:
                 self._narrator.markup(ROLLING_BACK)
-            self._is_in_rollback = step.typed_is_rollback
+            self._is_in_rollback = step.is_rollback
             self._narrator.markup(step_line(step, compact=compact, verbose=self._verbose), clip=True)
         self._printed_steps = max(self._printed_steps, len(steps))
 
     def _print_advice(self, attempt: AttemptStatus) -> None:
         """Print a report that has a command once, above the status line, which is wrapped and drawn again and again."""
-        for report in filter(None, [attempt.typed_failure, attempt.typed_report]):
+        for report in filter(None, [attempt.detailed_failure, attempt.report]):
             lines = lines_of_failure(report)
             commands = tuple(str(line) for line in lines if not isinstance(line, str))
             if commands and commands not in self._printed_advice:
@@ -298,10 +298,10 @@ class ProgressView:
         return Group(self._spinning(Text(state, "bold")), *rows)
 
     def _rows_of_step(self, progress: Progress, attempt: AttemptStatus | None) -> list[Text]:
-        if attempt is None or attempt.typed_transfer is None:
+        if attempt is None or attempt.transfer is None:
             return [self._spinning(self._activity_line(progress, attempt))]
-        without_figures = replace(attempt, words=attempt.typed_transfer.what)
-        bar = transfer_line(attempt.typed_transfer, ascii_only=self._narrator.console.options.ascii_only)
+        without_figures = replace(attempt, words=attempt.transfer.what)
+        bar = transfer_line(attempt.transfer, ascii_only=self._narrator.console.options.ascii_only)
         return [self._spinning(self._activity_line(progress, without_figures)), _one_row(bar)]
 
     def _spinning(self, line: Text) -> Text:
@@ -331,7 +331,7 @@ def step_line(step: Step, *, compact: bool = False, verbose: bool = False) -> st
     summary = step.summary if verbose or step.name not in STEP_WORDS else ""
     words = step.name if verbose else step.words
     note = _literal(news or error or shown_values.note_of(step) or summary)
-    indent = "  " if step.typed_is_rollback else ""
+    indent = "  " if step.is_rollback else ""
     name = words if compact else f"{words:<{(32 if verbose else 46) - len(indent)}}{seconds:6.2f} s"
     return f"{indent}{state} {name}{attempts}  [{'green' if news else 'dim'}]{note}[/]"
 
@@ -357,9 +357,7 @@ def attempt_note(
     failed = _failure_of(attempt)
     failure = _literal(text_of(failed) if with_commands else failed.description)
     words = _literal(
-        one_line(text_of(attempt.typed_report or attempt.words))
-        if with_commands
-        else attempt.words_before_commands
+        one_line(text_of(attempt.report or attempt.words)) if with_commands else attempt.words_before_commands
     )
     error = f"  [yellow]attempt {attempt.number}, last error: {failure}[/]" if failure else ""
     heartbeat = f"  {words}" if words else ""
@@ -370,7 +368,7 @@ def attempt_note(
 
 
 def _failure_of(attempt: AttemptStatus) -> Failure:
-    return attempt.typed_failure or Failure(cause=attempt.failure)
+    return attempt.detailed_failure or Failure(cause=attempt.failure)
 
 
 def print_question(
@@ -387,7 +385,7 @@ def print_question(
         )
     # A person may repair etcd within seconds of a hold, and the run does not ask etcd again while it waits.
     is_approval = progress.waiting_for == APPROVAL
-    state = [told.state_at(datetime.now(UTC))] if is_approval else [told.typed_writes, told.dated_state]
+    state = [told.state_at(datetime.now(UTC))] if is_approval else [told.writes, told.dated_state]
     print_lines(console, state, "bold")
     label = Text(f"{about}{_waiting(progress)}{until}", "bold yellow")
     print_account(console, shown_values.account_of(told), label)

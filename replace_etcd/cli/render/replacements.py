@@ -121,7 +121,7 @@ def print_status(
 def print_steps(console: Console, steps: Sequence[Step], *, verbose: bool = False) -> None:
     """Print one line for each finished step that a person would have done by hand; with `verbose`, for all."""
     shown = (each for each in steps if verbose or each.is_news)
-    for is_rollback, group in groupby(shown, key=lambda step: step.typed_is_rollback):
+    for is_rollback, group in groupby(shown, key=lambda step: step.is_rollback):
         if is_rollback:
             console.print(ROLLING_BACK)
         for step in group:
@@ -170,7 +170,7 @@ def print_ending(console: Console, ending: Ending, *, verbose: bool = False) -> 
         # After a success, the last statement may be another problem, which the remedy is about.
         stays = [kept, *account.stays] if ending.outcome in GOOD else [*account.stays, kept]
         account = replace(account, stays=stays)
-    print_lines(console, [told.typed_writes, state] if state else [], "bold")
+    print_lines(console, [told.writes, state] if state else [], "bold")
     print_account(console, account, label)
     if verbose and result and plan and (target := plan.recovery or plan.target):
         for use in uses_of_kept_data(target.user_cluster, target.stateful_set, result.kept):

@@ -71,7 +71,7 @@ def print_lines(console: Console, lines: Iterable[Line], style: str = "", *, ind
 
 def print_situation(console: Console, told: Situation, label: Text) -> None:
     """Print how etcd is, then `label` with what has happened, then what is left to do."""
-    print_lines(console, [told.typed_writes, told.state_at(datetime.now(UTC))], "bold")
+    print_lines(console, [told.writes, told.state_at(datetime.now(UTC))], "bold")
     print_account(console, shown_values.account_of(told), label)
 
 

@@ -69,7 +69,7 @@ def actions_of(remedy: Remedy) -> str:
 
 def advises_repair(remedy: Remedy | None) -> bool:
     """Whether a remedy has the command of `remedy_to_run_repair`."""
-    commands = remedy.typed_commands if remedy else []
+    commands = remedy.command_values if remedy else []
     return any(isinstance(each, OurCommand) and each.repairs for each in commands)
 
 

@@ -90,9 +90,9 @@ async def drain_verdicts(
                 uid=pod.uid,
                 evict=evict,
                 reason=reason,
-                typed_is_worker=is_worker,
-                typed_workload=_workload_of(pod),
-                typed_has_ended=pod.has_ended,
+                runs_worker=is_worker,
+                workload=_workload_of(pod),
+                has_ended=pod.has_ended,
             )
         )
         if objection:

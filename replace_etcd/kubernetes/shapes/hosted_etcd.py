@@ -97,7 +97,7 @@ def read_etcd(
         evidence=evidence,
         join_method=shape.join_method,
         own_remedy=str(shape.own_remedy or ""),
-        typed_own_remedy=shape.own_remedy,
+        own_detailed_remedy=shape.own_remedy,
         is_reconciled=shape.is_reconciled,
         provided_that=", and ".join(condition for condition, applies in conditions.items() if applies),
         why_not=managed

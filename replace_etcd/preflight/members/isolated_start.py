@@ -103,7 +103,7 @@ def diagnosis_after_trial(diagnosis: EtcdDiagnosis, checks: list[Check]) -> Etcd
     )
     if refusal is None:
         return diagnosis
-    remedy = refusal.typed_remedy or Remedy.of(refusal.remedy)
+    remedy = refusal.detailed_remedy or Remedy.of(refusal.remedy)
     summary = " ".join(
         [*(f"{failed}." for failed in diagnosis.failed), "A new member may fail in the same way."]
     )

@@ -74,7 +74,7 @@ def check_drain(
     blocked = [(row, dry_runs[row.uid]) for row in evicted if not dry_runs[row.uid].admitted]
     obstacles = [
         *forbidden,
-        *(_describe_worker(row, own_pod) for row in drained if row.typed_is_worker),
+        *(_describe_worker(row, own_pod) for row in drained if row.runs_worker),
         *(f"{_name(row)}: {answer.reason}" for row, answer in blocked if answer.status == TWO_BUDGETS),
     ]
     if obstacles:

@@ -53,7 +53,7 @@ def check_who_replaces(stateful_set: StatefulSet, unfinished: Unfinished) -> Jud
         verdict = Check.ok(NAME, [evidence, "it adds the new one, and replace-etcd does the rest"])
         return Judged(Product(joins_by_itself=True, is_reconciled=etcd.is_reconciled), [verdict])
     evidence = f"{etcd.recognised_as} manages {found}"
-    return Judged(Product(), [Check.refuse(NAME, evidence, etcd.typed_own_remedy or etcd.own_remedy)])
+    return Judged(Product(), [Check.refuse(NAME, evidence, etcd.own_detailed_remedy or etcd.own_remedy)])
 
 
 def unknown_owners(manifest: Manifest) -> str:

@@ -15,7 +15,6 @@ The repair is stored in the *target*, the plan's data that every step gets. A *c
 `etcdctl` with root's credentials.
 """
 
-
 from replace_etcd.diagnosis.advice.combined import advises_repair
 from replace_etcd.diagnosis.causes.table import incident_of
 from replace_etcd.diagnosis.changes.quota import in_mebibytes

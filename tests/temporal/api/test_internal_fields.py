@@ -24,7 +24,7 @@ RELEASED = "replace-etcd diagnose --user-cluster user-cluster-1"
 SITUATION = Situation(
     cause="the pod is Pending",
     remedy=[Remedy.of("look", ours("diagnose", user_cluster="user-cluster-1")).then_start_again()],
-    typed_failure=Failure(cause="the pod is Pending"),
+    failure=Failure(cause="the pod is Pending"),
 )
 
 

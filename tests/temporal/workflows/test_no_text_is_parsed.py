@@ -175,7 +175,7 @@ def test_survey(capsys):
     answer, why = forecast_replacement(
         etcd("a").members, HostedEtcd.model_construct(why_not=""), "", diagnosis
     )
-    surveyed = etcd("a", answer, str(why)).model_copy(update={"typed_failure": why})
+    surveyed = etcd("a", answer, str(why)).model_copy(update={"failure": why})
     print_survey(Survey(etcds=[surveyed], made_at=datetime.now(UTC)), wide=False)
     _, row, *advice = capsys.readouterr().out.splitlines()
     assert row.rstrip().endswith("no: a replacement would not cure this; uncordon the node: …")

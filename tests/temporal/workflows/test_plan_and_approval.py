@@ -47,7 +47,7 @@ async def test_plan_that_changed_during_the_approval_is_refused(scripted: Script
 @pytest.mark.parametrize(("workload", "outcome"), [("web", "replaced"), ("import", "refused")])
 async def test_approval_covers_new_pods_but_no_further_workload(scripted, workload, outcome):
     def plans(pod, workload):
-        drained = DrainedPod(namespace="shop", name=pod, uid=pod, evict=True, typed_workload=workload)
+        drained = DrainedPod(namespace="shop", name=pod, uid=pod, evict=True, workload=workload)
         plan = {"target": TARGET.model_copy(update={"pod_uid": pod}), "drained": [drained]}
         scripted.script.answers["preflight"] = PreflightResult(plan=PLAN.model_copy(update=plan))
 

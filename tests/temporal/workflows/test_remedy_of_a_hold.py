@@ -75,7 +75,7 @@ async def test_pod_that_cannot_be_scheduled(scripted, cluster, in_place, failing
     told = (await asked(run)).situation
     cause = f"the new member cannot join, and waiting does not help: {TARGET.replica} cannot be scheduled"
     cause += ": no node that fits has enough cpu"
-    assert told.typed_failure == Failure(step=failing, cause=cause, said=SCHEDULER)
+    assert told.failure == Failure(step=failing, cause=cause, said=SCHEDULER)
     remedy, retry = told.remedy
     assert (remedy.sentence.startswith("free or add cpu"), retry) == (True, RETRY)
 
@@ -91,9 +91,9 @@ async def test_commands_come_from_the_remedy_and_never_from_the_words_of_kuberne
     scripted.script.errors["promote_member"] = await error_of_the_wait(cluster)
     run = await guarded(scripted)
     progress = await asked(run)
-    assert progress.situation.typed_failure.said == QUOTA
+    assert progress.situation.failure.said == QUOTA
     remedy, retry = progress.situation.remedy
-    (command,) = remedy.typed_commands
+    (command,) = remedy.command_values
     assert ("annotate --overwrite statefulset" in str(command), retry) == (True, RETRY)
     assert progress.reason.splitlines()[1:4] == [f"{remedy.sentence}:", str(command), RETRY.sentence]
     await run.execute_update("resolve", ABANDON)
@@ -115,8 +115,8 @@ async def test_recovery_whose_member_has_no_pod(scripted, cluster):
     await scripted_recovery.asked(run, "approval")
     await run.execute_update("approve", {"approver": "ann", "confirm": "kube-etcd"})
     told = (await scripted_recovery.asked(run, "resolve")).situation
-    assert (told.step, told.typed_failure.findings) == ("verify_recovery", [str(member)])
-    assert member.remedy.typed_commands
+    assert (told.step, told.failure.findings) == ("verify_recovery", [str(member)])
+    assert member.remedy.command_values
     assert told.remedy[:2] == [member.remedy, RETRY]
     await run.execute_update("resolve", ABANDON)
     await scripted.failure(run)

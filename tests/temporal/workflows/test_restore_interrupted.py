@@ -68,7 +68,7 @@ async def test_run_in_place_reports_the_node_only_if_it_had_a_taint(
     records(scripted.script, found(phase=Phase.CLEANING))
     taken = scripted.script.answers[TAKE]
     scripted.script.answers[TAKE] = changed(taken, target=changed(TARGET, in_place=True))
-    scripted.script.answers["uncordon_node"] = StepResult(typed_is_idle=is_idle)
+    scripted.script.answers["uncordon_node"] = StepResult(is_idle=is_idle)
     record = await restored(scripted)
     assert "uncordon_node" in scripted.script.calls
     assert ("uncordon_node" in record.restored) is not is_idle

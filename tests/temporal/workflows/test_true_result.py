@@ -19,7 +19,7 @@ async def test_survivor_that_has_gone_down_is_another_problem_with_its_next_step
     failure = Failure(
         cause="kube-etcd-0 cannot pull its image", remedies=[Remedy.of("roll the template back")]
     )
-    diagnosed = counted.model_copy(update={"typed_failure": failure})
+    diagnosed = counted.model_copy(update={"failure": failure})
     scripted.script.answers["verify_replacement"] = MembersSeen(members=VOTERS, etcd=diagnosed)
     scripted.script.answers["delete_replacement_record"] = StepResult(etcd=counted)
     result = await scripted.run()

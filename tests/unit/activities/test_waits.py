@@ -240,9 +240,9 @@ async def test_no_pod_is_restarted_beside_a_failed_survivor_and_the_verification
 
     now = (await verify(etcd)).etcd
     assert (now.healthy, now.voters, [*now.failed]) == (2, 3, [FIRST])
-    assert now.typed_failure.cause.startswith(FIRST)
-    assert "etcd:next" in now.typed_failure.description
-    assert len(now.typed_failure.remedies) == 1
+    assert now.failure.cause.startswith(FIRST)
+    assert "etcd:next" in now.failure.description
+    assert len(now.failure.remedies) == 1
     assert not [asked for asked in etcd.asked if asked.startswith(f"{FIRST} endpoint hashkv")]
 
 
@@ -332,7 +332,7 @@ async def test_addition_by_a_recovery_is_verified_without_a_member_that_is_down(
     etcd.target = target_with().model_copy(update=fields | names)
     etcd.stop(FIRST)
     verified = await run(recovery_departed.RecoveryLearnerActivities(etcd.tools()).verify_added_members, etcd)
-    assert verified.etcd.typed_failure.cause.startswith(FIRST)
+    assert verified.etcd.failure.cause.startswith(FIRST)
     assert "etcd:next" in await waiting.EtcdWatch(etcd.tools(), etcd.target).describe("waiting")
 
 

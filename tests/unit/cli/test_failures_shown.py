@@ -96,11 +96,11 @@ def test_retried_step_shows_its_remedy_once(no_parser):
         progress = Progress(
             phase=Phase.REJOINING,
             current="a_step",
-            steps=[STEP.model_copy(update={"typed_failure": FAILURE})],
+            steps=[STEP.model_copy(update={"failure": FAILURE})],
         )
         view = ProgressView(Narrator(console), workflow_id="replace-etcd.a")
         for _ in range(2):
-            view.update(progress, AttemptStatus(2, str(FAILURE), typed_failure=FAILURE))
+            view.update(progress, AttemptStatus(2, str(FAILURE), detailed_failure=FAILURE))
 
     assert [line for line in printed(watch, terminal=True) if line.startswith("  kubectl")] == SPELLED
 
@@ -115,8 +115,8 @@ def test_stored_run_has_whole_commands_in_this_spelling():
 @pytest.mark.parametrize("is_stored", [False, True])
 def test_take_over_shows_the_commands_for_what_is_left(is_stored, capsys):
     left = Failure(cause="a cordon", remedies=[REMEDY])
-    typed_left = [] if is_stored else [left]
-    print_taken_over(Restored.model_construct(reason="taken over", left=[str(left)], typed_left=typed_left))
+    leftovers = [] if is_stored else [left]
+    print_taken_over(Restored.model_construct(reason="taken over", left=[str(left)], leftovers=leftovers))
     assert capsys.readouterr().out.splitlines() == [
         "taken over",
         "left: a cordon",

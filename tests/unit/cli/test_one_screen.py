@@ -139,7 +139,7 @@ RUNNING = Progress(phase=Phase.REJOINING, current="wait_for_voter", current_sinc
         lambda console: print_ending(console, ending(Outcome.REPLACED, left=[str(REMEDY)])),
         lambda console: watch(console, HELD.model_copy(update={"steps": [step(error=str(REMEDY))]})),
         lambda console: watch(
-            console, RUNNING, RUNNING, attempt=AttemptStatus(1, words=str(REPORT), typed_report=REPORT)
+            console, RUNNING, RUNNING, attempt=AttemptStatus(1, words=str(REPORT), report=REPORT)
         ),
     ],
 )

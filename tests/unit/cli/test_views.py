@@ -75,8 +75,8 @@ def test_each_step_is_printed_once_when_it_is_done() -> None:
 
 
 def test_idle_steps_and_our_locks_are_printed_only_if_verbose_or_failed() -> None:
-    idle = step("restore_service_of_members").model_copy(update={"typed_is_idle": True})
-    lock = step("claim_recovery_record").model_copy(update={"typed_words": "locking etcd"})
+    idle = step("restore_service_of_members").model_copy(update={"is_idle": True})
+    lock = step("claim_recovery_record").model_copy(update={"what_was_done": "locking etcd"})
     progress = Progress(phase=Phase.STOPPING, steps=[lock, idle])
     assert Screen().show(progress) == ""
     assert len(Screen(verbose=True).show(progress).splitlines()) == 2
@@ -123,7 +123,7 @@ def test_a_step_that_failed_says_why() -> None:
 
 def test_compensations_are_indented_under_one_heading() -> None:
     undone = [
-        step(name).model_copy(update={"typed_is_rollback": True})
+        step(name).model_copy(update={"is_rollback": True})
         for name in ("uncordon_node", "restore_pod_disruption_budget")
     ]
     steps = [step("cordon_node"), step("drain_node", error="blocked"), *undone]
@@ -167,7 +167,7 @@ def test_retry_is_printed_once_it_lasts_or_has_a_remedy() -> None:
     lasting = running.model_copy(update={"current_since": START - timedelta(seconds=15)})
     assert "attempt 3, last error: 429" in after_a_silence(Screen(), lasting, attempt=retry)
     failure = Failure(cause="429", remedies=[Remedy.of("raise the limit")])
-    to_act_on = AttemptStatus(2, str(failure), typed_failure=failure)
+    to_act_on = AttemptStatus(2, str(failure), detailed_failure=failure)
     assert "raise the limit" in after_a_silence(Screen(), running, attempt=to_act_on)
 
 

@@ -174,7 +174,7 @@ def test_move_is_offered_only_if_a_new_volume_can_help(error, mount, is_offered)
 
 def test_only_member_is_asked_as_root_by_a_command_that_accepts_one_member():
     observed = replace(recording.load("password-outlives-its-release")[0], lacks_root_secret=False)
-    assert assess(observed).next.remedy.typed_commands[0].name == "recover"
+    assert assess(observed).next.remedy.command_values[0].name == "recover"
 
 
 @pytest.mark.parametrize(("periods", "throttled", "share"), [(20, 18, 0.9), (3, 3, 0.15), (20, 0, 0.01)])

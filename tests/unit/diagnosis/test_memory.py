@@ -225,7 +225,7 @@ async def test_recovery_is_refused_for_the_template_or_for_the_default_of_a_limi
     with_default = Pod({"spec": {"containers": [{"name": "etcd", **limited("384Mi")}]}})
     tools = Mock(cluster=Mock(create=AsyncMock(return_value=with_default)))
     checks = await check_memory(tools, observed, target().model_copy(update=fields))
-    assert [check.typed_impact for check in checks] == impacts
+    assert [check.impact for check in checks] == impacts
     assert all(check.verdict == "refuse" and '"4Gi"' in check.commands[0] for check in checks)
 
 

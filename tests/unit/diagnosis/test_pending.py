@@ -182,7 +182,7 @@ def test_every_procedure_that_starts_pods_names_the_change_and_the_partition(rep
     etcd.stateful_set["spec"]["updateStrategy"]["rollingUpdate"] = {"partition": 1}
     target = RecoveryTarget.model_construct(container="etcd", repair=repair)
     target, checks = with_planned_template(target, etcd.observation(OLD, OLD, last))
-    assert [(check.verdict, check.typed_impact) for check in checks] == verdicts
+    assert [(check.verdict, check.impact) for check in checks] == verdicts
     assert [(change.after, change.pods) for change in target.template.pending] == [("--enable-v2", ex.NAMES)]
     assert "does not hold that back from etcd-0 during" in checks[0].evidence
 

@@ -105,7 +105,7 @@ def test_a_restore_suspends_the_option_and_no_other_procedure_starts_a_pod_with_
     assert starts_without_option(installed, suspension.suspended)
     assert not starts_without_option(installed, suspension.suspended, suspension.to_put_back)
     refusals = [each for each in _check_start(observed, target()) if each.verdict == "refuse"]
-    assert [each.typed_impact for each in refusals] == [Impact.KEEPS_TEMPLATE]
+    assert [each.impact for each in refusals] == [Impact.KEEPS_TEMPLATE]
 
 
 @pytest.mark.parametrize("replicas", [0, 1])

@@ -38,7 +38,7 @@ def in_learner_pod(fates):
 
 
 def names(remedy):
-    return [command.name for command in remedy.typed_commands]
+    return [command.name for command in remedy.command_values]
 
 
 @pytest.mark.parametrize(

@@ -153,4 +153,4 @@ async def test_workload_is_the_controller_that_gives_a_pod_another_name(kind, na
     ended["metadata"]["creationTimestamp"] = "2027-01-04T09:46:00Z"
     tools = Toolbox(FakeNode(), Settings(), TemporalIdentity("c", "n"), None)
     (row,), _ = await drain_verdicts(tools, [ended], delete_emptydir_data=False, force=False, skip=set())
-    assert (row.typed_workload, row.typed_has_ended) == (workload, True)
+    assert (row.workload, row.has_ended) == (workload, True)

@@ -23,7 +23,7 @@ def test_remedy_keeps_its_words_for_a_hold_in_a_payload():
         Check.refuse("node", "it is down", each.then_start_again()).model_dump_json() for each in remedies
     ]
     checks = [*map(Check.model_validate_json, sent)]
-    assert [(each.remedy, str(each.typed_remedy.while_held())) for each in checks] == [
+    assert [(each.remedy, str(each.detailed_remedy.while_held())) for each in checks] == [
         ("repair it, then start again", "repair it, then resolve retry"),
         (
             "repair it: replace-etcd diagnose; then start again",

@@ -58,7 +58,7 @@ def test_request_for_approval_names_the_requester_and_the_reason_before_the_answ
 
 def test_chat_has_each_cause_and_its_evidence_on_a_line_and_a_pager_has_one_sentence():
     lines = ["Each of a and b crashes.", "`walpb: crc mismatch`", "The quorum is lost."]
-    told = Situation(state="a crashes. b crashes. The quorum is lost.", typed_state=lines, cause="no quorum")
+    told = Situation(state="a crashes. b crashes. The quorum is lost.", state_lines=lines, cause="no quorum")
     refused = RECOVERED.model_copy(update={"event": Outcome.REFUSED, "situation": told})
     assert paragraphs(refused).splitlines()[:4] == [
         f"milvus: {lines[0]}",

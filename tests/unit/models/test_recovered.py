@@ -21,9 +21,7 @@ def test_step_names_the_member_of_its_failure():
     failure = Failure(cause="in other words", recovered_member="etcd-1")
     step = Step(name="a", started_at=NOW, finished_at=NOW, attempts=0, error=str(failure))
     assert news_of_step(step) == ""
-    assert (
-        news_of_step(step.model_copy(update={"typed_failure": failure})) == "etcd-1 has recovered by itself"
-    )
+    assert news_of_step(step.model_copy(update={"failure": failure})) == "etcd-1 has recovered by itself"
 
 
 def test_replica_among_many_names_the_changes_that_are_left():
@@ -37,5 +35,5 @@ def test_replica_among_many_names_the_changes_that_are_left():
 def test_run_of_many_replicas_is_good_news_only_if_it_is_marked():
     result = FailedReplicasResult(outcome=Outcome.REFUSED, reason="in other words")
     assert news_of_result(result) == ""
-    marked = result.model_copy(update={"typed_good_news": True})
+    marked = result.model_copy(update={"is_good_news": True})
     assert news_of_result(marked) == "nothing is to be replaced: in other words"

@@ -123,7 +123,7 @@ async def test_refusal_names_the_operator_and_its_own_procedure(
     """This also holds if the settings name a StatefulSet that does not exist in the namespace."""
     check = await refusal(made)
     assert (check.name, check.evidence) == ("who replaces members", evidence)
-    assert check.typed_remedy.action.startswith(own_remedy)
+    assert check.detailed_remedy.action.startswith(own_remedy)
 
 
 @pytest.mark.parametrize(

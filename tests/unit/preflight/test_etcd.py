@@ -549,7 +549,7 @@ async def test_healthy_named_replica_lost_quorum_and_healthy_cluster_are_refused
     checks = await run_checks(etcd)
     assert "failed: none" in refused(checks)["exactly one failed member"]
     assert checks["exactly one failed member"].remedy == NOTHING_TO_REPLACE
-    assert checks["exactly one failed member"].typed_good_news
+    assert checks["exactly one failed member"].is_good_news
 
 
 async def test_a_listed_member_without_a_pod_is_named_with_the_command_that_removes_it(

@@ -112,7 +112,7 @@ async def test_a_variable_on_which_a_running_member_relies_stays_in_its_config_m
     running = {"envFrom": [{"configMapRef": {"name": "settings"}}]}
     data = {"settings": {"ETCD_DATA_DIR": "/var/lib/etcd"}}
     check = (await look({**running, "args": ["--data-dir=/var/lib/etcd"]}, data, pod=running))["etcd options"]
-    assert check.typed_remedy.action == "remove --data-dir from the command line"
+    assert check.detailed_remedy.action == "remove --data-dir from the command line"
     assert not any("configmap" in command for command in check.commands)
 
 

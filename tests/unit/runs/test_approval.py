@@ -119,9 +119,7 @@ def test_the_digest_stays_for_a_new_pod_and_a_deleted_node_only():
 
 
 def pod(name, workload="", namespace="others", *, evict=True, **fields):
-    return DrainedPod(
-        namespace=namespace, name=name, uid=name, evict=evict, typed_workload=workload, **fields
-    )
+    return DrainedPod(namespace=namespace, name=name, uid=name, evict=evict, workload=workload, **fields)
 
 
 APPROVED = [pod("web-a", "Deployment/web"), pod("db-0"), pod("stays", "Deployment/stays", evict=False)]
@@ -133,7 +131,7 @@ APPROVED = [pod("web-a", "Deployment/web"), pod("db-0"), pod("stays", "Deploymen
         (pod("web-b", "Deployment/web"), False),
         (pod("db-0"), False),
         (pod("agent", "DaemonSet/agent", evict=False), False),
-        (pod("done", "Job/done", typed_has_ended=True), False),
+        (pod("done", "Job/done", has_ended=True), False),
         (pod("import-a", "Deployment/import"), True),
         (pod("db-1"), True),
         (pod("stays", "Deployment/stays"), True),

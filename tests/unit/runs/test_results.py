@@ -48,5 +48,5 @@ def test_run_is_called_rolled_back_only_if_nothing_stays(restoration, words):
     ],
 )
 def test_state_begins_with_whether_etcd_takes_writes(errors, first):
-    etcd = EtcdNow(voters=3, healthy=3, typed_writes=writes.by_errors(errors))
+    etcd = EtcdNow(voters=3, healthy=3, writes=writes.by_errors(errors))
     assert with_health(Situation(), etcd, None).lines_of_state() == [first, str(etcd)]

@@ -1133,11 +1133,7 @@ FLEET = cases(
             )
         ],
         "all need a restore": [
-            results(
-                survey_etcd=surveyed(
-                    "a", replacement=Replacement.RESTORE, typed_failure=None, why="no quorum"
-                )
-            )
+            results(survey_etcd=surveyed("a", replacement=Replacement.RESTORE, failure=None, why="no quorum"))
         ],
         "a plan refuses": [results(preflight=InTurn(REFUSES, preflight))],
         "a plan refuses a member that serves again": [
