@@ -60,13 +60,13 @@ from activities.stateful_set import GuardActivities, StatefulSetActivities
 from activities.utility_pod import UtilityPodActivities
 from activities.verification import VerificationActivities
 from activities.whole_etcd import WholeEtcdActivities
-from replace_etcd import unknown_variables
 from replace_etcd.audit.acting_user import ActingUser
 from replace_etcd.audit.keeper import AuditKeeper
 from replace_etcd.audit.receivers import Receivers
-from replace_etcd.cluster import AdminCluster
-from replace_etcd.errors import ReplacementError
+from replace_etcd.installation import unknown_variables
 from replace_etcd.kubernetes.client import admin_cluster
+from replace_etcd.kubernetes.cluster import AdminCluster
+from replace_etcd.models.errors import ReplacementError
 from replace_etcd.models.invalid import invalid_setting
 from replace_etcd.monitoring.collector import collecting
 from replace_etcd.monitoring.gauges import serve_metrics
@@ -76,11 +76,11 @@ from replace_etcd.runtime.process import YOUNG_OBJECTS, run_and_exit
 from replace_etcd.runtime.token_bucket import TokenBucket
 from replace_etcd.runtime.worker_probe import WorkerProbe
 from replace_etcd.settings import Settings
-from replace_etcd.step import options_of
+from replace_etcd.steps.step import options_of
+from replace_etcd.steps.step_errors import StepErrors
+from replace_etcd.steps.toolbox import TemporalIdentity, Toolbox
 from replace_etcd.temporal import replacements, service, upkeep
-from replace_etcd.temporal.step_errors import StepErrors
 from replace_etcd.temporal.task_queues import waits_of
-from replace_etcd.toolbox import TemporalIdentity, Toolbox
 from replace_etcd.version import __version__
 from workflows.engine.delivery import DeliverAudit
 from workflows.inspections import DiagnoseWorker, DiscoverEtcd, SurveyEtcd

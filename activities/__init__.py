@@ -48,7 +48,7 @@ Around the runs:
 from replace_etcd.etcd.survivors import Survivors
 from replace_etcd.etcd.template import StatefulSetTemplate
 from replace_etcd.recovery import for_recovery
-from replace_etcd.toolbox import Toolbox
+from replace_etcd.steps.toolbox import Toolbox
 
 
 class Activities:

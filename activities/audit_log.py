@@ -13,7 +13,7 @@ from replace_etcd.audit.receipts import ONLY_OF_THE_API, with_provenance
 from replace_etcd.models import changed
 from replace_etcd.models.audit import VERIFIED, AuditEvent, EventKind
 from replace_etcd.models.steps import ApprovalChecked, AuditInput, StepResult
-from replace_etcd.step import step
+from replace_etcd.steps.step import step
 
 
 class AuditActivities(Activities):

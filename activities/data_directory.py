@@ -11,18 +11,9 @@ from datetime import timedelta
 from temporalio import activity
 
 from activities import Activities
-from replace_etcd.cluster import POD, CommandResult
-from replace_etcd.errors import (
-    CommandFailed,
-    NotStarted,
-    OutcomeUnknown,
-    PreconditionFailed,
-    ReplacementError,
-    UtilityPodGone,
-    VolumeTaken,
-)
 from replace_etcd.etcd.removal import is_listed, must_leave_no_member, volume_must_have_no_member
 from replace_etcd.etcd.survivors import output_of
+from replace_etcd.kubernetes.cluster import POD, CommandResult
 from replace_etcd.kubernetes.edits.cordon import keep_cordoned
 from replace_etcd.kubernetes.edits.drain import pods_on
 from replace_etcd.kubernetes.edits.held_pod import is_held
@@ -49,6 +40,15 @@ from replace_etcd.kubernetes.pods.wipe import (
 from replace_etcd.kubernetes.shapes.data_directory import data_directory_in_container
 from replace_etcd.models import changed
 from replace_etcd.models.data_volume import HostPath
+from replace_etcd.models.errors import (
+    CommandFailed,
+    NotStarted,
+    OutcomeUnknown,
+    PreconditionFailed,
+    ReplacementError,
+    UtilityPodGone,
+    VolumeTaken,
+)
 from replace_etcd.models.failure import Failure
 from replace_etcd.models.kept_data import KeptDirectory
 from replace_etcd.models.steps import LeftInPlace, StepInput, UtilityPodInput
@@ -56,7 +56,7 @@ from replace_etcd.models.target import ReplacementTarget
 from replace_etcd.observation.replica_pods import pods_of_replacement
 from replace_etcd.record.fence import fenced
 from replace_etcd.record.template_guard import guarded_edit
-from replace_etcd.step import MONTH, reporting, step
+from replace_etcd.steps.step import MONTH, reporting, step
 
 WIPE_SECONDS = 300.0
 # Prints the start of the first write-ahead log, which has the member id. $@: the data directory and the WAL directory.

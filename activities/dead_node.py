@@ -14,12 +14,11 @@ import time
 from datetime import timedelta
 
 from activities import Activities
-from replace_etcd.cluster import CLAIM, LEASE, NODE, POD, Kind, Patch
 from replace_etcd.diagnosis.evidence.pod import BEING_CREATED
 from replace_etcd.diagnosis.waiting import explaining_timeout
-from replace_etcd.errors import NotYet, PreconditionFailed, VolumeTaken
 from replace_etcd.etcd.learner import Learner
 from replace_etcd.etcd.removal import is_listed, must_leave_no_member
+from replace_etcd.kubernetes.cluster import CLAIM, LEASE, NODE, POD, Kind, Patch
 from replace_etcd.kubernetes.edits.cordon import release_node
 from replace_etcd.kubernetes.edits.held_pod import has_finalizer
 from replace_etcd.kubernetes.edits.kept_volume import keep_volume
@@ -36,13 +35,14 @@ from replace_etcd.kubernetes.objects import Node, Pod
 from replace_etcd.kubernetes.placement import nodes
 from replace_etcd.kubernetes.pods.next_volume import NextVolume
 from replace_etcd.kubernetes.waits import until_gone, wait_for
+from replace_etcd.models.errors import NotYet, PreconditionFailed, VolumeTaken
 from replace_etcd.models.failure import Failure
 from replace_etcd.models.remedy import Remedy
 from replace_etcd.models.steps import LeftInPlace, NodeDownInput, StepInput, StepResult
 from replace_etcd.models.target import ReplacementTarget
 from replace_etcd.record.fence import Attempt, fenced
 from replace_etcd.record.template_guard import guarded_edit
-from replace_etcd.step import report_progress, step
+from replace_etcd.steps.step import report_progress, step
 
 TURN_SECONDS = 120.0
 NODE_CHECK_SECONDS = 5.0

@@ -12,7 +12,7 @@ from replace_etcd.models import changed
 from replace_etcd.models.discovery import DiscoveryRequest, DiscoveryResult
 from replace_etcd.observation.reading import if_permitted
 from replace_etcd.preflight.template import describe
-from replace_etcd.step import FIRST, step
+from replace_etcd.steps.step import FIRST, step
 from replace_etcd.survey.hosted_etcds import find_etcds
 from replace_etcd.survey.unfinished import find_unfinished
 

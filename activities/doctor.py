@@ -11,11 +11,10 @@ from datetime import timedelta
 
 from activities import Activities
 from replace_etcd.audit.log import TriedAuditLog
-from replace_etcd.cluster import STATEFUL_SET
 from replace_etcd.diagnosis.evidence.health import why_uncompared
 from replace_etcd.diagnosis.next_action import assess
-from replace_etcd.errors import Forbidden, ReplacementError
-from replace_etcd.kinds_of_run import check_kinds_of_run
+from replace_etcd.installation.kinds_of_run import check_kinds_of_run
+from replace_etcd.kubernetes.cluster import STATEFUL_SET
 from replace_etcd.kubernetes.fleet_stop import stop_reason
 from replace_etcd.kubernetes.objects import StatefulSet
 from replace_etcd.kubernetes.shapes.flag_in_config_map import is_in_config_map
@@ -24,6 +23,7 @@ from replace_etcd.models import changed
 from replace_etcd.models.commands import ours
 from replace_etcd.models.discovery import HostedEtcd
 from replace_etcd.models.doctor import DoctorRequest, DoctorResult
+from replace_etcd.models.errors import Forbidden, ReplacementError
 from replace_etcd.models.plan import Check, Verdict
 from replace_etcd.models.remedy import Remedy
 from replace_etcd.observation.lookup import find_stateful_set
@@ -52,8 +52,8 @@ from replace_etcd.runtime.gather import gather
 from replace_etcd.runtime.time_limit import OutOfTime, time_limit
 from replace_etcd.settings import PUBLIC_UTILITY_IMAGE, Settings
 from replace_etcd.snapshot.on_worker import host
-from replace_etcd.step import FIRST, step
-from replace_etcd.toolbox import Toolbox
+from replace_etcd.steps.step import FIRST, step
+from replace_etcd.steps.toolbox import Toolbox
 from replace_etcd.version import __version__
 
 SEE_PLAN = Remedy.of(["run ", ours("plan"), ", which shows the remedy"])

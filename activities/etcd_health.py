@@ -9,13 +9,13 @@ from contextlib import suppress
 from datetime import timedelta
 
 from activities import Activities
-from replace_etcd.cluster import NODE
-from replace_etcd.errors import Forbidden
+from replace_etcd.kubernetes.cluster import NODE
 from replace_etcd.kubernetes.cluster_identity import identify_for_plan
+from replace_etcd.models.errors import Forbidden
 from replace_etcd.models.invalid import did_you_mean
 from replace_etcd.models.survey import SurveyedEtcd, SurveyRequest, SurveyResult
 from replace_etcd.preflight.template import describe
-from replace_etcd.step import FIRST, step
+from replace_etcd.steps.step import FIRST, step
 from replace_etcd.survey.all_etcds import examine_all
 from replace_etcd.survey.conclusions import matches_filters, truncate_to_payload, urgency_key
 

@@ -14,19 +14,7 @@ from functools import partial
 from temporalio import activity
 
 from activities import Activities
-from replace_etcd.cluster import POD
 from replace_etcd.diagnosis.waiting import unless_quorum_is_lost, with_diagnosis
-from replace_etcd.errors import (
-    NotSent,
-    NotStarted,
-    NotYet,
-    OutcomeUnknown,
-    PreconditionFailed,
-    RemovalDidNotStart,
-    ReplacementError,
-    SnapshotGone,
-    Unreachable,
-)
 from replace_etcd.etcd import removal
 from replace_etcd.etcd.client import output_of
 from replace_etcd.etcd.command_results import CommandOutcome, answer_of
@@ -44,11 +32,23 @@ from replace_etcd.etcd.member_id_file import fill_member_id_file
 from replace_etcd.etcd.progress import Progress, wait_until
 from replace_etcd.etcd.removal import SentRemoval, is_listed
 from replace_etcd.etcd.survivors import GONE_PROBE_SECONDS, LAST_PROBE_SECONDS, pods_of_survivors
+from replace_etcd.kubernetes.cluster import POD
 from replace_etcd.kubernetes.edits.cordon import keep_cordoned, release_node
 from replace_etcd.kubernetes.edits.flag_copy import ensure_flag_copy
 from replace_etcd.kubernetes.edits.stateful_set import flag_in_pod
 from replace_etcd.membership.stop_guard import until_safe_to_stop
 from replace_etcd.membership.stop_rules import Stop
+from replace_etcd.models.errors import (
+    NotSent,
+    NotStarted,
+    NotYet,
+    OutcomeUnknown,
+    PreconditionFailed,
+    RemovalDidNotStart,
+    ReplacementError,
+    SnapshotGone,
+    Unreachable,
+)
 from replace_etcd.models.phase import BEFORE_THE_REMOVAL, PAST_THE_REMOVAL, Phase
 from replace_etcd.models.plan import Member
 from replace_etcd.models.record import Record
@@ -71,7 +71,7 @@ from replace_etcd.record.template_guard import delete_pod_without_existing, guar
 from replace_etcd.record.traces import traces_of
 from replace_etcd.runtime.gather import gather
 from replace_etcd.snapshot.presence import absence_on_worker, why_not_in_pod
-from replace_etcd.step import FIRST, MONTH, report_progress, reporting, step
+from replace_etcd.steps.step import FIRST, MONTH, report_progress, reporting, step
 
 LATE_REMOVAL = "watching the member list, because a removal that was sent earlier may still be applied"
 

@@ -13,20 +13,14 @@ import time
 from datetime import timedelta
 
 from activities import Activities
-from replace_etcd.cluster import POD, STATEFUL_SET
 from replace_etcd.diagnosis.changes.safe_start import remedy_to_turn_off
-from replace_etcd.errors import (
-    NotYet,
-    PreconditionFailed,
-    ReplacementError,
-    VolumeTaken,
-)
 from replace_etcd.etcd import removal
 from replace_etcd.etcd.failure_watch import seconds_to_watch
 from replace_etcd.etcd.joining import NewMember
 from replace_etcd.etcd.learner import Learner
 from replace_etcd.etcd.progress import Progress, wait_until
 from replace_etcd.etcd.survivors import GONE_PROBE_SECONDS, LAST_PROBE_SECONDS
+from replace_etcd.kubernetes.cluster import POD, STATEFUL_SET
 from replace_etcd.kubernetes.edits import held_pod
 from replace_etcd.kubernetes.edits.headless_service import publish_all_pods, restore_headless_service
 from replace_etcd.kubernetes.edits.stateful_set import read_stateful_set
@@ -35,6 +29,12 @@ from replace_etcd.kubernetes.objects import Pod
 from replace_etcd.kubernetes.shapes.disaster_recovery import DELETES, may_be_on
 from replace_etcd.membership.learner_pod import becomes_voter, hand_over
 from replace_etcd.models.commands import ours
+from replace_etcd.models.errors import (
+    NotYet,
+    PreconditionFailed,
+    ReplacementError,
+    VolumeTaken,
+)
 from replace_etcd.models.steps import HandOverInput, NewMemberInput, StepInput, StepResult, WatchInput
 from replace_etcd.models.target import ReplacementTarget
 from replace_etcd.preflight.recheck import Moment, recheck_before_change
@@ -43,7 +43,7 @@ from replace_etcd.record.fence import Attempt, fenced
 from replace_etcd.record.unfinished_replacement import bring_back_survivors
 from replace_etcd.runs.situations import remedy_to_let_go
 from replace_etcd.runtime.gather import gather
-from replace_etcd.step import FIRST, MONTH, step
+from replace_etcd.steps.step import FIRST, MONTH, step
 
 
 class InPlaceActivities(Activities):

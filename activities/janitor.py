@@ -16,12 +16,12 @@ from temporalio import activity
 
 from activities import Activities
 from replace_etcd.audit.completion import complete_audit
-from replace_etcd.cluster import CONFIG_MAP, NODE, PDB
-from replace_etcd.errors import ClusterError, Conflict, Forbidden, LockLost, UnknownRecord, Unreachable
+from replace_etcd.kubernetes.cluster import CONFIG_MAP, NODE, PDB
 from replace_etcd.kubernetes.edits.disruption_budget import backup_of, with_existing_owners
 from replace_etcd.kubernetes.objects import ConfigMap, DisruptionBudget
 from replace_etcd.models import changed
 from replace_etcd.models.ending import Quotation, excerpt_of, reason_fields
+from replace_etcd.models.errors import ClusterError, Conflict, Forbidden, LockLost, UnknownRecord, Unreachable
 from replace_etcd.models.failure import Failure, as_line
 from replace_etcd.models.in_words import counted
 from replace_etcd.models.janitor import (
@@ -50,7 +50,7 @@ from replace_etcd.record.ownership import must_not_be_taken_by_hand, wait_for_le
 from replace_etcd.record.unfinished_recovery import STATES, how_to_continue
 from replace_etcd.record.unfinished_replacement import bring_back_survivors
 from replace_etcd.recovery import for_recovery
-from replace_etcd.step import FIRST, step
+from replace_etcd.steps.step import FIRST, step
 from replace_etcd.temporal.runs import Chain
 
 VERDICTS = {

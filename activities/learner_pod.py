@@ -14,15 +14,9 @@ from dataclasses import replace
 from datetime import timedelta
 
 from activities import Activities
-from replace_etcd.cluster import POD
-from replace_etcd.errors import (
-    NotYet,
-    PreconditionFailed,
-    ReplacementError,
-    VolumeTaken,
-)
 from replace_etcd.etcd.learner import Learner
 from replace_etcd.etcd.removal import volume_must_have_no_member
+from replace_etcd.kubernetes.cluster import POD
 from replace_etcd.kubernetes.edits.held_pod import is_held
 from replace_etcd.kubernetes.edits.stateful_set import read_stateful_set
 from replace_etcd.kubernetes.objects import NotFound, Pod, StatefulSet
@@ -32,6 +26,12 @@ from replace_etcd.kubernetes.pods.new_pod import as_admitted
 from replace_etcd.kubernetes.pods.rehearsal_pod import rehearsal_pod_name
 from replace_etcd.kubernetes.pods.utility_pod import utility_pod_name
 from replace_etcd.kubernetes.pods.wrapper import Wrapper
+from replace_etcd.models.errors import (
+    NotYet,
+    PreconditionFailed,
+    ReplacementError,
+    VolumeTaken,
+)
 from replace_etcd.models.failure import Failure
 from replace_etcd.models.steps import LeftInPlace, SnapshotInput, StepInput, UtilityPodReady
 from replace_etcd.models.target import ReplacementTarget
@@ -42,7 +42,7 @@ from replace_etcd.preflight.trials.utility_pod import missing_tools
 from replace_etcd.record.fence import Attempt, fenced
 from replace_etcd.runtime.gather import gather
 from replace_etcd.snapshot.in_pod import SnapshotInPod
-from replace_etcd.step import FIRST, MONTH, step
+from replace_etcd.steps.step import FIRST, MONTH, step
 from replace_etcd.utility.examination import ContainerTrials, final_error
 from replace_etcd.utility.pod_of_run import delete_pod_of_run, is_left_over, is_ours, note_history
 from replace_etcd.utility.rehearsal import OTHER_PROCEDURE, Rehearsal

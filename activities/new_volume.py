@@ -8,10 +8,9 @@ tried volume for the member's next claim.
 from datetime import timedelta
 
 from activities import Activities
-from replace_etcd.cluster import CLAIM, NODE, POD, VOLUME
-from replace_etcd.errors import Forbidden, Invalid, NotYet, PreconditionFailed
 from replace_etcd.etcd.client import output_of
 from replace_etcd.etcd.learner import Learner
+from replace_etcd.kubernetes.cluster import CLAIM, NODE, POD, VOLUME
 from replace_etcd.kubernetes.edits.stateful_set import read_stateful_set
 from replace_etcd.kubernetes.objects import Node, PersistentVolume, Pod
 from replace_etcd.kubernetes.placement.scheduling import volume_fits
@@ -26,6 +25,7 @@ from replace_etcd.kubernetes.pods.volume_trial import (
     trial_claim,
     volume_trial_pod,
 )
+from replace_etcd.models.errors import Forbidden, Invalid, NotYet, PreconditionFailed
 from replace_etcd.models.failure import Failure
 from replace_etcd.models.plan import Verdict
 from replace_etcd.models.remedy import Remedy
@@ -38,7 +38,7 @@ from replace_etcd.preflight.trials.volume import try_volume
 from replace_etcd.record.fence import fenced
 from replace_etcd.runs.situations import failure_of_checks
 from replace_etcd.runtime.gather import gather
-from replace_etcd.step import FIRST, step
+from replace_etcd.steps.step import FIRST, step
 from replace_etcd.utility.examination import final_error
 from replace_etcd.utility.rehearsal import Rehearsal
 

@@ -18,19 +18,10 @@ from temporalio import activity
 from temporalio.exceptions import ApplicationError, ApplicationErrorCategory
 
 from activities import Activities
-from replace_etcd.cluster import NODE, POD, Eviction, Patch
 from replace_etcd.diagnosis.waiting import explaining_timeout
-from replace_etcd.errors import (
-    ClusterError,
-    Conflict,
-    Forbidden,
-    Invalid,
-    NodeGone,
-    NotYet,
-    PreconditionFailed,
-)
 from replace_etcd.etcd.failure_watch import seconds_to_watch, seen_just_now
 from replace_etcd.etcd.survivors import LAST_PROBE_SECONDS, LEFT_TO_EVICTION_SECONDS, last_probe
+from replace_etcd.kubernetes.cluster import NODE, POD, Eviction, Patch
 from replace_etcd.kubernetes.edits.cordon import (
     HOLDER_PREFIX,
     NODE_LOCK,
@@ -50,6 +41,15 @@ from replace_etcd.kubernetes.objects import Node, Pod
 from replace_etcd.kubernetes.placement.nodes import is_planned_node
 from replace_etcd.kubernetes.waits import until_gone
 from replace_etcd.models import changed
+from replace_etcd.models.errors import (
+    ClusterError,
+    Conflict,
+    Forbidden,
+    Invalid,
+    NodeGone,
+    NotYet,
+    PreconditionFailed,
+)
 from replace_etcd.models.failure import as_line
 from replace_etcd.models.steps import (
     DrainInput,
@@ -73,7 +73,7 @@ from replace_etcd.record.template_guard import (
     guarded_while_waiting,
 )
 from replace_etcd.runtime.gather import gather
-from replace_etcd.step import FIRST, MONTH, RequestLimit, report_progress, step
+from replace_etcd.steps.step import FIRST, MONTH, RequestLimit, report_progress, step
 
 EVICTED_SECONDS = 45.0
 WATCH_SECONDS = 60.0

@@ -21,7 +21,7 @@ from replace_etcd.models.failure import as_line
 from replace_etcd.models.notice import Notice
 from replace_etcd.models.steps import NoticeInput, StepResult
 from replace_etcd.runs.answers import command, needing_token
-from replace_etcd.step import Checkpoint, report_progress, step
+from replace_etcd.steps.step import Checkpoint, report_progress, step
 
 Done = dict[str, str]
 """Each receiver that is not asked again, with its error if it was given up."""

@@ -13,9 +13,8 @@ from contextlib import suppress
 from datetime import UTC, datetime, timedelta
 
 from activities import Activities
-from replace_etcd.cluster import PDB, Patch
-from replace_etcd.errors import Conflict, NotYet, ReplacementError
 from replace_etcd.etcd.failure_watch import seen_just_now
+from replace_etcd.kubernetes.cluster import PDB, Patch
 from replace_etcd.kubernetes.edits.disruption_budget import (
     backup_of,
     depends_on_voters,
@@ -37,6 +36,7 @@ from replace_etcd.kubernetes.edits.patches import guarded_patch
 from replace_etcd.kubernetes.edits.stateful_set import read_stateful_set, stateful_set_name
 from replace_etcd.kubernetes.objects import DisruptionBudget, Object
 from replace_etcd.models import changed
+from replace_etcd.models.errors import Conflict, NotYet, ReplacementError
 from replace_etcd.models.plan import Backup
 from replace_etcd.models.steps import (
     BackedUp,
@@ -50,7 +50,7 @@ from replace_etcd.models.steps import (
 from replace_etcd.models.target import ReplacementTarget
 from replace_etcd.preflight.recheck import must_keep_quorum
 from replace_etcd.record.fence import Attempt, fenced
-from replace_etcd.step import BEFORE_OTHERS, FIRST, step
+from replace_etcd.steps.step import BEFORE_OTHERS, FIRST, step
 
 TRIES = 8
 FRESH_SECONDS = 10.0

@@ -17,7 +17,7 @@ from replace_etcd.models.steps import PreflightResult
 from replace_etcd.observation.reading import read_once
 from replace_etcd.preflight.attempt import TRIES, PreflightAttempt
 from replace_etcd.preflight.plan import plan_replacement
-from replace_etcd.step import MONTH, step
+from replace_etcd.steps.step import MONTH, step
 
 
 class PreflightActivities(Activities):

@@ -11,8 +11,6 @@ from datetime import timedelta
 from functools import partial
 
 from activities import Activities, RecoveryActivities
-from replace_etcd.cluster import CONFIG_MAP
-from replace_etcd.errors import Conflict, LockLost
 from replace_etcd.etcd.outcome import (
     ELECTION_SECONDS,
     START_SECONDS,
@@ -21,9 +19,11 @@ from replace_etcd.etcd.outcome import (
     observe_outcome,
 )
 from replace_etcd.etcd.survivors import pods_of_survivors
+from replace_etcd.kubernetes.cluster import CONFIG_MAP
 from replace_etcd.kubernetes.edits.flag_copy import release_flag_copy
 from replace_etcd.kubernetes.objects import ConfigMap
 from replace_etcd.models import changed
+from replace_etcd.models.errors import Conflict, LockLost
 from replace_etcd.models.phase import Phase
 from replace_etcd.models.record import Record
 from replace_etcd.models.recovery import Action
@@ -35,8 +35,8 @@ from replace_etcd.record import ownership
 from replace_etcd.record.config_map import new_record, record_data
 from replace_etcd.record.events import send_event
 from replace_etcd.record.fence import Attempt, fenced
-from replace_etcd.step import FIRST, step
-from replace_etcd.toolbox import Toolbox
+from replace_etcd.steps.step import FIRST, step
+from replace_etcd.steps.toolbox import Toolbox
 
 
 class RecordActivities(Activities):

@@ -12,14 +12,13 @@ from dataclasses import replace
 from datetime import timedelta
 
 from activities import RecoveryActivities
-from replace_etcd.cluster import CLAIM, POD, STATEFUL_SET, VOLUME
 from replace_etcd.diagnosis.evidence.etcd_log import logged_cluster_ids
 from replace_etcd.diagnosis.judge import diagnose
 from replace_etcd.diagnosis.waiting import EtcdWatch
-from replace_etcd.errors import NoProgress, PreconditionFailed
 from replace_etcd.etcd.client import output_of
 from replace_etcd.etcd.command_results import denial_in
 from replace_etcd.etcd.health import ClusterHealth, read_statuses, with_comparison
+from replace_etcd.kubernetes.cluster import CLAIM, POD, STATEFUL_SET, VOLUME
 from replace_etcd.kubernetes.nearby import nodes_around, nodes_to_place
 from replace_etcd.kubernetes.objects import Node, PodTemplate
 from replace_etcd.kubernetes.placement.scheduling import volume_fits
@@ -27,6 +26,7 @@ from replace_etcd.kubernetes.pods.new_pod import new_pod
 from replace_etcd.membership.refusals import Refusals
 from replace_etcd.models import changed
 from replace_etcd.models.data_volume import ClaimedVolume
+from replace_etcd.models.errors import NoProgress, PreconditionFailed
 from replace_etcd.models.failure import Failure
 from replace_etcd.models.in_words import counted
 from replace_etcd.models.phase import Phase
@@ -55,7 +55,7 @@ from replace_etcd.recovery.restore import verdicts
 from replace_etcd.recovery.volumes.pod import is_over, recovery_pod_name
 from replace_etcd.runs.situations import remedy_to_diagnose
 from replace_etcd.runtime.gather import gather
-from replace_etcd.step import MONTH, report_progress, step
+from replace_etcd.steps.step import MONTH, report_progress, step
 
 START_SECONDS = 300.0
 PAUSE_SECONDS = 0.5

@@ -17,20 +17,20 @@ from datetime import timedelta
 from functools import partial
 
 from activities import RecoveryActivities
-from replace_etcd.cluster import CLAIM, POD
 from replace_etcd.diagnosis.next_action import assess
 from replace_etcd.diagnosis.repair.membership import remedy_to_scale
-from replace_etcd.errors import (
+from replace_etcd.etcd.etcdctl import MemberStatus
+from replace_etcd.kubernetes.cluster import CLAIM, POD
+from replace_etcd.kubernetes.edits.scale import size_of, with_size
+from replace_etcd.kubernetes.edits.stateful_set import pods_of
+from replace_etcd.kubernetes.pods.kept_data import recoveries_of
+from replace_etcd.models import changed
+from replace_etcd.models.errors import (
     CommandFailed,
     NoProgress,
     PreconditionFailed,
     RecordGone,
 )
-from replace_etcd.etcd.etcdctl import MemberStatus
-from replace_etcd.kubernetes.edits.scale import size_of, with_size
-from replace_etcd.kubernetes.edits.stateful_set import pods_of
-from replace_etcd.kubernetes.pods.kept_data import recoveries_of
-from replace_etcd.models import changed
 from replace_etcd.models.etcd_diagnosis import NextAction
 from replace_etcd.models.failure import Failure, as_line
 from replace_etcd.models.in_words import counted
@@ -93,7 +93,7 @@ from replace_etcd.recovery.volumes.search import Searched, search
 from replace_etcd.recovery.volumes.volume import RUNNING, SOURCE, MemberVolume, kept_by
 from replace_etcd.runtime.gather import gather
 from replace_etcd.snapshot.file import mebibytes
-from replace_etcd.step import FIRST, MONTH, report_progress, step
+from replace_etcd.steps.step import FIRST, MONTH, report_progress, step
 
 
 class RecoverySourceActivities(RecoveryActivities):

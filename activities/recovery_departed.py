@@ -18,19 +18,9 @@ from functools import partial
 from temporalio import activity
 
 from activities import RecoveryActivities
-from replace_etcd.cluster import POD
 from replace_etcd.diagnosis.advice.outside_template import ASK_FOR_SECRET
 from replace_etcd.diagnosis.evidence.unfinished_run import remedy_to_hand_over
 from replace_etcd.diagnosis.waiting import VotersOfQuorum
-from replace_etcd.errors import (
-    CommandFailed,
-    NoProgress,
-    NotStarted,
-    NotYet,
-    OutcomeUnknown,
-    PreconditionFailed,
-    RecordGone,
-)
 from replace_etcd.etcd.administration import as_pods
 from replace_etcd.etcd.client import output_of
 from replace_etcd.etcd.command_results import denial_in, error_message
@@ -42,6 +32,7 @@ from replace_etcd.etcd.learner import Learner
 from replace_etcd.etcd.progress import Progress, wait_until
 from replace_etcd.etcd.running_member import RunningMember
 from replace_etcd.etcd.serving import read_serving
+from replace_etcd.kubernetes.cluster import POD
 from replace_etcd.kubernetes.edits import held_pod
 from replace_etcd.kubernetes.edits.headless_service import publish_all_pods, restore_headless_service
 from replace_etcd.kubernetes.edits.stateful_set import pods_of
@@ -49,6 +40,15 @@ from replace_etcd.kubernetes.pods import lifecycle
 from replace_etcd.kubernetes.pods.utility_pod import DATA
 from replace_etcd.membership.learner_pod import becomes_voter, hand_over
 from replace_etcd.models import changed
+from replace_etcd.models.errors import (
+    CommandFailed,
+    NoProgress,
+    NotStarted,
+    NotYet,
+    OutcomeUnknown,
+    PreconditionFailed,
+    RecordGone,
+)
 from replace_etcd.models.failure import Failure
 from replace_etcd.models.in_words import counted
 from replace_etcd.models.plan import Check, Judged, Member
@@ -98,7 +98,7 @@ from replace_etcd.recovery.volumes.pod import recovery_pod_name
 from replace_etcd.recovery.volumes.pods import ATTEMPTS, mount, with_few_attempts
 from replace_etcd.recovery.volumes.volume import WAL_BYTES, MemberVolume, kept_by
 from replace_etcd.runtime.gather import gather
-from replace_etcd.step import FIRST, MONTH, step
+from replace_etcd.steps.step import FIRST, MONTH, step
 
 READY_SECONDS = 300.0
 

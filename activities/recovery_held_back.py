@@ -15,16 +15,16 @@ from datetime import timedelta
 from functools import partial
 
 from activities import RecoveryActivities
-from replace_etcd.cluster import POD, STATEFUL_SET
 from replace_etcd.diagnosis.next_action import assess
 from replace_etcd.diagnosis.waiting import EtcdWatch
-from replace_etcd.errors import NoProgress, PreconditionFailed
+from replace_etcd.kubernetes.cluster import POD, STATEFUL_SET
 from replace_etcd.kubernetes.edits.halted_rollout import disowning
 from replace_etcd.kubernetes.edits.headless_service import publish_all_pods, restore_headless_service
 from replace_etcd.kubernetes.edits.patches import guarded_patch
 from replace_etcd.kubernetes.edits.scale import scaled_up
 from replace_etcd.kubernetes.held_back_pods import create_held_back_pods
 from replace_etcd.membership.refusals import Refusals
+from replace_etcd.models.errors import NoProgress, PreconditionFailed
 from replace_etcd.models.failure import Failure
 from replace_etcd.models.recovery import RecoveryTarget
 from replace_etcd.models.recovery_steps import QuorumReached, RecoveryInput
@@ -37,7 +37,7 @@ from replace_etcd.recovery.held_back import verdicts
 from replace_etcd.recovery.held_back.plan import held_back_in
 from replace_etcd.recovery.need import action_instead
 from replace_etcd.recovery.planned_template import must_be_as_planned
-from replace_etcd.step import FIRST, MONTH, report_progress, step
+from replace_etcd.steps.step import FIRST, MONTH, report_progress, step
 
 WITHOUT_WAITING = replace(BRIEFLY, slow_answer=0.0, election=0.0)
 """An observation waits neither for a slow member nor for an election, because the steps observe repeatedly."""

@@ -20,14 +20,13 @@ from dataclasses import replace
 from datetime import timedelta
 
 from activities import RecoveryActivities
-from replace_etcd.cluster import POD
 from replace_etcd.diagnosis.changes.safe_start import pods_with_option
 from replace_etcd.diagnosis.next_action import assess
 from replace_etcd.diagnosis.waiting import EtcdWatch
-from replace_etcd.errors import CommandFailed, NoProgress, PreconditionFailed, RecordGone
 from replace_etcd.etcd.client import EtcdClient, output_of
 from replace_etcd.etcd.etcdctl import MEMBER_LIST, etcdctl, parse_members
 from replace_etcd.etcd.health import read_statuses
+from replace_etcd.kubernetes.cluster import POD
 from replace_etcd.kubernetes.edits.headless_service import publish_all_pods
 from replace_etcd.kubernetes.edits.scale import with_size
 from replace_etcd.kubernetes.objects import NotFound
@@ -36,6 +35,7 @@ from replace_etcd.membership.planned_stops import check_successors
 from replace_etcd.membership.refusals import Refusals
 from replace_etcd.membership.restart import stop_in_pod
 from replace_etcd.models import changed
+from replace_etcd.models.errors import CommandFailed, NoProgress, PreconditionFailed, RecordGone
 from replace_etcd.models.failure import Failure
 from replace_etcd.models.plan import Check, Judged, any_refusal
 from replace_etcd.models.recovery import RecoveryRequest, RecoveryTarget
@@ -94,7 +94,7 @@ from replace_etcd.recovery.volumes.root_password import (
 )
 from replace_etcd.recovery.volumes.volume import MemberVolume
 from replace_etcd.runtime.gather import gather
-from replace_etcd.step import FIRST, MONTH, report_progress, step
+from replace_etcd.steps.step import FIRST, MONTH, report_progress, step
 
 START_SECONDS = 360.0
 """Longer than the kubelet's longest back-off."""

@@ -13,12 +13,12 @@ from datetime import timedelta
 from functools import partial
 
 from activities import RecoveryActivities
-from replace_etcd.cluster import POD
 from replace_etcd.diagnosis.advice.outside_template import ASK_FOR_SECRET
-from replace_etcd.errors import NoProgress, NotStarted, OutcomeUnknown, PreconditionFailed, RecordGone
 from replace_etcd.etcd.administration import administer, as_pods
 from replace_etcd.etcd.client import output_of
 from replace_etcd.etcd.command_results import denial_in
+from replace_etcd.kubernetes.cluster import POD
+from replace_etcd.models.errors import NoProgress, NotStarted, OutcomeUnknown, PreconditionFailed, RecordGone
 from replace_etcd.models.failure import Failure
 from replace_etcd.models.recovery import PeerUrlChange, RecoveryTarget
 from replace_etcd.models.recovery_steps import PodsInput, RecoveryInput, Verified
@@ -30,7 +30,7 @@ from replace_etcd.recovery.peer_urls.plan import renaming_of
 from replace_etcd.recovery.peer_urls.verdicts import is_at_old_urls, must_be_at_new_urls, own_leader
 from replace_etcd.recovery.volumes.pods import mount
 from replace_etcd.runtime.gather import gather
-from replace_etcd.step import FIRST, report_progress, step
+from replace_etcd.steps.step import FIRST, report_progress, step
 
 END_SECONDS = 60.0
 PAUSE_SECONDS = 0.5

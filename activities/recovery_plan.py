@@ -18,12 +18,11 @@ from functools import partial
 from temporalio import activity
 
 from activities import RecoveryActivities
-from replace_etcd.cluster import POD
 from replace_etcd.diagnosis.next_action import assess
 from replace_etcd.diagnosis.repair.membership import former_size, is_scaled_back_by_recovery
 from replace_etcd.diagnosis.repair.never_formed import may_be_empty
-from replace_etcd.errors import Forbidden, NotSent, NotStarted
 from replace_etcd.etcd.client_pod import TrialClient
+from replace_etcd.kubernetes.cluster import POD
 from replace_etcd.kubernetes.edits.scale import size_of, with_size
 from replace_etcd.kubernetes.fleet_stop import stop_reason
 from replace_etcd.kubernetes.objects import StatefulSet
@@ -31,7 +30,6 @@ from replace_etcd.kubernetes.plan_maker import as_made_by
 from replace_etcd.kubernetes.pods.gated_pod import containers_with_snapshot
 from replace_etcd.kubernetes.pods.learner_pod import learner_pod_name
 from replace_etcd.kubernetes.pods.utility_pod import SCRATCH
-from replace_etcd.membership.planned_repair import check_repair, with_planned_repair
 from replace_etcd.membership.planned_stops import (
     check_memory,
     check_released_rollout,
@@ -39,6 +37,7 @@ from replace_etcd.membership.planned_stops import (
     check_untried_changes,
 )
 from replace_etcd.models import changed
+from replace_etcd.models.errors import Forbidden, NotSent, NotStarted
 from replace_etcd.models.etcd_diagnosis import Cure, EtcdDiagnosis
 from replace_etcd.models.phase import Phase
 from replace_etcd.models.plan import (
@@ -90,6 +89,7 @@ from replace_etcd.recovery.repair.plan import (
     asks_for_the_least,
     with_login_of_root,
 )
+from replace_etcd.recovery.repair.trials import check_repair, with_planned_repair
 from replace_etcd.recovery.restore.plan import check_snapshot_directory
 from replace_etcd.recovery.selection import (
     Selection,
@@ -99,9 +99,9 @@ from replace_etcd.recovery.selection import (
 )
 from replace_etcd.recovery.target import plan_target
 from replace_etcd.runs.situations import remedy_to_diagnose, remedy_to_fetch_snapshot
-from replace_etcd.step import MONTH, report_progress, step
+from replace_etcd.steps.step import MONTH, report_progress, step
+from replace_etcd.steps.toolbox import Toolbox
 from replace_etcd.temporal.runs import Chain
-from replace_etcd.toolbox import Toolbox
 
 LIMITS = replace(BRIEFLY, slow_answer=0.0, election=4.0)
 SETTLE_SECONDS = 15.0

@@ -14,9 +14,8 @@ from datetime import timedelta
 from functools import partial
 
 from activities import RecoveryActivities
-from replace_etcd.cluster import CLAIM, LEASE, NODE, POD, STATEFUL_SET, Patch
-from replace_etcd.errors import Conflict, Forbidden, NotYet, PreconditionFailed
 from replace_etcd.etcd.learner import Learner
+from replace_etcd.kubernetes.cluster import CLAIM, LEASE, NODE, POD, STATEFUL_SET, Patch
 from replace_etcd.kubernetes.edits import held_pod
 from replace_etcd.kubernetes.edits.headless_service import publish_all_pods, restore_headless_service
 from replace_etcd.kubernetes.edits.kept_volume import keep_volume
@@ -34,6 +33,7 @@ from replace_etcd.kubernetes.waits import until_gone, until_observed
 from replace_etcd.membership.restart import stop_in_pod
 from replace_etcd.membership.stop_guard import until_safe_to_stop_all
 from replace_etcd.models.data_volume import ClaimedVolume
+from replace_etcd.models.errors import Conflict, Forbidden, NotYet, PreconditionFailed
 from replace_etcd.models.failure import Failure
 from replace_etcd.models.phase import Phase
 from replace_etcd.models.recovery import Client, LostNode, Procedure, RecoveryMember, RecoveryTarget
@@ -50,7 +50,7 @@ from replace_etcd.recovery.unknown_members import until_none_may_serve_unseen
 from replace_etcd.recovery.volumes import in_place
 from replace_etcd.recovery.volumes.pod import LABEL, member_pod, owner_of, recovery_pod_name
 from replace_etcd.runtime.gather import gather
-from replace_etcd.step import FIRST, report_progress, step
+from replace_etcd.steps.step import FIRST, report_progress, step
 
 MEMBER_GRACE_SECONDS = 5
 """Without a quorum a member has nothing to hand over, and neither etcd nor a preStop hook would end by itself."""

@@ -19,15 +19,14 @@ from dataclasses import replace
 from datetime import timedelta
 
 from activities import RecoveryActivities
-from replace_etcd.cluster import POD
 from replace_etcd.diagnosis.causes.table import incident_of
 from replace_etcd.diagnosis.changes.owners import must_be_paused
 from replace_etcd.diagnosis.next_action import assess
-from replace_etcd.errors import NoProgress
 from replace_etcd.etcd.client_pod import ClientPod, TrialClient
+from replace_etcd.kubernetes.cluster import POD
 from replace_etcd.kubernetes.edits.headless_service import publish_all_pods
-from replace_etcd.membership.repair_rollout import Restarts, must_be_as_changed
 from replace_etcd.models import changed
+from replace_etcd.models.errors import NoProgress
 from replace_etcd.models.etcd_diagnosis import EtcdDiagnosis
 from replace_etcd.models.failure import Failure
 from replace_etcd.models.in_words import enumerated
@@ -42,10 +41,11 @@ from replace_etcd.recovery.answers import read_stateful_set
 from replace_etcd.recovery.members.examination import plan_addition
 from replace_etcd.recovery.repair import verdicts
 from replace_etcd.recovery.repair.plan import repair_in
+from replace_etcd.recovery.repair.rollout import Restarts, must_be_as_changed
 from replace_etcd.recovery.repair.state import EtcdState, read_state
 from replace_etcd.recovery.target import new_token
 from replace_etcd.runtime.gather import gather
-from replace_etcd.step import MONTH, step
+from replace_etcd.steps.step import MONTH, step
 
 START_SECONDS = 420.0
 """Longer than the kubelet's longest back-off, and a start."""

@@ -14,7 +14,6 @@ from datetime import timedelta
 from functools import partial
 
 from activities import RecoveryActivities
-from replace_etcd.cluster import POD, CommandResult
 from replace_etcd.diagnosis.advice.outside_template import ASK_FOR_SECRET
 from replace_etcd.diagnosis.changes.quota import in_mebibytes
 from replace_etcd.diagnosis.evidence.pod_deletion import COMMAND_SECONDS
@@ -28,13 +27,13 @@ from replace_etcd.diagnosis.repair.defragmentation import (
     remedy_for_danger,
 )
 from replace_etcd.diagnosis.waiting import EtcdWatch
-from replace_etcd.errors import NotYet, PreconditionFailed
 from replace_etcd.etcd.administration import administer
 from replace_etcd.etcd.client import output_of
 from replace_etcd.etcd.command_results import denial_in
 from replace_etcd.etcd.etcdctl import MemberStatus, etcdctl
 from replace_etcd.etcd.progress import Progress, wait_until
 from replace_etcd.etcd.serving import read_serving
+from replace_etcd.kubernetes.cluster import POD, CommandResult
 from replace_etcd.kubernetes.edits.headless_service import publish_all_pods
 from replace_etcd.kubernetes.shapes import probes
 from replace_etcd.kubernetes.shapes.admission import as_stated, template_of
@@ -42,6 +41,7 @@ from replace_etcd.membership.restart import OTHERS_SECONDS
 from replace_etcd.membership.stop_guard import prepare_stop
 from replace_etcd.membership.stop_rules import Stop
 from replace_etcd.models.commands import EtcdctlInPod
+from replace_etcd.models.errors import NotYet, PreconditionFailed
 from replace_etcd.models.failure import Failure
 from replace_etcd.models.recovery import RecoveryTarget
 from replace_etcd.models.recovery_steps import RecoveryInput, TargetUpdated
@@ -60,7 +60,7 @@ from replace_etcd.recovery.volumes.serving_disk import ServingDisk
 from replace_etcd.recovery.volumes.volume import RUNNING
 from replace_etcd.runtime.read_time import seconds_to_read
 from replace_etcd.snapshot.file import mebibytes
-from replace_etcd.step import MONTH, reporting, step
+from replace_etcd.steps.step import MONTH, reporting, step
 
 COMPACTED = "required revision has been compacted"
 NAME_SECONDS = 120.0

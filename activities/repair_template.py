@@ -19,11 +19,10 @@ from datetime import timedelta
 from functools import partial
 
 from activities import RecoveryActivities
-from replace_etcd.cluster import CONFIG_MAP, SERVICE, STATEFUL_SET, Kind, Patch
 from replace_etcd.diagnosis.changes.owners import must_be_paused, remedy_to_pause_healers
 from replace_etcd.diagnosis.repair.service import new_service
-from replace_etcd.errors import Conflict, NotPaused, NotYet, PreconditionFailed
 from replace_etcd.etcd.template import OBSERVED_SECONDS
+from replace_etcd.kubernetes.cluster import CONFIG_MAP, SERVICE, STATEFUL_SET, Kind, Patch
 from replace_etcd.kubernetes.edits.halted_rollout import (
     disowning,
     former_strategy,
@@ -44,10 +43,9 @@ from replace_etcd.kubernetes.objects import ConfigMap, Service, StatefulSet, Upd
 from replace_etcd.kubernetes.shapes.edit_words import changes_in_words
 from replace_etcd.kubernetes.shapes.template_edits import applied, is_applied
 from replace_etcd.kubernetes.waits import until_observed, wait_for
-from replace_etcd.membership.planned_repair import why_not_admitted
 from replace_etcd.membership.recovery_marker import remove_marker
-from replace_etcd.membership.repair_rollout import Restarts
 from replace_etcd.models import changed
+from replace_etcd.models.errors import Conflict, NotPaused, NotYet, PreconditionFailed
 from replace_etcd.models.failure import Failure
 from replace_etcd.models.recovery import RecoveryTarget
 from replace_etcd.models.recovery_steps import RecoveryInput
@@ -60,8 +58,10 @@ from replace_etcd.recovery.answers import read_stateful_set
 from replace_etcd.recovery.planned_template import is_as_planned, must_be_as_planned
 from replace_etcd.recovery.repair import verdicts
 from replace_etcd.recovery.repair.plan import repair_in
+from replace_etcd.recovery.repair.rollout import Restarts
 from replace_etcd.recovery.repair.state import EtcdState, read_state
-from replace_etcd.step import FIRST, step
+from replace_etcd.recovery.repair.trials import why_not_admitted
+from replace_etcd.steps.step import FIRST, step
 
 HEALER_SECONDS = 12.0
 """How long a trial edit is watched if only a person's word says that a healer is paused. That exposes most mistakes."""

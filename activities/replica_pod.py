@@ -11,9 +11,8 @@ Only a node selector ties the new pod to its node: `recreate_on_node` puts that 
 from datetime import timedelta
 
 from activities import Activities
-from replace_etcd.cluster import POD, Patch
-from replace_etcd.errors import NotYet, PreconditionFailed
 from replace_etcd.etcd.removal import is_listed, must_leave_no_member
+from replace_etcd.kubernetes.cluster import POD, Patch
 from replace_etcd.kubernetes.edits.cordon import keep_cordoned
 from replace_etcd.kubernetes.edits.headless_service import publish_all_pods
 from replace_etcd.kubernetes.edits.node_pin import recreate_on_node, selected_hostname, unpin_when_created
@@ -25,12 +24,13 @@ from replace_etcd.kubernetes.edits.stateful_set import (
     read_stateful_set,
 )
 from replace_etcd.kubernetes.objects import Pod, StatefulSet
+from replace_etcd.models.errors import NotYet, PreconditionFailed
 from replace_etcd.models.steps import LeftInPlace, StepInput, StepResult
 from replace_etcd.models.target import ReplacementTarget
 from replace_etcd.models.variants import ON_DELETE
 from replace_etcd.record.fence import fenced
 from replace_etcd.record.template_guard import guarded_edit
-from replace_etcd.step import step
+from replace_etcd.steps.step import step
 
 
 class ReplicaPodActivities(Activities):

@@ -16,9 +16,8 @@ import time
 from datetime import timedelta
 
 from activities import Activities
-from replace_etcd.cluster import CLAIM, POD
 from replace_etcd.diagnosis.waiting import VotersOfQuorum, explaining_timeout
-from replace_etcd.errors import CannotStart, NotYet, PreconditionFailed
+from replace_etcd.kubernetes.cluster import CLAIM, POD
 from replace_etcd.kubernetes.edits.cordon import release_node
 from replace_etcd.kubernetes.edits.node_pin import recreate_on_node, unpin_when_created
 from replace_etcd.kubernetes.edits.patches import guarded_delete
@@ -34,6 +33,7 @@ from replace_etcd.kubernetes.shapes.pod_template import template_digest
 from replace_etcd.kubernetes.waits import wait_for
 from replace_etcd.membership.stop_guard import prepare_stop
 from replace_etcd.membership.stop_rules import Stop
+from replace_etcd.models.errors import CannotStart, NotYet, PreconditionFailed
 from replace_etcd.models.failure import Failure
 from replace_etcd.models.in_words import enumerated, in_words
 from replace_etcd.models.remedy import Remedy
@@ -43,7 +43,7 @@ from replace_etcd.record.fence import Attempt, fenced
 from replace_etcd.record.template_guard import guarded_edit
 from replace_etcd.record.traces import pods_of_this_run
 from replace_etcd.runtime.backoff import pause_after
-from replace_etcd.step import FIRST, MONTH, report_progress, step
+from replace_etcd.steps.step import FIRST, MONTH, report_progress, step
 
 RECREATED_SECONDS = 120.0
 REPLACED_SECONDS = 60.0

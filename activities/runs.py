@@ -14,9 +14,9 @@ from temporalio.client import Client, WorkflowExecution
 from temporalio.exceptions import ApplicationError, ApplicationErrorCategory
 
 from activities import Activities
-from replace_etcd.errors import NotYet
 from replace_etcd.models import changed, kinds
 from replace_etcd.models.ending import reason_fields
+from replace_etcd.models.errors import NotYet
 from replace_etcd.models.failed_replicas import ReplacementEnded, RunningQuery, RunningReplacements
 from replace_etcd.models.record import Record
 from replace_etcd.models.reset import ResetExamined, ResetQuestion
@@ -24,7 +24,7 @@ from replace_etcd.models.result import Outcome
 from replace_etcd.models.steps import RunReference, StepResult
 from replace_etcd.record.fence import LEASE
 from replace_etcd.record.node_holders import read_record
-from replace_etcd.step import FIRST, report_progress, step
+from replace_etcd.steps.step import FIRST, report_progress, step
 from replace_etcd.temporal import any_id, replacements
 from replace_etcd.temporal.admin_clusters import prefix_of
 from replace_etcd.temporal.search_attributes import FAILED_REPLICA, USER_CLUSTER

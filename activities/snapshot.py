@@ -21,8 +21,13 @@ from typing import NoReturn
 from temporalio import activity
 
 from activities import Activities
-from replace_etcd.cluster import POD
-from replace_etcd.errors import (
+from replace_etcd.etcd.key_counts import COUNT_KEYS, parse_count
+from replace_etcd.kubernetes.cluster import POD
+from replace_etcd.kubernetes.objects import Pod
+from replace_etcd.kubernetes.pods.gated_pod import containers_with_snapshot, pod_with_utility_container
+from replace_etcd.kubernetes.pods.utility_pod import SCRATCH
+from replace_etcd.models import changed
+from replace_etcd.models.errors import (
     ClusterError,
     CommandFailed,
     Forbidden,
@@ -33,11 +38,6 @@ from replace_etcd.errors import (
     SnapshotRefused,
     Unreachable,
 )
-from replace_etcd.etcd.key_counts import COUNT_KEYS, parse_count
-from replace_etcd.kubernetes.objects import Pod
-from replace_etcd.kubernetes.pods.gated_pod import containers_with_snapshot, pod_with_utility_container
-from replace_etcd.kubernetes.pods.utility_pod import SCRATCH
-from replace_etcd.models import changed
 from replace_etcd.models.failure import Failure
 from replace_etcd.models.in_words import counted
 from replace_etcd.models.remedy import Remedy
@@ -61,8 +61,8 @@ from replace_etcd.snapshot.on_worker import (
 )
 from replace_etcd.snapshot.room import why_snapshot_exceeds_limit
 from replace_etcd.snapshot.transfer import Meter
-from replace_etcd.step import MONTH, report_progress, step
-from replace_etcd.toolbox import Toolbox
+from replace_etcd.steps.step import MONTH, report_progress, step
+from replace_etcd.steps.toolbox import Toolbox
 
 ATTEMPTS = 5
 RUN_CHARACTERS = 8

@@ -14,7 +14,6 @@ from functools import partial
 from temporalio import activity
 
 from activities import Activities
-from replace_etcd.errors import ClusterError, Forbidden, Invalid, PreconditionFailed, Unreachable
 from replace_etcd.kubernetes.edits import headless_service
 from replace_etcd.kubernetes.edits.flag_copy import ensure_flag_copy
 from replace_etcd.kubernetes.edits.patches import touch, untouch
@@ -31,6 +30,7 @@ from replace_etcd.kubernetes.edits.stateful_set import (
 )
 from replace_etcd.kubernetes.objects import UpdateStrategy
 from replace_etcd.models import changed
+from replace_etcd.models.errors import ClusterError, Forbidden, Invalid, PreconditionFailed, Unreachable
 from replace_etcd.models.failure import Failure
 from replace_etcd.models.in_words import in_words
 from replace_etcd.models.phase import PAST_THE_REMOVAL, REJOINED
@@ -39,7 +39,7 @@ from replace_etcd.models.target import ReplacementTarget
 from replace_etcd.models.variants import ON_DELETE
 from replace_etcd.record.fence import Attempt, fenced
 from replace_etcd.record.template_guard import guarded_edit
-from replace_etcd.step import FIRST, RequestLimit, report_progress, step
+from replace_etcd.steps.step import FIRST, RequestLimit, report_progress, step
 
 SERVICE_TRIES = 5
 

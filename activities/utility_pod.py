@@ -12,8 +12,7 @@ Only a first attempt in an undisturbed run `is_deferred`, so no earlier attempt 
 from datetime import timedelta
 
 from activities import Activities
-from replace_etcd.cluster import POD
-from replace_etcd.errors import PreconditionFailed
+from replace_etcd.kubernetes.cluster import POD
 from replace_etcd.kubernetes.objects import Pod
 from replace_etcd.kubernetes.pods import lifecycle
 from replace_etcd.kubernetes.pods.utility_pod import (
@@ -22,11 +21,12 @@ from replace_etcd.kubernetes.pods.utility_pod import (
     utility_pod,
     utility_pod_name,
 )
+from replace_etcd.models.errors import PreconditionFailed
 from replace_etcd.models.remedy import Remedy
 from replace_etcd.models.steps import LeftInPlace, StepInput, UtilityPodReady
 from replace_etcd.models.target import ReplacementTarget
 from replace_etcd.record.fence import fenced
-from replace_etcd.step import FIRST, MONTH, step
+from replace_etcd.steps.step import FIRST, MONTH, step
 from replace_etcd.utility.examination import ContainerTrials
 from replace_etcd.utility.pod_of_run import delete_pod_of_run, is_left_over, is_ours, note_history
 

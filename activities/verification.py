@@ -14,12 +14,12 @@ from temporalio import activity
 
 from activities import Activities
 from replace_etcd.diagnosis.waiting import VotersOfQuorum
-from replace_etcd.errors import NewMemberDiffers, NoProgress, NotYet
 from replace_etcd.etcd.etcdctl import belongs_to, known_to_corrupt
 from replace_etcd.etcd.health import ClusterHealth, read_health
 from replace_etcd.etcd.joining import find_member
 from replace_etcd.etcd.survivors import Survivors, pods_of_survivors
 from replace_etcd.models import changed, writes
+from replace_etcd.models.errors import NewMemberDiffers, NoProgress, NotYet
 from replace_etcd.models.failure import Failure
 from replace_etcd.models.plan import Member
 from replace_etcd.models.remedy import Remedy
@@ -30,7 +30,7 @@ from replace_etcd.record.fence import fenced
 from replace_etcd.record.traces import traces_of
 from replace_etcd.runtime.gather import gather
 from replace_etcd.snapshot.presence import absence_on_worker
-from replace_etcd.step import MONTH, step
+from replace_etcd.steps.step import MONTH, step
 
 HASH_ATTEMPTS = 4
 """Hashes can differ for a moment, while a member compacts."""

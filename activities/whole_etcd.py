@@ -17,18 +17,18 @@ from temporalio import activity
 from temporalio.exceptions import ApplicationError, ApplicationErrorCategory
 
 from activities import Activities
-from replace_etcd.cluster import POD
-from replace_etcd.errors import ClusterError, NotYet, Unreachable
+from replace_etcd.kubernetes.cluster import POD
 from replace_etcd.kubernetes.deletion import why_deleted
 from replace_etcd.kubernetes.edits.held_pod import has_finalizer
 from replace_etcd.kubernetes.objects import Pod
+from replace_etcd.models.errors import ClusterError, NotYet, Unreachable
 from replace_etcd.models.janitor import Search
 from replace_etcd.models.steps import Deletion, NodeGuardInput
 from replace_etcd.models.target import ReplacementTarget
 from replace_etcd.record.letting_go import find_deleted, let_go
 from replace_etcd.record.unfinished_replacement import bring_back_survivors, readable_record
 from replace_etcd.runtime.gather import first_of
-from replace_etcd.step import FIRST, MONTH, report_progress, step
+from replace_etcd.steps.step import FIRST, MONTH, report_progress, step
 
 TURN_SECONDS = 300.0
 """After this long the guard gives up its slot of the worker for a moment: a step of the same run may need a slot."""

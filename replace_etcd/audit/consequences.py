@@ -1,8 +1,8 @@
 """Says from a run's events what the run has changed, what was lost, and what is left. No I/O."""
 
-from replace_etcd import shown_values
 from replace_etcd.audit.effects.changes import changes_in
 from replace_etcd.audit.views import NOT_RECORDED, ReplacementDetails, StepView
+from replace_etcd.models import shown_values
 from replace_etcd.models.audit import EventKind
 from replace_etcd.models.kept_data import kept_line
 from replace_etcd.models.result import Outcome

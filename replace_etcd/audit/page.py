@@ -11,11 +11,11 @@ from typing import Any
 from jinja2 import Environment, PackageLoader, StrictUndefined
 from markupsafe import Markup
 
-from replace_etcd import shown_values
 from replace_etcd.audit.summary import procedure_of, summary_of
 from replace_etcd.audit.timeline import lasted, timeline_of
 from replace_etcd.audit.views import ReplacementDetails
 from replace_etcd.audit.year import tone_of
+from replace_etcd.models import shown_values
 from replace_etcd.models.advice_text import printable
 from replace_etcd.models.audit import ANSWERS, AuditEvent, EventKind
 from replace_etcd.models.channel import provenance_of

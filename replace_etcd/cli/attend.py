@@ -16,14 +16,13 @@ from typing import TYPE_CHECKING, NoReturn
 
 from temporalio.client import Client, WorkflowExecutionDescription, WorkflowExecutionStatus
 
-from replace_etcd import shown_values
 from replace_etcd.cli import invocation, questions, terminal
 from replace_etcd.cli.exits import SIGNALS, CliError, Exit, print_message
 from replace_etcd.cli.follow import follow
 from replace_etcd.cli.questions import Answer
 from replace_etcd.cli.render.progress import Narrator, ProgressView
 from replace_etcd.cli.wording import Part, line_of, text_of
-from replace_etcd.models import kinds
+from replace_etcd.models import kinds, shown_values
 from replace_etcd.models.channel import Channel
 from replace_etcd.models.phase import Phase
 from replace_etcd.models.phase_tables import Changes, Standing

@@ -18,11 +18,11 @@ from typing import Annotated, Any, Literal, Self, get_args, get_origin, get_type
 
 import typer
 
-from replace_etcd import unknown_variables
 from replace_etcd.cli import completion, invocation
 from replace_etcd.cli.exits import CliError, print_message
 from replace_etcd.cli.invocation import KUBECONFIG_OPTIONS
 from replace_etcd.cli.options import Reach
+from replace_etcd.installation import unknown_variables
 from replace_etcd.models.durations import EXAMPLES, parse_duration
 from replace_etcd.runtime.waiting import waiting_for, working
 

@@ -2,8 +2,8 @@
 
 from collections.abc import Sequence
 
-from replace_etcd import shown_values
 from replace_etcd.cli import invocation
+from replace_etcd.models import shown_values
 from replace_etcd.models.commands import Command, Spelling
 from replace_etcd.models.failure import Failure
 from replace_etcd.models.remedy import Remedy

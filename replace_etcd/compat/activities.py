@@ -84,7 +84,9 @@ def _options_in_seconds(init: Function) -> Function:
     ) -> None:
         def timeout(seconds: float) -> Any:
             duration = timedelta(seconds=seconds)
-            return import_module("replace_etcd.step").RequestLimit(limit, duration) if limit else duration
+            return (
+                import_module("replace_etcd.steps.step").RequestLimit(limit, duration) if limit else duration
+            )
 
         timeouts = timeout(attempt), None if total is None else timeout(total), None
         init(self, input, *timeouts, waits, interruptible, gives_back, priority, summary)
@@ -161,12 +163,13 @@ NAMES = OldNames(
         "activities.snapshot_in_pod": "replace_etcd.snapshot.in_pod",
         "activities.snapshot_on_worker": "replace_etcd.snapshot.on_worker",
         "activities.standing_edit": "activities.stateful_set",
-        "activities.step": "replace_etcd.step replace_etcd.toolbox",
+        "activities.step": "replace_etcd.steps.step replace_etcd.steps.toolbox",
         "activities.survey": "activities.etcd_health",
         "activities.template_guard": "activities.stateful_set",
         "activities.volume_claim": "activities.dead_node",
         "replace_etcd.answers": "replace_etcd.models.answers replace_etcd.runs.answers"
         " replace_etcd.temporal.admin_clusters",
+        **refiled("replace_etcd", {"kubernetes": "cluster", "models": "errors", "steps": "step toolbox"}),
         "replace_etcd.by_hand": "replace_etcd.record.by_hand",
         "replace_etcd.by_hand.way_back": "replace_etcd.record.by_hand.rollback",
         "replace_etcd.by_hand.way_forward": "replace_etcd.record.by_hand.completion",
@@ -213,7 +216,7 @@ NAMES = OldNames(
         "activities.verification": {"what_is_not_healthy": "health_problems"},
         "replace_etcd.by_hand.way_back": {"WayBack": "Rollback"},
         "replace_etcd.by_hand.way_forward": {"WayForward": "Completion"},
-        "replace_etcd.errors": {
+        "replace_etcd.models.errors": {
             "CutOff": "ConnectionLost",
             "Moved": "PreconditionFailed",
             "MoreToPutBack": "EarlierChangesUnknown",
@@ -358,7 +361,7 @@ NAMES = OldNames(
         },
         "replace_etcd.snapshot.on_worker.Transfer": {"to_come": "missing"},
         "replace_etcd.snapshot.on_worker.Transfers": {"refusal": renaming(arrival="transfer")(_refusal)},
-        "replace_etcd.step.StepOptions": {
+        "replace_etcd.steps.step.StepOptions": {
             "order": "input",
             "attempt": property(lambda self: _seconds(self.start_to_close_timeout)),
             "total": property(lambda self: _seconds(self.retry_for or self.schedule_to_close_timeout)),
@@ -401,6 +404,6 @@ NAMES = OldNames(
             "KubernetesCluster.__init__": renaming(configuration="target")
         },
         "replace_etcd.models.failed_replicas": {"digest": renaming(pins="target")},
-        "replace_etcd.step": {"StepOptions.__init__": _options_in_seconds},
+        "replace_etcd.steps.step": {"StepOptions.__init__": _options_in_seconds},
     },
 )

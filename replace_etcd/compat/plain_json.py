@@ -80,7 +80,7 @@ def _as_annotated(value: Any, annotation: Any) -> Any:
 
 def _returns_views(cluster: Any) -> bool:
     """Whether the client is ours, or of a subclass. The Protocol itself implements nothing."""
-    modules = {base.__module__ for base in type(cluster).__mro__} - {"replace_etcd.cluster"}
+    modules = {base.__module__ for base in type(cluster).__mro__} - {"replace_etcd.kubernetes.cluster"}
     return any(module.startswith("replace_etcd.") for module in modules)
 
 
@@ -127,7 +127,7 @@ METHODS = {
     "replace_etcd.runtime.node_list": ["NodeList.read"],
     "replace_etcd.survey.hosted_etcds": ["Seen.__init__"],
     "replace_etcd.survey.many_etcds": ["EtcdSurvey.examine", "EtcdSurvey.read"],
-    "replace_etcd.toolbox": ["Toolbox.__init__"],
+    "replace_etcd.steps.toolbox": ["Toolbox.__init__"],
 }
 NAMES = OldNames(
     adapters={module: dict.fromkeys(methods, accepting_json) for module, methods in METHODS.items()}

@@ -21,7 +21,7 @@ from replace_etcd.models.request import DrainMode, ReplacementRequest
 from replace_etcd.models.target import EtcdctlAccess, ReplacementTarget, Survivor
 from replace_etcd.models.variants import EditPolicy, Joining, edit_policy_for, joining_for
 from replace_etcd.observation.value import Observation
-from replace_etcd.toolbox import Toolbox
+from replace_etcd.steps.toolbox import Toolbox
 
 
 class Findings:

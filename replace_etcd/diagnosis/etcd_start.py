@@ -9,8 +9,8 @@ from collections.abc import Iterable, Iterator
 from itertools import chain
 from typing import NamedTuple
 
-from replace_etcd.cluster import Patch
 from replace_etcd.kubernetes import kubectl_commands as kubectl
+from replace_etcd.kubernetes.cluster import Patch
 from replace_etcd.kubernetes.edits.patches import replaced, tested
 from replace_etcd.kubernetes.objects import Container, EnvVar, Pod, PodTemplate
 from replace_etcd.kubernetes.shapes.config_maps import Origin, Variable, in_template, origin_of, variables_of

@@ -9,17 +9,6 @@ from functools import partial
 from typing import Protocol, runtime_checkable
 from weakref import WeakValueDictionary
 
-from replace_etcd.cluster import CommandResult, ReadOnly
-from replace_etcd.errors import (
-    CommandFailed,
-    ConnectionLost,
-    HashWithheld,
-    NotSent,
-    NotStarted,
-    NotYet,
-    OutcomeUnknown,
-    ReplacementError,
-)
 from replace_etcd.etcd.client_pod import ClientPod, TrialClient, needs_client_pod
 from replace_etcd.etcd.command_results import answer_of, denial_in, error_message
 from replace_etcd.etcd.etcdctl import (
@@ -37,9 +26,20 @@ from replace_etcd.etcd.etcdctl import (
 )
 from replace_etcd.etcd.fixed_endpoint import SHORTEST_SECONDS, STATUS_OF_ALL, only_of_own_member, status_at
 from replace_etcd.etcd.starting import ask_starting_member
+from replace_etcd.kubernetes.cluster import CommandResult, ReadOnly
 from replace_etcd.kubernetes.pods.client_pod import CONTAINER, access_in_client_pod, client_pod_name
 from replace_etcd.kubernetes.shapes.etcdctl_access import documented_access
 from replace_etcd.models.commands import EtcdctlInPod
+from replace_etcd.models.errors import (
+    CommandFailed,
+    ConnectionLost,
+    HashWithheld,
+    NotSent,
+    NotStarted,
+    NotYet,
+    OutcomeUnknown,
+    ReplacementError,
+)
 from replace_etcd.models.in_words import size_in_words
 from replace_etcd.models.large_database import is_hashed_quickly
 from replace_etcd.models.plan import Member
@@ -47,7 +47,7 @@ from replace_etcd.models.recovery import Target
 from replace_etcd.models.target import EtcdctlAccess, ReplacementTarget
 from replace_etcd.runtime.gather import after_earlier, gather
 from replace_etcd.runtime.read_time import seconds_to_read
-from replace_etcd.toolbox import Toolbox
+from replace_etcd.steps.toolbox import Toolbox
 
 EXEC_MARGIN_SECONDS = 10.0
 BY_HAND_SECONDS = 8

@@ -10,9 +10,8 @@ change is sent after such a wait: the next attempt checks the record again.
 import time
 from dataclasses import dataclass
 
-from replace_etcd.cluster import CONFIG_MAP, NODE, POD, CommandResult
-from replace_etcd.errors import Conflict, Forbidden, Invalid, NotSent, NotStarted, NotYet, ReplacementError
 from replace_etcd.etcd.etcdctl import only_reads
+from replace_etcd.kubernetes.cluster import CONFIG_MAP, NODE, POD, CommandResult
 from replace_etcd.kubernetes.edits.patches import UNFENCED
 from replace_etcd.kubernetes.objects import Node, Pod
 from replace_etcd.kubernetes.pods import lifecycle
@@ -25,10 +24,19 @@ from replace_etcd.kubernetes.pods.client_pod import (
     is_owned_by_record,
 )
 from replace_etcd.kubernetes.pods.utility_pod import has_started
+from replace_etcd.models.errors import (
+    Conflict,
+    Forbidden,
+    Invalid,
+    NotSent,
+    NotStarted,
+    NotYet,
+    ReplacementError,
+)
 from replace_etcd.models.recovery import Target
 from replace_etcd.models.remedy import Remedy
 from replace_etcd.models.target import EtcdctlAccess
-from replace_etcd.toolbox import Toolbox
+from replace_etcd.steps.toolbox import Toolbox
 
 READY_SECONDS = 60.0
 GONE_SECONDS = 20.0

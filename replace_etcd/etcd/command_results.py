@@ -12,7 +12,7 @@ from dataclasses import dataclass
 from enum import StrEnum
 from typing import Generic, TypeVar
 
-from replace_etcd.errors import ClusterError, CommandFailed, NotStarted, ReplacementError
+from replace_etcd.models.errors import ClusterError, CommandFailed, NotStarted, ReplacementError
 
 T = TypeVar("T")
 LONGEST = 500

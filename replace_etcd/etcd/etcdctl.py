@@ -10,7 +10,7 @@ from collections.abc import Collection, Iterable
 from typing import Any
 from urllib.parse import urlsplit
 
-from replace_etcd.cluster import ReadOnly
+from replace_etcd.kubernetes.cluster import ReadOnly
 from replace_etcd.models import Message
 from replace_etcd.models.hashes import HashKv
 from replace_etcd.models.plan import Member

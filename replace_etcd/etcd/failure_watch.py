@@ -6,11 +6,11 @@ from typing import TypeGuard
 
 from temporalio import activity
 
-from replace_etcd.cluster import POD
+from replace_etcd.kubernetes.cluster import POD
 from replace_etcd.kubernetes.objects import Pod
 from replace_etcd.models.steps import WatchInput
 from replace_etcd.models.target import ReplacementTarget
-from replace_etcd.toolbox import Toolbox
+from replace_etcd.steps.toolbox import Toolbox
 
 SEEN_SECONDS = 30.0
 SHARE_BY_PREFLIGHT = 0.5

@@ -9,12 +9,12 @@ prints it, and no member counts as a survivor without that answer.
 import json
 from urllib.parse import urlsplit
 
-from replace_etcd.cluster import POD, AdminCluster, CommandResult
-from replace_etcd.errors import NotYet
 from replace_etcd.etcd.command_results import error_message
 from replace_etcd.etcd.etcdctl import ENDPOINT_STATUS, is_address
+from replace_etcd.kubernetes.cluster import POD, AdminCluster, CommandResult
 from replace_etcd.kubernetes.objects import Object
 from replace_etcd.kubernetes.shapes.etcdctl_access import LOOPBACK, UNSPECIFIED
+from replace_etcd.models.errors import NotYet
 
 STATUS_OF_ALL = [*ENDPOINT_STATUS, "--cluster"]
 """The only way to ask another member: it reads the member list, and then asks every advertised client URL."""

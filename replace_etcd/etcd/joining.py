@@ -7,15 +7,6 @@ from dataclasses import dataclass
 from functools import partial
 from typing import Self
 
-from replace_etcd.cluster import POD, CommandResult
-from replace_etcd.errors import (
-    CannotStart,
-    NoProgress,
-    NotYet,
-    OutcomeUnknown,
-    PreconditionFailed,
-    RecordGone,
-)
 from replace_etcd.etcd.client import EtcdClient, output_of, read_from_any
 from replace_etcd.etcd.command_results import answer_of, error_message
 from replace_etcd.etcd.etcdctl import (
@@ -31,8 +22,17 @@ from replace_etcd.etcd.progress import TRANSIENT_ERRORS, Progress, Reached, wait
 from replace_etcd.etcd.quorum import quorum
 from replace_etcd.etcd.removal import is_listed
 from replace_etcd.etcd.survivors import Survivors
+from replace_etcd.kubernetes.cluster import POD, CommandResult
 from replace_etcd.kubernetes.edits.patches import ChangePermit
 from replace_etcd.kubernetes.objects import Pod
+from replace_etcd.models.errors import (
+    CannotStart,
+    NoProgress,
+    NotYet,
+    OutcomeUnknown,
+    PreconditionFailed,
+    RecordGone,
+)
 from replace_etcd.models.plan import Member
 from replace_etcd.models.recovery import Target
 from replace_etcd.models.remedy import Remedy
@@ -40,8 +40,8 @@ from replace_etcd.models.steps import MemberAdded
 from replace_etcd.models.target import ReplacementTarget
 from replace_etcd.runtime.gather import gather
 from replace_etcd.runtime.time_limit import OutOfTime, time_limit
-from replace_etcd.step import report_progress
-from replace_etcd.toolbox import Toolbox
+from replace_etcd.steps.step import report_progress
+from replace_etcd.steps.toolbox import Toolbox
 
 POLL_SECONDS = 0.2
 WATCH_SECONDS = 5.0

@@ -15,17 +15,17 @@ from contextlib import suppress
 from dataclasses import replace
 from functools import partial
 
-from replace_etcd.cluster import CommandResult
-from replace_etcd.errors import HashWithheld, NotSent, NotYet, ReplacementError
 from replace_etcd.etcd.client import EtcdClient, Place, may_be_hashed, output_of
 from replace_etcd.etcd.command_results import answer_of, error_message
 from replace_etcd.etcd.etcdctl import MemberStatus, parse_hash
 from replace_etcd.etcd.revisions import compare_revisions
 from replace_etcd.etcd.sample.comparison import compare_sample
+from replace_etcd.kubernetes.cluster import CommandResult
+from replace_etcd.models.errors import HashWithheld, NotSent, NotYet, ReplacementError
 from replace_etcd.models.hashes import DataComparison, Difference, HashKv
 from replace_etcd.runtime.gather import gather
 from replace_etcd.runtime.time_limit import OutOfTime, retrying, time_limit
-from replace_etcd.step import reporting
+from replace_etcd.steps.step import reporting
 
 NEWEST_HASH = ["endpoint", "hashkv", "-w", "json"]
 HASH_SECONDS = 30.0

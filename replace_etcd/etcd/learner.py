@@ -4,13 +4,12 @@ from contextlib import suppress
 from dataclasses import dataclass
 from functools import partial
 
-from replace_etcd.cluster import POD, CommandResult, Patch, ReadOnly, gone
-from replace_etcd.errors import NoProgress, NotStarted, NotYet, OutcomeUnknown, VolumeTaken
 from replace_etcd.etcd.client import EtcdClient, output_of
 from replace_etcd.etcd.command_results import denial_in
 from replace_etcd.etcd.etcdctl import ENDPOINT_STATUS
 from replace_etcd.etcd.start_script import is_behind_script, wrapper_for
 from replace_etcd.etcd.starting import ask_starting_member
+from replace_etcd.kubernetes.cluster import POD, CommandResult, Patch, ReadOnly, gone
 from replace_etcd.kubernetes.edits import held_pod
 from replace_etcd.kubernetes.edits.patches import ChangePermit, guarded_patch
 from replace_etcd.kubernetes.objects import NotFound, Pod, StatefulSet
@@ -24,9 +23,10 @@ from replace_etcd.kubernetes.shapes.config_maps import read_config_maps, with_vi
 from replace_etcd.kubernetes.shapes.data_directory import data_directory_in_container
 from replace_etcd.kubernetes.shapes.etcdctl_access import documented_access
 from replace_etcd.kubernetes.waits import wait_for
+from replace_etcd.models.errors import NoProgress, NotStarted, NotYet, OutcomeUnknown, VolumeTaken
 from replace_etcd.models.plan import Member
 from replace_etcd.models.recovery import Target
-from replace_etcd.toolbox import Toolbox
+from replace_etcd.steps.toolbox import Toolbox
 
 ANSWER_SECONDS = 5.0
 STOP_SECONDS = 20.0

@@ -7,7 +7,7 @@ later start of that container then fails with `bad member ID arg`.
 from replace_etcd.etcd.client import output_of
 from replace_etcd.kubernetes.edits.patches import ChangePermit
 from replace_etcd.models.target import ReplacementTarget
-from replace_etcd.toolbox import Toolbox
+from replace_etcd.steps.toolbox import Toolbox
 
 WRITE_SECONDS = 10.0
 

@@ -5,7 +5,7 @@ import math
 import time
 from collections.abc import Awaitable, Callable
 
-from replace_etcd.errors import (
+from replace_etcd.models.errors import (
     ClusterError,
     CommandFailed,
     NoProgress,
@@ -19,8 +19,8 @@ from replace_etcd.errors import (
 )
 from replace_etcd.models.failure import Failure
 from replace_etcd.runtime.backoff import pause_after
-from replace_etcd.step import report_progress
-from replace_etcd.toolbox import Toolbox
+from replace_etcd.steps.step import report_progress
+from replace_etcd.steps.toolbox import Toolbox
 
 # Errors after which a wait continues: they are transient, or a person can fix them meanwhile. `RecordGone` is not.
 TRANSIENT_ERRORS = (

@@ -8,14 +8,20 @@ import asyncio
 import time
 from enum import StrEnum
 
-from replace_etcd.errors import NotSent, OutcomeUnknown, PreconditionFailed, ReplacementError, VolumeTaken
 from replace_etcd.etcd.client import output_of
 from replace_etcd.etcd.etcdctl import same_member
 from replace_etcd.etcd.survivors import Survivors
+from replace_etcd.models.errors import (
+    NotSent,
+    OutcomeUnknown,
+    PreconditionFailed,
+    ReplacementError,
+    VolumeTaken,
+)
 from replace_etcd.models.plan import Member
 from replace_etcd.models.target import ReplacementTarget
 from replace_etcd.runtime.time_limit import OutOfTime, time_limit
-from replace_etcd.step import report_progress
+from replace_etcd.steps.step import report_progress
 
 POLL_SECONDS = 0.2
 APPLIED_SECONDS = 10.0

@@ -11,10 +11,10 @@ these two facts hold while clients write:
 import asyncio
 from collections.abc import Sequence
 
-from replace_etcd.errors import NotYet
 from replace_etcd.etcd.client import EtcdClient, Place
 from replace_etcd.etcd.etcdctl import MemberStatus
 from replace_etcd.etcd.sample.differences import of_revisions
+from replace_etcd.models.errors import NotYet
 from replace_etcd.models.hashes import Difference
 from replace_etcd.runtime.gather import gather
 

@@ -8,12 +8,12 @@ from dataclasses import dataclass, replace
 from itertools import takewhile
 from typing import Self
 
-from replace_etcd.cluster import CommandResult
-from replace_etcd.errors import HashWithheld
 from replace_etcd.etcd.command_results import error_message
 from replace_etcd.etcd.etcdctl import MEMBER_LIST, NOBODY, MemberStatus, parse_hash, parse_members
 from replace_etcd.etcd.histories import EMPTY_REVISION, Keys, Logged, NoProof, Past, Write
 from replace_etcd.etcd.key_counts import LIST_KEYS, KeyCounts, describe_data
+from replace_etcd.kubernetes.cluster import CommandResult
+from replace_etcd.models.errors import HashWithheld
 from replace_etcd.models.hashes import HashKv
 from replace_etcd.models.plan import Member
 

@@ -2,10 +2,9 @@
 
 import posixpath
 
-from replace_etcd.cluster import POD, ReadOnly
-from replace_etcd.errors import NotYet, OutcomeUnknown
 from replace_etcd.etcd.client import output_of
 from replace_etcd.etcd.command_results import NO_PROGRAM
+from replace_etcd.kubernetes.cluster import POD, ReadOnly
 from replace_etcd.kubernetes.objects import Container, NotFound, Pod
 from replace_etcd.kubernetes.pods.wrapper import Programs, Wrapper
 from replace_etcd.kubernetes.shapes.known_shapes import (
@@ -13,10 +12,11 @@ from replace_etcd.kubernetes.shapes.known_shapes import (
     MEMBER_ID_FILE,
     has_start_scripts,
 )
+from replace_etcd.models.errors import NotYet, OutcomeUnknown
 from replace_etcd.models.plan import Member
 from replace_etcd.models.recovery import Target
 from replace_etcd.runtime.gather import gather
-from replace_etcd.toolbox import Toolbox
+from replace_etcd.steps.toolbox import Toolbox
 
 ASK_SECONDS = 10.0
 # Every shell exports PWD or SHLVL, so either shows an entrypoint of the image that the manifest does not name.

@@ -7,7 +7,7 @@ when it has caught up. There, one long call costs the member less CPU than many 
 
 from typing import Protocol
 
-from replace_etcd.cluster import CommandResult
+from replace_etcd.kubernetes.cluster import CommandResult
 
 SHORT_SECONDS = 0.5
 SHORT_CALLS = 10

@@ -10,14 +10,6 @@ import re
 import time
 from datetime import datetime
 
-from replace_etcd.errors import (
-    CommandFailed,
-    NotSent,
-    NotYet,
-    PreconditionFailed,
-    Recovered,
-    ReplacementError,
-)
 from replace_etcd.etcd.client import EtcdClient, Place, output_of, read_from_any
 from replace_etcd.etcd.command_results import OutcomeKind, denial_in, kind_of
 from replace_etcd.etcd.etcdctl import (
@@ -34,13 +26,21 @@ from replace_etcd.etcd.health import read_statuses, unplanned_members
 from replace_etcd.etcd.serving import read_serving
 from replace_etcd.kubernetes.objects import Pod
 from replace_etcd.models import writes
+from replace_etcd.models.errors import (
+    CommandFailed,
+    NotSent,
+    NotYet,
+    PreconditionFailed,
+    Recovered,
+    ReplacementError,
+)
 from replace_etcd.models.failure import Failure
 from replace_etcd.models.plan import Member
 from replace_etcd.models.recovery import Target
 from replace_etcd.models.result import EtcdNow
 from replace_etcd.models.target import ReplacementTarget, Survivor
 from replace_etcd.runtime.gather import gather
-from replace_etcd.step import report_progress
+from replace_etcd.steps.step import report_progress
 
 __all__ = ["Place", "Survivors", "output_of"]
 

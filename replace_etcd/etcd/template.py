@@ -2,8 +2,8 @@
 
 from collections.abc import Callable
 
-from replace_etcd.cluster import POD, STATEFUL_SET, Patch
 from replace_etcd.etcd.survivors import Survivors
+from replace_etcd.kubernetes.cluster import POD, STATEFUL_SET, Patch
 from replace_etcd.kubernetes.edits.patches import ChangePermit, guarded_patch, replaced, tested
 from replace_etcd.kubernetes.edits.stateful_set import (
     flag_in_pod,
@@ -19,7 +19,7 @@ from replace_etcd.kubernetes.edits.stateful_set import (
 from replace_etcd.kubernetes.objects import Pod, StatefulSet, UpdateStrategy
 from replace_etcd.kubernetes.waits import until_observed
 from replace_etcd.models.target import ReplacementTarget
-from replace_etcd.toolbox import Toolbox
+from replace_etcd.steps.toolbox import Toolbox
 
 OBSERVED_SECONDS = 30.0
 REVISION = "/metadata/labels/controller-revision-hash"

@@ -8,7 +8,7 @@ import json
 
 from pydantic import TypeAdapter, ValidationError
 
-from replace_etcd.cluster import Kind
+from replace_etcd.kubernetes.cluster import Kind
 from replace_etcd.kubernetes.kubectl_commands import kubectl
 from replace_etcd.kubernetes.objects import ArgoApplication, Object, Resource
 from replace_etcd.models.commands import Command, OtherProgram

@@ -3,10 +3,10 @@
 from contextlib import suppress
 from urllib.parse import urlsplit
 
-from replace_etcd.cluster import NAMESPACE, AdminCluster
-from replace_etcd.errors import Forbidden, ReplacementError
 from replace_etcd.kubernetes.client.configuration import Configuration
+from replace_etcd.kubernetes.cluster import NAMESPACE, AdminCluster
 from replace_etcd.models.cluster_identity import ClusterIdentity
+from replace_etcd.models.errors import Forbidden, ReplacementError
 
 LONGEST = 253
 

@@ -6,12 +6,12 @@ the members keep running until the next StatefulSet adopts them.
 
 import re
 
-from replace_etcd.cluster import CONFIG_MAP, NAMESPACE, POD, STATEFUL_SET
-from replace_etcd.errors import ClusterError, Forbidden
+from replace_etcd.kubernetes.cluster import CONFIG_MAP, NAMESPACE, POD, STATEFUL_SET
 from replace_etcd.kubernetes.edits.held_pod import has_finalizer
 from replace_etcd.kubernetes.nearby import OF_STATEFUL_SETS
 from replace_etcd.kubernetes.objects import Pod, StatefulSet
-from replace_etcd.toolbox import Toolbox
+from replace_etcd.models.errors import ClusterError, Forbidden
+from replace_etcd.steps.toolbox import Toolbox
 
 
 async def why_deleted(tools: Toolbox, namespace: str, stateful_set: str, uid: str = "") -> str:

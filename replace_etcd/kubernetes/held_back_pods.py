@@ -10,8 +10,7 @@ from collections.abc import Collection, Mapping
 from contextlib import suppress
 from dataclasses import dataclass, field
 
-from replace_etcd.cluster import CLAIM, POD, STATEFUL_SET, Kind
-from replace_etcd.errors import Conflict, Forbidden, Invalid, PreconditionFailed
+from replace_etcd.kubernetes.cluster import CLAIM, POD, STATEFUL_SET, Kind
 from replace_etcd.kubernetes.edits.patches import ChangePermit, guarded_delete
 from replace_etcd.kubernetes.nearby import OF_STATEFUL_SETS, named_pods
 from replace_etcd.kubernetes.objects import ControllerRevision, Pod, StatefulSet
@@ -19,8 +18,9 @@ from replace_etcd.kubernetes.ordinals import is_below_partition, ordinal_of
 from replace_etcd.kubernetes.pods import lifecycle
 from replace_etcd.kubernetes.pods.new_pod import ADMITTED_SCC, REQUIRED_SCC, new_pod
 from replace_etcd.kubernetes.shapes.disaster_recovery import turned_off
+from replace_etcd.models.errors import Conflict, Forbidden, Invalid, PreconditionFailed
 from replace_etcd.models.failure import Failure
-from replace_etcd.toolbox import Toolbox
+from replace_etcd.steps.toolbox import Toolbox
 
 REVISION = Kind("apps/v1", "controllerrevisions", "ControllerRevision", view=ControllerRevision)
 

@@ -9,7 +9,7 @@ import json
 import shlex
 from typing import Any
 
-from replace_etcd.cluster import Patch
+from replace_etcd.kubernetes.cluster import Patch
 from replace_etcd.kubernetes.objects import Object, StatefulSet
 from replace_etcd.models.commands import Command, Kubectl, ObjectPatch, ShellLine
 

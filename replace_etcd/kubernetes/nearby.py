@@ -6,8 +6,7 @@ on the member's node are read, and those on other nodes only if they could mount
 
 from collections.abc import Collection, Iterable
 
-from replace_etcd.cluster import CLAIM, NODE, POD, VOLUME, AdminCluster
-from replace_etcd.errors import Forbidden
+from replace_etcd.kubernetes.cluster import CLAIM, NODE, POD, VOLUME, AdminCluster
 from replace_etcd.kubernetes.objects import (
     LabelSelector,
     Node,
@@ -18,6 +17,7 @@ from replace_etcd.kubernetes.objects import (
 )
 from replace_etcd.kubernetes.placement.nodes import node_of_volume
 from replace_etcd.kubernetes.placement.scheduling import matches_labels, volume_fits
+from replace_etcd.models.errors import Forbidden
 from replace_etcd.runtime.gather import gather
 
 FEW = 20

@@ -2,7 +2,7 @@
 
 from replace_etcd.kubernetes.cluster_identity import identify_for_plan
 from replace_etcd.models.plan import Plan
-from replace_etcd.toolbox import Toolbox
+from replace_etcd.steps.toolbox import Toolbox
 
 
 async def as_made_by(tools: Toolbox, plan: Plan) -> Plan:

@@ -1,11 +1,11 @@
 """Waits for a Kubernetes object. Meanwhile the step's heartbeats say what it waits for, and the object's state."""
 
-from replace_etcd.cluster import STATEFUL_SET, Condition, Kind, gone
-from replace_etcd.errors import NotYet
 from replace_etcd.kubernetes.at_gate import is_at_gate
+from replace_etcd.kubernetes.cluster import STATEFUL_SET, Condition, Kind, gone
 from replace_etcd.kubernetes.objects import Pod, R, Resource, StatefulSet
-from replace_etcd.step import reporting
-from replace_etcd.toolbox import Toolbox
+from replace_etcd.models.errors import NotYet
+from replace_etcd.steps.step import reporting
+from replace_etcd.steps.toolbox import Toolbox
 
 
 async def wait_for(

@@ -9,14 +9,14 @@ import os
 from collections.abc import AsyncIterator
 from contextlib import asynccontextmanager, suppress
 
-from replace_etcd.cluster import STATEFUL_SET, AdminCluster
-from replace_etcd.errors import Forbidden, ReplacementError
 from replace_etcd.kubernetes.client import admin_cluster
 from replace_etcd.kubernetes.client.configuration import Overrides
 from replace_etcd.kubernetes.client.kubeconfig import default_kubeconfig
+from replace_etcd.kubernetes.cluster import STATEFUL_SET, AdminCluster
 from replace_etcd.kubernetes.cluster_identity import identify, name_of
 from replace_etcd.local import LocalError
 from replace_etcd.models.cluster_identity import ClusterIdentity
+from replace_etcd.models.errors import Forbidden, ReplacementError
 from replace_etcd.runtime.waiting import waiting_for
 
 ANSWER_SECONDS = 15.0

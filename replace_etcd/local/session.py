@@ -18,15 +18,15 @@ from temporalio.client import Client
 from temporalio.service import RPCError
 from temporalio.worker import ActivityInboundInterceptor, ExecuteActivityInput, Interceptor
 
-from replace_etcd.cluster import CONFIG_MAP
-from replace_etcd.errors import ReplacementError
 from replace_etcd.kubernetes.client import admin_cluster
 from replace_etcd.kubernetes.client.configuration import Overrides
 from replace_etcd.kubernetes.client.kubeconfig import default_kubeconfig, read_kubeconfig
+from replace_etcd.kubernetes.cluster import CONFIG_MAP
 from replace_etcd.local import LocalError
 from replace_etcd.local.server import START_SECONDS, NoPrivateNetwork, Server, server_of
 from replace_etcd.local.state import State, state_of
 from replace_etcd.models import kinds
+from replace_etcd.models.errors import ReplacementError
 from replace_etcd.runtime import logs
 from replace_etcd.runtime.token_bucket import TokenBucket
 from replace_etcd.runtime.waiting import waiting_for

@@ -12,10 +12,10 @@ from datetime import timedelta
 from pathlib import Path
 from typing import IO
 
-from replace_etcd.cluster import NAMESPACE, AdminCluster
-from replace_etcd.errors import Forbidden, ReplacementError
+from replace_etcd.kubernetes.cluster import NAMESPACE, AdminCluster
 from replace_etcd.local import LocalError
 from replace_etcd.local.server_host import QUEUES
+from replace_etcd.models.errors import Forbidden, ReplacementError
 from replace_etcd.runtime.waiting import waiting_for
 from replace_etcd.settings import state_directory
 

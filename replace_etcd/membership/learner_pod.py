@@ -3,7 +3,6 @@
 from collections.abc import Awaitable, Callable
 
 from replace_etcd.diagnosis.waiting import EtcdWatch, with_diagnosis
-from replace_etcd.errors import CannotStart, NotYet
 from replace_etcd.etcd.idle import with_raft_entries
 from replace_etcd.etcd.joining import NewMember, find_member
 from replace_etcd.etcd.learner import Learner
@@ -13,6 +12,7 @@ from replace_etcd.kubernetes.held_back_pods import Creation, create_held_back_po
 from replace_etcd.kubernetes.objects import Pod
 from replace_etcd.membership.stop_guard import prepare_stop
 from replace_etcd.membership.stop_rules import Stop
+from replace_etcd.models.errors import CannotStart, NotYet
 from replace_etcd.models.large_database import LARGE_DATABASE
 from replace_etcd.models.target import ReplacementTarget
 from replace_etcd.runtime.gather import gather

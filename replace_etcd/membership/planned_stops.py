@@ -31,7 +31,7 @@ from replace_etcd.models.repair import Repair
 from replace_etcd.observation.value import Observation
 from replace_etcd.recovery.answers import read_stateful_set
 from replace_etcd.recovery.volumes import in_place
-from replace_etcd.toolbox import Toolbox
+from replace_etcd.steps.toolbox import Toolbox
 
 CHECK = "start of the members"
 

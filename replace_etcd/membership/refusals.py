@@ -5,16 +5,16 @@ from collections.abc import Collection, Mapping
 from dataclasses import dataclass, field
 
 from replace_etcd.diagnosis.waiting import FINAL_REASONS
-from replace_etcd.errors import CannotStart
 from replace_etcd.kubernetes.objects import Pod, StatefulSet
 from replace_etcd.kubernetes.placement.resources import exceeds_quota
 from replace_etcd.kubernetes.pods import lifecycle
 from replace_etcd.kubernetes.pods.new_pod import new_pod, try_admission
 from replace_etcd.kubernetes.shapes.config_maps import ConfigMaps
+from replace_etcd.models.errors import CannotStart
 from replace_etcd.models.failure import Failure
 from replace_etcd.observation.namespace import observe_references
 from replace_etcd.preflight.pods.own_pod import FIX, missing_references, why_not_started
-from replace_etcd.toolbox import Toolbox
+from replace_etcd.steps.toolbox import Toolbox
 
 LASTING_SECONDS = 10.0
 """For this long a refusal may go away by itself, such as that of a webhook that restarts."""

@@ -1,12 +1,12 @@
 """Stops a member inside its pod, while the other members serve."""
 
-from replace_etcd.errors import NoProgress, NotYet
 from replace_etcd.membership.stop_guard import prepare_stop
 from replace_etcd.membership.stop_rules import Stop
+from replace_etcd.models.errors import NoProgress, NotYet
 from replace_etcd.models.recovery import RecoveryMember, RecoveryTarget
 from replace_etcd.record.fence import Attempt
 from replace_etcd.recovery.volumes import in_place
-from replace_etcd.toolbox import Toolbox
+from replace_etcd.steps.toolbox import Toolbox
 
 OTHERS_SECONDS = 130.0
 """How long the other voters may take to serve. One of them may have just restarted, with a start script."""

@@ -11,13 +11,12 @@ from collections.abc import Awaitable, Callable, Collection
 from dataclasses import replace
 from functools import partial
 
-from replace_etcd.cluster import STATEFUL_SET
 from replace_etcd.diagnosis.waiting import EtcdWatch
-from replace_etcd.errors import CannotStart, NotYet, PreconditionFailed
 from replace_etcd.etcd.administration import administer
 from replace_etcd.etcd.client import EtcdClient
 from replace_etcd.etcd.command_results import answer_of, error_message
 from replace_etcd.etcd.serving import Serving, learner_pods_of, read_serving
+from replace_etcd.kubernetes.cluster import STATEFUL_SET
 from replace_etcd.kubernetes.deletion import why_deleted
 from replace_etcd.kubernetes.edits.patches import ChangePermit
 from replace_etcd.kubernetes.nearby import named_pods
@@ -27,14 +26,15 @@ from replace_etcd.membership.recovery_marker import has_marker
 from replace_etcd.membership.stop_hooks import read_hooks
 from replace_etcd.membership.stop_rules import STARTS_AGAIN, ScriptEffects, Stop, StopFacts, next_leader
 from replace_etcd.membership.successors import Start, why_own_pod_cannot_start, why_successors_cannot_start
+from replace_etcd.models.errors import CannotStart, NotYet, PreconditionFailed
 from replace_etcd.models.failure import Failure
 from replace_etcd.models.recovery import Procedure, RecoveryTarget, Target
 from replace_etcd.observation.replica import now_of, recent_log
 from replace_etcd.observation.value import MemberEvidence
 from replace_etcd.recovery.planned_template import NOT_APPROVED, is_as_planned, why_options_differ
 from replace_etcd.runtime.backoff import pause_after
-from replace_etcd.step import report_progress
-from replace_etcd.toolbox import Toolbox
+from replace_etcd.steps.step import report_progress
+from replace_etcd.steps.toolbox import Toolbox
 
 OBSTACLE_SECONDS = 10.0
 """For this long an obstacle may go away by itself, such as a webhook that restarts."""

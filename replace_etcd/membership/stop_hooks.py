@@ -9,7 +9,7 @@ from replace_etcd.observation.observe import read_objects
 from replace_etcd.observation.whole_etcd import revisions_of
 from replace_etcd.preflight.trials.hooks import removing_hooks
 from replace_etcd.recovery.password.logins import OwnLogins
-from replace_etcd.toolbox import Toolbox
+from replace_etcd.steps.toolbox import Toolbox
 
 
 async def read_hooks(tools: Toolbox, target: Target, stateful_set: StatefulSet, pod: Pod) -> ScriptEffects:

@@ -9,14 +9,14 @@ from dataclasses import replace
 from enum import Enum, auto
 from functools import partial
 
-from replace_etcd.cluster import POD, STATEFUL_SET
-from replace_etcd.errors import Forbidden, PreconditionFailed
+from replace_etcd.kubernetes.cluster import POD, STATEFUL_SET
 from replace_etcd.kubernetes.held_back_pods import next_pod
 from replace_etcd.kubernetes.objects import Pod, StatefulSet
 from replace_etcd.kubernetes.pods import trial_pod
 from replace_etcd.kubernetes.pods.new_pod import new_pod
 from replace_etcd.kubernetes.pods.trial_pod import is_trial
 from replace_etcd.kubernetes.shapes.template_edits import edited_template, is_applied
+from replace_etcd.models.errors import Forbidden, PreconditionFailed
 from replace_etcd.models.failure import Failure
 from replace_etcd.models.recovery import Target
 from replace_etcd.models.remedy import Remedy
@@ -26,7 +26,7 @@ from replace_etcd.preflight.pods import own_pod
 from replace_etcd.preflight.trials.own_pod import try_containers, try_own_pod, try_quota, try_scheduler
 from replace_etcd.recovery.volumes.pod import LABEL
 from replace_etcd.runtime.gather import gather
-from replace_etcd.toolbox import Toolbox
+from replace_etcd.steps.toolbox import Toolbox
 
 
 class Start(Enum):

@@ -9,9 +9,9 @@ from typing import Self
 
 from pydantic import Field, ValidationError
 
-from replace_etcd.errors import UnknownRecord
 from replace_etcd.models import Successor, kinds
 from replace_etcd.models.ending import Quotation
+from replace_etcd.models.errors import UnknownRecord
 from replace_etcd.models.internal import Excerpt, Internal
 from replace_etcd.models.phase import Phase
 from replace_etcd.models.plan import Backup

@@ -10,7 +10,7 @@ from dataclasses import dataclass
 from temporalio.common import MetricGaugeFloat, MetricMeter
 from temporalio.runtime import PrometheusConfig, Runtime, TelemetryConfig
 
-from replace_etcd.errors import ReplacementError
+from replace_etcd.models.errors import ReplacementError
 from replace_etcd.runtime.listening import for_one_socket
 from replace_etcd.runtime.logs import SDK_LOGGING
 

@@ -31,7 +31,7 @@ from replace_etcd.kubernetes.shapes.root_password import inherited_secrets, secr
 from replace_etcd.models.target import EtcdctlAccess
 from replace_etcd.observation.value import Observation
 from replace_etcd.settings import Settings
-from replace_etcd.toolbox import Toolbox
+from replace_etcd.steps.toolbox import Toolbox
 
 NO_ENV, NO_SHELL = '"env": executable file not found', '"sh": executable file not found'
 OF_VARIABLES = ("ETCDCTL_ENDPOINTS names", "ETCDCTL_WRITE_OUT")

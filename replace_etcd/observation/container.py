@@ -8,8 +8,8 @@ import re
 from dataclasses import replace
 from functools import partial
 
-from replace_etcd.cluster import AdminCluster, ReadOnly
 from replace_etcd.etcd.command_results import answer_of
+from replace_etcd.kubernetes.cluster import AdminCluster, ReadOnly
 from replace_etcd.observation.value import MemberEvidence
 
 READ_SECONDS = 8.0

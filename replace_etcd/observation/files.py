@@ -6,9 +6,8 @@ from collections.abc import Awaitable, Collection, Iterable, Sequence
 from contextlib import suppress
 from dataclasses import dataclass, replace
 
-from replace_etcd.cluster import NETWORK_POLICY, AdminCluster, ReadOnly
-from replace_etcd.errors import ClusterError, NotSent, NotStarted, OutcomeUnknown, ReplacementError
 from replace_etcd.etcd.command_results import NO_PROGRAM
+from replace_etcd.kubernetes.cluster import NETWORK_POLICY, AdminCluster, ReadOnly
 from replace_etcd.kubernetes.objects import Container, Resource
 from replace_etcd.kubernetes.pods.wipe import TOOLS
 from replace_etcd.kubernetes.shapes.config_maps import in_template
@@ -23,13 +22,14 @@ from replace_etcd.kubernetes.shapes.pod_template import (
     without_comments,
 )
 from replace_etcd.models.advice_text import printable
+from replace_etcd.models.errors import ClusterError, NotSent, NotStarted, OutcomeUnknown, ReplacementError
 from replace_etcd.models.target import EtcdctlAccess
 from replace_etcd.observation.reading import or_unread
 from replace_etcd.observation.replica import now_of
 from replace_etcd.observation.value import CertificateFile, CertificatesInPods, FailedRead, Observation
 from replace_etcd.runtime.certificates import Certificate, authority_valid_since, parse_certificates
 from replace_etcd.runtime.gather import gather
-from replace_etcd.toolbox import Toolbox
+from replace_etcd.steps.toolbox import Toolbox
 
 READ_SECONDS = 10.0
 OPTIONS = ("cert-file", "peer-cert-file", "client-cert-file", "trusted-ca-file", "peer-trusted-ca-file")

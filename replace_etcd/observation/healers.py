@@ -2,13 +2,13 @@
 
 from http import HTTPStatus
 
-from replace_etcd.cluster import STATEFUL_SET, AdminCluster, Kind
-from replace_etcd.errors import ClusterError
 from replace_etcd.kubernetes.argo_cd import APPLICATION, ARGO_CD, UNKNOWN, applies, state_of, tracked_by
+from replace_etcd.kubernetes.cluster import STATEFUL_SET, AdminCluster, Kind
 from replace_etcd.kubernetes.edits.field_owners import healers_of
 from replace_etcd.kubernetes.objects import ArgoApplication, Resource, StatefulSet
+from replace_etcd.models.errors import ClusterError
 from replace_etcd.models.healer import Healer
-from replace_etcd.toolbox import Toolbox
+from replace_etcd.steps.toolbox import Toolbox
 
 
 async def read_healers(tools: Toolbox, stateful_set: StatefulSet) -> list[Healer]:

@@ -8,11 +8,10 @@ import posixpath
 from collections.abc import Awaitable, Callable
 from dataclasses import dataclass, field
 
-from replace_etcd.cluster import CommandResult, ReadOnly
-from replace_etcd.errors import OutcomeUnknown, ReplacementError
 from replace_etcd.etcd.command_results import NO_PROGRAM
 from replace_etcd.etcd.etcdctl import belongs_to
 from replace_etcd.etcd.first_ids import DEFAULT_TOKEN, first_member_id
+from replace_etcd.kubernetes.cluster import CommandResult, ReadOnly
 from replace_etcd.kubernetes.objects import NotFound
 from replace_etcd.kubernetes.pods.kept_data import (
     HISTORY,
@@ -28,11 +27,12 @@ from replace_etcd.kubernetes.pods.kept_data import (
 from replace_etcd.kubernetes.shapes.config_maps import spec_as_started
 from replace_etcd.kubernetes.shapes.data_directory import data_directory_in_container, locate_data
 from replace_etcd.models.data_volume import DataVolume
+from replace_etcd.models.errors import OutcomeUnknown, ReplacementError
 from replace_etcd.models.kept_data import KeptDirectory
 from replace_etcd.observation.files import READ_SECONDS
 from replace_etcd.observation.value import MemberEvidence, Observation
 from replace_etcd.runtime.gather import gather
-from replace_etcd.toolbox import Toolbox
+from replace_etcd.steps.toolbox import Toolbox
 
 NO_SHELL = "the image has no shell to list the volume"
 

@@ -2,8 +2,8 @@
 
 from dataclasses import replace
 
-from replace_etcd.cluster import CONFIG_MAP
 from replace_etcd.etcd.serving import learner_pod_of
+from replace_etcd.kubernetes.cluster import CONFIG_MAP
 from replace_etcd.kubernetes.edits.held_pod import is_held
 from replace_etcd.models.phase import Phase
 from replace_etcd.models.record import Record
@@ -11,7 +11,7 @@ from replace_etcd.models.recovery import RECORD_SUFFIX
 from replace_etcd.observation.reading import if_permitted
 from replace_etcd.observation.value import MemberEvidence, Observation
 from replace_etcd.runtime.gather import gather
-from replace_etcd.toolbox import Toolbox
+from replace_etcd.steps.toolbox import Toolbox
 
 
 async def with_learner_pods(tools: Toolbox, observed: Observation) -> Observation:

@@ -6,7 +6,7 @@ settings; the only StatefulSet in the namespace that runs etcd.
 
 from dataclasses import dataclass, field
 
-from replace_etcd.cluster import STATEFUL_SET
+from replace_etcd.kubernetes.cluster import STATEFUL_SET
 from replace_etcd.kubernetes.edits.stateful_set import pods_of
 from replace_etcd.kubernetes.objects import StatefulSet
 from replace_etcd.kubernetes.shapes.hosted_etcd import container_name, is_evident, read_etcd
@@ -16,7 +16,7 @@ from replace_etcd.models.invalid import did_you_mean
 from replace_etcd.models.request import ReplacementRequest
 from replace_etcd.observation.reading import if_permitted
 from replace_etcd.observation.starts import container_with_etcd, runs_no_etcd
-from replace_etcd.toolbox import Toolbox
+from replace_etcd.steps.toolbox import Toolbox
 
 CHECK_NAMESPACE = "check the namespace, and the cluster: kubectl config current-context"
 NAME_ONE = "name the StatefulSet to use: --stateful-set NAME, or stateful_set in the request"

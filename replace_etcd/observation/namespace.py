@@ -4,8 +4,7 @@ from collections.abc import Iterable
 from dataclasses import replace
 from datetime import datetime
 
-from replace_etcd.cluster import CONFIG_MAP, PDB, POD, SECRET, USER_CLUSTER
-from replace_etcd.errors import Forbidden
+from replace_etcd.kubernetes.cluster import CONFIG_MAP, PDB, POD, SECRET, USER_CLUSTER
 from replace_etcd.kubernetes.edits.flag_copy import copy_of
 from replace_etcd.kubernetes.edits.stateful_set import owned_pods, pods_of
 from replace_etcd.kubernetes.nearby import FEW, selector_text
@@ -21,6 +20,7 @@ from replace_etcd.kubernetes.placement.scheduling import matches_labels
 from replace_etcd.kubernetes.pods.new_pod import required_keys
 from replace_etcd.kubernetes.shapes.config_maps import ConfigMaps, read_config_maps
 from replace_etcd.kubernetes.shapes.flag_in_config_map import copy_name, is_in_config_map, needs_copy
+from replace_etcd.models.errors import Forbidden
 from replace_etcd.models.flag import FlagPlace
 from replace_etcd.models.record import Record
 from replace_etcd.models.target import ReplacementTarget
@@ -28,8 +28,8 @@ from replace_etcd.observation.reading import if_permitted, or_unread
 from replace_etcd.observation.replica import now_of
 from replace_etcd.observation.starts import with_starts
 from replace_etcd.observation.value import Unread
+from replace_etcd.steps.toolbox import Toolbox
 from replace_etcd.temporal.runs import Chain
-from replace_etcd.toolbox import Toolbox
 
 References = dict[tuple[str, str], ConfigMap | Unread | None]
 """By kind and name, the Secrets and ConfigMaps that a pod requires; None for an object that does not exist."""

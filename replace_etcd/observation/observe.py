@@ -11,17 +11,17 @@ from dataclasses import dataclass, replace
 from functools import partial
 from typing import Any
 
-from replace_etcd.cluster import POD, STATEFUL_SET, AdminCluster
-from replace_etcd.errors import NotSent, NotYet
 from replace_etcd.etcd.client import EtcdClient
 from replace_etcd.etcd.client_pod import TrialClient
 from replace_etcd.etcd.command_results import CommandOutcome, answer_of, denial_in
 from replace_etcd.etcd.etcdctl import ALARM_LIST, MEMBER_LIST, MemberStatus
 from replace_etcd.etcd.health import read_statuses
 from replace_etcd.etcd.keyspace import compare_data
+from replace_etcd.kubernetes.cluster import POD, STATEFUL_SET, AdminCluster
 from replace_etcd.kubernetes.edits.stateful_set import pods_of
 from replace_etcd.kubernetes.objects import Pod, StatefulSet
 from replace_etcd.kubernetes.shapes.etcdctl_access import accesses
+from replace_etcd.models.errors import NotSent, NotYet
 from replace_etcd.models.hashes import DataComparison
 from replace_etcd.models.plan import Check
 from replace_etcd.observation import replica
@@ -40,7 +40,7 @@ from replace_etcd.observation.value import MajorityView, MemberEvidence, Observa
 from replace_etcd.observation.whole_etcd import with_service_and_templates
 from replace_etcd.runtime.gather import gather
 from replace_etcd.runtime.time_limit import OutOfTime, time_limit
-from replace_etcd.toolbox import Toolbox
+from replace_etcd.steps.toolbox import Toolbox
 
 TRIES = 2  # a single lost connection does not mean that the member has failed
 

@@ -6,7 +6,7 @@ does for a member that is only slow. A slow member deserves a second, longer que
 
 import re
 
-from replace_etcd.cluster import AdminCluster
+from replace_etcd.kubernetes.cluster import AdminCluster
 from replace_etcd.observation.replica import current_log
 from replace_etcd.observation.value import MemberEvidence
 

@@ -10,11 +10,11 @@ from functools import partial
 from typing import NamedTuple
 from urllib.parse import urlsplit
 
-from replace_etcd.cluster import POD, AdminCluster
-from replace_etcd.errors import Forbidden
 from replace_etcd.etcd.client import EtcdClient
 from replace_etcd.etcd.command_results import answer_of, denial_in
+from replace_etcd.kubernetes.cluster import POD, AdminCluster
 from replace_etcd.kubernetes.objects import Pod
+from replace_etcd.models.errors import Forbidden
 from replace_etcd.models.plan import Member
 from replace_etcd.observation.access import ReachedBy
 from replace_etcd.observation.value import Observation, Original

@@ -3,11 +3,11 @@
 from dataclasses import replace
 from functools import partial
 
-from replace_etcd.errors import NotSent, ReplacementError
 from replace_etcd.etcd.client import EtcdClient
 from replace_etcd.etcd.etcdctl import MemberStatus
 from replace_etcd.etcd.histories import Comparison, Relation, compare
 from replace_etcd.etcd.running_member import RunningMember
+from replace_etcd.models.errors import NotSent, ReplacementError
 from replace_etcd.observation.access import ReachedBy
 from replace_etcd.observation.value import Compared, MemberEvidence, Observation
 from replace_etcd.runtime.gather import gather

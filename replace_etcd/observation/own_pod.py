@@ -4,9 +4,8 @@ from collections.abc import Collection
 from contextlib import suppress
 from dataclasses import dataclass
 
-from replace_etcd.cluster import CLAIM, POD, VOLUME, Kind
-from replace_etcd.errors import ClusterError
 from replace_etcd.etcd.serving import learner_pod_of
+from replace_etcd.kubernetes.cluster import CLAIM, POD, VOLUME, Kind
 from replace_etcd.kubernetes.edits.held_pod import is_held
 from replace_etcd.kubernetes.nearby import (
     hosts_that_matter,
@@ -20,11 +19,12 @@ from replace_etcd.kubernetes.objects import Claim, Node, PersistentVolume, Pod, 
 from replace_etcd.kubernetes.placement.resources import growth
 from replace_etcd.kubernetes.shapes.config_maps import ConfigMaps
 from replace_etcd.kubernetes.shapes.pod_template import template_digest
+from replace_etcd.models.errors import ClusterError
 from replace_etcd.models.recovery import Target
 from replace_etcd.models.target import UNSEEN, ReplacementTarget
 from replace_etcd.observation.namespace import References, observe_references
 from replace_etcd.observation.reading import if_permitted
-from replace_etcd.toolbox import Toolbox
+from replace_etcd.steps.toolbox import Toolbox
 
 RESOURCE_QUOTA = Kind("v1", "resourcequotas", "ResourceQuota", view=ResourceQuota)
 

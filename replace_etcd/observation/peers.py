@@ -10,12 +10,12 @@ from dataclasses import replace
 from functools import partial
 from urllib.parse import urlsplit
 
-from replace_etcd.cluster import AdminCluster
-from replace_etcd.errors import CommandFailed
 from replace_etcd.etcd.client import EtcdClient
 from replace_etcd.etcd.command_results import answer_of
 from replace_etcd.etcd.etcdctl import NOBODY
+from replace_etcd.kubernetes.cluster import AdminCluster
 from replace_etcd.kubernetes.shapes.container_options import etcd_options
+from replace_etcd.models.errors import CommandFailed
 from replace_etcd.models.target import EtcdctlAccess
 from replace_etcd.observation.access import ReachedBy
 from replace_etcd.observation.opening import FINDS_DATA, STARTS_SERVER, is_opening_its_data

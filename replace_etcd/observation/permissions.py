@@ -4,13 +4,13 @@ import asyncio
 from collections import Counter
 from dataclasses import dataclass
 
-from replace_etcd.cluster import SERVICE
+from replace_etcd.kubernetes.cluster import SERVICE
 from replace_etcd.kubernetes.edits.headless_service import is_ours_to_restore
 from replace_etcd.kubernetes.objects import Node, ResourceRule, StatefulSet
 from replace_etcd.observation.reading import if_permitted
 from replace_etcd.observation.replica import visible_nodes
 from replace_etcd.runtime.gather import gather
-from replace_etcd.toolbox import Toolbox
+from replace_etcd.steps.toolbox import Toolbox
 
 EVERYWHERE = "every.namespace"
 """An invalid namespace name. No RoleBinding can exist there, so its rules come only from ClusterRoleBindings."""

@@ -3,7 +3,7 @@
 from dataclasses import dataclass, field
 from typing import TypeAlias
 
-from replace_etcd.cluster import CLAIM, NODE, PDB, VOLUME, Kind
+from replace_etcd.kubernetes.cluster import CLAIM, NODE, PDB, VOLUME, Kind
 from replace_etcd.kubernetes.edits.stateful_set import read_stateful_set
 from replace_etcd.kubernetes.fleet_stop import stop_reason
 from replace_etcd.kubernetes.objects import Claim, DisruptionBudget, Node, NotFound, PersistentVolume, Pod, R
@@ -16,7 +16,7 @@ from replace_etcd.observation.reading import or_unread
 from replace_etcd.observation.replica_pods import pods_of_replacement
 from replace_etcd.observation.value import FailedRead
 from replace_etcd.runtime.gather import gather
-from replace_etcd.toolbox import Toolbox
+from replace_etcd.steps.toolbox import Toolbox
 
 Fact: TypeAlias = R | FailedRead | None
 """None if the object does not exist, or if the target does not depend on the object."""

@@ -3,9 +3,9 @@
 from collections.abc import Awaitable
 from typing import Any, cast
 
-from replace_etcd.cluster import NODE, AdminCluster, Kind
-from replace_etcd.errors import Forbidden, ReplacementError
+from replace_etcd.kubernetes.cluster import NODE, AdminCluster, Kind
 from replace_etcd.kubernetes.objects import R
+from replace_etcd.models.errors import Forbidden, ReplacementError
 from replace_etcd.observation.value import FailedRead, T
 from replace_etcd.runtime.node_list import NodeList
 

@@ -10,15 +10,15 @@ from datetime import UTC, datetime, timedelta
 from functools import partial
 from itertools import count
 
-from replace_etcd.cluster import CLAIM, EVENT, NODE, STORAGE_CLASS, VOLUME, AdminCluster, ReadOnly
-from replace_etcd.errors import ClusterError, Forbidden, Unreachable
 from replace_etcd.etcd.command_results import CommandOutcome, answer_of
+from replace_etcd.kubernetes.cluster import CLAIM, EVENT, NODE, STORAGE_CLASS, VOLUME, AdminCluster, ReadOnly
 from replace_etcd.kubernetes.nearby import nodes_around
 from replace_etcd.kubernetes.objects import ContainerStatus, Event, Node, Pod, PodTemplate, StatefulSet
 from replace_etcd.kubernetes.placement.nodes import node_of_volume
 from replace_etcd.kubernetes.placement.scheduling import unmet_selectors, volume_fits
 from replace_etcd.kubernetes.shapes.container_options import etcd_options
 from replace_etcd.kubernetes.shapes.known_shapes import BEFORE_HIDDEN_START, HIDDEN_LOGS
+from replace_etcd.models.errors import ClusterError, Forbidden, Unreachable
 from replace_etcd.observation.reading import if_permitted
 from replace_etcd.observation.value import Logs, MemberEvidence, NodeEvidence, Observation, Unread
 from replace_etcd.runtime.gather import gather

@@ -6,7 +6,7 @@ from replace_etcd.kubernetes.pods.learner_pod import learner_pod_name
 from replace_etcd.kubernetes.pods.utility_pod import utility_pod_name
 from replace_etcd.kubernetes.pods.volume_trial import volume_trial_name
 from replace_etcd.models.target import ReplacementTarget
-from replace_etcd.toolbox import Toolbox
+from replace_etcd.steps.toolbox import Toolbox
 
 
 async def pods_of_replacement(tools: Toolbox, target: ReplacementTarget) -> list[Pod]:

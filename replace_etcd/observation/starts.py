@@ -11,9 +11,8 @@ from contextlib import suppress
 from dataclasses import replace
 from functools import partial
 
-from replace_etcd.cluster import AdminCluster, ReadOnly
-from replace_etcd.errors import NotSent
 from replace_etcd.etcd.command_results import answer_of
+from replace_etcd.kubernetes.cluster import AdminCluster, ReadOnly
 from replace_etcd.kubernetes.objects import Pod, PodTemplate, StatefulSet
 from replace_etcd.kubernetes.shapes.config_maps import (
     ConfigMaps,
@@ -34,8 +33,9 @@ from replace_etcd.kubernetes.shapes.etcd_options import (
 )
 from replace_etcd.kubernetes.shapes.start_log import options_in_log
 from replace_etcd.kubernetes.shapes.starts import Start
+from replace_etcd.models.errors import NotSent
 from replace_etcd.runtime.gather import gather
-from replace_etcd.toolbox import Toolbox
+from replace_etcd.steps.toolbox import Toolbox
 
 READ_SECONDS = 5.0
 PROCESS, ARGUMENT, VARIABLE, DIRECTORY, COMPLETE = "process", "argument", "variable", "directory", "complete"

@@ -3,8 +3,7 @@
 from dataclasses import dataclass, field, replace
 from datetime import datetime
 
-from replace_etcd.cluster import CLAIM, LEASE, NODE, POD, STORAGE_CLASS, VOLUME
-from replace_etcd.errors import Forbidden, ReplacementError
+from replace_etcd.kubernetes.cluster import CLAIM, LEASE, NODE, POD, STORAGE_CLASS, VOLUME
 from replace_etcd.kubernetes.edits.drain import pods_on
 from replace_etcd.kubernetes.nearby import (
     OF_STATEFUL_SETS,
@@ -32,6 +31,7 @@ from replace_etcd.kubernetes.placement.scheduling import volume_fits
 from replace_etcd.kubernetes.pods.learner_pod import learner_pod_name
 from replace_etcd.kubernetes.pods.utility_pod import utility_name
 from replace_etcd.kubernetes.shapes.hosted_etcd import is_etcd_pod
+from replace_etcd.models.errors import Forbidden, ReplacementError
 from replace_etcd.models.free_volumes import VolumeDemand
 from replace_etcd.models.phase import PAST_THE_REMOVAL
 from replace_etcd.observation.namespace import record_in
@@ -39,7 +39,7 @@ from replace_etcd.observation.reading import if_permitted, or_unread
 from replace_etcd.observation.replica import STORAGE, VOLUMES, node_name_of
 from replace_etcd.observation.value import MemberEvidence, Unread
 from replace_etcd.runtime.gather import gather
-from replace_etcd.toolbox import Toolbox
+from replace_etcd.steps.toolbox import Toolbox
 
 
 @dataclass(frozen=True)

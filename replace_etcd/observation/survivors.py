@@ -1,14 +1,14 @@
 """Asks the survivors what the observation of their etcd has not settled."""
 
-from replace_etcd.cluster import CommandResult
-from replace_etcd.errors import CommandFailed, NotYet
 from replace_etcd.etcd.client import EtcdClient
 from replace_etcd.etcd.etcdctl import USER_LIST, Alarm
 from replace_etcd.etcd.keyspace import compare_data, comparison_of
+from replace_etcd.kubernetes.cluster import CommandResult
+from replace_etcd.models.errors import CommandFailed, NotYet
 from replace_etcd.models.hashes import DataComparison
 from replace_etcd.observation.access import ReachedBy
 from replace_etcd.observation.value import Observation, Unread
-from replace_etcd.toolbox import Toolbox
+from replace_etcd.steps.toolbox import Toolbox
 
 
 async def read_alarms(tools: Toolbox, observed: Observation, pod: str) -> list[Alarm]:

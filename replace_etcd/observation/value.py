@@ -14,7 +14,6 @@ from enum import StrEnum, auto
 from functools import cached_property
 from typing import Self, TypeVar
 
-from replace_etcd.errors import NotStarted, ReplacementError
 from replace_etcd.etcd.client_pod import TrialClient
 from replace_etcd.etcd.command_results import CommandOutcome, OutcomeKind
 from replace_etcd.etcd.etcdctl import NOBODY, Alarm, MemberStatus, belongs_to
@@ -39,6 +38,7 @@ from replace_etcd.kubernetes.shapes.config_maps import ConfigMaps, spec_as_start
 from replace_etcd.kubernetes.shapes.container_options import etcd_options
 from replace_etcd.kubernetes.shapes.etcd_options import EtcdOptions
 from replace_etcd.kubernetes.shapes.pod_template import expand
+from replace_etcd.models.errors import NotStarted, ReplacementError
 from replace_etcd.models.hashes import DataComparison, HashKv
 from replace_etcd.models.plan import Check, Member
 from replace_etcd.models.record import Record

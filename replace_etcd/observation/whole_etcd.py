@@ -4,13 +4,13 @@ from collections.abc import Iterable, Iterator
 from dataclasses import replace
 from datetime import datetime
 
-from replace_etcd.cluster import CONFIG_MAP, SECRET, SERVICE, AdminCluster, Kind
-from replace_etcd.errors import Forbidden
+from replace_etcd.kubernetes.cluster import CONFIG_MAP, SECRET, SERVICE, AdminCluster, Kind
 from replace_etcd.kubernetes.edits.stateful_set import has_other_revision
 from replace_etcd.kubernetes.held_back_pods import REVISION
 from replace_etcd.kubernetes.nearby import selector_text
 from replace_etcd.kubernetes.objects import ControllerRevision, Pod, Resource, StatefulSet
 from replace_etcd.kubernetes.shapes.admission import template_of
+from replace_etcd.models.errors import Forbidden
 from replace_etcd.observation.reading import or_unread
 from replace_etcd.observation.value import (
     CLOSED_BY_PEER,

@@ -2,7 +2,7 @@
 
 from dataclasses import dataclass
 
-from replace_etcd.errors import (
+from replace_etcd.models.errors import (
     Conflict,
     ConnectionLost,
     NotSent,
@@ -14,7 +14,7 @@ from replace_etcd.models.plan import Check
 from replace_etcd.models.request import ReplacementRequest
 from replace_etcd.preflight.failed_check import is_busy, remedy_for_failed_check
 from replace_etcd.settings import Settings
-from replace_etcd.toolbox import Toolbox
+from replace_etcd.steps.toolbox import Toolbox
 
 TRIES = 8  # about 45 s including the pauses, enough for an API server to restart
 

@@ -4,13 +4,13 @@ The API server authorizes a request before it looks for the namespace, so a typo
 errors, and a list of the missing permissions, would only hide the cause.
 """
 
-from replace_etcd.cluster import NAMESPACE
-from replace_etcd.errors import Forbidden, ReplacementError
+from replace_etcd.kubernetes.cluster import NAMESPACE
+from replace_etcd.models.errors import Forbidden, ReplacementError
 from replace_etcd.models.invalid import did_you_mean
 from replace_etcd.models.plan import Check
 from replace_etcd.models.remedy import Remedy
 from replace_etcd.observation.permissions import Right, missing_rights
-from replace_etcd.toolbox import Toolbox
+from replace_etcd.steps.toolbox import Toolbox
 
 NAME = "namespace"
 CORRECT = Remedy.of("correct the name of the namespace")

@@ -3,7 +3,6 @@
 from collections.abc import Callable
 from enum import StrEnum
 
-from replace_etcd.errors import NotYet, PreconditionFailed, ReplacementError
 from replace_etcd.etcd.command_results import CommandOutcome, OutcomeKind
 from replace_etcd.etcd.etcdctl import MemberStatus, same_member
 from replace_etcd.etcd.health import CLOSE_RAFT_INDEXES, ClusterHealth, unplanned_members
@@ -14,6 +13,7 @@ from replace_etcd.kubernetes.placement.nodes import is_planned_node
 from replace_etcd.kubernetes.placement.storage import volume_problem
 from replace_etcd.kubernetes.pods.learner_pod import learner_pod_name
 from replace_etcd.kubernetes.pods.utility_pod import uses_data
+from replace_etcd.models.errors import NotYet, PreconditionFailed, ReplacementError
 from replace_etcd.models.failure import Failure
 from replace_etcd.models.plan import Member
 from replace_etcd.models.target import UNSEEN, ReplacementTarget

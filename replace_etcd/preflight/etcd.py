@@ -9,9 +9,9 @@ from replace_etcd.diagnosis.evidence.member_state import states_in, unknown_amon
 from replace_etcd.diagnosis.evidence.unfinished_run import held_back_by_replacement
 from replace_etcd.diagnosis.judge import diagnose
 from replace_etcd.diagnosis.repair.membership import after_pods_left
-from replace_etcd.errors import CommandFailed
 from replace_etcd.etcd.command_results import denial_in
 from replace_etcd.etcd.health import ClusterHealth
+from replace_etcd.models.errors import CommandFailed
 from replace_etcd.models.etcd_diagnosis import Cause, Cure, EtcdDiagnosis, MemberDiagnosis
 from replace_etcd.models.large_database import usual_seconds
 from replace_etcd.models.plan import Check, introduced

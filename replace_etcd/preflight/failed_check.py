@@ -2,8 +2,15 @@
 
 import re
 
-from replace_etcd.errors import ClusterError, ConnectionLost, Forbidden, NotSent, Unauthenticated, Unreachable
 from replace_etcd.kubernetes.kubectl_commands import kubectl
+from replace_etcd.models.errors import (
+    ClusterError,
+    ConnectionLost,
+    Forbidden,
+    NotSent,
+    Unauthenticated,
+    Unreachable,
+)
 from replace_etcd.models.remedy import Remedy
 
 READY = kubectl("", "get", "--raw=/readyz")

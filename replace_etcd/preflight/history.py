@@ -3,10 +3,10 @@
 from dataclasses import dataclass
 
 from replace_etcd.diagnosis.advice.whose_data import remedy_to_decide
-from replace_etcd.errors import NoProgress, PreconditionFailed
 from replace_etcd.kubernetes.edits.stateful_set import stateful_set_name
 from replace_etcd.kubernetes.pods.kept_data import HISTORY
 from replace_etcd.kubernetes.pods.wipe import old_data_on_volume
+from replace_etcd.models.errors import NoProgress, PreconditionFailed
 from replace_etcd.models.failure import Failure
 from replace_etcd.models.plan import Check, Verdict
 from replace_etcd.models.target import ReplacementTarget

@@ -9,7 +9,6 @@ import time
 from dataclasses import replace
 from functools import partial
 
-from replace_etcd.errors import Forbidden, Invalid, NotYet, PreconditionFailed, ReplacementError
 from replace_etcd.etcd.command_results import answer_of
 from replace_etcd.etcd.etcdctl import Alarm
 from replace_etcd.etcd.health import ClusterHealth, read_health, with_comparison
@@ -23,6 +22,7 @@ from replace_etcd.kubernetes.pods.new_pod import as_admitted, lasting_finalizers
 from replace_etcd.kubernetes.pods.places import places_for
 from replace_etcd.kubernetes.pods.utility_pod import has_started, utility_pod_name
 from replace_etcd.kubernetes.pods.volume_trial import volume_trial_name
+from replace_etcd.models.errors import Forbidden, Invalid, NotYet, PreconditionFailed, ReplacementError
 from replace_etcd.models.failure import Failure
 from replace_etcd.models.target import ReplacementTarget
 from replace_etcd.observation.planned import (
@@ -45,7 +45,7 @@ from replace_etcd.preflight.deviations import (
 )
 from replace_etcd.preflight.procedures.choice import procedure_of
 from replace_etcd.runtime.gather import gather
-from replace_etcd.toolbox import Toolbox
+from replace_etcd.steps.toolbox import Toolbox
 
 __all__ = ["Moment", "must_keep_quorum", "recheck_before_change"]
 

@@ -7,7 +7,6 @@ A verdict that depends on a file in the image or on another object is not guesse
 from contextlib import suppress
 from dataclasses import dataclass, replace
 
-from replace_etcd.errors import Forbidden
 from replace_etcd.kubernetes.objects import NotFound, StatefulSet
 from replace_etcd.kubernetes.pods.new_pod import new_pod
 from replace_etcd.kubernetes.shapes.data_directory import locate_data
@@ -15,6 +14,7 @@ from replace_etcd.kubernetes.shapes.hosted_etcd import read_etcd
 from replace_etcd.kubernetes.shapes.known_shapes import expects_entrypoint, is_on
 from replace_etcd.models.data_volume import ClaimedVolume, EmptyDir
 from replace_etcd.models.discovery import HostedEtcd
+from replace_etcd.models.errors import Forbidden
 from replace_etcd.models.failure import as_line
 from replace_etcd.models.plan import Check, Verdict, any_refusal
 from replace_etcd.models.request import Procedure, ReplacementRequest
@@ -28,7 +28,7 @@ from replace_etcd.preflight.procedure import PlannedProcedure
 from replace_etcd.preflight.stages.objects import ExaminedObjects, examine_manifest
 from replace_etcd.preflight.stateful_set.new_member import check_probes
 from replace_etcd.preflight.storage import pod_volume
-from replace_etcd.toolbox import Toolbox
+from replace_etcd.steps.toolbox import Toolbox
 
 
 @dataclass(frozen=True)

@@ -9,7 +9,7 @@ from replace_etcd.models.recovery import Target
 from replace_etcd.models.recovery_steps import FencedInput
 from replace_etcd.observation.replica import now_of
 from replace_etcd.record.by_hand import instructions
-from replace_etcd.toolbox import Toolbox
+from replace_etcd.steps.toolbox import Toolbox
 
 
 def new_record(tools: Toolbox, input: FencedInput) -> ConfigMap:

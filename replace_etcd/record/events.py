@@ -9,7 +9,7 @@ from uuid import uuid4
 
 from temporalio import activity
 
-from replace_etcd.cluster import EVENT, POD, STATEFUL_SET, Kind
+from replace_etcd.kubernetes.cluster import EVENT, POD, STATEFUL_SET, Kind
 from replace_etcd.kubernetes.objects import Event, Pod, Resource
 from replace_etcd.models.kinds import phases_of
 from replace_etcd.models.notice import event_in_words
@@ -18,7 +18,7 @@ from replace_etcd.models.phase_tables import WITHOUT_RESTORE
 from replace_etcd.models.record import Record
 from replace_etcd.models.result import Outcome, one_line
 from replace_etcd.observation.replica import now_of
-from replace_etcd.toolbox import Toolbox
+from replace_etcd.steps.toolbox import Toolbox
 
 COMPONENT = "replace-etcd"
 ANSWER_WITHIN = 5.0

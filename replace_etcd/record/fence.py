@@ -24,8 +24,9 @@ from datetime import UTC, datetime, timedelta
 
 from temporalio import activity
 
-from replace_etcd.cluster import CONFIG_MAP
-from replace_etcd.errors import (
+from replace_etcd.kubernetes.cluster import CONFIG_MAP
+from replace_etcd.kubernetes.objects import ConfigMap
+from replace_etcd.models.errors import (
     ClusterError,
     Conflict,
     LockLost,
@@ -36,7 +37,6 @@ from replace_etcd.errors import (
     RemovalForgotten,
     Unreachable,
 )
-from replace_etcd.kubernetes.objects import ConfigMap
 from replace_etcd.models.phase import IRREVERSIBLE, REVERSIBLE, Phase, further
 from replace_etcd.models.record import Record
 from replace_etcd.models.recovery_steps import FencedInput
@@ -49,8 +49,8 @@ from replace_etcd.record.ownership import (
     must_not_be_taken_by_hand,
     wait_for_lease_end,
 )
+from replace_etcd.steps.toolbox import Toolbox
 from replace_etcd.temporal.runs import Chain
-from replace_etcd.toolbox import Toolbox
 
 LEASE = LONGEST_LEASE
 # A change is sent only if this much of the lease remains, which is more than the timeout of any request.

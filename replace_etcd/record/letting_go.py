@@ -6,7 +6,7 @@ left to protect. It needs no record either, which may have been deleted with the
 
 from dataclasses import dataclass
 
-from replace_etcd.cluster import CONFIG_MAP, POD
+from replace_etcd.kubernetes.cluster import CONFIG_MAP, POD
 from replace_etcd.kubernetes.deletion import pods_named_after, why_deleted
 from replace_etcd.kubernetes.edits import held_pod
 from replace_etcd.kubernetes.edits.headless_service import restore_headless_service
@@ -17,7 +17,7 @@ from replace_etcd.kubernetes.pods.next_volume import NextVolume
 from replace_etcd.kubernetes.pods.utility_pod import utility_pod_name
 from replace_etcd.models.target import ReplacementTarget
 from replace_etcd.record.unfinished_replacement import readable_record
-from replace_etcd.toolbox import Toolbox
+from replace_etcd.steps.toolbox import Toolbox
 
 
 @dataclass(frozen=True)

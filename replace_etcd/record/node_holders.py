@@ -13,21 +13,21 @@ from enum import Enum
 
 from pydantic import ValidationError
 
-from replace_etcd.cluster import CONFIG_MAP, NAMESPACE, NODE
-from replace_etcd.errors import Forbidden, Invalid, UnknownRecord
+from replace_etcd.kubernetes.cluster import CONFIG_MAP, NAMESPACE, NODE
 from replace_etcd.kubernetes.edits import cordon
 from replace_etcd.kubernetes.edits.out_of_service import taint_holders
 from replace_etcd.kubernetes.edits.patches import tested
 from replace_etcd.kubernetes.nearby import unscheduled_pods
 from replace_etcd.kubernetes.objects import ConfigMap, Node
 from replace_etcd.models import Message
+from replace_etcd.models.errors import Forbidden, Invalid, UnknownRecord
 from replace_etcd.models.failure import as_line
 from replace_etcd.models.phase import Phase
 from replace_etcd.models.record import Record
 from replace_etcd.models.steps import LONG_AGO, Fence
 from replace_etcd.observation.replica import now_of
+from replace_etcd.steps.toolbox import Toolbox
 from replace_etcd.temporal.runs import Chain
-from replace_etcd.toolbox import Toolbox
 
 # Not the activity's logger: `diagnose` imports this module, and must not import Temporal.
 _LOG = logging.getLogger(__name__)

@@ -4,11 +4,11 @@ import asyncio
 import time
 from datetime import timedelta
 
-from replace_etcd.errors import EarlierChangesUnknown, LockLost
+from replace_etcd.models.errors import EarlierChangesUnknown, LockLost
 from replace_etcd.models.phase import Phase
 from replace_etcd.models.record import Record
 from replace_etcd.models.recovery_steps import FencedInput
-from replace_etcd.step import report_progress
+from replace_etcd.steps.step import report_progress
 
 LONGEST_LEASE = timedelta(seconds=30)
 """No release gives an attempt a longer lease."""

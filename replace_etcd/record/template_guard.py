@@ -12,8 +12,7 @@ from contextlib import asynccontextmanager, suppress
 from functools import partial
 from typing import Any, cast
 
-from replace_etcd.cluster import POD, STATEFUL_SET, Patch
-from replace_etcd.errors import ClusterError, LockLost, NotYet, PreconditionFailed, RecordGone, Unreachable
+from replace_etcd.kubernetes.cluster import POD, STATEFUL_SET, Patch
 from replace_etcd.kubernetes.edits.disruption_budget import keep_strict
 from replace_etcd.kubernetes.edits.flag_copy import ensure_flag_copy
 from replace_etcd.kubernetes.edits.headless_service import publish_all_pods
@@ -26,13 +25,21 @@ from replace_etcd.kubernetes.edits.stateful_set import (
 )
 from replace_etcd.kubernetes.objects import StatefulSet
 from replace_etcd.kubernetes.shapes.flag_in_config_map import needs_copy
+from replace_etcd.models.errors import (
+    ClusterError,
+    LockLost,
+    NotYet,
+    PreconditionFailed,
+    RecordGone,
+    Unreachable,
+)
 from replace_etcd.models.phase import JOINING, PAST_THE_REMOVAL, REJOINED, Phase
 from replace_etcd.models.recovery import Target
 from replace_etcd.models.target import ReplacementTarget
 from replace_etcd.models.variants import ON_DELETE
 from replace_etcd.record.fence import Attempt
-from replace_etcd.step import report_progress
-from replace_etcd.toolbox import Toolbox
+from replace_etcd.steps.step import report_progress
+from replace_etcd.steps.toolbox import Toolbox
 
 MISSING_A_VOTER = tuple(phase for phase in PAST_THE_REMOVAL if phase not in REJOINED)
 WATCH_SECONDS = 300.0

@@ -1,6 +1,6 @@
 """Reads from the cluster what each procedure has changed, for steps that cannot rely on the record."""
 
-from replace_etcd.cluster import CONFIG_MAP, NODE, POD, STATEFUL_SET
+from replace_etcd.kubernetes.cluster import CONFIG_MAP, NODE, POD, STATEFUL_SET
 from replace_etcd.kubernetes.edits.cordon import HOLDER_PREFIX, cordon_holders
 from replace_etcd.kubernetes.edits.held_pod import has_finalizer
 from replace_etcd.kubernetes.edits.stateful_set import (
@@ -18,7 +18,7 @@ from replace_etcd.models.request import Procedure
 from replace_etcd.models.target import ReplacementTarget
 from replace_etcd.record.template_guard import edit_is_undone
 from replace_etcd.runtime.gather import gather
-from replace_etcd.toolbox import Toolbox
+from replace_etcd.steps.toolbox import Toolbox
 
 
 async def pods_of_this_run(tools: Toolbox, target: ReplacementTarget, pods: list[Pod]) -> list[Pod]:

@@ -6,17 +6,17 @@ Its etcd may look merely scaled to 0. Scaled up with only some volumes switched,
 from dataclasses import dataclass
 
 from replace_etcd.diagnosis.evidence.unfinished_run import if_temporal_is_lost
-from replace_etcd.errors import Forbidden, UnknownRecord
 from replace_etcd.kubernetes.edits.scale import is_stopped_by_recovery
 from replace_etcd.kubernetes.objects import StatefulSet
 from replace_etcd.models.commands import ours
+from replace_etcd.models.errors import Forbidden, UnknownRecord
 from replace_etcd.models.phase import IRREVERSIBLE
 from replace_etcd.models.phase_tables import ADDITION, RESTORE, WITHOUT_RESTORE
 from replace_etcd.models.record import Record
 from replace_etcd.models.recovery import RECORD_SUFFIX, Action
 from replace_etcd.models.remedy import Remedy
 from replace_etcd.record.node_holders import read_record
-from replace_etcd.toolbox import Toolbox
+from replace_etcd.steps.toolbox import Toolbox
 
 STATES = {
     phase: each.unfinished

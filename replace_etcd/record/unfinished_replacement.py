@@ -4,16 +4,16 @@ from collections.abc import Mapping
 from contextlib import suppress
 from dataclasses import replace
 
-from replace_etcd.cluster import CONFIG_MAP
-from replace_etcd.errors import Forbidden
+from replace_etcd.kubernetes.cluster import CONFIG_MAP
 from replace_etcd.kubernetes.deletion import why_deleted
 from replace_etcd.kubernetes.edits.patches import UNFENCED
 from replace_etcd.kubernetes.held_back_pods import Creation, create_held_back_pods
+from replace_etcd.models.errors import Forbidden
 from replace_etcd.models.record import Record
 from replace_etcd.models.recovery import RECORD_SUFFIX
 from replace_etcd.models.target import ReplacementTarget
 from replace_etcd.observation.value import Observation
-from replace_etcd.toolbox import Toolbox
+from replace_etcd.steps.toolbox import Toolbox
 
 
 async def readable_record(tools: Toolbox, namespace: str) -> Record | None:

@@ -7,22 +7,22 @@ asked.
 from collections.abc import Mapping
 from dataclasses import replace
 
-from replace_etcd.cluster import STATEFUL_SET
 from replace_etcd.diagnosis.evidence.member_state import States, states_of
-from replace_etcd.errors import PreconditionFailed
 from replace_etcd.etcd.command_results import CommandOutcome
 from replace_etcd.etcd.etcdctl import NOBODY, MemberStatus
 from replace_etcd.etcd.health import ClusterHealth, largest_group_with_leader, read_statuses
 from replace_etcd.etcd.survivors import Survivors
+from replace_etcd.kubernetes.cluster import STATEFUL_SET
 from replace_etcd.kubernetes.edits.stateful_set import pods_of
 from replace_etcd.kubernetes.objects import Pod, StatefulSet
 from replace_etcd.models import changed
+from replace_etcd.models.errors import PreconditionFailed
 from replace_etcd.models.recovery import RecoveryTarget
 from replace_etcd.observation.replica import RECENT_SECONDS, current_log, now_of, recent_log
 from replace_etcd.observation.value import Logs, MemberEvidence
 from replace_etcd.recovery.etcd_files import identity
 from replace_etcd.runtime.gather import gather
-from replace_etcd.toolbox import Toolbox
+from replace_etcd.steps.toolbox import Toolbox
 
 ANSWER_SECONDS = 3.0
 

@@ -9,7 +9,7 @@ import re
 from dataclasses import dataclass, field
 from http import HTTPStatus
 
-from replace_etcd.cluster import (
+from replace_etcd.kubernetes.cluster import (
     CONFIG_MAP,
     CRON_JOB,
     DAEMON_SET,
@@ -19,12 +19,12 @@ from replace_etcd.cluster import (
     AdminCluster,
     Kind,
 )
-from replace_etcd.errors import ClusterError, Forbidden
 from replace_etcd.kubernetes.edits.scale import size_of
 from replace_etcd.kubernetes.objects import ConfigMap, Container, PodTemplate, StatefulSet, Workload
 from replace_etcd.kubernetes.pods.new_pod import required_keys
 from replace_etcd.kubernetes.shapes.hosted_etcd import is_evident
 from replace_etcd.kubernetes.shapes.known_shapes import recognise
+from replace_etcd.models.errors import ClusterError, Forbidden
 from replace_etcd.models.recovery import Client
 
 SCALABLE: dict[str, Kind[Workload]] = {kind.kind: kind for kind in (DEPLOYMENT, STATEFUL_SET)}

@@ -7,8 +7,8 @@ or tied to a lost node, needs a new volume.
 Here, `NotFound` has the reason why a replica cannot be recovered, and the caller turns that reason into a refusal.
 """
 
-from replace_etcd.cluster import CLAIM, LEASE, STORAGE_CLASS, VOLUME, AdminCluster
 from replace_etcd.etcd.etcdctl import belongs_to, reachable_urls
+from replace_etcd.kubernetes.cluster import CLAIM, LEASE, STORAGE_CLASS, VOLUME, AdminCluster
 from replace_etcd.kubernetes.nearby import nodes_to_place
 from replace_etcd.kubernetes.objects import Claim, Node, NotFound, PersistentVolume, PodTemplate, StatefulSet
 from replace_etcd.kubernetes.placement.binding import predict_binding

@@ -9,15 +9,14 @@ from contextlib import suppress
 from datetime import UTC, datetime
 from urllib.parse import urlsplit
 
-from replace_etcd.cluster import POD, SERVICE
 from replace_etcd.diagnosis.advice.cautions import reasons_against_restart
 from replace_etcd.diagnosis.changes.owners import check_pause, check_upgrades, refuse_active
 from replace_etcd.diagnosis.changes.safe_start import before_a_start, has_option, pods_with_option
 from replace_etcd.diagnosis.evidence.hooks import may_run_harmful_hook
 from replace_etcd.diagnosis.recovery_checks import check_start_of_pods
 from replace_etcd.diagnosis.released_rollout import check_strategy
-from replace_etcd.errors import Conflict, Forbidden, Invalid
 from replace_etcd.etcd.etcdctl import CLIENT_PORT
+from replace_etcd.kubernetes.cluster import POD, SERVICE
 from replace_etcd.kubernetes.edits.field_owners import appliers
 from replace_etcd.kubernetes.edits.headless_service import is_ours_to_restore
 from replace_etcd.kubernetes.nearby import nodes_to_place
@@ -38,6 +37,7 @@ from replace_etcd.kubernetes.shapes.etcdctl_access import credentials_of, passwo
 from replace_etcd.kubernetes.shapes.known_shapes import has_start_scripts, recognise
 from replace_etcd.models import changed
 from replace_etcd.models.commands import ours
+from replace_etcd.models.errors import Conflict, Forbidden, Invalid
 from replace_etcd.models.plan import Check, Impact, Judged, any_refusal
 from replace_etcd.models.recovery import Action, Procedure, RecoveryMember, RecoveryRequest, RecoveryTarget
 from replace_etcd.models.remedy import Remedy
@@ -51,7 +51,7 @@ from replace_etcd.recovery.replicas import describe_members
 from replace_etcd.recovery.volumes.in_place import UNKNOWN_DIGEST, stopped_pod
 from replace_etcd.recovery.volumes.pod import LABEL, pod_for_dry_run, source_for_repair
 from replace_etcd.settings import PUBLIC_UTILITY_IMAGE, Settings
-from replace_etcd.toolbox import Toolbox
+from replace_etcd.steps.toolbox import Toolbox
 
 ADMISSION = "admission of etcd's pods"
 RIGHTS = (

@@ -8,11 +8,11 @@ import time
 
 from replace_etcd.diagnosis.advice.unknown_members import objection_to_stop
 from replace_etcd.diagnosis.evidence.member_state import Gap, not_to_stop, unknown_among
-from replace_etcd.errors import PreconditionFailed
 from replace_etcd.etcd.health import read_statuses
 from replace_etcd.etcd.survivors import Survivors
 from replace_etcd.kubernetes.edits.stateful_set import pods_of
 from replace_etcd.kubernetes.objects import Pod
+from replace_etcd.models.errors import PreconditionFailed
 from replace_etcd.models.recovery import Procedure, RecoveryTarget
 from replace_etcd.recovery.answers import (
     ANSWER_SECONDS,
@@ -24,8 +24,8 @@ from replace_etcd.recovery.etcd_files import identity
 from replace_etcd.recovery.restore.part import restore_in
 from replace_etcd.recovery.restore.verdicts import must_have_no_new_quorum
 from replace_etcd.recovery.volumes import in_place
-from replace_etcd.step import report_progress
-from replace_etcd.toolbox import Toolbox
+from replace_etcd.steps.step import report_progress
+from replace_etcd.steps.toolbox import Toolbox
 
 UNKNOWN_SECONDS = 15.0
 """For this long a member may be unknown by chance: an exec was lost, or the kubelet has yet to report a crash."""

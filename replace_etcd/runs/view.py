@@ -10,10 +10,9 @@ from typing import Any
 
 from temporalio.client import Client, WorkflowExecution, WorkflowExecutionDescription
 
-from replace_etcd import shown_values
 from replace_etcd.audit.views import ReplacementDetails, ReplacementView
 from replace_etcd.audit.year import tone_of
-from replace_etcd.models import kinds
+from replace_etcd.models import kinds, shown_values
 from replace_etcd.models.audit import ANSWERS, AuditEvent, EventKind
 from replace_etcd.models.etcd_diagnosis import NextAction
 from replace_etcd.models.failure import Failure

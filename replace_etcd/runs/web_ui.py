@@ -9,8 +9,7 @@ from typing import Protocol
 
 from pydantic import BaseModel, ValidationError
 
-from replace_etcd import shown_values
-from replace_etcd.models import kinds
+from replace_etcd.models import kinds, shown_values
 from replace_etcd.models.advice import Line
 from replace_etcd.models.advice_text import as_markdown, printable
 from replace_etcd.models.answers import AnswerCommand

@@ -23,7 +23,7 @@ OF_THE_SURROUNDINGS = {
     "aiohttp.http": ("HttpProcessingError",),
     "temporalio.exceptions": ("TemporalError",),
     "sqlalchemy.exc": ("OperationalError", "InterfaceError", "TimeoutError"),
-    "replace_etcd.errors": ("ReplacementError",),
+    "replace_etcd.models.errors": ("ReplacementError",),
     "replace_etcd.audit.schema": ("AuditUnavailable",),
     "replace_etcd.kubernetes.client.configuration": ("ConfigException",),
     "replace_etcd.kubernetes.client.websocket": ("ConnectionBroken",),

@@ -24,7 +24,7 @@ from temporalio.exceptions import FailureError
 from temporalio.runtime import LogForwardingConfig, LoggingConfig, Runtime, TelemetryConfig
 from temporalio.worker import ActivityInboundInterceptor, ExecuteActivityInput, Interceptor
 
-from replace_etcd.errors import Defect, ReplacementError
+from replace_etcd.models.errors import Defect, ReplacementError
 from replace_etcd.runtime import defects
 from replace_etcd.runtime.control_characters import escaped
 

@@ -5,7 +5,7 @@ After the loss of a node, hundreds of preflights may run at once, and each list 
 
 import asyncio
 
-from replace_etcd.cluster import NODE, AdminCluster
+from replace_etcd.kubernetes.cluster import NODE, AdminCluster
 from replace_etcd.kubernetes.objects import Node
 
 

@@ -13,7 +13,7 @@ from urllib.parse import urlsplit
 from aiohttp import web
 from temporalio.service import RPCError
 
-from replace_etcd.errors import ReplacementError
+from replace_etcd.models.errors import ReplacementError
 from replace_etcd.runtime.listening import ANY_IPV6, hosts_of
 
 OK = "ok"

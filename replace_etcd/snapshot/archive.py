@@ -12,7 +12,7 @@ from contextlib import ExitStack, asynccontextmanager
 from pathlib import Path
 from typing import IO, cast
 
-from replace_etcd.errors import SnapshotDamaged
+from replace_etcd.models.errors import SnapshotDamaged
 from replace_etcd.models.in_words import size_in_words
 from replace_etcd.settings import Settings
 from replace_etcd.snapshot.file import MARGIN, size_of_database

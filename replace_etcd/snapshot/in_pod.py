@@ -8,18 +8,10 @@ kills the commands of earlier attempts and removes their files (docs/contributor
 from contextlib import suppress
 from functools import partial
 
-from replace_etcd.cluster import POD, CommandResult, ReadOnly, Sink
-from replace_etcd.errors import (
-    CommandFailed,
-    NotStarted,
-    OutcomeUnknown,
-    PreconditionFailed,
-    SnapshotDamaged,
-    SnapshotRefused,
-)
 from replace_etcd.etcd.client import EXEC_MARGIN_SECONDS, output_of
 from replace_etcd.etcd.etcdctl import ENDPOINT_STATUS, etcdctl, parse_status
 from replace_etcd.etcd.survivors import Survivors
+from replace_etcd.kubernetes.cluster import POD, CommandResult, ReadOnly, Sink
 from replace_etcd.kubernetes.pods.gated_pod import pod_with_utility_container
 from replace_etcd.kubernetes.pods.utility_pod import (
     CONTAINER,
@@ -27,6 +19,14 @@ from replace_etcd.kubernetes.pods.utility_pod import (
     access_in_utility_pod,
 )
 from replace_etcd.models import Message
+from replace_etcd.models.errors import (
+    CommandFailed,
+    NotStarted,
+    OutcomeUnknown,
+    PreconditionFailed,
+    SnapshotDamaged,
+    SnapshotRefused,
+)
 from replace_etcd.models.failure import as_line
 from replace_etcd.models.steps import SnapshotInput, SnapshotToCopy
 from replace_etcd.models.target import Survivor
@@ -35,7 +35,7 @@ from replace_etcd.runtime.gather import gather
 from replace_etcd.snapshot.file import DIGEST, free_bytes, space_needed
 from replace_etcd.snapshot.room import why_snapshot_exceeds_limit
 from replace_etcd.snapshot.transfer import UNLIMITED_SECONDS, Meter, download, while_it_grows
-from replace_etcd.toolbox import Toolbox
+from replace_etcd.steps.toolbox import Toolbox
 
 PREPARE_SECONDS = 30
 PROBE_SECONDS = 3

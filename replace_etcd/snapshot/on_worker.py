@@ -13,8 +13,8 @@ from contextlib import asynccontextmanager
 from pathlib import Path
 from typing import BinaryIO, Self
 
-from replace_etcd.cluster import Sink
-from replace_etcd.errors import NotYet
+from replace_etcd.kubernetes.cluster import Sink
+from replace_etcd.models.errors import NotYet
 from replace_etcd.models.failure import Failure
 from replace_etcd.models.in_words import size_in_words
 from replace_etcd.models.remedy import Remedy

@@ -4,14 +4,14 @@ import asyncio
 from pathlib import Path
 from typing import NamedTuple
 
-from replace_etcd.cluster import POD, ReadOnly
 from replace_etcd.etcd.client import output_of
+from replace_etcd.kubernetes.cluster import POD, ReadOnly
 from replace_etcd.kubernetes.pods.utility_pod import CONTAINER
 from replace_etcd.models.result import Snapshot
 from replace_etcd.models.steps import SnapshotToCopy
 from replace_etcd.snapshot.in_pod import PREPARE_SECONDS, SIZE
 from replace_etcd.snapshot.on_worker import host
-from replace_etcd.toolbox import Toolbox
+from replace_etcd.steps.toolbox import Toolbox
 
 
 class Absence(NamedTuple):

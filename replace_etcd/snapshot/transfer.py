@@ -12,11 +12,11 @@ from collections.abc import Awaitable, Callable, Coroutine, Iterator
 from contextlib import suppress
 from typing import Any, NoReturn, TypeVar
 
-from replace_etcd.cluster import CommandResult, ReadOnly, Sink
-from replace_etcd.errors import CommandFailed, OutcomeUnknown, ReplacementError, SnapshotDamaged
+from replace_etcd.kubernetes.cluster import CommandResult, ReadOnly, Sink
+from replace_etcd.models.errors import CommandFailed, OutcomeUnknown, ReplacementError, SnapshotDamaged
 from replace_etcd.models.transfer import TransferProgress
 from replace_etcd.runtime.gather import first_of
-from replace_etcd.step import reporting
+from replace_etcd.steps.step import reporting
 
 T = TypeVar("T")
 Stream = Callable[[list[str], Sink], Awaitable[CommandResult]]

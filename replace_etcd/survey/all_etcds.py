@@ -8,15 +8,15 @@ from collections.abc import Container
 from dataclasses import dataclass
 from functools import partial
 
-from replace_etcd.cluster import NODE, POD
 from replace_etcd.etcd.client import EtcdClient
+from replace_etcd.kubernetes.cluster import NODE, POD
 from replace_etcd.kubernetes.nearby import selector_text
 from replace_etcd.kubernetes.pods.member_pods import read_member_pods, read_nodes_of_members
 from replace_etcd.observation.value import STATUS
 from replace_etcd.runtime.gather import gather
+from replace_etcd.steps.toolbox import Toolbox
 from replace_etcd.survey.hosted_etcds import Describe, find_etcds, some_of
 from replace_etcd.survey.many_etcds import EtcdSurvey, ExaminedEtcd
-from replace_etcd.toolbox import Toolbox
 
 GRANT_PODS = "grant list on pods"
 GRANT_LOGS = "grant get on pods/log, or the causes of crashes stay unknown"

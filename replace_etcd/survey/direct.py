@@ -6,7 +6,6 @@ from dataclasses import dataclass, replace
 from datetime import UTC, datetime
 from typing import cast
 
-from replace_etcd.cluster import CONFIG_MAP, POD, STATEFUL_SET
 from replace_etcd.diagnosis.advice.cautions import Cautions, cautions_about
 from replace_etcd.diagnosis.advice.combined import remedy_for_healthy_etcd
 from replace_etcd.diagnosis.advice.outside_template import FIX_ACCESS
@@ -16,15 +15,16 @@ from replace_etcd.diagnosis.causes.table import incident_of
 from replace_etcd.diagnosis.evidence.health import why_uncompared
 from replace_etcd.diagnosis.evidence.password import may_reject_its_clients, remedy_to_try_password
 from replace_etcd.diagnosis.evidence.quoting import quoted
-from replace_etcd.errors import Forbidden, ReplacementError
 from replace_etcd.etcd.etcdctl import NOBODY, MemberStatus
 from replace_etcd.kubernetes.client.admin_cluster import ConfigException, connect
 from replace_etcd.kubernetes.client.configuration import Overrides
 from replace_etcd.kubernetes.client.kubeconfig import default_kubeconfig
+from replace_etcd.kubernetes.cluster import CONFIG_MAP, POD, STATEFUL_SET
 from replace_etcd.kubernetes.objects import Object
 from replace_etcd.kubernetes.shapes.hosted_etcd import read_etcd
 from replace_etcd.models.commands import ours
 from replace_etcd.models.diagnosed import Diagnosed, DiagnosedEtcd, DiagnosedMember, KeptData, State
+from replace_etcd.models.errors import Forbidden, ReplacementError
 from replace_etcd.models.etcd_diagnosis import ActionKind, Cure
 from replace_etcd.models.invalid import did_you_mean
 from replace_etcd.models.record import Record
@@ -39,6 +39,7 @@ from replace_etcd.runtime.gather import gather
 from replace_etcd.runtime.passwords import without_passwords
 from replace_etcd.runtime.token_bucket import TokenBucket
 from replace_etcd.settings import Settings
+from replace_etcd.steps.toolbox import TemporalIdentity, Toolbox
 from replace_etcd.survey.all_etcds import examine_all, is_thorough
 from replace_etcd.survey.conclusions import urgency_key
 from replace_etcd.survey.forgiving import forgiving
@@ -52,7 +53,6 @@ from replace_etcd.survey.unfinished import (
     remedy_to_finish,
 )
 from replace_etcd.temporal.runs import ReplacementRuns
-from replace_etcd.toolbox import TemporalIdentity, Toolbox
 
 NAME_THE_NAMESPACE = "there are too many etcd clusters to look at each volume: name the namespace"
 

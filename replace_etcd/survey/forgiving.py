@@ -8,9 +8,9 @@ from collections.abc import AsyncIterator, Iterator
 from contextlib import contextmanager, nullcontext, suppress
 from typing import Any, cast
 
-from replace_etcd.cluster import STATEFUL_SET, AdminCluster, CommandResult, Kind
-from replace_etcd.errors import ClusterError, Forbidden, NotSent, NotStarted, Unreachable
+from replace_etcd.kubernetes.cluster import STATEFUL_SET, AdminCluster, CommandResult, Kind
 from replace_etcd.kubernetes.objects import R
+from replace_etcd.models.errors import ClusterError, Forbidden, NotSent, NotStarted, Unreachable
 
 
 def forgiving(cluster: AdminCluster, failed: dict[str, str]) -> AdminCluster:

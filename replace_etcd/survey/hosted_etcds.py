@@ -4,12 +4,12 @@ import asyncio
 from collections.abc import Awaitable, Callable, Collection
 from dataclasses import dataclass, field
 
-from replace_etcd.cluster import STATEFUL_SET
-from replace_etcd.errors import Forbidden
+from replace_etcd.kubernetes.cluster import STATEFUL_SET
 from replace_etcd.kubernetes.objects import StatefulSet
 from replace_etcd.models.discovery import HostedEtcd
+from replace_etcd.models.errors import Forbidden
 from replace_etcd.runtime.gather import gather
-from replace_etcd.toolbox import Toolbox
+from replace_etcd.steps.toolbox import Toolbox
 
 NAMESPACES_AT_ONCE = 16
 NAMED = 10

@@ -17,7 +17,6 @@ from replace_etcd.diagnosis.judge import diagnose
 from replace_etcd.diagnosis.next_action import assess
 from replace_etcd.diagnosis.repair.expiry import says_expired
 from replace_etcd.diagnosis.repair.never_formed import has_no_history
-from replace_etcd.errors import ClusterError, Forbidden, NotSent, Unreachable
 from replace_etcd.etcd.client import EtcdClient
 from replace_etcd.etcd.command_results import PASSWORD_REJECTED
 from replace_etcd.etcd.etcdctl import alarms_in
@@ -26,6 +25,7 @@ from replace_etcd.kubernetes.objects import StatefulSet
 from replace_etcd.kubernetes.pods.member_pods import MISSING, MemberPods
 from replace_etcd.kubernetes.shapes.hosted_etcd import FEWEST
 from replace_etcd.models.discovery import HostedEtcd
+from replace_etcd.models.errors import ClusterError, Forbidden, NotSent, Unreachable
 from replace_etcd.models.etcd_diagnosis import Cause, Cure, EtcdDiagnosis
 from replace_etcd.models.failure import Failure
 from replace_etcd.models.survey import Health, Replacement, SurveyedEtcd, SurveyedMember
@@ -48,8 +48,8 @@ from replace_etcd.record.unfinished_recovery import (
 from replace_etcd.record.unfinished_replacement import with_unfinished_replacement
 from replace_etcd.runtime.time_limit import OutOfTime, time_limit
 from replace_etcd.settings import Settings
+from replace_etcd.steps.toolbox import Toolbox
 from replace_etcd.survey import conclusions
-from replace_etcd.toolbox import Toolbox
 
 ASKED_AT_ONCE = 32
 ALL_ANSWERS_SECONDS = 12.0

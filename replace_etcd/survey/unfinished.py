@@ -4,19 +4,19 @@ from collections.abc import Collection
 from contextlib import suppress
 from dataclasses import dataclass
 
-from replace_etcd.cluster import CONFIG_MAP, POD
 from replace_etcd.diagnosis.evidence.unfinished_run import (
     if_temporal_is_lost,
     remedy_to_continue,
     remedy_to_take_over,
 )
-from replace_etcd.errors import Forbidden
+from replace_etcd.kubernetes.cluster import CONFIG_MAP, POD
 from replace_etcd.kubernetes.edits.held_pod import FINALIZER, has_finalizer
 from replace_etcd.kubernetes.nearby import OF_STATEFUL_SETS
 from replace_etcd.kubernetes.objects import StatefulSet
 from replace_etcd.models import kinds
 from replace_etcd.models.commands import ours
 from replace_etcd.models.discovery import UnfinishedRun
+from replace_etcd.models.errors import Forbidden
 from replace_etcd.models.failure import Failure
 from replace_etcd.models.phase import Phase
 from replace_etcd.models.record import Record
@@ -26,7 +26,7 @@ from replace_etcd.record.letting_go import find_deleted
 from replace_etcd.record.unfinished_recovery import how_to_continue
 from replace_etcd.runs.situations import remedy_to_let_go
 from replace_etcd.runtime.gather import gather
-from replace_etcd.toolbox import Toolbox
+from replace_etcd.steps.toolbox import Toolbox
 
 SHOWN_FIELDS = {"workflow_id", "run_id", "started_at", "phase", "outcome", "held_by"}
 

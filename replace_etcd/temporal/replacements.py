@@ -43,8 +43,7 @@ from temporalio.exceptions import (
 )
 from temporalio.service import RPCError, RPCStatusCode
 
-from replace_etcd import shown_values
-from replace_etcd.models import Input, heartbeat, kinds
+from replace_etcd.models import Input, heartbeat, kinds, shown_values
 from replace_etcd.models.advice_text import as_markdown, printable
 from replace_etcd.models.commands import ours
 from replace_etcd.models.ending import in_short

@@ -10,8 +10,8 @@ from temporalio.client import Client, WorkflowFailureError
 from temporalio.common import WorkflowIDConflictPolicy
 from temporalio.exceptions import ApplicationError, TimeoutError
 
-from replace_etcd.errors import Defect
 from replace_etcd.models import Input, Message, discovery, doctor, survey
+from replace_etcd.models.errors import Defect
 from replace_etcd.runtime.waiting import waiting_for
 from replace_etcd.temporal.replacements import current_step
 

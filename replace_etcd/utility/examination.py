@@ -1,18 +1,10 @@
 """Checks the volume, the certificates and the credentials from the utility container, before the removal."""
 
-from replace_etcd.cluster import POD
-from replace_etcd.errors import (
-    CommandFailed,
-    Forbidden,
-    NoProgress,
-    NotYet,
-    PreconditionFailed,
-    ReplacementError,
-)
 from replace_etcd.etcd.client import output_of
 from replace_etcd.etcd.command_results import OutcomeKind, kind_of
 from replace_etcd.etcd.histories import Relation
 from replace_etcd.etcd.survivors import Survivors, pods_of_survivors
+from replace_etcd.kubernetes.cluster import POD
 from replace_etcd.kubernetes.objects import EnvVar, NotFound, Pod
 from replace_etcd.kubernetes.pods import trial_pod
 from replace_etcd.kubernetes.pods.utility_pod import (
@@ -20,6 +12,14 @@ from replace_etcd.kubernetes.pods.utility_pod import (
     mounts_data,
 )
 from replace_etcd.kubernetes.shapes.etcdctl_access import credentials_of
+from replace_etcd.models.errors import (
+    CommandFailed,
+    Forbidden,
+    NoProgress,
+    NotYet,
+    PreconditionFailed,
+    ReplacementError,
+)
 from replace_etcd.models.failure import Failure, as_line
 from replace_etcd.models.plan import Check, Verdict
 from replace_etcd.models.steps import UtilityPodReady
@@ -35,8 +35,8 @@ from replace_etcd.preflight.trials.volume import try_volume
 from replace_etcd.recovery.restore.only_copy import compare_with_survivors
 from replace_etcd.runs.situations import failure_of_checks
 from replace_etcd.runtime.gather import gather
-from replace_etcd.step import report_progress
-from replace_etcd.toolbox import Toolbox
+from replace_etcd.steps.step import report_progress
+from replace_etcd.steps.toolbox import Toolbox
 
 
 class ContainerTrials:

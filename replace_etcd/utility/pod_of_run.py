@@ -1,15 +1,15 @@
 """Recognises and deletes the Pod with a run's utility container, which has a fixed name and the run's label."""
 
-from replace_etcd.cluster import NODE, POD
-from replace_etcd.errors import NotYet
+from replace_etcd.kubernetes.cluster import NODE, POD
 from replace_etcd.kubernetes.objects import Pod
 from replace_etcd.kubernetes.pods import lifecycle
 from replace_etcd.kubernetes.pods.utility_pod import RUN_LABEL
+from replace_etcd.models.errors import NotYet
 from replace_etcd.models.phase import Phase
 from replace_etcd.models.steps import LeftInPlace, StepInput, UtilityPodReady
 from replace_etcd.models.target import UNSEEN, ReplacementTarget
 from replace_etcd.record.fence import Attempt, fenced
-from replace_etcd.toolbox import Toolbox
+from replace_etcd.steps.toolbox import Toolbox
 
 GONE_SECONDS = 60.0
 

@@ -5,17 +5,17 @@ import time
 from contextlib import suppress
 from dataclasses import dataclass
 
-from replace_etcd.cluster import POD, ReadOnly
 from replace_etcd.diagnosis.evidence.quoting import quoted
-from replace_etcd.errors import Forbidden, NotStarted, NotYet, OutcomeUnknown, ReplacementError
 from replace_etcd.etcd.start_script import wrapper_for
 from replace_etcd.etcd.survivors import Survivors
+from replace_etcd.kubernetes.cluster import POD, ReadOnly
 from replace_etcd.kubernetes.objects import NotFound, Object, Pod
 from replace_etcd.kubernetes.pods import gate, lifecycle, wrapper
 from replace_etcd.kubernetes.pods.learner_pod import initial_cluster
 from replace_etcd.kubernetes.pods.rehearsal_pod import RehearsalPod, rehearsal_pod_name
 from replace_etcd.kubernetes.pods.utility_pod import labels_of_run
 from replace_etcd.kubernetes.pods.wrapper import Wrapper
+from replace_etcd.models.errors import Forbidden, NotStarted, NotYet, OutcomeUnknown, ReplacementError
 from replace_etcd.models.failure import Failure
 from replace_etcd.models.plan import Member
 from replace_etcd.models.remedy import Remedy
@@ -24,8 +24,8 @@ from replace_etcd.models.target import ReplacementTarget
 from replace_etcd.preflight.members.rehearsed_start import RehearsedStart
 from replace_etcd.record.fence import Attempt
 from replace_etcd.runtime.time_limit import LAST_ERROR
-from replace_etcd.step import report_progress
-from replace_etcd.toolbox import Toolbox
+from replace_etcd.steps.step import report_progress
+from replace_etcd.steps.toolbox import Toolbox
 from replace_etcd.utility.examination import final_error
 
 SCRIPT_SECONDS = 120.0

@@ -22,12 +22,12 @@ from lab.client import LabClient
 from lab.control_plane import ControlPlane
 from lab.kube_client import KubeClient
 from lab.options import LabOptions
-from replace_etcd.cluster import NODE, SERVICE, STATEFUL_SET, AdminCluster
-from replace_etcd.errors import Forbidden
 from replace_etcd.etcd.survivors import Survivors
 from replace_etcd.kubernetes.client.admin_cluster import connect
+from replace_etcd.kubernetes.cluster import NODE, SERVICE, STATEFUL_SET, AdminCluster
 from replace_etcd.kubernetes.objects import Object, StatefulSet
 from replace_etcd.kubernetes.shapes.pod_template import find_flag
+from replace_etcd.models.errors import Forbidden
 from replace_etcd.models.phase import Phase
 from replace_etcd.models.plan import Plan
 from replace_etcd.models.record import Record
@@ -35,8 +35,8 @@ from replace_etcd.models.request import ReplacementRequest
 from replace_etcd.models.steps import Fence, StepInput, StepResult
 from replace_etcd.models.target import ReplacementTarget
 from replace_etcd.settings import Settings
+from replace_etcd.steps.toolbox import TemporalIdentity, Toolbox
 from replace_etcd.temporal.runs import Chain, UnrecordedEnd
-from replace_etcd.toolbox import TemporalIdentity, Toolbox
 from tests.support.backends.lab import LabBackend, lab_backend
 from tests.support.lab.control_plane import client, control_plane, pki, scratch
 from tests.support.lab.scratch_namespace import ScratchNamespace

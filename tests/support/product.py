@@ -26,16 +26,24 @@ from lab.models import Fault, LabReport
 from lab.options import LabOptions
 from lab.processes import Component
 from lab.temporal_server import TemporalServer, running_temporal
-from replace_etcd.cluster import CONFIG_MAP, NODE, PDB, POD, STATEFUL_SET, AdminCluster, CommandResult
 from replace_etcd.etcd.etcdctl import etcdctl, parse_members
+from replace_etcd.kubernetes.cluster import (
+    CONFIG_MAP,
+    NODE,
+    PDB,
+    POD,
+    STATEFUL_SET,
+    AdminCluster,
+    CommandResult,
+)
 from replace_etcd.kubernetes.objects import Object
 from replace_etcd.kubernetes.shapes.etcdctl_access import documented_access
 from replace_etcd.models.plan import Member
 from replace_etcd.models.result import Progress, ReplacementResult
 from replace_etcd.models.steps import StepInput, StepResult
 from replace_etcd.settings import Settings
+from replace_etcd.steps.toolbox import TemporalIdentity, Toolbox
 from replace_etcd.temporal.service import TemporalRuns, cluster_id
-from replace_etcd.toolbox import TemporalIdentity, Toolbox
 from tests.support import waiting
 from tests.support.audit.own_audit import AUDIT, own_audit
 from tests.support.backends import Backend

@@ -10,7 +10,9 @@ from temporalio.common import RetryPolicy
 from temporalio.converter import DataConverter
 from temporalio.testing import ActivityEnvironment
 
-from replace_etcd.errors import (
+from replace_etcd.models import failure as failures
+from replace_etcd.models.commands import ours
+from replace_etcd.models.errors import (
     ALWAYS_FINAL,
     FINAL,
     EarlierChangesUnknown,
@@ -18,13 +20,11 @@ from replace_etcd.errors import (
     LockLost,
     NotYet,
 )
-from replace_etcd.models import failure as failures
-from replace_etcd.models.commands import ours
 from replace_etcd.models.remedy import Remedy
 from replace_etcd.models.steps import Fence, RunReference, StepInput, StepResult
 from replace_etcd.runs.situations import remedy_to_diagnose
 from replace_etcd.runtime import defects
-from replace_etcd.step import options_of, step
+from replace_etcd.steps.step import options_of, step
 from replace_etcd.temporal.encryption import Encryption, data_converter
 from replace_etcd.temporal.encryption_keys import KeyFile
 from tests.support.scripted.script import TARGET

@@ -7,8 +7,8 @@ from datetime import UTC, datetime
 import pytest
 from pydantic.json_schema import SkipJsonSchema
 
-from replace_etcd import models, shown_values
-from replace_etcd.models import Message, internal
+from replace_etcd import models
+from replace_etcd.models import Message, internal, shown_values
 from replace_etcd.models.plan import Check, Verdict
 from replace_etcd.models.recovery import LostNode
 from replace_etcd.models.result import Step

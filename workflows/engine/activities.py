@@ -1,4 +1,4 @@
-"""Turns the declared options of a step (`replace_etcd.step`) into Temporal's timeouts, retry policy and task queue."""
+"""Turns the declared options of a step (`replace_etcd.steps.step`) into Temporal's timeouts, retry policy and task queue."""
 
 from collections.abc import Awaitable, Callable, Sequence
 from dataclasses import dataclass
@@ -11,10 +11,10 @@ from temporalio.common import Priority, RetryPolicy
 from temporalio.workflow import ActivityCancellationType
 
 with workflow.unsafe.imports_passed_through():
-    from replace_etcd.errors import FINAL
+    from replace_etcd.models.errors import FINAL
     from replace_etcd.models.request import Limits
     from replace_etcd.models.steps import StepResult
-    from replace_etcd.step import BEFORE_OTHERS, RequestLimit, Timeout, options_of
+    from replace_etcd.steps.step import BEFORE_OTHERS, RequestLimit, Timeout, options_of
     from replace_etcd.temporal.task_queues import waits_of
 
 HEARTBEAT = timedelta(seconds=10)

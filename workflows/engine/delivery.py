@@ -16,8 +16,8 @@ from workflows.engine.activities import Timeouts, start
 with workflow.unsafe.imports_passed_through():
     from activities.audit_log import AuditActivities
     from activities.notifications import NotificationActivities
-    from replace_etcd.errors import ALWAYS_FINAL
     from replace_etcd.models.audit import AuditEvent
+    from replace_etcd.models.errors import ALWAYS_FINAL
     from replace_etcd.models.notice import Notice
     from replace_etcd.models.steps import AuditInput, NoticeInput, Undelivered
 

@@ -31,7 +31,7 @@ class WasReset(Exception):
 
 
 class StepFailed(Exception):
-    """A step has failed and is not retried. `kind` is the error's type, from `replace_etcd.errors`."""
+    """A step has failed and is not retried. `kind` is the error's type, from `replace_etcd.models.errors`."""
 
     def __init__(self, name: str, kind: str, why: Failure | str) -> None:
         self.name = name

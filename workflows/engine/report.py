@@ -21,9 +21,9 @@ from workflows.engine.steps import StepRunner
 
 with workflow.unsafe.imports_passed_through():
     from activities.runs import RunActivities
-    from replace_etcd.errors import ALWAYS_FINAL
     from replace_etcd.models import changed, kinds
     from replace_etcd.models.ending import Refusal, Statement, excerpt_of, reason_from
+    from replace_etcd.models.errors import ALWAYS_FINAL
     from replace_etcd.models.failure import Failure, as_line
     from replace_etcd.models.in_words import enumerated
     from replace_etcd.models.internal import Excerpt

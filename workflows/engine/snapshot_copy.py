@@ -20,8 +20,8 @@ from workflows.engine.steps import StepRunner
 
 with workflow.unsafe.imports_passed_through():
     from activities.snapshot import SnapshotActivities as Snapshots
-    from replace_etcd.errors import PreconditionFailed
     from replace_etcd.models import changed
+    from replace_etcd.models.errors import PreconditionFailed
     from replace_etcd.models.failure import Failure
     from replace_etcd.models.large_database import usual_seconds
     from replace_etcd.models.plan import SNAPSHOT, Check

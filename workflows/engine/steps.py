@@ -22,7 +22,7 @@ from workflows.engine.interruptions import Interruptions
 from workflows.engine.journal import Journal
 
 with workflow.unsafe.imports_passed_through():
-    from replace_etcd.errors import ALWAYS_FINAL, FINAL
+    from replace_etcd.models.errors import ALWAYS_FINAL, FINAL
     from replace_etcd.models.failure import Failure
     from replace_etcd.models.phase import Phase, further
     from replace_etcd.models.recovery_steps import FencedInput
@@ -30,7 +30,7 @@ with workflow.unsafe.imports_passed_through():
     from replace_etcd.models.result import Step
     from replace_etcd.models.step_words import doing
     from replace_etcd.models.steps import Fence, LeftInPlace, StepResult
-    from replace_etcd.step import options_of
+    from replace_etcd.steps.step import options_of
 
 
 Changed = Callable[[bool], None]

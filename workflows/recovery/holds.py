@@ -20,9 +20,9 @@ with workflow.unsafe.imports_passed_through():
     from activities.record import RecoveryRecordActivities as Record
     from activities.recovery_cluster import RecoveryMemberActivities as Members
     from replace_etcd.diagnosis.changes.owners import remedy_to_pause_healers
-    from replace_etcd.errors import NotPaused
     from replace_etcd.models import changed
     from replace_etcd.models.ending import Quotation, Statement, reason_fields
+    from replace_etcd.models.errors import NotPaused
     from replace_etcd.models.failure import Failure
     from replace_etcd.models.phase import Phase
     from replace_etcd.models.recovery import Action

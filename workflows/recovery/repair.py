@@ -42,10 +42,10 @@ with workflow.unsafe.imports_passed_through():
     from activities.repair_template import RepairTemplateActivities as Template
     from replace_etcd.diagnosis.changes.quota import FULL, in_mebibytes
     from replace_etcd.diagnosis.repair.alarms import remedy_for_live_data, why_alarm_may_return
-    from replace_etcd.errors import ChangeReverted, NoProgress, NotPaused
     from replace_etcd.kubernetes.shapes.edit_words import changes_in_words
     from replace_etcd.models import changed
     from replace_etcd.models.ending import Refusal
+    from replace_etcd.models.errors import ChangeReverted, NoProgress, NotPaused
     from replace_etcd.models.failure import Failure
     from replace_etcd.models.phase import Phase
     from replace_etcd.models.repair import Edit, Space

@@ -38,7 +38,7 @@ with workflow.unsafe.imports_passed_through():
     from activities.recovery_data import RecoverySourceActivities as Source
     from activities.recovery_peer_urls import RecoveryPeerUrlActivities as PeerUrls
     from activities.recovery_workloads import RecoveryWorkloadActivities as Workloads
-    from replace_etcd.errors import NotPaused, PreconditionFailed
+    from replace_etcd.models.errors import NotPaused, PreconditionFailed
     from replace_etcd.models.etcd_diagnosis import Trait
     from replace_etcd.models.failure import Failure
     from replace_etcd.models.phase import Phase

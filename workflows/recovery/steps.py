@@ -8,7 +8,7 @@ from workflows.engine.saga import Saga
 from workflows.engine.steps import Changed, Noted, Planner, StepRunner
 
 with workflow.unsafe.imports_passed_through():
-    from replace_etcd.errors import ALWAYS_FINAL, FINAL, NoProgress, PreconditionFailed
+    from replace_etcd.models.errors import ALWAYS_FINAL, FINAL, NoProgress, PreconditionFailed
     from replace_etcd.models.recovery import RecoveryTarget
 
 saga = Saga["Steps"]()

@@ -27,7 +27,7 @@ with workflow.unsafe.imports_passed_through():
     from activities.snapshot import SnapshotActivities as Snapshots
     from activities.stateful_set import StatefulSetActivities as Template
     from activities.utility_pod import UtilityPodActivities as Utility
-    from replace_etcd.errors import SnapshotGone
+    from replace_etcd.models.errors import SnapshotGone
     from replace_etcd.models.in_words import counted
     from replace_etcd.models.phase import Phase
     from replace_etcd.models.request import PdbMode

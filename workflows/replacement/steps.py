@@ -23,12 +23,12 @@ from workflows.replacement.removal_state import MemberRemoval, Removal
 with workflow.unsafe.imports_passed_through():
     from activities.etcd_members import EtcdMemberActivities as Members
     from activities.stateful_set import GuardActivities as Guard
-    from replace_etcd.errors import ALWAYS_FINAL, FINAL
+    from replace_etcd.models.errors import ALWAYS_FINAL, FINAL
     from replace_etcd.models.phase import BEFORE_THE_REMOVAL, Phase
     from replace_etcd.models.plan import Backup
     from replace_etcd.models.request import Limits
     from replace_etcd.models.target import ReplacementTarget
-    from replace_etcd.step import options_of
+    from replace_etcd.steps.step import options_of
 
 saga = Saga["Steps"]()
 """The compensations of a replacement."""

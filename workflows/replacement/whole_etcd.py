@@ -19,7 +19,7 @@ from workflows.replacement.run import Run
 
 with workflow.unsafe.imports_passed_through():
     from activities.whole_etcd import WholeEtcdActivities as WholeEtcd
-    from replace_etcd.errors import ALWAYS_FINAL
+    from replace_etcd.models.errors import ALWAYS_FINAL
     from replace_etcd.models.janitor import Search
     from replace_etcd.models.result import Outcome
     from replace_etcd.models.steps import NodeGuardInput

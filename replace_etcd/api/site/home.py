@@ -13,7 +13,6 @@ from fastapi import APIRouter, Request, Response
 from temporalio.client import WorkflowExecution
 from temporalio.service import RPCError
 
-from replace_etcd import shown_values
 from replace_etcd.api import incidents
 from replace_etcd.api.authentication import Reader
 from replace_etcd.api.problems import Problem
@@ -23,7 +22,7 @@ from replace_etcd.api.site.refused_runs import states_of_refused
 from replace_etcd.audit.store import AuditStore, AuditUnavailable
 from replace_etcd.audit.views import Filters, ReplacementView, details_of, in_words
 from replace_etcd.audit.year import BAD, GOOD
-from replace_etcd.models import kinds
+from replace_etcd.models import kinds, shown_values
 from replace_etcd.models.audit import AuditEvent, EventKind
 from replace_etcd.models.notice import subject_in_words
 from replace_etcd.models.phase import Phase

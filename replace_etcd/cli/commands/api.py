@@ -9,12 +9,12 @@ import structlog
 import typer
 from pydantic import ValidationError
 
-from replace_etcd import unknown_variables
 from replace_etcd.api import tokens
 from replace_etcd.api.settings import ApiSettings
 from replace_etcd.cli.exits import Exit, print_message
 from replace_etcd.cli.options import with_service_options
 from replace_etcd.cli.render.help import App
+from replace_etcd.installation import unknown_variables
 from replace_etcd.models.invalid import invalid_setting
 from replace_etcd.runtime import logs
 from replace_etcd.settings import Settings

@@ -21,8 +21,8 @@ from replace_etcd.cli.render.progress import Narrator, ProgressView
 from replace_etcd.cli.render.replacements import print_ending, print_status
 from replace_etcd.cli.render.text import lines_of_failure, print_lines
 from replace_etcd.cli.same_cluster import WORKER_SECONDS_TO_READ
-from replace_etcd.errors import ReplacementError
 from replace_etcd.models.discovery import Discovery, DiscoveryRequest, UnfinishedRun
+from replace_etcd.models.errors import ReplacementError
 from replace_etcd.models.phase import Phase
 from replace_etcd.models.record import Record, may_be_same_temporal
 from replace_etcd.runs.answers import user_cluster_of, who_and_why

@@ -7,11 +7,11 @@ from temporalio.client import Client, WorkflowFailureError, WorkflowHandle
 from temporalio.common import WorkflowIDConflictPolicy
 from temporalio.exceptions import WorkflowAlreadyStartedError
 
-from replace_etcd import shown_values
 from replace_etcd.cli import connection, invocation, options, requests
 from replace_etcd.cli.exits import CliError, Exit, async_command, print_message
 from replace_etcd.cli.render.replacements import print_taken_over
 from replace_etcd.cli.render.text import print_json
+from replace_etcd.models import shown_values
 from replace_etcd.models.janitor import (
     ID_PREFIX,
     WORKFLOW_TYPE,

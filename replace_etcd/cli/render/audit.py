@@ -7,7 +7,6 @@ from rich.console import Console
 from rich.table import Column, Table
 from rich.text import Text
 
-from replace_etcd import shown_values
 from replace_etcd.audit.chain import Verification
 from replace_etcd.audit.summary import summary_of
 from replace_etcd.audit.timeline import lasted
@@ -20,6 +19,7 @@ from replace_etcd.cli.render.text import (
     print_prose,
     print_situation,
 )
+from replace_etcd.models import shown_values
 from replace_etcd.models.audit import ANSWERS, AuditEvent, EventKind
 from replace_etcd.models.channel import provenance_of
 from replace_etcd.models.failure import Failure

@@ -3,11 +3,11 @@
 from rich.table import Table
 from rich.text import Text
 
-from replace_etcd import shown_values
 from replace_etcd.cli.console import new_console
 from replace_etcd.cli.exits import print_message
 from replace_etcd.cli.render.replacements import NOT_WRAPPED
 from replace_etcd.cli.render.text import lines_of_remedy, print_line, print_lines
+from replace_etcd.models import shown_values
 from replace_etcd.models.advice import Line
 from replace_etcd.models.discovery import Discovery, HostedEtcd, JoinMethod
 from replace_etcd.models.ending import in_short

@@ -10,11 +10,10 @@ from rich.console import Console
 from rich.table import Table
 from rich.text import Text
 
-from replace_etcd import shown_values
 from replace_etcd.cli import invocation
 from replace_etcd.cli.console import new_console
 from replace_etcd.cli.render.text import lines_of_remedy, print_line, print_lines, print_prose
-from replace_etcd.models import kinds
+from replace_etcd.models import kinds, shown_values
 from replace_etcd.models.advice_text import printable
 from replace_etcd.models.cluster_identity import ClusterIdentity
 from replace_etcd.models.commands import ours

@@ -19,7 +19,6 @@ from rich.markup import escape
 from rich.spinner import Spinner
 from rich.text import Text
 
-from replace_etcd import shown_values
 from replace_etcd.cli.invocation import is_local
 from replace_etcd.cli.render.plan import print_plan_to_approve
 from replace_etcd.cli.render.text import (
@@ -30,7 +29,7 @@ from replace_etcd.cli.render.text import (
     print_prose,
 )
 from replace_etcd.cli.wording import text_of
-from replace_etcd.models import kinds
+from replace_etcd.models import kinds, shown_values
 from replace_etcd.models.advice_text import printable
 from replace_etcd.models.failure import Failure
 from replace_etcd.models.kinds import phases_of

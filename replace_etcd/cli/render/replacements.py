@@ -12,7 +12,6 @@ from rich.table import Table
 from rich.text import Text
 from temporalio.client import WorkflowExecution, WorkflowExecutionDescription
 
-from replace_etcd import shown_values
 from replace_etcd.cli.console import new_console
 from replace_etcd.cli.render.json_output import print_json
 from replace_etcd.cli.render.plan import (
@@ -31,7 +30,7 @@ from replace_etcd.cli.render.text import (
     print_prose,
 )
 from replace_etcd.diagnosis.advice.whose_data import uses_of_kept_data
-from replace_etcd.models import kinds
+from replace_etcd.models import kinds, shown_values
 from replace_etcd.models.commands import ours
 from replace_etcd.models.failed_replicas import FailedReplica, Stage
 from replace_etcd.models.janitor import Restored
@@ -41,12 +40,12 @@ from replace_etcd.models.recovered import needs_no_replacement, news_of_result, 
 from replace_etcd.models.recovery import Action
 from replace_etcd.models.recovery_names import REPAIR, names_of, procedure_in
 from replace_etcd.models.result import Outcome, Step
+from replace_etcd.models.shown_values import Account
 from replace_etcd.models.situation import Situation
 from replace_etcd.models.step_words import doing
 from replace_etcd.runs.answers import about_run
 from replace_etcd.runs.situations import after, with_left
 from replace_etcd.runs.view import RunView, without_brief_retry
-from replace_etcd.shown_values import Account
 from replace_etcd.temporal.replacements import Ending, Handle, outcome_of
 from replace_etcd.temporal.search_attributes import FAILED_REPLICA, INCIDENT, PHASE, USER_CLUSTER
 

@@ -14,16 +14,16 @@ from datetime import UTC, datetime
 from rich.console import Console
 from rich.text import Text
 
-from replace_etcd import shown_values
 from replace_etcd.cli.invocation import current
 from replace_etcd.cli.wording import Words, spelled, text_of
+from replace_etcd.models import shown_values
 from replace_etcd.models.advice import Line
 from replace_etcd.models.advice_text import printable
 from replace_etcd.models.failure import Failure
 from replace_etcd.models.internal import without_internal_fields
 from replace_etcd.models.remedy import Remedy
+from replace_etcd.models.shown_values import Account
 from replace_etcd.models.situation import Situation
-from replace_etcd.shown_values import Account
 
 _MENTIONED_COMMAND = re.compile(r"`(?:kubectl|flux|replace-etcd|temporal|etcd[cu]tl) [^`]*`")
 _GLUE = "\0"

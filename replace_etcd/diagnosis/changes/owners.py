@@ -9,13 +9,13 @@ import json
 from collections.abc import Sequence
 
 from replace_etcd.diagnosis.evidence.quoting import has_password
-from replace_etcd.errors import NotPaused
 from replace_etcd.kubernetes import argo_cd
 from replace_etcd.kubernetes.edits.field_owners import appliers, healers_of
 from replace_etcd.kubernetes.objects import Container, Object, StatefulSet
 from replace_etcd.kubernetes.shapes.charts import helm_release_of, notes_on_values, values_for
 from replace_etcd.kubernetes.shapes.edit_words import changes_in_words
 from replace_etcd.models.commands import in_sequence
+from replace_etcd.models.errors import NotPaused
 from replace_etcd.models.healer import Application, Healer
 from replace_etcd.models.in_words import enumerated
 from replace_etcd.models.plan import Check

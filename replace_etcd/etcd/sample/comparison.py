@@ -7,8 +7,6 @@ from collections.abc import AsyncGenerator, Mapping
 from contextlib import aclosing, suppress
 from functools import partial
 
-from replace_etcd.cluster import POD
-from replace_etcd.errors import NotSent, NotYet
 from replace_etcd.etcd.client import EtcdClient, Place
 from replace_etcd.etcd.command_results import answer_of
 from replace_etcd.etcd.etcdctl import MemberStatus
@@ -16,12 +14,14 @@ from replace_etcd.etcd.histories import EMPTY_REVISION
 from replace_etcd.etcd.running_member import printable_prefix
 from replace_etcd.etcd.sample import differences
 from replace_etcd.etcd.sample.reads import Compacted, KeyPage, Readers
+from replace_etcd.kubernetes.cluster import POD
 from replace_etcd.kubernetes.objects import Pod
 from replace_etcd.kubernetes.shapes.pod_template import usable_memory
+from replace_etcd.models.errors import NotSent, NotYet
 from replace_etcd.models.hashes import DataComparison, Difference
 from replace_etcd.models.in_words import counted, size_in_words
 from replace_etcd.runtime.gather import gather
-from replace_etcd.step import reporting
+from replace_etcd.steps.step import reporting
 
 MOST_KEYS = 8
 """In one answer."""

@@ -13,10 +13,10 @@ from contextlib import suppress
 from dataclasses import dataclass
 from typing import Any, NamedTuple
 
-from replace_etcd.cluster import CommandResult, ReadOnly
-from replace_etcd.errors import CommandFailed, ConnectionLost, NotYet, OutcomeUnknown
 from replace_etcd.etcd.client import EtcdClient, Place
 from replace_etcd.etcd.command_results import error_message
+from replace_etcd.kubernetes.cluster import CommandResult, ReadOnly
+from replace_etcd.models.errors import CommandFailed, ConnectionLost, NotYet, OutcomeUnknown
 from replace_etcd.runtime.gather import gather
 
 READ_SECONDS = 20.0

@@ -11,20 +11,6 @@ from functools import partial
 from typing import Any
 from urllib.parse import urlencode
 
-from replace_etcd.cluster import (
-    CUT_OFF,
-    FIELD_MANAGER,
-    POD,
-    CommandResult,
-    Condition,
-    Eviction,
-    Kind,
-    Patch,
-    ReadOnly,
-    Sink,
-    Source,
-)
-from replace_etcd.errors import ClusterError, ConnectionLost, Forbidden, NotYet, Unauthenticated
 from replace_etcd.kubernetes.client.admin_access import from_kubeconfig, from_pod
 from replace_etcd.kubernetes.client.api_server import JSON, LIST_OF_METADATA, ONLY_METADATA, ApiServer
 from replace_etcd.kubernetes.client.configuration import ConfigException, Configuration, Overrides
@@ -40,7 +26,21 @@ from replace_etcd.kubernetes.client.responses import (
     refused_by_budget,
 )
 from replace_etcd.kubernetes.client.websocket import ConnectionBroken, WebSockets
+from replace_etcd.kubernetes.cluster import (
+    CUT_OFF,
+    FIELD_MANAGER,
+    POD,
+    CommandResult,
+    Condition,
+    Eviction,
+    Kind,
+    Patch,
+    ReadOnly,
+    Sink,
+    Source,
+)
 from replace_etcd.kubernetes.objects import Object, R, Resource, ResourceRule
+from replace_etcd.models.errors import ClusterError, ConnectionLost, Forbidden, NotYet, Unauthenticated
 from replace_etcd.runtime.time_limit import OutOfTime, time_limit
 from replace_etcd.runtime.token_bucket import TokenBucket
 

@@ -14,12 +14,12 @@ from urllib.parse import urlencode
 
 import aiohttp
 
-from replace_etcd.cluster import Kind, Patch
-from replace_etcd.errors import ClusterError, Unreachable
 from replace_etcd.kubernetes.client.connection import Connection
 from replace_etcd.kubernetes.client.repeated_reads import keeping_last_error, repeated
 from replace_etcd.kubernetes.client.responses import cluster_error, is_about_budget, is_busy, retry_after
+from replace_etcd.kubernetes.cluster import Kind, Patch
 from replace_etcd.kubernetes.objects import Object, Resource
+from replace_etcd.models.errors import ClusterError, Unreachable
 from replace_etcd.runtime.token_bucket import TokenBucket
 
 REQUEST_SECONDS = 15.0

@@ -14,11 +14,11 @@ from typing import Any
 
 import aiohttp
 
-from replace_etcd.errors import Unauthenticated
 from replace_etcd.kubernetes.client.configuration import ConfigException, Configuration
 from replace_etcd.kubernetes.client.connection_errors import explain_connection_errors
 from replace_etcd.kubernetes.client.credentials import Credential, Credentials
 from replace_etcd.kubernetes.client.responses import cluster_error
+from replace_etcd.models.errors import Unauthenticated
 from replace_etcd.runtime.sessions import create_session, proxy_for
 from replace_etcd.runtime.tls import client_context
 

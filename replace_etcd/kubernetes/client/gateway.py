@@ -8,7 +8,7 @@ from collections.abc import AsyncIterator
 from contextlib import asynccontextmanager
 from urllib.parse import urlsplit
 
-from replace_etcd.errors import NotSent
+from replace_etcd.models.errors import NotSent
 
 HOST = "connectgateway.googleapis.com"
 """A regional gateway has its region in front."""

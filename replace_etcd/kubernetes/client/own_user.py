@@ -3,11 +3,11 @@
 import asyncio
 from contextlib import suppress
 
-from replace_etcd.errors import ClusterError, ReplacementError
 from replace_etcd.kubernetes.client.api_server import ApiServer
 from replace_etcd.kubernetes.client.configuration import ConfigException
 from replace_etcd.kubernetes.client.connection import Connection
 from replace_etcd.kubernetes.client.credentials import Credential, claims_of
+from replace_etcd.models.errors import ClusterError, ReplacementError
 from replace_etcd.runtime.certificates import common_name
 
 VERSIONS = ("v1", "v1beta1")

@@ -13,10 +13,10 @@ from typing import TypeVar
 
 import aiohttp
 
-from replace_etcd.errors import ClusterError, ConnectionLost, Invalid, ReplacementError, Unreachable
 from replace_etcd.kubernetes.client.connection import ExecRefused
 from replace_etcd.kubernetes.client.connection_errors import NoConnection
 from replace_etcd.kubernetes.client.responses import is_busy
+from replace_etcd.models.errors import ClusterError, ConnectionLost, Invalid, ReplacementError, Unreachable
 from replace_etcd.models.failure import Failure
 from replace_etcd.runtime.time_limit import LAST_ERROR, retrying
 

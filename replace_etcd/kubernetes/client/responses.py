@@ -7,8 +7,8 @@ import json
 import re
 from collections.abc import Mapping
 
-from replace_etcd.cluster import CommandResult
-from replace_etcd.errors import (
+from replace_etcd.kubernetes.cluster import CommandResult
+from replace_etcd.models.errors import (
     ClusterError,
     Conflict,
     ConnectionLost,

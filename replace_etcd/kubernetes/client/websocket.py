@@ -9,11 +9,11 @@ from contextlib import asynccontextmanager, suppress
 
 import aiohttp
 
-from replace_etcd.cluster import Source
-from replace_etcd.errors import NotSent, NotStarted, Unauthenticated
 from replace_etcd.kubernetes.client.api_server import RATE_LIMIT
 from replace_etcd.kubernetes.client.connection import Connection, ExecRefused
 from replace_etcd.kubernetes.client.gateway import Streams
+from replace_etcd.kubernetes.cluster import Source
+from replace_etcd.models.errors import NotSent, NotStarted, Unauthenticated
 from replace_etcd.runtime.token_bucket import TokenBucket
 
 HANDSHAKE_SECONDS = 10.0

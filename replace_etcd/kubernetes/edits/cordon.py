@@ -3,13 +3,13 @@
 Each replacement that needs the cordon (a holder) adds its own annotation, and only the last holder uncordons the node.
 """
 
-from replace_etcd.cluster import NODE, Patch
-from replace_etcd.errors import PreconditionFailed
+from replace_etcd.kubernetes.cluster import NODE, Patch
 from replace_etcd.kubernetes.edits.out_of_service import TAINT_PREFIX, taint_removal
 from replace_etcd.kubernetes.edits.patches import ChangePermit, added, guarded_patch
 from replace_etcd.kubernetes.objects import Node, Pod
+from replace_etcd.models.errors import PreconditionFailed
 from replace_etcd.models.target import ReplacementTarget
-from replace_etcd.toolbox import Toolbox
+from replace_etcd.steps.toolbox import Toolbox
 
 UNSCHEDULABLE = "/spec/unschedulable"
 HOLDER_PREFIX = "replace-etcd/cordon."

@@ -2,10 +2,10 @@
 
 import json
 
-from replace_etcd.cluster import PDB, AdminCluster, Kind, Patch
-from replace_etcd.errors import Forbidden, PreconditionFailed
+from replace_etcd.kubernetes.cluster import PDB, AdminCluster, Kind, Patch
 from replace_etcd.kubernetes.edits.patches import ChangePermit, added, guarded_patch
 from replace_etcd.kubernetes.objects import DisruptionBudget, LabelSelector, Object, OwnerReference, Resource
+from replace_etcd.models.errors import Forbidden, PreconditionFailed
 from replace_etcd.models.failure import Failure
 from replace_etcd.models.in_words import in_words
 from replace_etcd.models.phase import JOINING, Phase
@@ -14,7 +14,7 @@ from replace_etcd.models.remedy import Remedy
 from replace_etcd.models.steps import BudgetInput, LeftInPlace
 from replace_etcd.models.target import ReplacementTarget
 from replace_etcd.settings import Settings
-from replace_etcd.toolbox import Toolbox
+from replace_etcd.steps.toolbox import Toolbox
 
 # Fields that the server sets, and refuses or ignores in a POST: a backup with a resourceVersion cannot be created.
 SERVER_FIELDS = ("resourceVersion", "uid", "creationTimestamp", "generation", "managedFields", "selfLink")

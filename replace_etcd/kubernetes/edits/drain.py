@@ -8,19 +8,19 @@ Unlike kubectl, the drain never evicts an etcd pod other than the failed pod, no
 import asyncio
 from collections.abc import Awaitable, Callable
 
-from replace_etcd.cluster import POD, Eviction, gone
-from replace_etcd.errors import ClusterError, DrainBlocked, NotYet, OutcomeUnknown
+from replace_etcd.kubernetes.cluster import POD, Eviction, gone
 from replace_etcd.kubernetes.edits.patches import ChangePermit
 from replace_etcd.kubernetes.objects import Pod
 from replace_etcd.kubernetes.shapes.hosted_etcd import is_etcd_pod
+from replace_etcd.models.errors import ClusterError, DrainBlocked, NotYet, OutcomeUnknown
 from replace_etcd.models.failure import Failure
 from replace_etcd.models.plan import DrainedPod
 from replace_etcd.models.remedy import Remedy
 from replace_etcd.models.steps import DrainInput
 from replace_etcd.runs.approval import further_evictions, not_approved
 from replace_etcd.runtime.gather import gather
-from replace_etcd.step import report_progress
-from replace_etcd.toolbox import Toolbox
+from replace_etcd.steps.step import report_progress
+from replace_etcd.steps.toolbox import Toolbox
 
 BLOCKED_RETRY_SECONDS = 5.0  # kubectl's pause before it repeats an eviction that a budget blocks
 GONE_SECONDS = 600.0

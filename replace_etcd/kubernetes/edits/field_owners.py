@@ -10,9 +10,9 @@ from collections.abc import Iterator
 from datetime import datetime
 from typing import Any
 
-from replace_etcd.cluster import USER_CLUSTER
 from replace_etcd.kubernetes import flux
 from replace_etcd.kubernetes.argo_cd import ARGO_CD, UNKNOWN, tracked_by
+from replace_etcd.kubernetes.cluster import USER_CLUSTER
 from replace_etcd.kubernetes.objects import OwnerReference, Resource
 from replace_etcd.models import Message
 from replace_etcd.models.healer import Healer

@@ -6,15 +6,15 @@ ConfigMap that the new member needs to restart. If restarting a pod at the end w
 the pod keeps using the copy. That pod then becomes the owner, and Kubernetes deletes both together.
 """
 
-from replace_etcd.cluster import CONFIG_MAP, POD, STATEFUL_SET
-from replace_etcd.errors import Conflict, Forbidden, Invalid, PreconditionFailed
+from replace_etcd.kubernetes.cluster import CONFIG_MAP, POD, STATEFUL_SET
 from replace_etcd.kubernetes.edits.patches import ChangePermit
 from replace_etcd.kubernetes.edits.stateful_set import flag_in_pod, flag_of, pods_of, stateful_set_name
 from replace_etcd.kubernetes.objects import ConfigMap
 from replace_etcd.kubernetes.shapes.flag_in_config_map import COPY_OF, copied_from, needs_copy, with_existing
 from replace_etcd.kubernetes.shapes.pod_template import owner_reference
+from replace_etcd.models.errors import Conflict, Forbidden, Invalid, PreconditionFailed
 from replace_etcd.models.target import ReplacementTarget
-from replace_etcd.toolbox import Toolbox
+from replace_etcd.steps.toolbox import Toolbox
 
 
 async def ensure_flag_copy(tools: Toolbox, permit: ChangePermit, target: ReplacementTarget) -> None:

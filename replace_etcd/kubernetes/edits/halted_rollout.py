@@ -11,7 +11,7 @@ from typing import Any
 
 from pydantic import TypeAdapter, ValidationError
 
-from replace_etcd.cluster import FIELD_MANAGER, Patch
+from replace_etcd.kubernetes.cluster import FIELD_MANAGER, Patch
 from replace_etcd.kubernetes.edits.patches import added, replaced
 from replace_etcd.kubernetes.objects import Object, PodTemplate, Resource, StatefulSet, UpdateStrategy
 from replace_etcd.kubernetes.shapes.template_edits import is_applied

@@ -7,15 +7,15 @@ change from a Service that always has the field.
 
 import json
 
-from replace_etcd.cluster import SERVICE, Patch
-from replace_etcd.errors import PreconditionFailed
+from replace_etcd.kubernetes.cluster import SERVICE, Patch
 from replace_etcd.kubernetes.edits.patches import ChangePermit, added, guarded_patch, touch, untouch
 from replace_etcd.kubernetes.objects import Object, Service
 from replace_etcd.models.commands import Kubectl
+from replace_etcd.models.errors import PreconditionFailed
 from replace_etcd.models.recovery import Target
 from replace_etcd.models.remedy import Remedy
 from replace_etcd.models.target import ReplacementTarget
-from replace_etcd.toolbox import Toolbox
+from replace_etcd.steps.toolbox import Toolbox
 
 ALL_PODS = "publishNotReadyAddresses"
 OURS = "replace-etcd/names-all-pods"

@@ -6,12 +6,12 @@ StatefulSet, and no PodDisruptionBudget counts the pod as healthy.
 
 from contextlib import suppress
 
-from replace_etcd.cluster import POD, Patch, gone
-from replace_etcd.errors import Conflict, NotYet
+from replace_etcd.kubernetes.cluster import POD, Patch, gone
 from replace_etcd.kubernetes.edits.patches import ChangePermit, added, guarded_delete, guarded_patch
 from replace_etcd.kubernetes.objects import Pod
 from replace_etcd.kubernetes.waits import wait_for
-from replace_etcd.toolbox import Toolbox
+from replace_etcd.models.errors import Conflict, NotYet
+from replace_etcd.steps.toolbox import Toolbox
 
 FINALIZER = "replace-etcd/keep-stopped"
 WHY_HELD = "replace-etcd/why-held"

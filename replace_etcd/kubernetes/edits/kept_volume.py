@@ -1,11 +1,11 @@
 """Keeps the PersistentVolume that a member leaves when its claim is deleted."""
 
-from replace_etcd.cluster import VOLUME, Patch
-from replace_etcd.errors import NotYet
+from replace_etcd.kubernetes.cluster import VOLUME, Patch
 from replace_etcd.kubernetes.edits.patches import ChangePermit, added, guarded_patch, replaced, tested
 from replace_etcd.kubernetes.objects import PersistentVolume
 from replace_etcd.kubernetes.placement.storage import KEPT_FOR, RETAIN
-from replace_etcd.toolbox import Toolbox
+from replace_etcd.models.errors import NotYet
+from replace_etcd.steps.toolbox import Toolbox
 
 POLICY = "persistentVolumeReclaimPolicy"
 

@@ -5,17 +5,17 @@ that has the data of an earlier member. So the pod template selects the node by 
 StatefulSet controller creates that pod: a survivor that is re-created in these seconds gets the selector, too.
 """
 
-from replace_etcd.cluster import NODE, POD, STATEFUL_SET, Patch
-from replace_etcd.errors import NotYet
+from replace_etcd.kubernetes.cluster import NODE, POD, STATEFUL_SET, Patch
 from replace_etcd.kubernetes.edits.patches import ChangePermit, added, guarded_delete, guarded_patch
 from replace_etcd.kubernetes.edits.stateful_set import must_match_target, pods_of, stateful_set_name
 from replace_etcd.kubernetes.objects import Object, Pod, PodTemplate, StatefulSet
 from replace_etcd.kubernetes.placement.scheduling import HOSTNAME
 from replace_etcd.kubernetes.waits import until_observed, wait_for
+from replace_etcd.models.errors import NotYet
 from replace_etcd.models.remedy import Remedy
 from replace_etcd.models.target import ReplacementTarget
 from replace_etcd.models.variants import ON_DELETE
-from replace_etcd.toolbox import Toolbox
+from replace_etcd.steps.toolbox import Toolbox
 
 PINNED = "replace-etcd/pinned-to"
 """The annotation of a pod template, and of its pods, whose node selector for the hostname was set by replace-etcd."""

@@ -9,7 +9,7 @@ confirmation that the machine is off.
 Each replacement that needs the taint has an annotation with the reason, and the last one removes the taint.
 """
 
-from replace_etcd.cluster import Patch
+from replace_etcd.kubernetes.cluster import Patch
 from replace_etcd.kubernetes.edits.patches import added
 from replace_etcd.kubernetes.kubectl_commands import kubectl
 from replace_etcd.kubernetes.objects import Node, Object, Taint

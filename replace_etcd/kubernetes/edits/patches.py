@@ -8,12 +8,12 @@ is recomputed only if the resourceVersion has changed.
 from collections.abc import Callable, Sequence
 from typing import Protocol
 
-from replace_etcd.cluster import Kind, Patch
-from replace_etcd.errors import Conflict, Forbidden, Invalid
+from replace_etcd.kubernetes.cluster import Kind, Patch
 from replace_etcd.kubernetes.objects import Object, R, Resource, StatefulSet
 from replace_etcd.kubernetes.shapes.template_edits import applied, pointer_to
+from replace_etcd.models.errors import Conflict, Forbidden, Invalid
 from replace_etcd.models.repair import Edit
-from replace_etcd.toolbox import Toolbox
+from replace_etcd.steps.toolbox import Toolbox
 
 TRIES = 8
 TOUCHED = "replace-etcd/touched"

@@ -4,7 +4,7 @@ With `whenScaled: Delete`, scaling a StatefulSet down would delete its claims. T
 the size, so that the controller never sees one change without the other.
 """
 
-from replace_etcd.cluster import Patch
+from replace_etcd.kubernetes.cluster import Patch
 from replace_etcd.kubernetes.edits.patches import added
 from replace_etcd.kubernetes.objects import StatefulSet, Workload
 

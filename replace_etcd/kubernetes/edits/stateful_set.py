@@ -7,9 +7,8 @@ The new member's pod is restarted once, to get the original flag, and a hook tha
 replacement at that moment. A pod runs the hook of its own spec, so the pod that is created during the edit has none.
 """
 
-from replace_etcd.cluster import POD, STATEFUL_SET, Patch
-from replace_etcd.errors import PreconditionFailed
 from replace_etcd.kubernetes import kubectl_commands
+from replace_etcd.kubernetes.cluster import POD, STATEFUL_SET, Patch
 from replace_etcd.kubernetes.edits.halted_rollout import FORMER, noting, remedy_to_resume
 from replace_etcd.kubernetes.edits.held_pod import has_finalizer
 from replace_etcd.kubernetes.edits.patches import added, replaced, tested
@@ -18,13 +17,14 @@ from replace_etcd.kubernetes.objects import Object, Pod, StatefulSet, UpdateStra
 from replace_etcd.kubernetes.ordinals import is_below_partition
 from replace_etcd.kubernetes.shapes.flag_in_config_map import flag_in_config_map_of, is_in_config_map
 from replace_etcd.kubernetes.shapes.pod_template import flag_text_in, read_pointer, template_digest
+from replace_etcd.models.errors import PreconditionFailed
 from replace_etcd.models.failure import Failure
 from replace_etcd.models.flag import FlagPlace
 from replace_etcd.models.in_words import in_words
 from replace_etcd.models.remedy import Remedy
 from replace_etcd.models.target import ReplacementTarget
 from replace_etcd.models.variants import ON_DELETE
-from replace_etcd.toolbox import Toolbox
+from replace_etcd.steps.toolbox import Toolbox
 
 
 def stateful_set_name(target: ReplacementTarget) -> str:

@@ -5,7 +5,7 @@ root. The record owns the Pod, so that Kubernetes deletes both together: at the 
 manual clean-up.
 """
 
-from replace_etcd.cluster import CONFIG_MAP
+from replace_etcd.kubernetes.cluster import CONFIG_MAP
 from replace_etcd.kubernetes.objects import Pod, Resource
 from replace_etcd.kubernetes.pods import utility_pod
 from replace_etcd.kubernetes.shapes.pod_template import owner_reference

@@ -6,8 +6,8 @@ no shell in etcd's image and no knowledge of its entrypoint, and a mesh's proxy 
 gate, and passes the member list and the new member's ID. No container may open the data before the wipe.
 """
 
-from replace_etcd.cluster import Patch
 from replace_etcd.kubernetes.at_gate import GATE_VARIABLE, is_at_gate
+from replace_etcd.kubernetes.cluster import Patch
 from replace_etcd.kubernetes.edits.patches import added
 from replace_etcd.kubernetes.objects import Container, ContainerStatus, Object, Pod, Termination
 from replace_etcd.kubernetes.pods.learner_pod import initial_cluster

@@ -9,7 +9,7 @@ import copy
 import json
 import re
 
-from replace_etcd.cluster import POD
+from replace_etcd.kubernetes.cluster import POD
 from replace_etcd.kubernetes.objects import Container, EnvVar, Object, Pod
 from replace_etcd.kubernetes.pods.joining_config_file import join_with_config_file
 from replace_etcd.kubernetes.pods.new_pod import ADMITTED_SCC, REQUIRED_SCC

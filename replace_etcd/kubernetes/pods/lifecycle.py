@@ -6,16 +6,16 @@ import time
 from collections.abc import AsyncIterator
 from contextlib import asynccontextmanager, suppress
 
-from replace_etcd.cluster import EVENT, POD, Condition, gone
-from replace_etcd.errors import Conflict, Forbidden, Invalid, NotYet, PodRefused
+from replace_etcd.kubernetes.cluster import EVENT, POD, Condition, gone
 from replace_etcd.kubernetes.edits.patches import UNFENCED, ChangePermit, guarded_delete
 from replace_etcd.kubernetes.objects import ContainerStatus, Event, Pod, StatusCondition, Termination, Waiting
 from replace_etcd.kubernetes.pods.utility_pod import CONTAINER, has_started, where_to_copy
 from replace_etcd.kubernetes.waits import wait_for
+from replace_etcd.models.errors import Conflict, Forbidden, Invalid, NotYet, PodRefused
 from replace_etcd.models.failure import Failure
 from replace_etcd.models.remedy import Remedy
-from replace_etcd.step import report_progress
-from replace_etcd.toolbox import Toolbox
+from replace_etcd.steps.step import report_progress
+from replace_etcd.steps.toolbox import Toolbox
 
 NOT_PULLED = ("ErrImagePull", "ImagePullBackOff", "ErrImageNeverPull", "InvalidImageName")
 NOT_CREATED = ("CreateContainerConfigError", "CreateContainerError")

@@ -9,14 +9,14 @@ from contextlib import suppress
 from dataclasses import dataclass, replace
 from datetime import datetime
 
-from replace_etcd.cluster import CLAIM, NODE, POD, VOLUME
-from replace_etcd.errors import Forbidden
+from replace_etcd.kubernetes.cluster import CLAIM, NODE, POD, VOLUME
 from replace_etcd.kubernetes.nearby import FEW, nodes_around
 from replace_etcd.kubernetes.objects import ContainerStatus, Node, Object, Pod
 from replace_etcd.kubernetes.placement.nodes import node_of_volume
 from replace_etcd.kubernetes.placement.scheduling import HOSTNAME
+from replace_etcd.models.errors import Forbidden
 from replace_etcd.runtime.gather import gather
-from replace_etcd.toolbox import Toolbox
+from replace_etcd.steps.toolbox import Toolbox
 
 FEW_SELECTORS = 5
 """With more label selectors than this, one list of all pods is cheaper for the API server than one list each."""

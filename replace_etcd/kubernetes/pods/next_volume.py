@@ -8,16 +8,16 @@ is never released, and its reclaim policy never applies.
 import asyncio
 from dataclasses import dataclass
 
-from replace_etcd.cluster import CLAIM, POD, VOLUME, Kind, Patch
-from replace_etcd.errors import NotYet, PreconditionFailed
+from replace_etcd.kubernetes.cluster import CLAIM, POD, VOLUME, Kind, Patch
 from replace_etcd.kubernetes.edits.kept_volume import POLICY
 from replace_etcd.kubernetes.edits.patches import ChangePermit, added, guarded_delete, guarded_patch, replaced
 from replace_etcd.kubernetes.objects import Claim, PersistentVolume, Pod, R, Resource
 from replace_etcd.kubernetes.pods import lifecycle
 from replace_etcd.kubernetes.pods.volume_trial import is_of_volume_trial, volume_trial_name
 from replace_etcd.kubernetes.waits import until_gone
+from replace_etcd.models.errors import NotYet, PreconditionFailed
 from replace_etcd.models.target import ReplacementTarget
-from replace_etcd.toolbox import Toolbox
+from replace_etcd.steps.toolbox import Toolbox
 
 WAS_RESERVED = "replace-etcd/reserved-for"
 """On a volume that was reserved for the member's claim before the trial, and is so again after a rollback."""

@@ -9,7 +9,7 @@ from a starting etcd before any of its files is deleted (docs/contributors/fenci
 import posixpath
 from enum import StrEnum
 
-from replace_etcd.cluster import CommandResult, ReadOnly
+from replace_etcd.kubernetes.cluster import CommandResult, ReadOnly
 from replace_etcd.kubernetes.pods.kept_data import (
     ANY_KEPT,
     DEFAULT_LOG,

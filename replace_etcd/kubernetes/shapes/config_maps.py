@@ -11,8 +11,7 @@ import re
 from collections.abc import Iterable, Mapping
 from dataclasses import dataclass, field, replace
 
-from replace_etcd.cluster import CONFIG_MAP, AdminCluster
-from replace_etcd.errors import Forbidden
+from replace_etcd.kubernetes.cluster import CONFIG_MAP, AdminCluster
 from replace_etcd.kubernetes.objects import ConfigMap, Container, EnvVar, Object, P, Pod, PodTemplate
 from replace_etcd.kubernetes.shapes.container_options import OBSERVED, etcd_options
 from replace_etcd.kubernetes.shapes.etcd_options import CONFIG_FILE, options_in_file, variable_of
@@ -28,6 +27,7 @@ from replace_etcd.kubernetes.shapes.pod_template import (
     mount_of_file,
 )
 from replace_etcd.kubernetes.shapes.starts import Start, options_from
+from replace_etcd.models.errors import Forbidden
 
 CONFIG_FILE_VARIABLE = "ETCD_CONFIG_FILE"
 ORIGIN = "origin"

@@ -16,7 +16,7 @@ import re
 from collections.abc import Iterator
 from typing import Any
 
-from replace_etcd.cluster import Kind
+from replace_etcd.kubernetes.cluster import Kind
 from replace_etcd.kubernetes.objects import (
     Container,
     NotFound,

@@ -6,7 +6,6 @@ such a Pod for the preflight.
 
 from dataclasses import replace
 
-from replace_etcd.cluster import CommandResult
 from replace_etcd.diagnosis.advice.outside_template import (
     ASK_FOR_SECRET,
     LOGIN_FAILED,
@@ -15,6 +14,7 @@ from replace_etcd.diagnosis.advice.outside_template import (
 )
 from replace_etcd.etcd.command_results import denial_in, error_message
 from replace_etcd.etcd.health import ClusterHealth
+from replace_etcd.kubernetes.cluster import CommandResult
 from replace_etcd.kubernetes.shapes.etcdctl_access import POD
 from replace_etcd.models.commands import ours
 from replace_etcd.models.plan import Check, introduced

@@ -1,6 +1,6 @@
 """Preflight: checks the eviction of the failed pod, the drain of its node, and other user clusters' etcd pods there."""
 
-from replace_etcd.cluster import Eviction
+from replace_etcd.kubernetes.cluster import Eviction
 from replace_etcd.models.plan import DRAIN, REPLICA_RECOMMENDED, Check, DrainedPod, introduced
 from replace_etcd.models.remedy import Remedy
 from replace_etcd.models.request import PdbMode

@@ -2,8 +2,8 @@
 
 from datetime import datetime
 
-from replace_etcd.cluster import SECRET
 from replace_etcd.kubernetes import kubectl_commands
+from replace_etcd.kubernetes.cluster import SECRET
 from replace_etcd.kubernetes.edits.held_pod import is_held
 from replace_etcd.kubernetes.edits.stateful_set import has_other_revision
 from replace_etcd.kubernetes.kubectl_commands import kubectl, patch

@@ -9,13 +9,13 @@ import re
 from dataclasses import replace
 from datetime import datetime
 
-from replace_etcd.errors import ReplacementError
 from replace_etcd.kubernetes.edits.stateful_set import has_other_revision
 from replace_etcd.kubernetes.kubectl_commands import kubectl
 from replace_etcd.kubernetes.objects import Lease, Pod
 from replace_etcd.kubernetes.placement import scheduling
 from replace_etcd.kubernetes.placement.nodes import NODE_LEASES, is_deleted
 from replace_etcd.kubernetes.pods.new_pod import new_pod
+from replace_etcd.models.errors import ReplacementError
 from replace_etcd.models.plan import Check
 from replace_etcd.models.remedy import Remedy
 from replace_etcd.observation.surroundings import Surroundings

@@ -6,7 +6,6 @@ from contextlib import suppress
 from dataclasses import dataclass, replace
 from typing import Any, Self
 
-from replace_etcd.errors import Forbidden, NotYet, PreconditionFailed
 from replace_etcd.kubernetes.edits.cordon import must_be_unscheduled
 from replace_etcd.kubernetes.edits.held_pod import FINALIZER, is_held
 from replace_etcd.kubernetes.objects import Node, PersistentVolume, Pod
@@ -16,6 +15,7 @@ from replace_etcd.kubernetes.pods.new_pod import new_pod
 from replace_etcd.kubernetes.shapes.known_shapes import accepts_learners
 from replace_etcd.kubernetes.shapes.pod_template import nothing_to_edit
 from replace_etcd.models.data_volume import PodVolume
+from replace_etcd.models.errors import Forbidden, NotYet, PreconditionFailed
 from replace_etcd.models.flag import FlagPlace
 from replace_etcd.models.plan import TEMPLATE_CHANGE, Check, Verdict
 from replace_etcd.models.procedures import InPlace

@@ -5,12 +5,12 @@ from collections.abc import Collection
 from dataclasses import dataclass
 from typing import Any
 
-from replace_etcd.errors import ReplacementError
 from replace_etcd.kubernetes.edits.cordon import must_be_cordoned, must_be_unscheduled
 from replace_etcd.kubernetes.objects import Node, PersistentVolume, Pod
 from replace_etcd.kubernetes.pods.new_pod import new_pod, with_existing
 from replace_etcd.kubernetes.shapes.pod_template import flag_text_in
 from replace_etcd.models.data_volume import PodVolume
+from replace_etcd.models.errors import ReplacementError
 from replace_etcd.models.flag import FlagPlace
 from replace_etcd.models.plan import Check
 from replace_etcd.models.procedures import Runbook

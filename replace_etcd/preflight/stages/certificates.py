@@ -7,7 +7,7 @@ from replace_etcd.preflight.credentials.certificates import (
     find_other_volumes,
 )
 from replace_etcd.preflight.facts import CertificateMounts, Judged, Manifest, Members
-from replace_etcd.toolbox import Toolbox
+from replace_etcd.steps.toolbox import Toolbox
 
 
 async def find_certificates(

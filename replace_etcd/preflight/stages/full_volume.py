@@ -1,8 +1,8 @@
 """After a refusal because the failed member's volume is full, finds out which files fill the volume."""
 
-from replace_etcd.errors import ReplacementError
 from replace_etcd.kubernetes.pods.trial_pod import can_mount_volume
 from replace_etcd.kubernetes.pods.volume_contents import VolumeContents
+from replace_etcd.models.errors import ReplacementError
 from replace_etcd.models.etcd_diagnosis import Cause
 from replace_etcd.models.plan import Check
 from replace_etcd.preflight.attempt import PreflightAttempt

@@ -6,8 +6,8 @@ from functools import partial
 
 from replace_etcd.diagnosis.judge import diagnose
 from replace_etcd.diagnosis.repair.membership import pods_that_left, recovery_adds_members
-from replace_etcd.errors import ReplacementError
 from replace_etcd.etcd.client_pod import TrialClient
+from replace_etcd.models.errors import ReplacementError
 from replace_etcd.models.etcd_diagnosis import Cause, Cure, EtcdDiagnosis, RootCause
 from replace_etcd.models.flag import FlagPlace
 from replace_etcd.models.plan import Check, Resume, Verdict
@@ -45,7 +45,7 @@ from replace_etcd.preflight.stages.objects import ExaminedObjects
 from replace_etcd.preflight.trials import client_pod
 from replace_etcd.preflight.trials.held_back import bring_back_held_back
 from replace_etcd.preflight.trials.pods import await_missing_pods
-from replace_etcd.step import report_progress
+from replace_etcd.steps.step import report_progress
 
 LIMITS = WaitLimits(answer=5, slow_answer=10.0, election=15.0, start=25.0, defragmentation=45.0, pause=0.5)
 """An election takes one or two seconds. The kubelet pauses 10 s, then 20 s, before it restarts a container."""

@@ -1,11 +1,11 @@
 """The seventh stage: whether the new pod is created, scheduled and started, and whether its member can join."""
 
 from replace_etcd.diagnosis.changes import memory
-from replace_etcd.errors import ReplacementError
 from replace_etcd.kubernetes.objects import Pod, PodTemplate
 from replace_etcd.kubernetes.pods.trial_pod import owner_of_trial
 from replace_etcd.kubernetes.shapes.flag_in_config_map import copy_name
 from replace_etcd.models.data_volume import EmptyDir
+from replace_etcd.models.errors import ReplacementError
 from replace_etcd.models.plan import Check, any_refusal
 from replace_etcd.observation.files import observe_scripts
 from replace_etcd.observation.namespace import observe_references
@@ -30,7 +30,7 @@ from replace_etcd.preflight.trials.pods import (
     try_new_pod,
     try_raised_pod,
 )
-from replace_etcd.toolbox import Toolbox
+from replace_etcd.steps.toolbox import Toolbox
 
 
 async def examine_successor(

@@ -3,9 +3,9 @@
 from dataclasses import replace
 
 from replace_etcd.diagnosis.move import is_cured_by_move
-from replace_etcd.errors import ReplacementError
 from replace_etcd.kubernetes.placement.scheduling import volume_fits
 from replace_etcd.kubernetes.pods.places import places_for
+from replace_etcd.models.errors import ReplacementError
 from replace_etcd.models.etcd_diagnosis import Cause
 from replace_etcd.models.plan import Check, any_refusal
 from replace_etcd.observation.permissions import missing_rights

@@ -5,7 +5,6 @@ from dataclasses import dataclass, field, replace
 from replace_etcd.diagnosis.advice.combined import recover_instead
 from replace_etcd.diagnosis.changes.owners import DANGER, refuse_active
 from replace_etcd.diagnosis.etcd_start import check_etcd_start
-from replace_etcd.errors import ReplacementError
 from replace_etcd.kubernetes.argo_cd import ARGO_CD
 from replace_etcd.kubernetes.edits.disruption_budget import usual_budget_name
 from replace_etcd.kubernetes.edits.scale import is_stopped_by_recovery
@@ -13,6 +12,7 @@ from replace_etcd.kubernetes.fleet_stop import stop_reason
 from replace_etcd.kubernetes.objects import NotFound, StatefulSet
 from replace_etcd.kubernetes.shapes.flag_in_config_map import copy_name
 from replace_etcd.kubernetes.shapes.hosted_etcd import too_few
+from replace_etcd.models.errors import ReplacementError
 from replace_etcd.models.flag import FlagPlace
 from replace_etcd.models.plan import Check, any_refusal
 from replace_etcd.observation import namespace
@@ -39,8 +39,8 @@ from replace_etcd.preflight.stateful_set.controllers import check_who_replaces
 from replace_etcd.preflight.trials.utility_pod import delete_left_over_trial
 from replace_etcd.record.unfinished_recovery import unfinished_recovery
 from replace_etcd.settings import Settings
-from replace_etcd.step import report_progress
-from replace_etcd.toolbox import Toolbox
+from replace_etcd.steps.step import report_progress
+from replace_etcd.steps.toolbox import Toolbox
 
 NAME = "check objects"
 

@@ -2,11 +2,11 @@
 
 from dataclasses import replace
 
-from replace_etcd.errors import ReplacementError
 from replace_etcd.kubernetes.edits.drain import drain_verdicts
 from replace_etcd.kubernetes.objects import Pod
 from replace_etcd.kubernetes.pods.utility_pod import utility_name
 from replace_etcd.models.data_volume import HostPath
+from replace_etcd.models.errors import ReplacementError
 from replace_etcd.models.plan import Check, DrainedPod
 from replace_etcd.observation.permissions import missing_rights
 from replace_etcd.observation.surroundings import with_nodes_of_volume

@@ -2,9 +2,9 @@
 
 from dataclasses import dataclass
 
-from replace_etcd.errors import ReplacementError
 from replace_etcd.kubernetes.objects import Node
 from replace_etcd.kubernetes.pods.utility_pod import utility_name
+from replace_etcd.models.errors import ReplacementError
 from replace_etcd.observation.surroundings import Surroundings, observe_surroundings
 from replace_etcd.observation.value import Observation
 from replace_etcd.preflight.attempt import PreflightAttempt
@@ -21,8 +21,8 @@ from replace_etcd.preflight.procedure import PlannedProcedure
 from replace_etcd.preflight.stages.certificates import find_certificates
 from replace_etcd.preflight.stages.members import IdentifiedEtcd
 from replace_etcd.record.node_holders import Holder, examine_holder, holder_names
-from replace_etcd.step import report_progress
-from replace_etcd.toolbox import Toolbox
+from replace_etcd.steps.step import report_progress
+from replace_etcd.steps.toolbox import Toolbox
 
 
 @dataclass(frozen=True)

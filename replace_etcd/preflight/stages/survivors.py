@@ -3,8 +3,8 @@
 import time
 from dataclasses import dataclass, field, replace
 
-from replace_etcd.errors import ReplacementError
 from replace_etcd.etcd.health import ClusterHealth
+from replace_etcd.models.errors import ReplacementError
 from replace_etcd.models.etcd_diagnosis import EtcdDiagnosis
 from replace_etcd.models.large_database import check_size
 from replace_etcd.models.plan import Check
@@ -22,7 +22,7 @@ from replace_etcd.preflight.stages.objects import ExaminedObjects, examine_right
 from replace_etcd.preflight.trials.probes import choose_client_endpoint, probe_failed_member
 from replace_etcd.runtime.gather import gather
 from replace_etcd.snapshot.on_worker import directory_problem
-from replace_etcd.step import report_progress
+from replace_etcd.steps.step import report_progress
 
 
 @dataclass(frozen=True)

@@ -3,7 +3,7 @@
 from replace_etcd.diagnosis.advice.combined import remedy_to_prove_template
 from replace_etcd.diagnosis.causes.table import incident_of
 from replace_etcd.diagnosis.released_rollout import damage_by_rollout
-from replace_etcd.errors import ReplacementError
+from replace_etcd.models.errors import ReplacementError
 from replace_etcd.models.etcd_diagnosis import Cure
 from replace_etcd.models.remedy import Remedy
 from replace_etcd.observation.permissions import HeadlessService, observe_service
@@ -14,7 +14,7 @@ from replace_etcd.preflight.stages.members import IdentifiedEtcd
 from replace_etcd.preflight.stateful_set.new_member import check_probes, check_service, needed_service
 from replace_etcd.preflight.stateful_set.rollout import check_rollout
 from replace_etcd.preflight.trials.probes import try_name
-from replace_etcd.step import report_progress
+from replace_etcd.steps.step import report_progress
 
 
 async def examine_template(

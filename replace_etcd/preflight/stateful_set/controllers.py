@@ -6,8 +6,8 @@ Two parties must never change the membership at the same time. The first check s
 
 from datetime import timedelta
 
-from replace_etcd.cluster import FIELD_MANAGER
 from replace_etcd.kubernetes import kubectl_commands
+from replace_etcd.kubernetes.cluster import FIELD_MANAGER
 from replace_etcd.kubernetes.edits.field_owners import (
     FieldOwner,
     appliers,

@@ -12,7 +12,6 @@ from dataclasses import dataclass, replace
 
 from replace_etcd.diagnosis.changes.safe_start import has_healthy_peers, remedy_to_turn_off
 from replace_etcd.diagnosis.evidence.hooks import REMOVES, why_hook_may_remove
-from replace_etcd.errors import ReplacementError
 from replace_etcd.kubernetes import kubectl_commands
 from replace_etcd.kubernetes.objects import Container, NotFound
 from replace_etcd.kubernetes.shapes import known_shapes
@@ -21,6 +20,7 @@ from replace_etcd.kubernetes.shapes.disaster_recovery import DELETES, may_be_on
 from replace_etcd.kubernetes.shapes.flag_in_config_map import find_flag_anywhere
 from replace_etcd.kubernetes.shapes.pod_template import VARIABLE, containers_with_hook, flag_text_in
 from replace_etcd.models.data_volume import EmptyDir
+from replace_etcd.models.errors import ReplacementError
 from replace_etcd.models.flag import FlagPlace
 from replace_etcd.models.plan import Check
 from replace_etcd.models.remedy import Remedy

@@ -7,7 +7,7 @@ that creates the utility Pod repeats them before the removal, which also covers 
 import posixpath
 from dataclasses import dataclass
 
-from replace_etcd.cluster import CommandResult
+from replace_etcd.kubernetes.cluster import CommandResult
 from replace_etcd.kubernetes.objects import Container
 from replace_etcd.kubernetes.pods.utility_pod import data_directory
 from replace_etcd.kubernetes.pods.volume_contents import (

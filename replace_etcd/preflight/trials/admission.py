@@ -3,9 +3,8 @@
 from collections.abc import Callable
 from functools import partial
 
-from replace_etcd.cluster import POD
-from replace_etcd.errors import Conflict, ReplacementError
 from replace_etcd.etcd.start_script import is_behind_script
+from replace_etcd.kubernetes.cluster import POD
 from replace_etcd.kubernetes.objects import ConfigMap, Object, Pod
 from replace_etcd.kubernetes.pods.client_pod import client_pod
 from replace_etcd.kubernetes.pods.gated_pod import GatedPod
@@ -14,6 +13,7 @@ from replace_etcd.kubernetes.pods.trial_pod import can_mount_volume, trial_pod
 from replace_etcd.kubernetes.pods.utility_image import NOT_ADMITTED, smallest_admitted
 from replace_etcd.kubernetes.pods.utility_pod import utility_pod
 from replace_etcd.kubernetes.pods.wrapper import Programs, Wrapper
+from replace_etcd.models.errors import Conflict, ReplacementError
 from replace_etcd.models.plan import SNAPSHOT, Check, Verdict
 from replace_etcd.models.target import ReplacementTarget
 from replace_etcd.preflight.attempt import PreflightAttempt

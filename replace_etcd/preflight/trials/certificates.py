@@ -1,13 +1,13 @@
 """Reads in the utility Pod the certificates that could not be read in etcd's own image."""
 
-from replace_etcd.cluster import ReadOnly
-from replace_etcd.errors import PreconditionFailed
+from replace_etcd.kubernetes.cluster import ReadOnly
 from replace_etcd.kubernetes.pods.utility_pod import CLIENT_DIRECTORY, CONTAINER
+from replace_etcd.models.errors import PreconditionFailed
 from replace_etcd.models.target import ReplacementTarget
 from replace_etcd.observation.files import READ_SECONDS
 from replace_etcd.observation.replica import now_of
 from replace_etcd.runtime.certificates import expire_too_soon, parse_certificates
-from replace_etcd.toolbox import Toolbox
+from replace_etcd.steps.toolbox import Toolbox
 
 
 async def check_in_utility_pod(tools: Toolbox, target: ReplacementTarget, pod: str) -> str:

@@ -11,7 +11,6 @@ from functools import partial
 from typing import Any
 from urllib.parse import urlsplit
 
-from replace_etcd.errors import NotSent, NotStarted
 from replace_etcd.etcd.client import EtcdClient
 from replace_etcd.etcd.client_pod import TrialClient
 from replace_etcd.etcd.command_results import answer_of
@@ -23,6 +22,7 @@ from replace_etcd.kubernetes.pods.utility_image import NOT_ADMITTED
 from replace_etcd.kubernetes.pods.utility_pod import has_started
 from replace_etcd.kubernetes.shapes.etcdctl_access import POD as POD_NAME
 from replace_etcd.kubernetes.shapes.etcdctl_access import documented_access
+from replace_etcd.models.errors import NotSent, NotStarted
 from replace_etcd.models.in_words import counted
 from replace_etcd.models.plan import Check
 from replace_etcd.models.recovery import Target
@@ -35,8 +35,8 @@ from replace_etcd.preflight.procedure import PlannedProcedure
 from replace_etcd.preflight.trials.admission import ADMISSION, with_smallest_resources
 from replace_etcd.preflight.trials.probes import CLIENT_URL_SECONDS
 from replace_etcd.settings import Settings
-from replace_etcd.step import report_progress
-from replace_etcd.toolbox import Toolbox
+from replace_etcd.steps.step import report_progress
+from replace_etcd.steps.toolbox import Toolbox
 
 LIFE_SECONDS = 24 * 3600
 """Ends only a Pod whose worker is gone. The hashes run in this Pod, and the size is not known before it starts."""

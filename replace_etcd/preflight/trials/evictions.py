@@ -3,11 +3,11 @@
 import asyncio
 from functools import partial
 
-from replace_etcd.cluster import Eviction
+from replace_etcd.kubernetes.cluster import Eviction
 from replace_etcd.kubernetes.edits.drain import evict_until_decided
 from replace_etcd.models.plan import DrainedPod
 from replace_etcd.runtime.gather import gather
-from replace_etcd.toolbox import Toolbox
+from replace_etcd.steps.toolbox import Toolbox
 
 ASK_AGAIN_SECONDS = 0.3
 

@@ -5,16 +5,16 @@ Without these survivors there may be no quorum, and the preflight would refuse t
 
 from contextlib import suppress
 
-from replace_etcd.cluster import POD
-from replace_etcd.errors import NotYet
+from replace_etcd.kubernetes.cluster import POD
 from replace_etcd.kubernetes.edits.held_pod import has_finalizer
 from replace_etcd.kubernetes.edits.patches import UNFENCED
 from replace_etcd.kubernetes.held_back_pods import create_held_back_pods, held_back
+from replace_etcd.models.errors import NotYet
 from replace_etcd.models.plan import Check
 from replace_etcd.preflight.attempt import PreflightAttempt
 from replace_etcd.preflight.facts import Manifest, Unfinished
 from replace_etcd.record.unfinished_replacement import bring_back_survivors, readable_record
-from replace_etcd.step import report_progress
+from replace_etcd.steps.step import report_progress
 
 NAME = "pods that are held back"
 READY_SECONDS = 30.0

@@ -2,8 +2,8 @@
 
 from collections.abc import Collection
 
-from replace_etcd.cluster import AdminCluster
 from replace_etcd.diagnosis.evidence.hooks import why_hook_may_remove
+from replace_etcd.kubernetes.cluster import AdminCluster
 from replace_etcd.kubernetes.objects import Pod
 from replace_etcd.kubernetes.shapes.admission import as_stated
 from replace_etcd.models.plan import Check
@@ -12,7 +12,7 @@ from replace_etcd.observation.files import read_hook
 from replace_etcd.observation.value import Observation
 from replace_etcd.preflight.facts import Resumption
 from replace_etcd.preflight.stateful_set.image_scripts import HOOK
-from replace_etcd.toolbox import Toolbox
+from replace_etcd.steps.toolbox import Toolbox
 
 
 async def removing_hooks(

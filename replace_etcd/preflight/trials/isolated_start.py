@@ -4,12 +4,12 @@ from functools import partial
 
 from replace_etcd.diagnosis.evidence.etcd_log import last_error
 from replace_etcd.diagnosis.evidence.quoting import quoted
-from replace_etcd.errors import Forbidden, NotYet
 from replace_etcd.kubernetes.objects import NotFound, Pod
 from replace_etcd.kubernetes.pods import lifecycle, trial_pod
 from replace_etcd.kubernetes.pods.isolated_pod import exports_options, isolated_pod, lacks_inputs
 from replace_etcd.kubernetes.pods.new_pod import new_pod
 from replace_etcd.kubernetes.shapes.config_maps import spec_as_started
+from replace_etcd.models.errors import Forbidden, NotYet
 from replace_etcd.models.plan import Check
 from replace_etcd.models.target import ReplacementTarget
 from replace_etcd.observation.replica import recent_log
@@ -23,7 +23,7 @@ from replace_etcd.preflight.members.isolated_start import (
     check_isolated_start,
     pods_to_try,
 )
-from replace_etcd.toolbox import Toolbox
+from replace_etcd.steps.toolbox import Toolbox
 
 
 async def try_isolated_starts(

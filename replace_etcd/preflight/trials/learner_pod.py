@@ -2,12 +2,11 @@
 
 import re
 
-from replace_etcd.cluster import CommandResult, ReadOnly
-from replace_etcd.errors import NotYet
 from replace_etcd.etcd.client import EXEC_MARGIN_SECONDS
 from replace_etcd.etcd.command_results import denial_in
 from replace_etcd.etcd.etcdctl import ENDPOINT_STATUS, etcdctl
 from replace_etcd.etcd.survivors import Survivors
+from replace_etcd.kubernetes.cluster import CommandResult, ReadOnly
 from replace_etcd.kubernetes.edits.stateful_set import read_stateful_set
 from replace_etcd.kubernetes.objects import Pod
 from replace_etcd.kubernetes.pods.learner_pod import has_same_template
@@ -16,11 +15,12 @@ from replace_etcd.kubernetes.shapes.certificate_volumes import are_same_for_all_
 from replace_etcd.kubernetes.shapes.container_options import etcd_options
 from replace_etcd.kubernetes.shapes.etcd_options import UNKNOWN
 from replace_etcd.kubernetes.shapes.pod_template import expand
+from replace_etcd.models.errors import NotYet
 from replace_etcd.models.target import EtcdctlAccess, ReplacementTarget, Survivor
 from replace_etcd.observation.observe import read_objects
 from replace_etcd.preflight.pods import likeness
 from replace_etcd.runtime.gather import gather
-from replace_etcd.toolbox import Toolbox
+from replace_etcd.steps.toolbox import Toolbox
 
 PROBE_SECONDS = 2
 _CONNECTED = re.compile(r"server preface|handshake|tls:|connection closed|transport is closing|Unimplemented")

@@ -2,17 +2,17 @@
 
 from collections.abc import Sequence
 
-from replace_etcd.cluster import POD, Condition
 from replace_etcd.diagnosis.evidence.images import exact_release
-from replace_etcd.errors import Forbidden, Invalid, NotYet
+from replace_etcd.kubernetes.cluster import POD, Condition
 from replace_etcd.kubernetes.objects import Container, NodeSelectorTerm, Pod, StatusCondition
 from replace_etcd.kubernetes.ordinals import ordinal_of
 from replace_etcd.kubernetes.placement.resources import exceeds_quota, growth
 from replace_etcd.kubernetes.pods import trial_pod
 from replace_etcd.kubernetes.pods.new_pod import as_admitted, try_admission
 from replace_etcd.kubernetes.shapes.pod_template import owner_reference
+from replace_etcd.models.errors import Forbidden, Invalid, NotYet
 from replace_etcd.observation.own_pod import Succession
-from replace_etcd.toolbox import Toolbox
+from replace_etcd.steps.toolbox import Toolbox
 
 
 async def try_own_pod(tools: Toolbox, seen: Succession, leaving: list[Pod]) -> tuple[Pod, str]:

@@ -7,8 +7,7 @@ from contextlib import suppress
 from functools import partial
 from typing import Any
 
-from replace_etcd.cluster import POD
-from replace_etcd.errors import NotYet
+from replace_etcd.kubernetes.cluster import POD
 from replace_etcd.kubernetes.objects import Object, Pod
 from replace_etcd.kubernetes.pods.new_pod import Admission, as_admitted, try_admission
 from replace_etcd.kubernetes.pods.trial_pod import (
@@ -18,14 +17,15 @@ from replace_etcd.kubernetes.pods.trial_pod import (
     outcome_of,
     without_requests,
 )
+from replace_etcd.models.errors import NotYet
 from replace_etcd.models.target import ReplacementTarget
 from replace_etcd.observation.reading import or_unread
 from replace_etcd.observation.value import Unread
 from replace_etcd.preflight.facts import Manifest
 from replace_etcd.preflight.pods.new_pod import pods_to_await
 from replace_etcd.runtime.gather import gather
-from replace_etcd.step import report_progress
-from replace_etcd.toolbox import Toolbox
+from replace_etcd.steps.step import report_progress
+from replace_etcd.steps.toolbox import Toolbox
 
 CREATED_SECONDS = 10.0
 """How long to wait for a missing pod. It may just have been deleted, or its creation may just have been unblocked."""

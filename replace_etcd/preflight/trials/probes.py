@@ -3,20 +3,20 @@
 from dataclasses import replace
 from functools import partial
 
-from replace_etcd.errors import CommandFailed
 from replace_etcd.etcd.client import EtcdClient
 from replace_etcd.etcd.command_results import CommandOutcome, denial_in
 from replace_etcd.etcd.etcdctl import MemberStatus
 from replace_etcd.etcd.survivors import LAST_PROBE_SECONDS, PROBE_SECONDS
 from replace_etcd.kubernetes.objects import Pod
 from replace_etcd.kubernetes.shapes.etcdctl_access import POD
+from replace_etcd.models.errors import CommandFailed
 from replace_etcd.models.plan import Check, introduced
 from replace_etcd.models.target import Survivor
 from replace_etcd.observation.access import ReachedBy
 from replace_etcd.observation.value import Observation
 from replace_etcd.preflight.credentials.root_identity import client_url_patterns
 from replace_etcd.preflight.facts import Judged, ReplacedMember, RootClient
-from replace_etcd.toolbox import Toolbox
+from replace_etcd.steps.toolbox import Toolbox
 
 CLIENT_URL_SECONDS = 3.0
 DNS_SECONDS = 2

@@ -1,7 +1,6 @@
 """Tries the utility Pod's image and the failed member's volume in a short-lived trial Pod."""
 
-from replace_etcd.cluster import CommandResult, ReadOnly
-from replace_etcd.errors import ReplacementError
+from replace_etcd.kubernetes.cluster import CommandResult, ReadOnly
 from replace_etcd.kubernetes.objects import NotFound, Pod
 from replace_etcd.kubernetes.pods import lifecycle, trial_pod
 from replace_etcd.kubernetes.pods.utility_pod import (
@@ -14,6 +13,7 @@ from replace_etcd.kubernetes.pods.utility_pod import (
 from replace_etcd.kubernetes.pods.volume_contents import VolumeContents, contents_command
 from replace_etcd.kubernetes.pods.wipe import TOOLS
 from replace_etcd.kubernetes.shapes.data_directory import data_directory_in_container
+from replace_etcd.models.errors import ReplacementError
 from replace_etcd.models.plan import Check
 from replace_etcd.models.target import ReplacementTarget
 from replace_etcd.preflight import history
@@ -21,8 +21,8 @@ from replace_etcd.preflight.facts import Manifest
 from replace_etcd.preflight.pods.utility_image import IMAGE
 from replace_etcd.preflight.storage.volume import ANOTHER_IMAGE
 from replace_etcd.preflight.trials.volume import EXEC_SECONDS, read_contents, try_volume
-from replace_etcd.step import report_progress
-from replace_etcd.toolbox import Toolbox
+from replace_etcd.steps.step import report_progress
+from replace_etcd.steps.toolbox import Toolbox
 
 FIND_TOOLS = 'for tool; do command -v "$tool" >/dev/null || echo "$tool"; done'
 

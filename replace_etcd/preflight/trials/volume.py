@@ -3,8 +3,7 @@
 import uuid
 from functools import partial
 
-from replace_etcd.cluster import AdminCluster, CommandResult, ReadOnly
-from replace_etcd.errors import CommandFailed, NotSent, NotStarted, PreconditionFailed
+from replace_etcd.kubernetes.cluster import AdminCluster, CommandResult, ReadOnly
 from replace_etcd.kubernetes.objects import Pod
 from replace_etcd.kubernetes.pods.gated_pod import pod_with_utility_container
 from replace_etcd.kubernetes.pods.utility_pod import (
@@ -23,12 +22,13 @@ from replace_etcd.kubernetes.pods.wipe import (
     why_not_wiped,
     wipe_command,
 )
+from replace_etcd.models.errors import CommandFailed, NotSent, NotStarted, PreconditionFailed
 from replace_etcd.models.remedy import Remedy
 from replace_etcd.models.steps import RemovalInput
 from replace_etcd.models.target import ReplacementTarget
 from replace_etcd.preflight.storage.volume import VolumeTrial, check_trial
 from replace_etcd.runtime.gather import gather
-from replace_etcd.toolbox import Toolbox
+from replace_etcd.steps.toolbox import Toolbox
 
 EXEC_SECONDS = 30.0
 LOCKED, OTHER_DIRECTORY = 22, 23

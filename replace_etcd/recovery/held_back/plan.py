@@ -7,12 +7,12 @@ restored.
 
 from collections.abc import Collection, Mapping, Sequence
 
-from replace_etcd.errors import PreconditionFailed
 from replace_etcd.etcd.quorum import quorum
 from replace_etcd.kubernetes.held_back_pods import held_back
 from replace_etcd.kubernetes.objects import Pod, StatefulSet
 from replace_etcd.models import changed
 from replace_etcd.models.data_volume import ClaimedVolume
+from replace_etcd.models.errors import PreconditionFailed
 from replace_etcd.models.recovery import Candidate, HeldBack, Procedure, Reading, RecoveryTarget
 from replace_etcd.recovery.restore import ranking
 

@@ -2,8 +2,8 @@
 
 from collections.abc import Mapping, Sequence
 
-from replace_etcd.errors import PreconditionFailed
 from replace_etcd.etcd.etcdctl import MemberStatus
+from replace_etcd.models.errors import PreconditionFailed
 from replace_etcd.recovery.answers import with_quorum
 
 

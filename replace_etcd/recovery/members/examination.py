@@ -5,13 +5,13 @@ Nothing is changed here, and `plan.py` judges what was read.
 
 from dataclasses import replace
 
-from replace_etcd.cluster import NODE
-from replace_etcd.errors import Forbidden
 from replace_etcd.etcd.client import EtcdClient
 from replace_etcd.etcd.health import ClusterHealth
+from replace_etcd.kubernetes.cluster import NODE
 from replace_etcd.kubernetes.objects import Node
 from replace_etcd.kubernetes.shapes.known_shapes import has_start_scripts
 from replace_etcd.models import changed
+from replace_etcd.models.errors import Forbidden
 from replace_etcd.models.plan import Check, Judged
 from replace_etcd.models.recovery import Addition, RecoveryRequest, RecoveryTarget
 from replace_etcd.observation.access import ReachedBy
@@ -24,7 +24,7 @@ from replace_etcd.recovery.members.plan import (
     members_to_schedule,
     remaining_cluster,
 )
-from replace_etcd.toolbox import Toolbox
+from replace_etcd.steps.toolbox import Toolbox
 
 
 async def plan_addition(tools: Toolbox, observed: Observation, request: RecoveryRequest) -> Addition | None:

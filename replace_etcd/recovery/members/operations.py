@@ -4,21 +4,21 @@ They read the member list from the voters, and remove *leftovers*: listed member
 started. They also keep a departed replica's pod stopped while its learner Pod uses the volume.
 """
 
-from replace_etcd.cluster import CLAIM, POD
-from replace_etcd.errors import NotYet
 from replace_etcd.etcd.client import EtcdClient, output_of
 from replace_etcd.etcd.joining import NewMember
 from replace_etcd.etcd.serving import learner_pods_of
+from replace_etcd.kubernetes.cluster import CLAIM, POD
 from replace_etcd.kubernetes.edits import held_pod
 from replace_etcd.kubernetes.pods import lifecycle
 from replace_etcd.kubernetes.pods.new_pod import new_pod
+from replace_etcd.models.errors import NotYet
 from replace_etcd.models.recovery import RecoveryTarget
 from replace_etcd.record.fence import Attempt
 from replace_etcd.recovery.answers import ask_running_members, read_stateful_set
 from replace_etcd.recovery.members.plan import addition_of
 from replace_etcd.recovery.members.verdicts import OwnLearners, Voters, pod_to_ask
 from replace_etcd.recovery.replicas import new_claim
-from replace_etcd.toolbox import Toolbox
+from replace_etcd.steps.toolbox import Toolbox
 
 
 def recorded_learners(attempt: Attempt) -> OwnLearners:

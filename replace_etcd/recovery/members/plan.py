@@ -15,7 +15,6 @@ from replace_etcd.diagnosis.causes.table import incident_of
 from replace_etcd.diagnosis.evidence.unfinished_run import voters_to_hand_over
 from replace_etcd.diagnosis.recovery_checks import check_start_of_learners
 from replace_etcd.diagnosis.repair import membership
-from replace_etcd.errors import NotYet, PreconditionFailed
 from replace_etcd.etcd.etcdctl import (
     LEARNERS_SINCE,
     NOSPACE,
@@ -33,6 +32,7 @@ from replace_etcd.kubernetes.placement.scheduling import CORDON, untolerated_tai
 from replace_etcd.kubernetes.pods.new_pod import new_pod
 from replace_etcd.models import changed
 from replace_etcd.models.commands import ours
+from replace_etcd.models.errors import NotYet, PreconditionFailed
 from replace_etcd.models.etcd_diagnosis import ClusterCause, EtcdDiagnosis, RootCause
 from replace_etcd.models.plan import Check, Judged, Member, introduced
 from replace_etcd.models.recovery import (

@@ -8,7 +8,7 @@ revision.
 still has the run's lock.
 """
 
-from replace_etcd.cluster import POD, STATEFUL_SET, Patch
+from replace_etcd.kubernetes.cluster import POD, STATEFUL_SET, Patch
 from replace_etcd.kubernetes.edits.patches import added, guarded_patch, tested
 from replace_etcd.kubernetes.edits.stateful_set import on_delete_stays, pods_of, would_restart
 from replace_etcd.kubernetes.kubectl_commands import set_strategy
@@ -21,7 +21,7 @@ from replace_etcd.models.variants import ON_DELETE
 from replace_etcd.record.fence import Attempt
 from replace_etcd.recovery.answers import read_stateful_set
 from replace_etcd.recovery.members.plan import addition_of
-from replace_etcd.toolbox import Toolbox
+from replace_etcd.steps.toolbox import Toolbox
 
 OBSERVED_SECONDS = 60.0
 

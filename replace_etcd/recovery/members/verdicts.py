@@ -7,9 +7,9 @@ learner that it adds in its record.
 from collections.abc import Mapping, Sequence
 from dataclasses import dataclass
 
-from replace_etcd.errors import NoProgress, NotYet, PreconditionFailed
 from replace_etcd.etcd.etcdctl import NOBODY, MemberStatus, belongs_to, same_member
 from replace_etcd.etcd.health import ClusterHealth
+from replace_etcd.models.errors import NoProgress, NotYet, PreconditionFailed
 from replace_etcd.models.plan import Member
 from replace_etcd.models.recovery import Addition, Candidate, RecoveryTarget
 

@@ -13,10 +13,10 @@ from collections.abc import Iterable, Mapping
 from dataclasses import dataclass, field
 from urllib.parse import urlsplit
 
-from replace_etcd.errors import NoProgress, NotYet, PreconditionFailed
 from replace_etcd.etcd.etcdctl import is_address
 from replace_etcd.etcd.quorum import quorum
 from replace_etcd.kubernetes.objects import StatefulSet
+from replace_etcd.models.errors import NoProgress, NotYet, PreconditionFailed
 from replace_etcd.models.failure import Failure
 from replace_etcd.models.plan import Member
 from replace_etcd.models.recovery import RecoveryTarget

@@ -6,8 +6,8 @@ would forward `member update` to a leader there, so the update goes only to a le
 
 from collections.abc import Mapping
 
-from replace_etcd.errors import NotYet, PreconditionFailed
 from replace_etcd.etcd.etcdctl import MemberStatus
+from replace_etcd.models.errors import NotYet, PreconditionFailed
 from replace_etcd.models.plan import Member
 from replace_etcd.models.recovery import PeerUrlChange, Renaming
 

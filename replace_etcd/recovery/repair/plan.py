@@ -20,12 +20,12 @@ from replace_etcd.diagnosis.causes.table import incident_of
 from replace_etcd.diagnosis.changes.quota import in_mebibytes
 from replace_etcd.diagnosis.repair.alarms import why_alarm_may_return
 from replace_etcd.diagnosis.repair.decision import check_restarts, has_spare_voter, repair_of
-from replace_etcd.errors import PreconditionFailed
 from replace_etcd.etcd.quorum import quorum
 from replace_etcd.kubernetes.shapes.disaster_recovery import VARIABLE
 from replace_etcd.kubernetes.shapes.edit_words import changes_in_words, field_in_words
 from replace_etcd.kubernetes.shapes.known_shapes import RECOVERY_MARKER
 from replace_etcd.models import changed
+from replace_etcd.models.errors import PreconditionFailed
 from replace_etcd.models.etcd_diagnosis import ActionKind, Cure, EtcdDiagnosis
 from replace_etcd.models.in_words import enumerated
 from replace_etcd.models.plan import SNAPSHOT, Check

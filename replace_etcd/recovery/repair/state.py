@@ -19,7 +19,7 @@ from replace_etcd.kubernetes.shapes.admission import as_stated, template_of
 from replace_etcd.models.recovery import RecoveryTarget
 from replace_etcd.observation.whole_etcd import revisions_of
 from replace_etcd.recovery.answers import ANSWER_SECONDS, read_stateful_set, read_states
-from replace_etcd.toolbox import Toolbox
+from replace_etcd.steps.toolbox import Toolbox
 
 
 @dataclass(frozen=True)

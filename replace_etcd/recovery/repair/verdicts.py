@@ -7,22 +7,22 @@ repair is to cure its member, and *down* if its member does not serve for anothe
 
 from collections.abc import Collection, Iterable, Mapping, Sequence
 
-from replace_etcd.cluster import CommandResult
 from replace_etcd.diagnosis.advice.unknown_members import objection_to_stop
 from replace_etcd.diagnosis.changes.quota import FULL
 from replace_etcd.diagnosis.evidence.member_state import unasked
 from replace_etcd.diagnosis.repair.decision import has_spare_voter
 from replace_etcd.diagnosis.repair.defragmentation import has_corrupt_alarm
-from replace_etcd.errors import NotYet, PreconditionFailed
 from replace_etcd.etcd.command_results import denial_in, error_message
 from replace_etcd.etcd.etcdctl import MemberStatus
 from replace_etcd.etcd.quorum import quorum
 from replace_etcd.etcd.serving import Serving
+from replace_etcd.kubernetes.cluster import CommandResult
 from replace_etcd.kubernetes.edits.stateful_set import has_other_revision
 from replace_etcd.kubernetes.objects import Object, Pod, StatefulSet
 from replace_etcd.kubernetes.ordinals import ordinal_of
 from replace_etcd.kubernetes.shapes import disaster_recovery
 from replace_etcd.kubernetes.shapes.template_edits import applied, is_applied, orphaned_words
+from replace_etcd.models.errors import NotYet, PreconditionFailed
 from replace_etcd.models.etcd_diagnosis import ClusterCause, Cure, EtcdDiagnosis
 from replace_etcd.models.failure import Failure
 from replace_etcd.models.healer import Healer

@@ -9,7 +9,7 @@ from replace_etcd.recovery.restore import verdicts
 from replace_etcd.recovery.restore.part import restore_in
 from replace_etcd.recovery.restore.source import Reader
 from replace_etcd.recovery.volumes.pods import mount
-from replace_etcd.toolbox import Toolbox
+from replace_etcd.steps.toolbox import Toolbox
 
 
 async def must_not_get_writes(

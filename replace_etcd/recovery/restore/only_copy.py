@@ -22,7 +22,7 @@ from replace_etcd.recovery.restore.witness import UNREADABLE, VolumeWitness
 from replace_etcd.recovery.volumes.files import read_databases, read_log
 from replace_etcd.recovery.volumes.rows import LocalDatabase
 from replace_etcd.recovery.volumes.volume import MemberVolume
-from replace_etcd.toolbox import Toolbox
+from replace_etcd.steps.toolbox import Toolbox
 
 LAST_LEAVES = 4
 

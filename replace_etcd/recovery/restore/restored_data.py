@@ -8,7 +8,7 @@ import asyncio
 from collections.abc import Sequence
 from pathlib import Path
 
-from replace_etcd.errors import SnapshotDamaged
+from replace_etcd.models.errors import SnapshotDamaged
 from replace_etcd.models.recovery import RecoveryTarget
 from replace_etcd.models.result import Snapshot
 from replace_etcd.record.fence import Attempt
@@ -18,7 +18,7 @@ from replace_etcd.recovery.volumes.fetching import fetch_snapshot
 from replace_etcd.recovery.volumes.pods import mount
 from replace_etcd.recovery.volumes.volume import SOURCE, MemberVolume
 from replace_etcd.runtime.gather import gather
-from replace_etcd.toolbox import Toolbox
+from replace_etcd.steps.toolbox import Toolbox
 
 
 async def copy_to_worker(

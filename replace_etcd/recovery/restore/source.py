@@ -13,10 +13,10 @@ from pathlib import Path
 from tempfile import TemporaryFile
 from typing import IO, NamedTuple
 
-from replace_etcd.errors import CommandFailed, PreconditionFailed, SnapshotDamaged
 from replace_etcd.etcd.etcdctl import MemberStatus
 from replace_etcd.etcd.histories import EMPTY_REVISION
 from replace_etcd.kubernetes.pods.utility_pod import SCRATCH
+from replace_etcd.models.errors import CommandFailed, PreconditionFailed, SnapshotDamaged
 from replace_etcd.models.failure import as_line
 from replace_etcd.models.recovery import THE_FILE, Candidate, Reading, RecoveryTarget, VolumeFacts
 from replace_etcd.models.remedy import Remedy

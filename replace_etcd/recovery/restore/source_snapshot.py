@@ -12,9 +12,9 @@ from collections.abc import Collection, Sequence
 from contextlib import suppress
 from dataclasses import replace
 
-from replace_etcd.errors import CommandFailed, PreconditionFailed
 from replace_etcd.kubernetes.pods.utility_pod import CLIENT_DIRECTORY, DATA, SCRATCH
 from replace_etcd.models import changed
+from replace_etcd.models.errors import CommandFailed, PreconditionFailed
 from replace_etcd.models.failure import Failure
 from replace_etcd.models.large_database import check_size
 from replace_etcd.models.plan import Check, Judged
@@ -30,7 +30,7 @@ from replace_etcd.recovery.volumes.volume import RUNNING, SOURCE, WAL_BYTES, Mem
 from replace_etcd.runtime.gather import gather
 from replace_etcd.snapshot.file import mebibytes
 from replace_etcd.snapshot.on_worker import directory_problem
-from replace_etcd.step import reporting
+from replace_etcd.steps.step import reporting
 
 WORTH_DEFRAGMENTING = 2**24
 

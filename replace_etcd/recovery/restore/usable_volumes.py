@@ -7,7 +7,7 @@ only planned here: the target marks the member with `needs_volume`, and names th
 
 from collections.abc import Mapping, Sequence
 
-from replace_etcd.cluster import CLAIM
+from replace_etcd.kubernetes.cluster import CLAIM
 from replace_etcd.kubernetes.objects import NotFound
 from replace_etcd.models import changed
 from replace_etcd.models.data_volume import ClaimedVolume
@@ -21,7 +21,7 @@ from replace_etcd.recovery.target import check_rights
 from replace_etcd.recovery.volumes.pods import CannotMount, mount
 from replace_etcd.recovery.volumes.volume import MemberVolume
 from replace_etcd.runtime.gather import gather
-from replace_etcd.toolbox import Toolbox
+from replace_etcd.steps.toolbox import Toolbox
 
 
 async def mount_usable(

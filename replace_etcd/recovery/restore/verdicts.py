@@ -10,10 +10,10 @@ from collections.abc import Collection, Mapping, Sequence
 from dataclasses import dataclass, replace
 
 from replace_etcd.diagnosis.advice.unknown_members import AFTER_SILENCE
-from replace_etcd.errors import NoProgress, NotYet, PreconditionFailed
 from replace_etcd.etcd.etcdctl import MemberStatus
 from replace_etcd.etcd.histories import EMPTY_REVISION
 from replace_etcd.etcd.quorum import quorum
+from replace_etcd.models.errors import NoProgress, NotYet, PreconditionFailed
 from replace_etcd.models.etcd_diagnosis import Cure, EtcdDiagnosis
 from replace_etcd.models.failure import Failure
 from replace_etcd.models.plan import Check, Verdict

@@ -11,8 +11,8 @@ from dataclasses import replace
 from functools import cached_property
 from pathlib import Path
 
-from replace_etcd.errors import CommandFailed, PreconditionFailed, SnapshotDamaged
 from replace_etcd.etcd.histories import EMPTY_REVISION, Keys, Logged, NoProof, Past, Put, Write
+from replace_etcd.models.errors import CommandFailed, PreconditionFailed, SnapshotDamaged
 from replace_etcd.recovery.etcd_files.database import Damaged, Database
 from replace_etcd.recovery.etcd_files.replays import DataFiles, Part
 from replace_etcd.recovery.etcd_files.requests import deletions_in, granted_leases, is_write, puts_in

@@ -11,7 +11,7 @@ the keys of clients that cannot reach it.
 import posixpath
 from collections.abc import Mapping, Sequence
 
-from replace_etcd.errors import CommandFailed, NotYet, SnapshotDamaged
+from replace_etcd.models.errors import CommandFailed, NotYet, SnapshotDamaged
 from replace_etcd.recovery.etcd_files import wal
 from replace_etcd.recovery.etcd_files.database import Damaged, Database, states_of
 from replace_etcd.recovery.etcd_files.replays import Part, Replay

@@ -15,8 +15,8 @@ from typing import NamedTuple
 from urllib.parse import urlsplit
 
 from replace_etcd.diagnosis.repair.service import PEER_PORT
-from replace_etcd.errors import CommandFailed, NotYet, PreconditionFailed, SnapshotDamaged
 from replace_etcd.kubernetes.pods.utility_pod import SCRATCH
+from replace_etcd.models.errors import CommandFailed, NotYet, PreconditionFailed, SnapshotDamaged
 from replace_etcd.recovery.etcd_files.database import BucketRow, Damaged, File, states_of
 from replace_etcd.recovery.volumes.directory import continue_log
 from replace_etcd.recovery.volumes.opened_copy import OpenedCopy, delete_copies, new_directory, opened

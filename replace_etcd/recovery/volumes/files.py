@@ -20,7 +20,7 @@ from typing import IO
 
 import google_crc32c
 
-from replace_etcd.errors import CommandFailed, NotYet, PreconditionFailed, SnapshotDamaged
+from replace_etcd.models.errors import CommandFailed, NotYet, PreconditionFailed, SnapshotDamaged
 from replace_etcd.recovery.etcd_files import database, messages, wal
 from replace_etcd.recovery.etcd_files.replays import DataFiles, Part
 from replace_etcd.recovery.etcd_files.requests import is_replayed

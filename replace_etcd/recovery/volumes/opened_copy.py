@@ -22,7 +22,6 @@ from cryptography.hazmat.primitives.asymmetric import ec
 
 from replace_etcd.diagnosis.evidence.etcd_log import read_log
 from replace_etcd.diagnosis.evidence.etcd_messages import CURED_BY_REPLACEMENT
-from replace_etcd.errors import CommandFailed, NotYet, PreconditionFailed, ReplacementError, SnapshotDamaged
 from replace_etcd.etcd.client import output_of
 from replace_etcd.etcd.etcdctl import (
     ALARM_LIST,
@@ -39,6 +38,13 @@ from replace_etcd.etcd.etcdctl import (
 from replace_etcd.etcd.key_counts import LIST_KEYS, KeyCounts
 from replace_etcd.etcd.keyspace import NEWEST_HASH
 from replace_etcd.kubernetes.pods.utility_pod import SCRATCH
+from replace_etcd.models.errors import (
+    CommandFailed,
+    NotYet,
+    PreconditionFailed,
+    ReplacementError,
+    SnapshotDamaged,
+)
 from replace_etcd.models.hashes import HashKv
 from replace_etcd.models.remedy import Remedy
 from replace_etcd.models.target import EtcdctlAccess
@@ -48,7 +54,7 @@ from replace_etcd.recovery.volumes.volume import KILLED, PROBE_SECONDS, WAL_BYTE
 from replace_etcd.runtime.gather import gather
 from replace_etcd.snapshot.file import space_needed
 from replace_etcd.snapshot.transfer import UNLIMITED_SECONDS
-from replace_etcd.step import reporting
+from replace_etcd.steps.step import reporting
 
 COPIES = f"{SCRATCH}/copies"
 READY = b"ready to serve client requests"

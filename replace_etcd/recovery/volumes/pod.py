@@ -6,8 +6,8 @@ because only the release that will run on the data may open and restore the data
 
 from urllib.parse import urlsplit
 
-from replace_etcd.cluster import CONFIG_MAP
 from replace_etcd.etcd.etcdctl import is_address
+from replace_etcd.kubernetes.cluster import CONFIG_MAP
 from replace_etcd.kubernetes.objects import ConfigMap, Object, Pod, PodTemplate, Resource, StatefulSet, Volume
 from replace_etcd.kubernetes.placement.scheduling import HOSTNAME
 from replace_etcd.kubernetes.pods.new_pod import new_pod

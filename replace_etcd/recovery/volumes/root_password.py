@@ -8,9 +8,9 @@ restore of an old snapshot. The pods' own logins then fail.
 
 from enum import Enum, auto
 
-from replace_etcd.cluster import CommandResult
 from replace_etcd.etcd.client import output_of
 from replace_etcd.etcd.command_results import PASSWORD_REJECTED, denial_in
+from replace_etcd.kubernetes.cluster import CommandResult
 from replace_etcd.models.target import EtcdctlAccess
 from replace_etcd.recovery.volumes.pod import SHELL
 from replace_etcd.recovery.volumes.volume import SHORT_SECONDS, MemberVolume

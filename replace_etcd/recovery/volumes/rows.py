@@ -14,8 +14,8 @@ from pathlib import Path
 from tempfile import TemporaryFile
 from typing import IO, NamedTuple, Self
 
-from replace_etcd.errors import PreconditionFailed
 from replace_etcd.etcd.histories import shown_key
+from replace_etcd.models.errors import PreconditionFailed
 from replace_etcd.recovery.etcd_files.database import KEYS, BucketRow, Damaged, Database, File, states_of
 from replace_etcd.recovery.volumes.volume import CHUNK_BYTES, MemberVolume
 

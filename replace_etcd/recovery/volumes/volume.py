@@ -21,16 +21,16 @@ from functools import partial
 from pathlib import Path
 from typing import IO, Self
 
-from replace_etcd.cluster import CommandResult, ReadOnly, Sink
 from replace_etcd.diagnosis.evidence.etcd_log import last_error, last_lines
 from replace_etcd.diagnosis.evidence.quoting import quoted
-from replace_etcd.errors import CommandFailed, NotStarted, OutcomeUnknown, PreconditionFailed
 from replace_etcd.etcd.client import output_of
 from replace_etcd.etcd.etcdctl import ENDPOINT_STATUS, etcdctl
+from replace_etcd.kubernetes.cluster import CommandResult, ReadOnly, Sink
 from replace_etcd.kubernetes.objects import Pod
 from replace_etcd.kubernetes.pods import kept_data
 from replace_etcd.kubernetes.pods.utility_pod import DATA, SCRATCH, access_in_utility_pod
 from replace_etcd.kubernetes.shapes.known_shapes import MEMBER_ID_FILE, REMOVAL_MARKER
+from replace_etcd.models.errors import CommandFailed, NotStarted, OutcomeUnknown, PreconditionFailed
 from replace_etcd.models.kept_data import KeptDirectory
 from replace_etcd.models.recovery import RecoveryMember, RecoveryTarget
 from replace_etcd.models.remedy import Remedy
@@ -48,8 +48,8 @@ from replace_etcd.snapshot.transfer import (
     until_transferred,
     while_it_grows,
 )
-from replace_etcd.step import reporting
-from replace_etcd.toolbox import Toolbox
+from replace_etcd.steps.step import reporting
+from replace_etcd.steps.toolbox import Toolbox
 
 PROBE_SECONDS = 5
 SOURCE = f"{SCRATCH}/source.db"

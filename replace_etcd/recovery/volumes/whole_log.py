@@ -12,8 +12,8 @@ import posixpath
 
 from temporalio import activity
 
-from replace_etcd.errors import CommandFailed, PreconditionFailed, SnapshotDamaged
 from replace_etcd.kubernetes.pods.utility_pod import SCRATCH
+from replace_etcd.models.errors import CommandFailed, PreconditionFailed, SnapshotDamaged
 from replace_etcd.recovery.etcd_files import wal
 from replace_etcd.recovery.etcd_files.replays import DataFiles
 from replace_etcd.recovery.volumes.files import MAY_HAVE_V2_WRITE

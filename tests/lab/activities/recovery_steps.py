@@ -10,8 +10,8 @@ from temporalio.testing import ActivityEnvironment
 
 import worker
 from lab.fixture.names import NAMESPACE, REPLICAS
-from replace_etcd.cluster import CONFIG_MAP
-from replace_etcd.errors import CommandFailed
+from replace_etcd.kubernetes.cluster import CONFIG_MAP
+from replace_etcd.models.errors import CommandFailed
 from replace_etcd.models.phase import Phase
 from replace_etcd.models.record import Record
 from replace_etcd.models.recovery import ID_PREFIX, RecoveryRequest
@@ -19,8 +19,8 @@ from replace_etcd.models.steps import Fence
 from replace_etcd.record.config_map import record_data
 from replace_etcd.recovery import for_recovery
 from replace_etcd.settings import Settings
+from replace_etcd.steps.toolbox import TemporalIdentity, Toolbox
 from replace_etcd.temporal.runs import Chain
-from replace_etcd.toolbox import TemporalIdentity, Toolbox
 from tests.support.activity_harness import ScriptedRuns
 from tests.support.recoveries.recovery import KEPT, workloads
 from tests.support.scripted.declared import DECLARED

@@ -8,14 +8,14 @@ import pytest
 
 from activities.record import RecordActivities
 from activities.stateful_set import GuardActivities
-from replace_etcd.cluster import EVENT, AdminCluster, Kind
-from replace_etcd.errors import Forbidden
+from replace_etcd.kubernetes.cluster import EVENT, AdminCluster, Kind
 from replace_etcd.kubernetes.objects import Object
+from replace_etcd.models.errors import Forbidden
 from replace_etcd.models.phase import Phase
 from replace_etcd.models.result import Outcome
 from replace_etcd.models.steps import ClosingInput, HoldInput, StepInput
 from replace_etcd.record import events
-from replace_etcd.toolbox import Toolbox
+from replace_etcd.steps.toolbox import Toolbox
 from tests.support.activity_harness import IDENTITY, SETTINGS, ActivityHarness
 
 pytestmark = pytest.mark.tier("ci")

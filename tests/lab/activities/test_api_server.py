@@ -15,10 +15,10 @@ from lab.control_plane import ControlPlane
 from lab.kube_client import KubeClient
 from lab.kubeconfig import write_kubeconfig
 from lab.pki import AdminPki
-from replace_etcd.cluster import CONFIG_MAP, POD, AdminCluster
-from replace_etcd.errors import ClusterError, NotStarted, Unauthenticated
 from replace_etcd.kubernetes.client import api_server
 from replace_etcd.kubernetes.client.admin_cluster import connect
+from replace_etcd.kubernetes.cluster import CONFIG_MAP, POD, AdminCluster
+from replace_etcd.models.errors import ClusterError, NotStarted, Unauthenticated
 from tests.support.kubernetes.busy_api_server import too_busy_for
 from tests.support.lab.scratch_namespace import ScratchNamespace
 

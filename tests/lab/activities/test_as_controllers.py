@@ -8,13 +8,13 @@ from typing import Any
 import pytest
 
 from lab.control_plane import ControlPlane
-from replace_etcd.cluster import NODE, POD, STORAGE_CLASS, VOLUME, AdminCluster
-from replace_etcd.errors import Invalid
+from replace_etcd.kubernetes.cluster import NODE, POD, STORAGE_CLASS, VOLUME, AdminCluster
 from replace_etcd.kubernetes.edits.stateful_set import would_restart
 from replace_etcd.kubernetes.objects import Claim, Object, Pod, StatefulSet, UpdateStrategy
 from replace_etcd.kubernetes.objects.storage import BETA_CLASS
 from replace_etcd.kubernetes.placement.binding import NO_PROVISIONER, predict_binding
 from replace_etcd.kubernetes.quantity import quantity
+from replace_etcd.models.errors import Invalid
 from replace_etcd.models.target import Survivor
 from replace_etcd.record.by_hand.rollback import Rollback
 from replace_etcd.settings import Settings

@@ -19,9 +19,9 @@ from aiohttp.test_utils import RawTestServer
 from lab.binaries import control_plane_folder
 from lab.control_plane import ControlPlane
 from lab.pki import AdminPki
-from replace_etcd.cluster import Kind
-from replace_etcd.errors import ReplacementError
 from replace_etcd.kubernetes.client.admin_cluster import ConfigException, connect
+from replace_etcd.kubernetes.cluster import Kind
+from replace_etcd.models.errors import ReplacementError
 from tests.support.lab.kubectl import Kubectl
 from tests.support.lab.scratch_namespace import ScratchNamespace
 

@@ -9,7 +9,7 @@ from replace_etcd.models.recovery import RecoveryRequest
 from replace_etcd.models.request import ReplacementRequest
 from replace_etcd.observation.permissions import Right
 from replace_etcd.settings import Settings
-from replace_etcd.toolbox import Toolbox
+from replace_etcd.steps.toolbox import Toolbox
 from tests.support.activity_harness import IDENTITY
 from tests.support.rights.limited_worker import grant, worker
 from tests.support.waiting import until

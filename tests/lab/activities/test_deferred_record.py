@@ -7,8 +7,8 @@ from temporalio.testing import ActivityEnvironment
 
 from activities.etcd_members import EtcdMemberActivities
 from activities.node import NodeActivities
-from replace_etcd.cluster import CONFIG_MAP
-from replace_etcd.errors import LockLost, RecordGone, RemovalDidNotStart, Unreachable
+from replace_etcd.kubernetes.cluster import CONFIG_MAP
+from replace_etcd.models.errors import LockLost, RecordGone, RemovalDidNotStart, Unreachable
 from replace_etcd.models.phase import Phase
 from replace_etcd.models.steps import StepInput, UncordonInput
 from replace_etcd.record.fence import fenced

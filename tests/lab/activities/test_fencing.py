@@ -13,8 +13,11 @@ from activities import node as node_activities
 from activities.etcd_members import EtcdMemberActivities
 from activities.node import NodeActivities
 from activities.record import RecordActivities
-from replace_etcd.cluster import CONFIG_MAP, NODE
-from replace_etcd.errors import (
+from replace_etcd.etcd import removal
+from replace_etcd.kubernetes.cluster import CONFIG_MAP, NODE
+from replace_etcd.kubernetes.edits.patches import guarded_patch
+from replace_etcd.kubernetes.objects import Object
+from replace_etcd.models.errors import (
     EarlierChangesUnknown,
     Forbidden,
     LockLost,
@@ -27,17 +30,14 @@ from replace_etcd.errors import (
     RemovalForgotten,
     Unreachable,
 )
-from replace_etcd.etcd import removal
-from replace_etcd.kubernetes.edits.patches import guarded_patch
-from replace_etcd.kubernetes.objects import Object
 from replace_etcd.models.phase import Phase
 from replace_etcd.models.plan import Backup, Member
 from replace_etcd.models.record import TAKEN_BY_HAND, Record
 from replace_etcd.models.result import Outcome
 from replace_etcd.models.steps import RemovalInput, StepInput, UncordonInput
 from replace_etcd.record.fence import Attempt, fenced
+from replace_etcd.steps.toolbox import TemporalIdentity, Toolbox
 from replace_etcd.temporal.runs import Chain
-from replace_etcd.toolbox import TemporalIdentity, Toolbox
 from tests.support.activity_harness import SETTINGS, ActivityHarness, now
 from tests.support.kubernetes.stored_record import is_cordoned, read, write
 

@@ -9,11 +9,11 @@ from activities.record import RecordActivities
 from activities.stateful_set import StatefulSetActivities
 from lab.binaries import control_plane_folder
 from lab.control_plane import ControlPlane
-from replace_etcd.cluster import CONFIG_MAP, POD, STATEFUL_SET, Patch
-from replace_etcd.errors import PreconditionFailed
+from replace_etcd.kubernetes.cluster import CONFIG_MAP, POD, STATEFUL_SET, Patch
 from replace_etcd.kubernetes.edits.flag_copy import copy_of
 from replace_etcd.kubernetes.edits.stateful_set import flag_in_pod, flag_of
 from replace_etcd.kubernetes.objects import Object
+from replace_etcd.models.errors import PreconditionFailed
 from replace_etcd.models.flag import FlagPlace
 from replace_etcd.models.phase import Phase
 from replace_etcd.models.steps import StepInput

@@ -13,9 +13,9 @@ from temporalio.testing import ActivityEnvironment
 
 from activities.janitor import JanitorActivities
 from activities.node import NodeActivities
-from replace_etcd.cluster import CONFIG_MAP, PDB, AdminCluster
-from replace_etcd.errors import LockLost
+from replace_etcd.kubernetes.cluster import CONFIG_MAP, PDB, AdminCluster
 from replace_etcd.kubernetes.objects import Object
+from replace_etcd.models.errors import LockLost
 from replace_etcd.models.janitor import (
     JanitorAction,
     ProtectInput,
@@ -31,8 +31,8 @@ from replace_etcd.models.result import Outcome
 from replace_etcd.models.steps import Fence, StepInput, UncordonInput
 from replace_etcd.record.fence import Attempt
 from replace_etcd.settings import Settings
+from replace_etcd.steps.toolbox import Toolbox
 from replace_etcd.temporal.runs import Chain
-from replace_etcd.toolbox import Toolbox
 from tests.support.activity_harness import SETTINGS, ActivityHarness, now
 from tests.support.kubernetes.stored_record import is_cordoned, read, write
 from tests.support.lab.scratch_namespace import ScratchNamespace

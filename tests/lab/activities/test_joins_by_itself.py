@@ -12,13 +12,13 @@ from activities.node import NodeActivities
 from activities.pod_disruption_budget import PodDisruptionBudgetActivities
 from activities.restart import RestartActivities
 from activities.stateful_set import StatefulSetActivities
-from replace_etcd.cluster import PDB
-from replace_etcd.errors import NotYet, RemovalDidNotStart
 from replace_etcd.etcd import joining
 from replace_etcd.etcd.client import EtcdClient
 from replace_etcd.etcd.survivors import Survivors
+from replace_etcd.kubernetes.cluster import PDB
 from replace_etcd.kubernetes.objects import Object
 from replace_etcd.kubernetes.shapes.pod_template import nothing_to_edit
+from replace_etcd.models.errors import NotYet, RemovalDidNotStart
 from replace_etcd.models.phase import Phase
 from replace_etcd.models.plan import Member
 from replace_etcd.models.steps import BudgetInput, NewMemberInput, StepInput

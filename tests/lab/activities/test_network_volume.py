@@ -16,7 +16,7 @@ from activities.node import NodeActivities
 from lab.control_plane import ControlPlane
 from lab.control_plane.real import RealControlPlane
 from lab.pki import AdminPki
-from replace_etcd.cluster import NODE, AdminCluster, Kind
+from replace_etcd.kubernetes.cluster import NODE, AdminCluster, Kind
 from replace_etcd.kubernetes.edits.out_of_service import is_out_of_service
 from replace_etcd.kubernetes.objects import Node, Object
 from replace_etcd.models.steps import NodeDownInput, StepInput

@@ -4,7 +4,7 @@ import asyncio
 
 import pytest
 
-from replace_etcd.cluster import CLAIM, VOLUME
+from replace_etcd.kubernetes.cluster import CLAIM, VOLUME
 from replace_etcd.kubernetes.edits.patches import added
 from replace_etcd.kubernetes.objects import Claim
 from replace_etcd.kubernetes.pods.next_volume import WAS_RESERVED, NextVolume

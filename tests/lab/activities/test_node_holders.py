@@ -14,7 +14,7 @@ from activities.doctor import DoctorActivities
 from activities.janitor import JanitorActivities
 from activities.node import NodeActivities
 from lab.control_plane import ControlPlane
-from replace_etcd.cluster import CONFIG_MAP, NAMESPACE, NODE, POD, AdminCluster
+from replace_etcd.kubernetes.cluster import CONFIG_MAP, NAMESPACE, NODE, POD, AdminCluster
 from replace_etcd.kubernetes.objects import Node
 from replace_etcd.models.doctor import DoctorRequest
 from replace_etcd.models.janitor import Search

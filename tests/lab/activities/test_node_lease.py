@@ -10,13 +10,13 @@ from temporalio.testing import ActivityEnvironment
 
 from activities import node
 from activities.node import NodeActivities
-from replace_etcd.cluster import NAMESPACE, NODE, Patch
-from replace_etcd.errors import FINAL
+from replace_etcd.kubernetes.cluster import NAMESPACE, NODE, Patch
 from replace_etcd.kubernetes.edits.cordon import NODE_LOCK, lock_holder, release_node
+from replace_etcd.models.errors import FINAL
 from replace_etcd.models.phase import Phase
 from replace_etcd.models.steps import NodeTaken, StepInput, StepResult, UncordonInput
 from replace_etcd.record.fence import fenced
-from replace_etcd.step import step
+from replace_etcd.steps.step import step
 from tests.support.activity_harness import ActivityHarness
 from tests.support.kubernetes.stored_record import give_to
 from tests.support.lab.scratch_namespace import ScratchNamespace

@@ -6,10 +6,10 @@ from datetime import UTC, datetime, timedelta
 import pytest
 
 from activities.pod_disruption_budget import PodDisruptionBudgetActivities
-from replace_etcd.cluster import PDB
-from replace_etcd.errors import PreconditionFailed, Recovered
+from replace_etcd.kubernetes.cluster import PDB
 from replace_etcd.kubernetes.edits.patches import added
 from replace_etcd.kubernetes.objects import Object
+from replace_etcd.models.errors import PreconditionFailed, Recovered
 from replace_etcd.models.phase import Phase
 from replace_etcd.models.plan import Backup
 from replace_etcd.models.steps import BudgetDeletionInput, BudgetInput, StepInput

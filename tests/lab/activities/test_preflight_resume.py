@@ -2,7 +2,7 @@
 
 import pytest
 
-from replace_etcd.cluster import CONFIG_MAP
+from replace_etcd.kubernetes.cluster import CONFIG_MAP
 from replace_etcd.models.phase import Phase
 from replace_etcd.models.record import Record
 from replace_etcd.models.request import ReplacementRequest

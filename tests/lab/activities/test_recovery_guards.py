@@ -13,8 +13,8 @@ import pytest_asyncio
 
 from lab.fixture.names import NAMESPACE, REPLICAS, STATEFUL_SET, claim_of, node_of, volume_of
 from lab.options import LabOptions
-from replace_etcd.cluster import VOLUME
-from replace_etcd.errors import CommandFailed, LockLost, NoProgress, NotYet, PreconditionFailed
+from replace_etcd.kubernetes.cluster import VOLUME
+from replace_etcd.models.errors import CommandFailed, LockLost, NoProgress, NotYet, PreconditionFailed
 from replace_etcd.models.phase import Phase
 from replace_etcd.models.recovery import Procedure
 from replace_etcd.models.repair import Repair

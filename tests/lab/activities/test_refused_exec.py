@@ -13,10 +13,10 @@ from aiohttp.test_utils import RawTestServer
 
 from lab.control_plane import ControlPlane
 from lab.kubeconfig import Access, read_kubeconfig
-from replace_etcd.cluster import AdminCluster
 from replace_etcd.etcd.health import read_statuses
 from replace_etcd.etcd.survivors import Survivors
 from replace_etcd.kubernetes.client.admin_cluster import connect
+from replace_etcd.kubernetes.cluster import AdminCluster
 from replace_etcd.kubernetes.objects import StatefulSet
 from replace_etcd.models.plan import Check
 from replace_etcd.models.request import ReplacementRequest
@@ -27,7 +27,7 @@ from replace_etcd.preflight.attempt import PreflightAttempt
 from replace_etcd.preflight.facts import Manifest, Unfinished
 from replace_etcd.preflight.procedures.runbook import PlannedRunbook
 from replace_etcd.preflight.stages.members import judge_members
-from replace_etcd.toolbox import Toolbox
+from replace_etcd.steps.toolbox import Toolbox
 from tests.support.activity_harness import IDENTITY, SETTINGS, ScriptedRuns
 from tests.support.kubernetes.exec_node import node
 from tests.support.lab.scratch_namespace import ScratchNamespace

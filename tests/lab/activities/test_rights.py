@@ -7,7 +7,7 @@ from datetime import timedelta
 import pytest
 from temporalio.testing import ActivityEnvironment
 
-from replace_etcd.cluster import AdminCluster
+from replace_etcd.kubernetes.cluster import AdminCluster
 from replace_etcd.kubernetes.objects import Container, Object, PodTemplate, StatefulSet
 from replace_etcd.kubernetes.shapes.config_maps import Variables, read_config_maps, variables_of
 from replace_etcd.kubernetes.shapes.flag_in_config_map import copy_name
@@ -29,8 +29,8 @@ from replace_etcd.preflight.credentials.rights import (
 from replace_etcd.preflight.facts import Manifest
 from replace_etcd.preflight.procedures.runbook import PlannedRunbook
 from replace_etcd.preflight.stages.objects import ExaminedObjects, examine_rights
-from replace_etcd.step import step
-from replace_etcd.toolbox import Toolbox
+from replace_etcd.steps.step import step
+from replace_etcd.steps.toolbox import Toolbox
 from tests.support.activity_harness import IDENTITY, SETTINGS, ActivityHarness
 from tests.support.lab.scratch_namespace import ScratchNamespace
 from tests.support.rights.limited_worker import grant, worker

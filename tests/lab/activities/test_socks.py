@@ -15,8 +15,8 @@ from aiohttp import web
 from aiohttp.test_utils import RawTestServer
 
 from lab.control_plane import ControlPlane
-from replace_etcd.errors import OutcomeUnknown, Unreachable
 from replace_etcd.kubernetes.client.admin_cluster import ConfigException, connect
+from replace_etcd.models.errors import OutcomeUnknown, Unreachable
 from tests.support.kubernetes.exec_node import node
 from tests.support.lab.kubectl import Kubectl
 from tests.support.lab.scratch_namespace import ScratchNamespace

@@ -8,14 +8,14 @@ from activities import restart
 from activities.node import NodeActivities
 from activities.restart import RestartActivities
 from activities.stateful_set import StatefulSetActivities
-from replace_etcd.cluster import POD, SERVICE, STATEFUL_SET
-from replace_etcd.errors import Forbidden, LockLost, PreconditionFailed
+from replace_etcd.kubernetes.cluster import POD, SERVICE, STATEFUL_SET
 from replace_etcd.kubernetes.edits.headless_service import must_publish_all_pods
 from replace_etcd.kubernetes.edits.patches import added
 from replace_etcd.kubernetes.edits.stateful_set import flag_in_pod, flag_of, must_be_edited
 from replace_etcd.kubernetes.objects import Object, Pod
 from replace_etcd.kubernetes.shapes.pod_template import template_digest
 from replace_etcd.models.data_volume import EmptyDir
+from replace_etcd.models.errors import Forbidden, LockLost, PreconditionFailed
 from replace_etcd.models.phase import Phase
 from replace_etcd.models.steps import StepInput
 from tests.support.activity_harness import SETTINGS, ActivityHarness, without_services

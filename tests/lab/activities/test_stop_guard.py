@@ -5,8 +5,8 @@ import pytest
 from activities import recovery_departed
 from lab.fixture.names import REPLICAS, node_of
 from lab.options import LabOptions
-from replace_etcd.errors import NoProgress
 from replace_etcd.membership import restart, stop_guard
+from replace_etcd.models.errors import NoProgress
 from replace_etcd.models.phase import Phase
 from tests.lab.activities.recovery_steps import RecoverySteps
 from tests.support.product import NAMESPACE, product_in_lab

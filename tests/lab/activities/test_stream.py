@@ -7,9 +7,9 @@ from aiohttp import web
 from aiohttp.test_utils import RawTestServer
 from kubernetes.aio.client import Configuration
 
-from replace_etcd.cluster import AdminCluster, CommandResult, Sink
-from replace_etcd.errors import NotStarted, OutcomeUnknown
 from replace_etcd.kubernetes.client.admin_cluster import KubernetesCluster
+from replace_etcd.kubernetes.cluster import AdminCluster, CommandResult, Sink
+from replace_etcd.models.errors import NotStarted, OutcomeUnknown
 from tests.support.kubernetes.exec_node import node
 from tests.support.lab.scratch_namespace import ScratchNamespace
 

@@ -10,10 +10,10 @@ from temporalio.testing import ActivityEnvironment
 
 from activities.node import NodeActivities
 from activities.stateful_set import GuardActivities, StatefulSetActivities
-from replace_etcd.cluster import CONFIG_MAP, SERVICE, STATEFUL_SET, Patch
-from replace_etcd.errors import RecordGone
+from replace_etcd.kubernetes.cluster import CONFIG_MAP, SERVICE, STATEFUL_SET, Patch
 from replace_etcd.kubernetes.edits.stateful_set import flag_of
 from replace_etcd.kubernetes.objects import StatefulSet
+from replace_etcd.models.errors import RecordGone
 from replace_etcd.models.phase import Phase
 from replace_etcd.models.steps import StepInput
 from replace_etcd.models.variants import ON_DELETE

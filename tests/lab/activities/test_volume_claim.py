@@ -3,9 +3,9 @@
 import pytest
 
 from activities.dead_node import VolumeClaimActivities
-from replace_etcd.cluster import CLAIM, POD, VOLUME
-from replace_etcd.errors import NotYet, PreconditionFailed, VolumeTaken
+from replace_etcd.kubernetes.cluster import CLAIM, POD, VOLUME
 from replace_etcd.kubernetes.placement.storage import KEPT_FOR
+from replace_etcd.models.errors import NotYet, PreconditionFailed, VolumeTaken
 from replace_etcd.models.phase import Phase
 from replace_etcd.models.plan import Member
 from replace_etcd.models.steps import LeftInPlace, StepInput

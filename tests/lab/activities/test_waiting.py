@@ -6,9 +6,9 @@ import itertools
 import pytest
 
 from activities.etcd_members import EtcdMemberActivities
-from replace_etcd.cluster import NODE, Patch
-from replace_etcd.errors import NoProgress
 from replace_etcd.etcd.etcdctl import MemberStatus
+from replace_etcd.kubernetes.cluster import NODE, Patch
+from replace_etcd.models.errors import NoProgress
 from replace_etcd.models.phase import Phase
 from replace_etcd.models.plan import Member
 from replace_etcd.models.steps import NewMemberInput

@@ -15,8 +15,8 @@ from lab.kube_client import KubeClient
 from lab.pki import AdminPki
 from replace_etcd.kubernetes.client.admin_cluster import connect
 from replace_etcd.settings import Settings
+from replace_etcd.steps.toolbox import TemporalIdentity, Toolbox
 from replace_etcd.temporal.described_runs import TemporalRuns
-from replace_etcd.toolbox import TemporalIdentity, Toolbox
 from tests.support.clients import terminal as cli
 from tests.support.clients.api import Apis
 from tests.support.clients.terminal import until_polled

@@ -9,8 +9,8 @@ from aiohttp import web
 
 from activities.data_directory import DataDirectoryActivities
 from lab.client import LabClient
-from replace_etcd.cluster import POD
-from replace_etcd.errors import PreconditionFailed
+from replace_etcd.kubernetes.cluster import POD
+from replace_etcd.models.errors import PreconditionFailed
 from replace_etcd.models.phase import Phase
 from replace_etcd.models.result import Outcome
 from replace_etcd.models.steps import UtilityPodInput

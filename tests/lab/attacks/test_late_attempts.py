@@ -10,8 +10,8 @@ import pytest
 
 from activities.data_directory import DataDirectoryActivities
 from activities.etcd_members import EtcdMemberActivities
-from replace_etcd.cluster import POD, STATEFUL_SET
-from replace_etcd.errors import Invalid, LockLost, RecordGone
+from replace_etcd.kubernetes.cluster import POD, STATEFUL_SET
+from replace_etcd.models.errors import Invalid, LockLost, RecordGone
 from replace_etcd.models.result import Outcome
 from replace_etcd.models.steps import StepInput, UtilityPodInput
 from tests.lab.attacks.labs import simulated

@@ -4,7 +4,7 @@ from pathlib import Path
 
 import pytest
 
-from replace_etcd.cluster import NODE, PDB, POD
+from replace_etcd.kubernetes.cluster import NODE, PDB, POD
 from replace_etcd.models.phase import Phase
 from replace_etcd.models.result import Outcome
 from tests.lab.attacks.labs import simulated

@@ -8,8 +8,8 @@ from pathlib import Path
 import pytest
 
 from lab.models import LabReport
-from replace_etcd.cluster import CLAIM, CONFIG_MAP, NODE, PDB, POD
-from replace_etcd.cluster import NAMESPACE as NAMESPACES
+from replace_etcd.kubernetes.cluster import CLAIM, CONFIG_MAP, NODE, PDB, POD
+from replace_etcd.kubernetes.cluster import NAMESPACE as NAMESPACES
 from replace_etcd.models.phase import Phase
 from replace_etcd.models.result import Outcome
 from tests.lab.attacks.labs import simulated

@@ -10,7 +10,7 @@ import pytest
 from lab.fixture.names import node_of
 from lab.models import LabReport
 from lab.options import LabOptions
-from replace_etcd.cluster import STATEFUL_SET
+from replace_etcd.kubernetes.cluster import STATEFUL_SET
 from replace_etcd.models.phase import Phase
 from replace_etcd.models.result import Outcome, ReplacementResult
 from tests.lab.attacks.labs import simulated

@@ -12,7 +12,7 @@ import pytest
 from lab.binaries import control_plane_folder, etcd_assets
 from lab.fixture.names import DISRUPTION_BUDGET
 from lab.options import LabOptions
-from replace_etcd.cluster import CONFIG_MAP, NODE, PDB, POD
+from replace_etcd.kubernetes.cluster import CONFIG_MAP, NODE, PDB, POD
 from replace_etcd.models.phase import Phase
 from replace_etcd.models.result import ReplacementResult
 from tests.support.lab.by_hand import Kubectl

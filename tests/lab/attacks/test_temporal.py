@@ -6,7 +6,7 @@ from pathlib import Path
 import pytest
 from temporalio.service import RPCError
 
-from replace_etcd.cluster import POD
+from replace_etcd.kubernetes.cluster import POD
 from replace_etcd.models.result import Outcome, ReplacementResult
 from tests.lab.attacks.labs import simulated
 from tests.support.clients.binaries import beside_python

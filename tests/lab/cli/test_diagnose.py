@@ -7,8 +7,8 @@ import yaml
 
 from replace_etcd.cli.commands.diagnose import exit_code
 from replace_etcd.cli.render import diagnose as render
-from replace_etcd.errors import NotStarted
 from replace_etcd.kubernetes.client.admin_cluster import KubernetesCluster
+from replace_etcd.models.errors import NotStarted
 from replace_etcd.models.record import Record
 from replace_etcd.models.situation import Situation
 from replace_etcd.preflight.template import describe

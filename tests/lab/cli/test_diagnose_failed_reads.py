@@ -10,8 +10,8 @@ import pytest
 
 from replace_etcd.cli.commands.diagnose import exit_code
 from replace_etcd.cli.render.diagnose import print_diagnosed
-from replace_etcd.errors import ClusterError, ConnectionLost, NotSent, NotStarted, Unreachable
 from replace_etcd.models.diagnosed import State
+from replace_etcd.models.errors import ClusterError, ConnectionLost, NotSent, NotStarted, Unreachable
 from replace_etcd.models.etcd_diagnosis import Cure
 from replace_etcd.preflight.template import describe
 from replace_etcd.settings import Settings

@@ -28,20 +28,20 @@ from replace_etcd.cli import invocation
 from replace_etcd.cli.app import kubectl_app
 from replace_etcd.cli.exits import CliError
 from replace_etcd.cli.same_cluster import require
-from replace_etcd.cluster import NAMESPACE, STATEFUL_SET
-from replace_etcd.errors import Forbidden
 from replace_etcd.kubernetes.client.admin_cluster import Configuration, KubernetesCluster, connect
+from replace_etcd.kubernetes.cluster import NAMESPACE, STATEFUL_SET
 from replace_etcd.kubernetes.cluster_identity import identify_for_plan
 from replace_etcd.models.cluster_identity import ClusterIdentity
 from replace_etcd.models.discovery import DiscoveryResult
+from replace_etcd.models.errors import Forbidden
 from replace_etcd.models.recovery import RecoveryRequest
 from replace_etcd.models.request import ReplacementRequest
 from replace_etcd.models.steps import PreflightResult
 from replace_etcd.models.survey import SurveyRequest
 from replace_etcd.settings import Settings
+from replace_etcd.steps.toolbox import TemporalIdentity, Toolbox
 from replace_etcd.temporal import replacements
 from replace_etcd.temporal.task_queues import waits_of
-from replace_etcd.toolbox import TemporalIdentity, Toolbox
 from tests.support.clients.local_mode import person
 from tests.support.clients.terminal import until_polled
 from tests.support.doubles import stateful_sets

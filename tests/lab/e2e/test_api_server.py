@@ -17,7 +17,7 @@ import pytest
 
 from lab.client import LabClient
 from lab.options import LabOptions
-from replace_etcd.cluster import NODE
+from replace_etcd.kubernetes.cluster import NODE
 from tests.support.backends.lab import newer_etcd
 from tests.support.kubernetes.busy_api_server import too_busy_for
 from tests.support.product import (

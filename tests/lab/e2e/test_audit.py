@@ -10,7 +10,7 @@ from lab.options import LabOptions
 from replace_etcd.audit.page import replacement_page
 from replace_etcd.audit.store import AuditStore
 from replace_etcd.audit.views import ReplacementDetails, ReplacementView
-from replace_etcd.cluster import EVENT, PDB
+from replace_etcd.kubernetes.cluster import EVENT, PDB
 from replace_etcd.models.result import Outcome
 from tests.support.audit.own_audit import kept_audit, newest_summary
 from tests.support.product import NAMESPACE, WITHIN, as_before, product_in_lab, replaced, run_cli

@@ -20,13 +20,13 @@ from temporalio.worker import ActivityInboundInterceptor, ExecuteActivityInput, 
 from lab.binaries import control_plane_folder
 from lab.models import LabReport
 from lab.options import LabOptions
-from replace_etcd.cluster import CONFIG_MAP, AdminCluster, CommandResult
+from replace_etcd.kubernetes.cluster import CONFIG_MAP, AdminCluster, CommandResult
 from replace_etcd.models.phase import Phase
 from replace_etcd.models.record import BY_HAND, Record
 from replace_etcd.models.result import Outcome, ReplacementResult
 from replace_etcd.settings import Settings
+from replace_etcd.steps.toolbox import TemporalIdentity, Toolbox
 from replace_etcd.temporal import service
-from replace_etcd.toolbox import TemporalIdentity, Toolbox
 from tests.support.backends.lab import lab_backend
 from tests.support.product import (
     NAMESPACE,

@@ -6,7 +6,7 @@ import pytest
 
 from lab.fixture.shapes import CONFIG_MAP as OPTIONS
 from lab.options import LabOptions
-from replace_etcd.cluster import CONFIG_MAP, POD
+from replace_etcd.kubernetes.cluster import CONFIG_MAP, POD
 from replace_etcd.kubernetes.objects import Object
 from replace_etcd.kubernetes.shapes.config_maps import names_in
 from replace_etcd.models.result import Outcome

@@ -10,7 +10,7 @@ from lab.binaries import distributed_etcd_folder, etcd_assets
 from lab.fixture.names import REPLICAS, SECRET
 from lab.kube_client import KubeClient
 from lab.options import LabOptions
-from replace_etcd.errors import NotStarted
+from replace_etcd.models.errors import NotStarted
 from tests.support.activity_harness import activities_in_lab
 from tests.support.kubernetes.admission import deny
 from tests.support.kubernetes.other_objects import refused, said_of

@@ -15,12 +15,12 @@ from lab.binaries import distributed_etcd_folder, etcd_assets
 from lab.kube_client import KubeClient
 from lab.nodes.tasks import cancelled
 from lab.options import LabOptions
-from replace_etcd.errors import NoProgress
 from replace_etcd.etcd import joining, progress
 from replace_etcd.etcd.client_pod import ClientPod
 from replace_etcd.etcd.health import read_health
 from replace_etcd.etcd.survivors import Survivors
 from replace_etcd.kubernetes.shapes.etcdctl_access import documented_access
+from replace_etcd.models.errors import NoProgress
 from replace_etcd.models.phase import Phase
 from replace_etcd.observation.observe import observe, read_objects
 from replace_etcd.record.by_hand import instructions

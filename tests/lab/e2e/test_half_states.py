@@ -7,10 +7,10 @@ import pytest
 
 from lab.kube_client import KubeClient
 from lab.options import LabOptions
-from replace_etcd.cluster import POD, STATEFUL_SET
-from replace_etcd.errors import Conflict, Forbidden, Invalid
 from replace_etcd.etcd.etcdctl import etcdctl, parse_members
+from replace_etcd.kubernetes.cluster import POD, STATEFUL_SET
 from replace_etcd.kubernetes.shapes.etcdctl_access import documented_access
+from replace_etcd.models.errors import Conflict, Forbidden, Invalid
 from replace_etcd.models.phase import Phase
 from replace_etcd.models.result import Outcome
 from replace_etcd.settings import Settings

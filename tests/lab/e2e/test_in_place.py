@@ -8,7 +8,7 @@ import pytest
 
 from lab.fixture import facts_of
 from lab.options import LabOptions
-from replace_etcd.cluster import NODE, POD, STATEFUL_SET
+from replace_etcd.kubernetes.cluster import NODE, POD, STATEFUL_SET
 from replace_etcd.kubernetes.edits.held_pod import has_finalizer
 from replace_etcd.kubernetes.edits.patches import added
 from tests.support.clients.local_mode import person

@@ -14,7 +14,7 @@ from temporalio.service import RPCError, RPCStatusCode
 
 from lab.options import LabOptions
 from lab.temporal_server import running_temporal
-from replace_etcd.cluster import CONFIG_MAP, NODE
+from replace_etcd.kubernetes.cluster import CONFIG_MAP, NODE
 from replace_etcd.models.janitor import JanitorAction, Restored, RestoreResult
 from replace_etcd.models.record import Record
 from replace_etcd.models.result import Outcome, ReplacementResult

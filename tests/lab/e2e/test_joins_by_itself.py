@@ -10,8 +10,8 @@ from lab import fixture
 from lab.fixture.hosted import hosted
 from lab.kube_client import KubeClient
 from lab.options import LabOptions
-from replace_etcd.cluster import POD
 from replace_etcd.etcd.etcdctl import LOG_IN
+from replace_etcd.kubernetes.cluster import POD
 from replace_etcd.models.result import Outcome
 from tests.support.lab.remote_exec import execute
 from tests.support.product import NAMESPACE, WITHIN, as_before, nothing_lost, product_in_lab, replaced

@@ -7,7 +7,7 @@ import pytest
 
 from lab.fixture.names import NAMESPACE, REPLICAS, STATEFUL_SET
 from lab.options import LabOptions
-from replace_etcd.cluster import CONFIG_MAP
+from replace_etcd.kubernetes.cluster import CONFIG_MAP
 from replace_etcd.models.record import BY_HAND
 from tests.support.audit.own_audit import kept_audit, newest_summary
 from tests.support.product import SETTINGS, product_in_lab

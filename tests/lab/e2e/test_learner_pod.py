@@ -8,11 +8,11 @@ import pytest
 
 from lab.fixture.names import CONTAINER as ETCD
 from lab.options import LabOptions
-from replace_etcd.cluster import POD
-from replace_etcd.errors import Invalid
+from replace_etcd.kubernetes.cluster import POD
 from replace_etcd.kubernetes.edits.patches import added
 from replace_etcd.kubernetes.pods.utility_pod import CONTAINER
 from replace_etcd.kubernetes.pods.wipe import Mode, wipe_command
+from replace_etcd.models.errors import Invalid
 from replace_etcd.models.steps import UtilityPodInput
 from tests.support.backends.lab import proxied_lab_backend
 from tests.support.faults.proxy import Held, Rule, on

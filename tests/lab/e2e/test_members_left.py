@@ -8,7 +8,7 @@ import pytest
 from lab.binaries import etcd_assets
 from lab.options import LabOptions
 from replace_etcd.cli.exits import Exit
-from replace_etcd.cluster import POD, STATEFUL_SET
+from replace_etcd.kubernetes.cluster import POD, STATEFUL_SET
 from replace_etcd.kubernetes.edits.patches import added
 from replace_etcd.models.result import ReplacementResult
 from replace_etcd.temporal.any_id import describe

@@ -10,7 +10,7 @@ from lab.fixture.names import claim_of, volume_of
 from lab.fixture.user_cluster import spare_volume
 from lab.options import LabOptions
 from replace_etcd.cli.commands.lab import ROOM_ELSEWHERE
-from replace_etcd.cluster import CLAIM, NODE, POD, VOLUME
+from replace_etcd.kubernetes.cluster import CLAIM, NODE, POD, VOLUME
 from replace_etcd.kubernetes.edits.patches import added
 from replace_etcd.kubernetes.placement.storage import KEPT_FOR
 from replace_etcd.models.plan import NOTHING_TO_REPLACE

@@ -4,7 +4,7 @@ import asyncio
 
 import pytest
 
-from replace_etcd.cluster import POD
+from replace_etcd.kubernetes.cluster import POD
 from replace_etcd.models.phase import Phase
 from tests.support.backends.lab import newer_etcd
 from tests.support.faults.proxy import Held, Rule, on

@@ -12,7 +12,7 @@ from lab.fixture.names import claim_of, volume_of
 from lab.models import LabStatus
 from lab.options import LabOptions
 from replace_etcd.cli.commands.lab import ROOM_ELSEWHERE
-from replace_etcd.cluster import CLAIM, POD, STATEFUL_SET, VOLUME
+from replace_etcd.kubernetes.cluster import CLAIM, POD, STATEFUL_SET, VOLUME
 from replace_etcd.kubernetes.placement.storage import KEPT_FOR
 from replace_etcd.models.result import ReplacementResult
 from replace_etcd.observation.permissions import Right

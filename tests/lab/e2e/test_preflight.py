@@ -5,7 +5,7 @@ from pathlib import Path
 import pytest
 
 from lab.options import LabOptions
-from replace_etcd.cluster import NODE, PDB, POD, STATEFUL_SET
+from replace_etcd.kubernetes.cluster import NODE, PDB, POD, STATEFUL_SET
 from replace_etcd.models.plan import Verdict
 from replace_etcd.models.result import Outcome, ReplacementResult
 from tests.support.product import NAMESPACE, ProductHarness, product_in_lab

@@ -15,7 +15,7 @@ from temporalio.client import WorkflowFailureError
 
 from lab.fixture.names import OTHER_NAMESPACE
 from lab.fixture.shapes import CONFIG_MAP as OPTIONS
-from replace_etcd.cluster import CONFIG_MAP
+from replace_etcd.kubernetes.cluster import CONFIG_MAP
 from replace_etcd.kubernetes.shapes.flag_in_config_map import COPY_OF, copy_name
 from replace_etcd.models.plan import Check, Plan, Verdict
 from replace_etcd.models.result import Outcome

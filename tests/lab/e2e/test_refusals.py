@@ -11,7 +11,7 @@ import pytest
 from lab.fixture.names import NODES, OTHER_NAMESPACE, OWNER_NAMESPACE
 from lab.fixture.neighbours import OWNER_RESOURCE
 from lab.options import LabOptions
-from replace_etcd.errors import PreconditionFailed
+from replace_etcd.models.errors import PreconditionFailed
 from replace_etcd.models.plan import Verdict
 from replace_etcd.preflight.recheck import Moment, recheck_before_change
 from tests.support.activity_harness import ActivityHarness, activities_in_lab

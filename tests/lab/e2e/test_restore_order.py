@@ -19,8 +19,8 @@ from lab.client import LabClient
 from lab.fixture.names import SECRET
 from lab.options import LabOptions
 from lab.runner import running_lab
-from replace_etcd.cluster import STATEFUL_SET
 from replace_etcd.kubernetes.client.admin_cluster import connect
+from replace_etcd.kubernetes.cluster import STATEFUL_SET
 from tests.support.lab.kubectl import Kubectl, KubectlError
 from tests.support.product import NAMESPACE
 from tests.support.recoveries.restore_script import IMAGE, SCRIPT, saved_from, typed

@@ -26,10 +26,16 @@ from activities.utility_pod import UtilityPodActivities
 from lab.binaries import etcd_folder
 from lab.client import LabClient
 from lab.options import LabOptions
-from replace_etcd.cluster import CONFIG_MAP, CommandResult
-from replace_etcd.errors import LockLost, OutcomeUnknown, PreconditionFailed, SnapshotDamaged, SnapshotRefused
 from replace_etcd.kubernetes.client.admin_cluster import KubernetesCluster, connect
+from replace_etcd.kubernetes.cluster import CONFIG_MAP, CommandResult
 from replace_etcd.kubernetes.pods.utility_pod import CONTAINER
+from replace_etcd.models.errors import (
+    LockLost,
+    OutcomeUnknown,
+    PreconditionFailed,
+    SnapshotDamaged,
+    SnapshotRefused,
+)
 from replace_etcd.models.record import Record
 from replace_etcd.models.request import ReplacementRequest
 from replace_etcd.models.result import Snapshot
@@ -37,7 +43,7 @@ from replace_etcd.models.steps import SnapshotInput, SnapshotTaken, StepInput
 from replace_etcd.settings import Settings
 from replace_etcd.snapshot import transfer
 from replace_etcd.snapshot.in_pod import LIMITED
-from replace_etcd.toolbox import Toolbox
+from replace_etcd.steps.toolbox import Toolbox
 from tests.support.activity_harness import IDENTITY, ActivityHarness
 from tests.support.backends.kept_lab import KEEPER
 from tests.support.product import NAMESPACE

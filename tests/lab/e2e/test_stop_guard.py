@@ -12,7 +12,7 @@ from lab.fixture.names import REPLICAS, disk_of, node_of
 from lab.fixture.user_cluster import spare_volume
 from lab.options import LabOptions
 from replace_etcd.cli.exits import Exit
-from replace_etcd.cluster import POD, VOLUME
+from replace_etcd.kubernetes.cluster import POD, VOLUME
 from replace_etcd.kubernetes.pods.utility_pod import CONTAINER, DATA
 from replace_etcd.settings import PUBLIC_UTILITY_IMAGE
 from tests.support.faults.proxy import Held, Rule, on

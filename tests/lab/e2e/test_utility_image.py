@@ -4,7 +4,7 @@ import pytest
 
 from lab.fixture import facts_of
 from lab.options import LabOptions
-from replace_etcd.cluster import POD
+from replace_etcd.kubernetes.cluster import POD
 from replace_etcd.kubernetes.pods import trial_pod
 from replace_etcd.preflight.pods.utility_image import IMAGE
 from replace_etcd.settings import PUBLIC_UTILITY_IMAGE, Settings

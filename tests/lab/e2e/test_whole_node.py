@@ -11,8 +11,8 @@ from temporalio.client import WorkflowFailureError, WorkflowHandle
 from lab.options import LabOptions
 from replace_etcd.cli.commands.lab import ROOM_ELSEWHERE, break_lab
 from replace_etcd.cli.exits import Exit
-from replace_etcd.cluster import NODE as NODES
-from replace_etcd.cluster import POD, STATEFUL_SET
+from replace_etcd.kubernetes.cluster import NODE as NODES
+from replace_etcd.kubernetes.cluster import POD, STATEFUL_SET
 from replace_etcd.models.failed_replicas import FailedReplicasResult
 from replace_etcd.models.result import Progress
 from replace_etcd.models.survey import WORKFLOW_TYPE, Survey

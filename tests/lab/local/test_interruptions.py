@@ -9,7 +9,7 @@ import pytest
 
 from lab.options import LabOptions
 from replace_etcd.cli.exits import Exit
-from replace_etcd.cluster import CONFIG_MAP
+from replace_etcd.kubernetes.cluster import CONFIG_MAP
 from tests.support.backends.lab import proxied_lab_backend
 from tests.support.clients.local_mode import hold, person
 from tests.support.product import FAILED, NAMESPACE, SETTINGS, SURVIVORS, as_before, nothing_lost

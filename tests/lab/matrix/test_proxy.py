@@ -12,8 +12,15 @@ import pytest
 from lab.control_plane import ControlPlane
 from lab.kubeconfig import read_kubeconfig
 from lab.pki import AdminPki
-from replace_etcd.cluster import CONFIG_MAP, AdminCluster
-from replace_etcd.errors import ClusterError, Conflict, Forbidden, NotStarted, OutcomeUnknown, Unreachable
+from replace_etcd.kubernetes.cluster import CONFIG_MAP, AdminCluster
+from replace_etcd.models.errors import (
+    ClusterError,
+    Conflict,
+    Forbidden,
+    NotStarted,
+    OutcomeUnknown,
+    Unreachable,
+)
 from tests.support.faults.proxy import (
     Act,
     Held,

@@ -6,7 +6,7 @@ from contextlib import AsyncExitStack, suppress
 from dataclasses import fields, replace
 from unittest.mock import patch
 
-from replace_etcd.errors import NotYet, PreconditionFailed
+from replace_etcd.models.errors import NotYet, PreconditionFailed
 from replace_etcd.models.plan import Verdict
 from replace_etcd.models.recovery import RecoveryRequest
 from replace_etcd.recovery.restore import ranking

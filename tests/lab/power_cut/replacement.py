@@ -3,10 +3,10 @@
 import asyncio
 from subprocess import PIPE
 
-from replace_etcd.cluster import CommandResult
 from replace_etcd.etcd.etcdctl import ENDPOINT_STATUS, parse_status
 from replace_etcd.etcd.histories import compare
 from replace_etcd.etcd.running_member import RunningMember
+from replace_etcd.kubernetes.cluster import CommandResult
 from replace_etcd.recovery.restore import only_copy
 from replace_etcd.recovery.restore.witness import VolumeWitness
 from tests.support.etcd.volume_directories import member_volumes

@@ -2,8 +2,8 @@
 
 import pytest
 
-from replace_etcd.errors import CommandFailed
 from replace_etcd.etcd import running_member
+from replace_etcd.models.errors import CommandFailed
 from replace_etcd.recovery.restore import witness
 from replace_etcd.recovery.volumes.volume import MemberVolume
 from tests.lab.power_cut import people

@@ -9,13 +9,13 @@ from types import SimpleNamespace
 import pytest
 
 from lab.binaries import etcd_assets
-from replace_etcd.cluster import CommandResult
 from replace_etcd.etcd.client import EtcdClient
 from replace_etcd.etcd.health import read_statuses
 from replace_etcd.etcd.keyspace import compare_data
+from replace_etcd.kubernetes.cluster import CommandResult
 from replace_etcd.models import large_database
 from replace_etcd.settings import Settings
-from replace_etcd.toolbox import Toolbox
+from replace_etcd.steps.toolbox import Toolbox
 from tests.lab.power_cut.cluster import cluster_of, encoded, put, run
 from tests.support.waiting import until
 

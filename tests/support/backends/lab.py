@@ -12,8 +12,8 @@ from lab.client import LabClient
 from lab.kube_client import KubeClient
 from lab.kubeconfig import read_kubeconfig
 from lab.options import LabOptions
-from replace_etcd.cluster import AdminCluster
 from replace_etcd.kubernetes.client.admin_cluster import connect
+from replace_etcd.kubernetes.cluster import AdminCluster
 from tests.support.backends import Backend, proxy_kubeconfig
 from tests.support.backends.kept_lab import KEEPER
 from tests.support.faults.proxy import Proxy

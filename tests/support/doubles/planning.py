@@ -3,12 +3,12 @@
 from dataclasses import dataclass, replace
 from datetime import UTC, datetime
 
-from replace_etcd.cluster import CommandResult
-from replace_etcd.errors import Conflict, NotYet
+from replace_etcd.kubernetes.cluster import CommandResult
 from replace_etcd.kubernetes.objects import Claim, Node, PersistentVolume
 from replace_etcd.kubernetes.pods.new_pod import new_pod
 from replace_etcd.kubernetes.shapes.etcdctl_access import documented_access
 from replace_etcd.kubernetes.shapes.pod_template import nothing_to_edit
+from replace_etcd.models.errors import Conflict, NotYet
 from replace_etcd.models.etcd_diagnosis import Cure, EtcdDiagnosis, MemberDiagnosis
 from replace_etcd.models.plan import Member, Resume, Verdict
 from replace_etcd.models.request import ReplacementRequest

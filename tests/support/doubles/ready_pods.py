@@ -5,12 +5,12 @@ from __future__ import annotations
 from collections.abc import Callable
 from typing import Any, cast
 
-from replace_etcd.cluster import CONFIG_MAP, NODE, AdminCluster, CommandResult, Kind, Object
-from replace_etcd.errors import Conflict, NotYet
 from replace_etcd.etcd.client import EtcdClient
+from replace_etcd.kubernetes.cluster import CONFIG_MAP, NODE, AdminCluster, CommandResult, Kind, Object
+from replace_etcd.models.errors import Conflict, NotYet
 from replace_etcd.models.target import ReplacementTarget
 from replace_etcd.settings import Settings
-from replace_etcd.toolbox import Toolbox
+from replace_etcd.steps.toolbox import Toolbox
 from tests.support.scripted.script import TARGET
 
 OF_ROOT = TARGET.model_copy(

@@ -2,7 +2,7 @@
 
 from __future__ import annotations
 
-from replace_etcd.cluster import CLAIM, NODE, POD, STATEFUL_SET, Object
+from replace_etcd.kubernetes.cluster import CLAIM, NODE, POD, STATEFUL_SET, Object
 from replace_etcd.models.flag import FlagPlace
 from replace_etcd.models.target import Survivor
 from tests.support.etcd.scripted_etcd import NAMES, ScriptedEtcd

@@ -3,8 +3,8 @@
 from collections.abc import Callable
 from typing import Any
 
-from replace_etcd.cluster import CONFIG_MAP, Kind, Object
-from replace_etcd.errors import NotYet
+from replace_etcd.kubernetes.cluster import CONFIG_MAP, Kind, Object
+from replace_etcd.models.errors import NotYet
 from replace_etcd.settings import Settings
 from tests.support.etcd.scripted_etcd import ScriptedEtcd
 

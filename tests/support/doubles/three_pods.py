@@ -2,12 +2,12 @@
 
 from typing import Any
 
-from replace_etcd.cluster import NODE, POD, CommandResult, Kind, Patch
-from replace_etcd.cluster import STATEFUL_SET as STATEFUL_SETS
-from replace_etcd.errors import (
+from replace_etcd.kubernetes.cluster import NODE, POD, CommandResult, Kind, Patch
+from replace_etcd.kubernetes.cluster import STATEFUL_SET as STATEFUL_SETS
+from replace_etcd.kubernetes.objects import Object, Pod, StatefulSet
+from replace_etcd.models.errors import (
     ReplacementError,
 )
-from replace_etcd.kubernetes.objects import Object, Pod, StatefulSet
 from tests.support.doubles.recheck import TARGET
 from tests.support.etcd.scripted_etcd import NAMES, ScriptedEtcd
 

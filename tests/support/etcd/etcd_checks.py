@@ -19,7 +19,7 @@ from replace_etcd.preflight.stages.members import IdentifiedEtcd, Unidentified, 
 from replace_etcd.preflight.stages.objects import ExaminedObjects
 from replace_etcd.preflight.stages.survivors import AskedSurvivors, Silence, ask_survivors, confirm_silence
 from replace_etcd.runtime.gather import gather
-from replace_etcd.step import step
+from replace_etcd.steps.step import step
 from tests.support.etcd.scripted_etcd import NAMES, ScriptedEtcd
 
 NO_WAITS = WaitLimits(answer=5, slow_answer=10, pause=0)

@@ -17,9 +17,9 @@ from pathlib import Path
 import trustme
 
 from lab.processes import die_with_parent
-from replace_etcd.cluster import CommandResult
-from replace_etcd.errors import NotStarted
 from replace_etcd.etcd.etcdctl import MemberStatus, parse_members, parse_status
+from replace_etcd.kubernetes.cluster import CommandResult
+from replace_etcd.models.errors import NotStarted
 from replace_etcd.models.target import ReplacementTarget, Survivor
 from tests.support.doubles.starting_pods import StartingPods
 from tests.support.etcd.scripted_etcd import NAMES

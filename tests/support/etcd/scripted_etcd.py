@@ -10,13 +10,13 @@ from typing import Any, cast
 
 import trustme
 
-from replace_etcd.cluster import AdminCluster, CommandResult, Kind, Object
-from replace_etcd.errors import OutcomeUnknown
 from replace_etcd.etcd.etcdctl import MemberStatus
+from replace_etcd.kubernetes.cluster import AdminCluster, CommandResult, Kind, Object
+from replace_etcd.models.errors import OutcomeUnknown
 from replace_etcd.models.record import Record
 from replace_etcd.settings import Settings
+from replace_etcd.steps.toolbox import TemporalIdentity, Toolbox
 from replace_etcd.temporal.runs import Chain, UnrecordedEnd
-from replace_etcd.toolbox import TemporalIdentity, Toolbox
 
 NAMES = ("kube-etcd-0", "kube-etcd-1", "kube-etcd-2")
 SILENT = CommandResult("", "context deadline exceeded", 1)

@@ -8,10 +8,10 @@ from contextlib import suppress
 from pathlib import Path
 from types import SimpleNamespace
 
-from replace_etcd.cluster import CommandResult
-from replace_etcd.errors import NotStarted
+from replace_etcd.kubernetes.cluster import CommandResult
 from replace_etcd.kubernetes.pods.utility_pod import DATA, SCRATCH
 from replace_etcd.models.data_volume import ClaimedVolume
+from replace_etcd.models.errors import NotStarted
 from replace_etcd.models.recovery import RecoveryMember, RecoveryTarget
 from replace_etcd.recovery.volumes.volume import MemberVolume
 from replace_etcd.settings import Settings

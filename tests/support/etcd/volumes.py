@@ -8,7 +8,7 @@ from collections.abc import Iterator
 from contextlib import contextmanager
 from pathlib import Path
 
-from replace_etcd.cluster import CommandResult
+from replace_etcd.kubernetes.cluster import CommandResult
 from replace_etcd.kubernetes.pods.utility_pod import DATA
 from replace_etcd.kubernetes.pods.wipe import Mode, wipe_command
 from replace_etcd.models.target import ReplacementTarget

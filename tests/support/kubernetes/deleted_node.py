@@ -2,7 +2,7 @@
 
 from __future__ import annotations
 
-from replace_etcd.cluster import NODE, POD, AdminCluster
+from replace_etcd.kubernetes.cluster import NODE, POD, AdminCluster
 
 
 async def delete_node(cluster: AdminCluster, name: str) -> None:

@@ -4,10 +4,10 @@ from __future__ import annotations
 
 from contextlib import suppress
 
-from replace_etcd.cluster import CONFIG_MAP, NAMESPACE, NODE
-from replace_etcd.errors import Conflict
+from replace_etcd.kubernetes.cluster import CONFIG_MAP, NAMESPACE, NODE
 from replace_etcd.kubernetes.edits.cordon import NODE_LOCK
 from replace_etcd.kubernetes.objects import Object
+from replace_etcd.models.errors import Conflict
 from replace_etcd.models.record import Record
 from tests.support.activity_harness import SETTINGS, ActivityHarness
 

@@ -5,12 +5,12 @@ import secrets
 from contextlib import suppress
 
 from lab.client import LabError
-from replace_etcd.cluster import STATEFUL_SET
-from replace_etcd.errors import ReplacementError
 from replace_etcd.etcd.command_results import PASSWORD_REJECTED
 from replace_etcd.etcd.etcdctl import LOG_IN
+from replace_etcd.kubernetes.cluster import STATEFUL_SET
 from replace_etcd.kubernetes.edits.patches import added
 from replace_etcd.kubernetes.objects import Pod
+from replace_etcd.models.errors import ReplacementError
 from tests.support.product import NAMESPACE
 from tests.support.recoveries.recovery import workloads, write
 from tests.support.waiting import until

@@ -2,7 +2,7 @@
 
 from __future__ import annotations
 
-from replace_etcd.cluster import CONFIG_MAP, NODE, POD
+from replace_etcd.kubernetes.cluster import CONFIG_MAP, NODE, POD
 from tests.support.product import NAMESPACE, ProductHarness
 
 BLOCKING = {

@@ -9,11 +9,11 @@ from typing import Any
 
 from lab.fixture.names import OTHER_NAMESPACE, REPLICAS
 from lab.fixture.user_cluster import disruption_budget, service
-from replace_etcd.cluster import CLAIM, PDB, POD, SECRET, STATEFUL_SET, VOLUME, AdminCluster, Kind
-from replace_etcd.errors import NotStarted, OutcomeUnknown
 from replace_etcd.etcd.etcdctl import etcdctl, parse_members
+from replace_etcd.kubernetes.cluster import CLAIM, PDB, POD, SECRET, STATEFUL_SET, VOLUME, AdminCluster, Kind
 from replace_etcd.kubernetes.objects import Object
 from replace_etcd.kubernetes.shapes.etcdctl_access import documented_access
+from replace_etcd.models.errors import NotStarted, OutcomeUnknown
 from replace_etcd.settings import Settings
 from tests.support.kubernetes.readiness import is_ready
 

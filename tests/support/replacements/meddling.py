@@ -14,7 +14,7 @@ from lab.binaries import default_control_plane, etcd_assets
 from lab.fixture.shapes import CONFIG_MAP as OPTIONS
 from lab.models import LabReport
 from lab.options import LabOptions
-from replace_etcd.cluster import CONFIG_MAP, NODE, PDB, POD, STATEFUL_SET, Patch
+from replace_etcd.kubernetes.cluster import CONFIG_MAP, NODE, PDB, POD, STATEFUL_SET, Patch
 from replace_etcd.kubernetes.objects import Object
 from replace_etcd.kubernetes.shapes.config_maps import names_in
 from replace_etcd.models.record import Record

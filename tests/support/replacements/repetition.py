@@ -12,9 +12,9 @@ from temporalio.contrib.pydantic import pydantic_data_converter
 from temporalio.exceptions import ApplicationError
 from temporalio.worker import ActivityInboundInterceptor, Interceptor
 
-from replace_etcd.errors import ClusterError
 from replace_etcd.kubernetes.client.admin_cluster import connect
 from replace_etcd.kubernetes.pods.wipe import DELETE_OLD_DATA
+from replace_etcd.models.errors import ClusterError
 from replace_etcd.temporal import service
 from tests.support.faults.lease import short_lease
 from worker import working

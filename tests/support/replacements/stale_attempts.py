@@ -8,7 +8,7 @@ from dataclasses import dataclass
 
 from aiohttp import web
 
-from replace_etcd.cluster import POD, CommandResult
+from replace_etcd.kubernetes.cluster import POD, CommandResult
 from replace_etcd.kubernetes.pods.utility_pod import CONTAINER, has_started, utility_pod
 from replace_etcd.kubernetes.pods.wipe import WIPE
 from replace_etcd.models.steps import UtilityPodInput

@@ -16,7 +16,7 @@ from temporalio.worker import UnsandboxedWorkflowRunner
 
 from lab.control_plane.serving import LOOPBACK, reserve_port
 from lab.temporal_server import TemporalServer
-from replace_etcd.errors import ReplacementError
+from replace_etcd.models.errors import ReplacementError
 from replace_etcd.models.steps import MembersSeen, StepResult
 from replace_etcd.models.survey import Health, Replacement, SurveyedEtcd, SurveyedMember, SurveyResult
 from replace_etcd.monitoring import collector

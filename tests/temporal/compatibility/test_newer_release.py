@@ -19,10 +19,10 @@ from typer.testing import CliRunner
 from activities.runs import ReplacementRunActivities
 from replace_etcd.audit.store import AuditStore
 from replace_etcd.cli import app
-from replace_etcd.errors import UnknownRecord
 from replace_etcd.models.audit import AuditEvent
 from replace_etcd.models.discovery import Discovery
 from replace_etcd.models.doctor import DoctorReport
+from replace_etcd.models.errors import UnknownRecord
 from replace_etcd.models.failed_replicas import FailedReplicasResult
 from replace_etcd.models.janitor import RestoreResult
 from replace_etcd.models.phase import Phase

@@ -25,14 +25,14 @@ from activities.pod_disruption_budget import PodDisruptionBudgetActivities as Bu
 from activities.preflight import PreflightActivities
 from activities.stateful_set import GuardActivities as Guard
 from replace_etcd import compat
-from replace_etcd.errors import MoreToPutBack
 from replace_etcd.local.server import Server, server_of
+from replace_etcd.models.errors import MoreToPutBack
 from replace_etcd.models.failed_replicas import ApprovedPlan, digest
 from replace_etcd.models.phase import Phase
 from replace_etcd.models.plan import Check, Pins, Verdict
 from replace_etcd.models.request import Approval, Limits, ReplacementRequest, Word
 from replace_etcd.runtime.aliases import _accept_old_keywords
-from replace_etcd.step import StepOptions, step
+from replace_etcd.steps.step import StepOptions, step
 from replace_etcd.temporal.task_queues import waits_of
 from tests.support.scripted.script import BACKUP, PLAN, TARGET
 from tests.support.scripted_worker import script, scripted

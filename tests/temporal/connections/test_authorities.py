@@ -17,10 +17,10 @@ from cryptography.hazmat.primitives import hashes, serialization
 from cryptography.hazmat.primitives.asymmetric import ec
 
 from replace_etcd.audit.receivers import Receiver, Receivers
-from replace_etcd.errors import Unreachable
 from replace_etcd.kubernetes.client.admin_cluster import ConfigException, connect
 from replace_etcd.kubernetes.client.kubeconfig import KubeconfigEntry
 from replace_etcd.kubernetes.client.oidc import OidcTokens
+from replace_etcd.models.errors import Unreachable
 from replace_etcd.monitoring.traces import sending_traces
 
 HOST = "127.0.0.1"

@@ -17,10 +17,10 @@ from aiohttp import web
 from aiohttp.test_utils import RawTestServer
 from kubernetes.aio.config import incluster_config
 
-from replace_etcd.errors import NotStarted, OutcomeUnknown, Unauthenticated, Unreachable
 from replace_etcd.kubernetes.client import credentials
 from replace_etcd.kubernetes.client.admin_cluster import ConfigException, connect
 from replace_etcd.kubernetes.client.kubeconfig import read_kubeconfig
+from replace_etcd.models.errors import NotStarted, OutcomeUnknown, Unauthenticated, Unreachable
 
 NAME = "kube.proxy.example"  # in the certificate only
 PLUGIN = """#!/bin/sh

@@ -10,8 +10,8 @@ from aiohttp import web
 from aiohttp.test_utils import RawTestServer
 from kubernetes.aio.client import Configuration
 
-from replace_etcd.errors import NotStarted, OutcomeUnknown, Unreachable
 from replace_etcd.kubernetes.client.admin_cluster import KubernetesCluster
+from replace_etcd.models.errors import NotStarted, OutcomeUnknown, Unreachable
 from replace_etcd.runtime.sessions import proxy_for
 from tests.support.network.addresses import refused_address
 

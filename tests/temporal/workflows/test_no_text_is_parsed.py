@@ -17,10 +17,10 @@ from replace_etcd.cli.render.audit import print_details
 from replace_etcd.cli.render.etcd_clusters import print_survey
 from replace_etcd.cli.render.progress import Narrator, ProgressView
 from replace_etcd.cli.render.replacements import print_ending, print_failed_replicas, print_steps
-from replace_etcd.errors import NoProgress, PreconditionFailed
 from replace_etcd.models import stored_failures, stored_news, stored_texts
 from replace_etcd.models.commands import Kubectl, ours
 from replace_etcd.models.discovery import HostedEtcd
+from replace_etcd.models.errors import NoProgress, PreconditionFailed
 from replace_etcd.models.etcd_diagnosis import ActionKind, Cure, EtcdDiagnosis, NextAction
 from replace_etcd.models.failed_replicas import FailedReplicasResult
 from replace_etcd.models.failure import Failure
@@ -30,7 +30,7 @@ from replace_etcd.models.request import ReplacementRequest
 from replace_etcd.models.steps import LeftInPlace, PreflightResult, StepResult
 from replace_etcd.models.survey import Survey
 from replace_etcd.runs import web_ui
-from replace_etcd.step import report_progress, step
+from replace_etcd.steps.step import report_progress, step
 from replace_etcd.survey.conclusions import forecast_replacement
 from replace_etcd.temporal import replacements
 from tests.support.scripted.holds import asked, guarded

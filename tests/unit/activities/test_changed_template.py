@@ -7,10 +7,10 @@ from unittest.mock import AsyncMock, Mock
 import pytest
 
 from activities import recovery_departed, recovery_held_back, recovery_workloads
-from replace_etcd.cluster import CONFIG_MAP, POD
-from replace_etcd.errors import CannotStart, PreconditionFailed
+from replace_etcd.kubernetes.cluster import CONFIG_MAP, POD
 from replace_etcd.membership import stop_guard
 from replace_etcd.membership.stop_rules import Stop
+from replace_etcd.models.errors import CannotStart, PreconditionFailed
 from replace_etcd.models.phase import Phase
 from replace_etcd.models.planned_template import PlannedTemplate
 from replace_etcd.models.repair import Repair

@@ -12,9 +12,9 @@ from temporalio.testing import ActivityEnvironment
 
 from activities import discovery
 from activities.discovery import DiscoveryActivities
-from replace_etcd.errors import Forbidden
 from replace_etcd.kubernetes.objects import Object, StatefulSet
 from replace_etcd.models.discovery import DiscoveryRequest, DiscoveryResult
+from replace_etcd.models.errors import Forbidden
 from replace_etcd.settings import Settings
 from tests.support.doubles import stateful_sets
 

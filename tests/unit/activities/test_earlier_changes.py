@@ -4,8 +4,8 @@ import pytest
 from temporalio.testing import ActivityEnvironment
 
 from activities.etcd_members import EtcdMemberActivities
-from replace_etcd.cluster import Object
 from replace_etcd.etcd import removal
+from replace_etcd.kubernetes.cluster import Object
 from replace_etcd.models.phase import Phase
 from replace_etcd.models.steps import EarlierChanges, Fence, StepInput
 from replace_etcd.models.target import Survivor

@@ -13,14 +13,14 @@ from temporalio.testing import ActivityEnvironment
 
 from activities import etcd_health as survey
 from activities.etcd_health import SurveyActivities
-from replace_etcd.cluster import CLAIM, NODE, POD, VOLUME, CommandResult, Kind
-from replace_etcd.errors import Forbidden, OutcomeUnknown, Unreachable
 from replace_etcd.kubernetes.client.admin_cluster import Configuration, KubernetesCluster
+from replace_etcd.kubernetes.cluster import CLAIM, NODE, POD, VOLUME, CommandResult, Kind
 from replace_etcd.kubernetes.objects import Object, Pod
+from replace_etcd.models.errors import Forbidden, OutcomeUnknown, Unreachable
 from replace_etcd.models.survey import Health, Replacement, SurveyRequest, SurveyResult
 from replace_etcd.settings import Settings
+from replace_etcd.steps.toolbox import TemporalIdentity, Toolbox
 from replace_etcd.survey import many_etcds
-from replace_etcd.toolbox import TemporalIdentity, Toolbox
 from tests.support.activity_harness import ScriptedRuns
 from tests.support.doubles.stateful_sets import FLAGS, KUBECEPTION, POD_NAME, stateful_set
 

@@ -13,12 +13,12 @@ from temporalio.testing import ActivityEnvironment
 
 from activities import node
 from activities.node import NodeActivities
-from replace_etcd.cluster import PDB, POD, Eviction
-from replace_etcd.errors import ClusterError, Conflict, PreconditionFailed, Recovered
 from replace_etcd.etcd import survivors
 from replace_etcd.etcd.failure_watch import recorded_seconds, seen_just_now, still_to_watch
 from replace_etcd.etcd.survivors import pause_before_next_probe
+from replace_etcd.kubernetes.cluster import PDB, POD, Eviction
 from replace_etcd.kubernetes.objects import Pod
+from replace_etcd.models.errors import ClusterError, Conflict, PreconditionFailed, Recovered
 from replace_etcd.models.phase import Phase
 from replace_etcd.models.steps import EvictionInput, Fence, WatchInput
 from tests.support.doubles.recheck import TARGET, still

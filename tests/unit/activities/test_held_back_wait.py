@@ -6,8 +6,8 @@ from unittest.mock import AsyncMock, Mock
 import pytest
 
 from activities import recovery_held_back
-from replace_etcd.errors import CannotStart
 from replace_etcd.membership import refusals
+from replace_etcd.models.errors import CannotStart
 from tests.unit.membership.cluster import PODS, Cluster, target_with
 
 

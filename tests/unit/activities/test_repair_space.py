@@ -8,11 +8,11 @@ from unittest.mock import AsyncMock, Mock
 import pytest
 
 from activities import repair_space
-from replace_etcd.cluster import POD, STATEFUL_SET, CommandResult
 from replace_etcd.diagnosis.next_action import assess
-from replace_etcd.errors import NotYet, PreconditionFailed
+from replace_etcd.kubernetes.cluster import POD, STATEFUL_SET, CommandResult
 from replace_etcd.membership import restart, stop_guard
 from replace_etcd.models.data_volume import ClaimedVolume, EmptyDir
+from replace_etcd.models.errors import NotYet, PreconditionFailed
 from replace_etcd.models.recovery import RecoveryMember, RecoveryRequest, RecoveryTarget
 from replace_etcd.models.repair import Edit, Repair, Space
 from replace_etcd.models.repair_steps import Defragmented

@@ -7,9 +7,9 @@ from unittest.mock import AsyncMock, Mock
 import pytest
 
 from activities import repair_template
-from replace_etcd.errors import PreconditionFailed
 from replace_etcd.kubernetes.objects import Pod, StatefulSet
 from replace_etcd.kubernetes.shapes.template_edits import applied, differences, setting
+from replace_etcd.models.errors import PreconditionFailed
 from replace_etcd.models.recovery import RecoveryTarget
 from replace_etcd.models.repair import Repair, Space
 from replace_etcd.recovery import planned_template

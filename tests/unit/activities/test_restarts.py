@@ -7,8 +7,8 @@ import pytest
 from replace_etcd.etcd.health import ClusterHealth
 from replace_etcd.etcd.serving import Serving
 from replace_etcd.kubernetes.objects import StatefulSet
-from replace_etcd.membership.repair_rollout import Restarts
 from replace_etcd.models.repair import Repair
+from replace_etcd.recovery.repair.rollout import Restarts
 from replace_etcd.recovery.repair.state import EtcdState
 from tests.unit.diagnosis.examples import BACK_OFF, NAMES, pod, running
 

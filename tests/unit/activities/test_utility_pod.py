@@ -14,11 +14,11 @@ from temporalio.exceptions import ApplicationError, TimeoutError
 from temporalio.testing import ActivityEnvironment
 
 from activities import utility_pod as steps
-from replace_etcd.errors import NotYet
 from replace_etcd.kubernetes.objects import Container, Node, Pod, PodSecurityContext
 from replace_etcd.kubernetes.pods.lifecycle import obstacle_of
 from replace_etcd.kubernetes.pods.utility_image import security_contexts
 from replace_etcd.kubernetes.pods.utility_pod import SLEEP_UNTIL_TERM, utility_pod, where_to_copy
+from replace_etcd.models.errors import NotYet
 from replace_etcd.models.phase import Phase
 from replace_etcd.models.plan import Verdict
 from replace_etcd.models.steps import Fence, StepInput

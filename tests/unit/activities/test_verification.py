@@ -6,12 +6,18 @@ from collections.abc import Callable
 import pytest
 
 from activities.verification import health_problems, must_have_data_of_survivors
-from replace_etcd.errors import ConnectionLost, NewMemberDiffers, NoProgress, NotStarted, ReplacementError
 from replace_etcd.etcd import keyspace
 from replace_etcd.etcd.client import EtcdClient
 from replace_etcd.etcd.command_results import answer_of
 from replace_etcd.etcd.health import ClusterHealth, read_health
 from replace_etcd.etcd.survivors import Survivors
+from replace_etcd.models.errors import (
+    ConnectionLost,
+    NewMemberDiffers,
+    NoProgress,
+    NotStarted,
+    ReplacementError,
+)
 from tests.support.etcd.scripted_etcd import NAMES, ScriptedEtcd
 from tests.support.scripted.script import TARGET as SCRIPTED
 

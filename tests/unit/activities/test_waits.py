@@ -9,22 +9,22 @@ import pytest
 from temporalio.testing import ActivityEnvironment
 
 from activities import in_place, recovery_departed, restart, verification
-from replace_etcd.cluster import CONFIG_MAP, NODE, POD, STATEFUL_SET
 from replace_etcd.diagnosis import waiting
-from replace_etcd.errors import CannotStart, NoProgress, NotYet
 from replace_etcd.etcd import progress
 from replace_etcd.etcd.joining import NewMember, serving_members, wait_for_image
 from replace_etcd.etcd.learner import Learner
 from replace_etcd.etcd.progress import Progress, wait_until
 from replace_etcd.etcd.survivors import Survivors
+from replace_etcd.kubernetes.cluster import CONFIG_MAP, NODE, POD, STATEFUL_SET
 from replace_etcd.kubernetes.objects import ConfigMap, Node
 from replace_etcd.kubernetes.shapes.pod_template import template_digest
 from replace_etcd.membership.learner_pod import hand_over
+from replace_etcd.models.errors import CannotStart, NoProgress, NotYet
 from replace_etcd.models.result import Snapshot
 from replace_etcd.models.steps import StepResult
 from replace_etcd.models.target import Survivor
 from replace_etcd.snapshot.on_worker import host
-from replace_etcd.step import step
+from replace_etcd.steps.step import step
 from tests.support.doubles.stateful_sets import stateful_set
 from tests.support.doubles.three_pods import FakeAdminCluster, FakeAttempt, pod
 from tests.support.etcd.scripted_etcd import NAMES

@@ -6,8 +6,8 @@ from typing import Any
 import pytest
 
 from activities.data_directory import DataDirectoryActivities
-from replace_etcd.errors import PreconditionFailed, UtilityPodGone, VolumeTaken
 from replace_etcd.kubernetes.objects import Pod
+from replace_etcd.models.errors import PreconditionFailed, UtilityPodGone, VolumeTaken
 from replace_etcd.models.phase import Phase
 from replace_etcd.models.steps import Fence, UtilityPodInput
 from replace_etcd.settings import Settings

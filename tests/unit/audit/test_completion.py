@@ -17,8 +17,8 @@ from replace_etcd.audit.views import ReplacementView
 from replace_etcd.models.audit import AuditEvent, EventKind
 from replace_etcd.models.result import Outcome
 from replace_etcd.models.steps import AuditInput
+from replace_etcd.steps.toolbox import Toolbox
 from replace_etcd.temporal.runs import UnrecordedEnd
-from replace_etcd.toolbox import Toolbox
 from tests.support.activity_harness import IDENTITY, SETTINGS, ScriptedRuns
 from tests.support.audit.audit_store import Run
 

@@ -19,7 +19,7 @@ from replace_etcd.models.notice import Notice, WaitReason
 from replace_etcd.models.result import Outcome
 from replace_etcd.models.steps import NoticeInput
 from replace_etcd.settings import Settings
-from replace_etcd.toolbox import TemporalIdentity, Toolbox
+from replace_etcd.steps.toolbox import TemporalIdentity, Toolbox
 from tests.support.network.addresses import refused_address
 
 SECRET = "s3cret"

@@ -7,9 +7,9 @@ import pytest
 from markdown_it import MarkdownIt
 from rich.console import Console
 
-from replace_etcd import shown_values
 from replace_etcd.cli.render.plan import print_plan, print_plan_to_approve
 from replace_etcd.cli.render.text import lines_of_remedy, print_lines
+from replace_etcd.models import shown_values
 from replace_etcd.models.ending import Refusal
 from replace_etcd.models.etcd_diagnosis import Cause, Cure, EtcdDiagnosis, MemberDiagnosis
 from replace_etcd.models.failure import Failure

@@ -10,8 +10,8 @@ import yaml
 from aiohttp import web
 from aiohttp.test_utils import RawTestServer
 
-from replace_etcd.errors import Unreachable
 from replace_etcd.kubernetes.client.admin_cluster import ConfigException, connect
+from replace_etcd.models.errors import Unreachable
 from tests.support.remedies.diagnosing import diagnose
 
 

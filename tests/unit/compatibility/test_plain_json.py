@@ -8,12 +8,12 @@ from typing import get_origin
 
 import pytest
 
-from replace_etcd.cluster import POD, AdminCluster, Kind, gone
 from replace_etcd.compat.plain_json import METHODS, VIEWS
 from replace_etcd.kubernetes.client.admin_cluster import KubernetesCluster
+from replace_etcd.kubernetes.cluster import POD, AdminCluster, Kind, gone
 from replace_etcd.kubernetes.shapes.config_maps import ConfigMaps
 from replace_etcd.observation.value import MemberEvidence
-from replace_etcd.toolbox import Toolbox
+from replace_etcd.steps.toolbox import Toolbox
 from tests.support.releases.kept import RELEASES, SURFACE
 
 PLAIN = {"metadata": {"name": "etcd-0", "uid": "1"}}

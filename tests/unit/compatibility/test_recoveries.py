@@ -10,9 +10,9 @@ import pytest
 from typer.testing import CliRunner
 
 from replace_etcd.cli import app
-from replace_etcd.cluster import CommandResult
 from replace_etcd.diagnosis.changes.owners import remedies_to_resume
 from replace_etcd.kubernetes import argo_cd
+from replace_etcd.kubernetes.cluster import CommandResult
 from replace_etcd.kubernetes.edits.halted_rollout import is_halted, suspended_in
 from replace_etcd.kubernetes.objects import ArgoApplication, ConfigMap, StatefulSet
 from replace_etcd.kubernetes.pods.utility_pod import DATA

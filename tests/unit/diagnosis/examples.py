@@ -5,11 +5,11 @@ from dataclasses import replace
 from datetime import UTC, datetime, timedelta
 
 from replace_etcd.diagnosis.judge import diagnose
-from replace_etcd.errors import CommandFailed, NotStarted
 from replace_etcd.etcd.command_results import CommandOutcome
 from replace_etcd.etcd.etcdctl import MemberStatus
 from replace_etcd.etcd.histories import Comparison, Relation
 from replace_etcd.kubernetes.objects import Event, Pod, StatefulSet
+from replace_etcd.models.errors import CommandFailed, NotStarted
 from replace_etcd.models.hashes import HashKv
 from replace_etcd.models.plan import Member
 from replace_etcd.observation.value import Compared, Logs, MajorityView, MemberEvidence, Observation

@@ -9,7 +9,7 @@ from replace_etcd.diagnosis.causes import table
 from replace_etcd.diagnosis.evidence.case import Case
 from replace_etcd.diagnosis.evidence.etcd_messages import LoggedCause
 from replace_etcd.diagnosis.next_action import assess
-from replace_etcd.errors import Forbidden
+from replace_etcd.models.errors import Forbidden
 from replace_etcd.models.etcd_diagnosis import ActionKind, Cause
 from replace_etcd.observation.value import FailedRead, Logs, NodeEvidence, PeerTrial, Reach
 from tests.unit.diagnosis import examples as ex

@@ -8,8 +8,8 @@ from unittest.mock import AsyncMock
 import pytest
 
 from replace_etcd.diagnosis.next_action import assess
-from replace_etcd.errors import CommandFailed, Forbidden
 from replace_etcd.kubernetes.objects import Pod
+from replace_etcd.models.errors import CommandFailed, Forbidden
 from replace_etcd.models.etcd_diagnosis import Cure, RootCause
 from replace_etcd.models.plan import Member
 from replace_etcd.models.recovery import RecoveryRequest

@@ -5,10 +5,10 @@ from dataclasses import replace
 
 import pytest
 
-from replace_etcd.cluster import CommandResult
 from replace_etcd.diagnosis.evidence.case import Case
 from replace_etcd.diagnosis.next_action import assess
-from replace_etcd.errors import ConnectionLost
+from replace_etcd.kubernetes.cluster import CommandResult
+from replace_etcd.models.errors import ConnectionLost
 from replace_etcd.models.etcd_diagnosis import Cure
 from replace_etcd.observation.observe import WaitLimits, observe, read_objects
 from replace_etcd.observation.value import Logs

@@ -6,10 +6,10 @@ from types import SimpleNamespace
 
 import pytest
 
-from replace_etcd.cluster import CommandResult
 from replace_etcd.diagnosis.causes.table import incident_of
 from replace_etcd.diagnosis.evidence.etcd_log import has_failed_for_alarm, unfinished_defragmentation
 from replace_etcd.diagnosis.next_action import assess
+from replace_etcd.kubernetes.cluster import CommandResult
 from replace_etcd.kubernetes.objects import PersistentVolume
 from replace_etcd.kubernetes.placement.storage import KEPT_FOR
 from replace_etcd.models.etcd_diagnosis import ActionKind, ClusterCause

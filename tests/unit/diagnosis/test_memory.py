@@ -13,11 +13,11 @@ from replace_etcd.diagnosis.changes.untried import remedy_to_undo
 from replace_etcd.diagnosis.evidence.pending_changes import edited_template
 from replace_etcd.diagnosis.next_action import assess
 from replace_etcd.diagnosis.repair.decision import why_not_repaired
-from replace_etcd.errors import Forbidden
 from replace_etcd.kubernetes.edits.halted_rollout import FORMER
 from replace_etcd.kubernetes.objects import Pod
 from replace_etcd.kubernetes.shapes.pod_template import usable_memory
 from replace_etcd.membership.planned_stops import check_memory
+from replace_etcd.models.errors import Forbidden
 from replace_etcd.models.procedures import InPlace, Runbook
 from replace_etcd.models.recovery import Addition, Procedure
 from replace_etcd.models.repair import Repair

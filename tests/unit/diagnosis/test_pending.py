@@ -15,13 +15,13 @@ from replace_etcd.kubernetes.edits.halted_rollout import FORMER
 from replace_etcd.kubernetes.objects import ConfigMap, Container, Node, PodTemplate
 from replace_etcd.kubernetes.shapes.pod_template import memory_limit
 from replace_etcd.kubernetes.shapes.template_edits import applied
-from replace_etcd.membership import planned_repair
 from replace_etcd.membership.planned_stops import check_untried_changes
 from replace_etcd.models.failure import Failure
 from replace_etcd.models.recovery import RecoveryTarget
 from replace_etcd.models.repair import Repair
 from replace_etcd.observation.value import CertificatesInPods
 from replace_etcd.recovery.planned_template import with_planned_template
+from replace_etcd.recovery.repair import trials
 from replace_etcd.recovery.repair.memory import with_limit_that_fits
 from tests.unit.diagnosis import examples as ex
 from tests.unit.diagnosis.installed import (
@@ -250,12 +250,10 @@ async def test_limit_beside_a_healer_gets_no_request_and_has_to_be_schedulable(
             else None
         )
 
-    monkeypatch.setattr(planned_repair, "why_successors_cannot_start", why_not_placed)
+    monkeypatch.setattr(trials, "why_successors_cannot_start", why_not_placed)
     for name in ("nodes_around", "why_successors_are_refused"):
-        monkeypatch.setattr(planned_repair, name, AsyncMock(return_value=None))
-    planned, _ = await planned_repair.with_planned_repair(
-        Mock(), observed, recovery_target(), repair_for(observed)
-    )
+        monkeypatch.setattr(trials, name, AsyncMock(return_value=None))
+    planned, _ = await trials.with_planned_repair(Mock(), observed, recovery_target(), repair_for(observed))
     assert container(planned.repair.edits)["resources"] == resources
 
 

@@ -6,12 +6,12 @@ from collections import Counter
 
 import pytest
 
-from replace_etcd.cluster import CommandResult
-from replace_etcd.errors import NotYet
 from replace_etcd.etcd.client import END, EtcdClient, in_one_command, split_results
 from replace_etcd.etcd.etcdctl import ENDPOINT_STATUS, MEMBER_LIST
 from replace_etcd.etcd.health import read_health, read_statuses
 from replace_etcd.etcd.survivors import Survivors
+from replace_etcd.kubernetes.cluster import CommandResult
+from replace_etcd.models.errors import NotYet
 from replace_etcd.models.target import ReplacementTarget
 from tests.support.doubles.recheck import TARGET
 from tests.support.etcd.scripted_etcd import ScriptedEtcd

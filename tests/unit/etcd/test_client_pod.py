@@ -6,12 +6,12 @@ from types import SimpleNamespace
 
 import pytest
 
-from replace_etcd.cluster import Object
-from replace_etcd.errors import CommandFailed, NotSent, NotStarted
 from replace_etcd.etcd import client_pod, removal
 from replace_etcd.etcd.client import EtcdClient
 from replace_etcd.etcd.survivors import Survivors
+from replace_etcd.kubernetes.cluster import Object
 from replace_etcd.kubernetes.pods.client_pod import client_pod_name
+from replace_etcd.models.errors import CommandFailed, NotSent, NotStarted
 from replace_etcd.models.phase import Phase
 from replace_etcd.models.plan import Verdict, any_refusal
 from replace_etcd.models.target import Survivor

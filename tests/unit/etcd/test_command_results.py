@@ -4,9 +4,11 @@ import json
 
 import pytest
 
-from replace_etcd.cluster import CommandResult
 from replace_etcd.diagnosis.advice.outside_template import FIX_ACCESS, remedy_to_ask
-from replace_etcd.errors import (
+from replace_etcd.etcd.client import output_of
+from replace_etcd.etcd.command_results import OutcomeKind, error_message, kind_of
+from replace_etcd.kubernetes.cluster import CommandResult
+from replace_etcd.models.errors import (
     CommandFailed,
     ConnectionLost,
     Forbidden,
@@ -14,8 +16,6 @@ from replace_etcd.errors import (
     ReplacementError,
     Unreachable,
 )
-from replace_etcd.etcd.client import output_of
-from replace_etcd.etcd.command_results import OutcomeKind, error_message, kind_of
 
 FAILED, NOT_REACHABLE, UNKNOWN = OutcomeKind.FAILED, OutcomeKind.NOT_REACHABLE, OutcomeKind.UNKNOWN
 TIMED_OUT = "Failed to get the status of endpoint https://127.0.0.1:2379 (context deadline exceeded)"

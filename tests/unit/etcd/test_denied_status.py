@@ -6,13 +6,13 @@ The error texts are those of real etcd. `tests/lab/e2e/test_etcd_releases.py` ha
 import pytest
 
 from activities.doctor import examine_health
-from replace_etcd.cluster import CommandResult
-from replace_etcd.errors import NotStarted, Recovered
 from replace_etcd.etcd.client import EtcdClient
 from replace_etcd.etcd.command_results import OutcomeKind, answer_of, denial_in
 from replace_etcd.etcd.survivors import Survivors
+from replace_etcd.kubernetes.cluster import CommandResult
 from replace_etcd.kubernetes.pods.member_pods import read_member_pods
 from replace_etcd.models.discovery import HostedEtcd
+from replace_etcd.models.errors import NotStarted, Recovered
 from replace_etcd.models.etcd_diagnosis import Cause, Cure
 from replace_etcd.models.request import JoinAs
 from replace_etcd.models.survey import Replacement

@@ -8,10 +8,10 @@ from types import SimpleNamespace
 
 import pytest
 
-from replace_etcd.cluster import CommandResult
-from replace_etcd.errors import CommandFailed, NotYet
 from replace_etcd.etcd import keyspace, revisions
 from replace_etcd.etcd.etcdctl import MemberStatus
+from replace_etcd.kubernetes.cluster import CommandResult
+from replace_etcd.models.errors import CommandFailed, NotYet
 from replace_etcd.models.hashes import DataComparison, Difference
 from tests.support.etcd.scripted_etcd import DENIED
 

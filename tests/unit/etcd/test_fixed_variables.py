@@ -11,13 +11,13 @@ from typing import Any
 import pytest
 
 from lab.binaries import etcd_folder
-from replace_etcd.cluster import CommandResult, Kind, Object
 from replace_etcd.diagnosis.advice.outside_template import remedy_to_ask
-from replace_etcd.errors import CommandFailed, NotYet, OutcomeUnknown
 from replace_etcd.etcd.command_results import OutcomeKind
 from replace_etcd.etcd.health import ClusterHealth, read_statuses
 from replace_etcd.etcd.survivors import Survivors
+from replace_etcd.kubernetes.cluster import CommandResult, Kind, Object
 from replace_etcd.kubernetes.shapes.etcdctl_access import accesses
+from replace_etcd.models.errors import CommandFailed, NotYet, OutcomeUnknown
 from replace_etcd.observation.access import ReachedBy, try_other_accesses
 from replace_etcd.preflight.facts import Manifest
 from tests.support.doubles.stateful_sets import stateful_set

@@ -5,11 +5,11 @@ from functools import partial
 
 import pytest
 
-from replace_etcd.errors import HashWithheld, NotYet, PreconditionFailed
 from replace_etcd.etcd import keyspace
 from replace_etcd.etcd.client import EtcdClient
 from replace_etcd.etcd.health import read_health
 from replace_etcd.etcd.survivors import Survivors
+from replace_etcd.models.errors import HashWithheld, NotYet, PreconditionFailed
 from replace_etcd.preflight.recheck import Moment, recheck_before_change
 from tests.support.doubles.recheck import TARGET, still
 from tests.support.etcd.scripted_etcd import NAMES, ScriptedEtcd

@@ -2,10 +2,10 @@
 
 import pytest
 
-from replace_etcd.cluster import CommandResult
-from replace_etcd.errors import OutcomeUnknown
 from replace_etcd.etcd.learner import Learner
+from replace_etcd.kubernetes.cluster import CommandResult
 from replace_etcd.kubernetes.objects import Pod
+from replace_etcd.models.errors import OutcomeUnknown
 from tests.support.etcd.scripted_etcd import ScriptedEtcd
 from tests.support.scripted.script import TARGET
 

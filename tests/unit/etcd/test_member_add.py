@@ -6,10 +6,10 @@ from unittest.mock import AsyncMock, Mock
 import pytest
 
 from activities.etcd_members import EtcdMemberActivities
-from replace_etcd.cluster import CommandResult
-from replace_etcd.errors import OutcomeUnknown
 from replace_etcd.etcd import joining
 from replace_etcd.etcd.survivors import Survivors
+from replace_etcd.kubernetes.cluster import CommandResult
+from replace_etcd.models.errors import OutcomeUnknown
 from tests.support.etcd.scripted_etcd import ScriptedEtcd
 from tests.support.scripted.script import TARGET
 

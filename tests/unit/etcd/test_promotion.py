@@ -7,11 +7,11 @@ from unittest.mock import AsyncMock, Mock
 
 import pytest
 
-from replace_etcd.cluster import CommandResult
-from replace_etcd.errors import NoProgress, NotYet, RecordGone
 from replace_etcd.etcd import joining, progress
 from replace_etcd.etcd.etcdctl import MEMBER_LIST
 from replace_etcd.etcd.survivors import Survivors
+from replace_etcd.kubernetes.cluster import CommandResult
+from replace_etcd.models.errors import NoProgress, NotYet, RecordGone
 from replace_etcd.models.plan import Member
 from tests.support.etcd.scripted_etcd import ScriptedEtcd, status_of
 from tests.support.scripted.script import TARGET

@@ -13,12 +13,12 @@ from types import SimpleNamespace
 
 import pytest
 
-from replace_etcd.cluster import POD, CommandResult
-from replace_etcd.errors import NotSent, NotStarted
 from replace_etcd.etcd.etcdctl import MemberStatus
 from replace_etcd.etcd.sample import comparison
 from replace_etcd.etcd.sample.reads import ABSENT_KEY, BUDGET_BYTES, HASH_VALUES, Compacted, Readers
+from replace_etcd.kubernetes.cluster import POD, CommandResult
 from replace_etcd.kubernetes.objects import Pod
+from replace_etcd.models.errors import NotSent, NotStarted
 
 PLACE = SimpleNamespace(user_cluster="shop", container="etcd")
 MIB = 2**20

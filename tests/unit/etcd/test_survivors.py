@@ -5,9 +5,9 @@ from typing import Any
 
 import pytest
 
-from replace_etcd.cluster import CommandResult
 from replace_etcd.etcd import client
 from replace_etcd.etcd.client import EtcdClient
+from replace_etcd.kubernetes.cluster import CommandResult
 from tests.support.doubles.recheck import TARGET
 from tests.support.etcd.scripted_etcd import ScriptedEtcd
 

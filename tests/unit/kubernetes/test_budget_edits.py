@@ -5,10 +5,10 @@ import json
 import jsonpatch
 import pytest
 
-from replace_etcd.errors import PreconditionFailed
 from replace_etcd.kubernetes.edits import disruption_budget as edits
 from replace_etcd.kubernetes.edits.disruption_budget import INSTEAD_OF, TEMPORARY
 from replace_etcd.kubernetes.objects import DisruptionBudget
+from replace_etcd.models.errors import PreconditionFailed
 from replace_etcd.models.phase import Phase
 from replace_etcd.models.plan import Backup, Member
 from replace_etcd.models.steps import BudgetInput, Fence

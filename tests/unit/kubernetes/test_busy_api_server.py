@@ -4,9 +4,9 @@ import pytest
 from aiohttp import web
 from aiohttp.test_utils import RawTestServer
 
-from replace_etcd.errors import ClusterError
 from replace_etcd.kubernetes.client.admin_cluster import Configuration, KubernetesCluster
 from replace_etcd.kubernetes.client.api_server import REQUEST_SECONDS
+from replace_etcd.models.errors import ClusterError
 
 
 async def test_request_is_not_retried_if_no_time_would_be_left_for_the_response():

@@ -2,7 +2,7 @@
 
 import pytest
 
-from replace_etcd.cluster import Object
+from replace_etcd.kubernetes.cluster import Object
 from replace_etcd.kubernetes.objects import Pod, PodTemplate, StatefulSet
 from replace_etcd.kubernetes.shapes.config_maps import ConfigMaps, as_started, names_in, options_of
 from replace_etcd.kubernetes.shapes.container_options import etcd_options

@@ -7,9 +7,9 @@ import pytest
 from hypothesis import given
 from hypothesis import strategies as st
 
-from replace_etcd.errors import PreconditionFailed
 from replace_etcd.kubernetes.edits.cordon import cordon, uncordon
 from replace_etcd.kubernetes.objects import Node
+from replace_etcd.models.errors import PreconditionFailed
 
 
 def node(unschedulable: bool = False) -> Node:

@@ -5,16 +5,16 @@ from typing import Any
 
 import pytest
 
-from replace_etcd.cluster import Eviction
-from replace_etcd.errors import ClusterError, DrainBlocked, OutcomeUnknown
+from replace_etcd.kubernetes.cluster import Eviction
 from replace_etcd.kubernetes.edits import drain
 from replace_etcd.kubernetes.edits.drain import MIRROR, Drain, drain_verdicts, verdict
 from replace_etcd.kubernetes.objects import Pod
+from replace_etcd.models.errors import ClusterError, DrainBlocked, OutcomeUnknown
 from replace_etcd.models.phase import Phase
 from replace_etcd.models.steps import DrainInput, Fence
 from replace_etcd.record.fence import Attempt
 from replace_etcd.settings import Settings
-from replace_etcd.toolbox import TemporalIdentity, Toolbox
+from replace_etcd.steps.toolbox import TemporalIdentity, Toolbox
 from tests.support.doubles.recheck import TARGET
 
 MANAGED = [{"kind": "ReplicaSet", "name": "web", "controller": True}]

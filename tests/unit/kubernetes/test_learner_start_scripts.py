@@ -6,8 +6,8 @@ from types import SimpleNamespace
 
 import pytest
 
-from replace_etcd.cluster import CommandResult
 from replace_etcd.etcd.start_script import FIND_PROGRAMS, wrapper_for
+from replace_etcd.kubernetes.cluster import CommandResult
 from replace_etcd.kubernetes.pods.learner_pod import WITHOUT_SCRIPTS, learner_pod
 from replace_etcd.kubernetes.pods.new_pod import new_pod
 from replace_etcd.kubernetes.shapes.known_shapes import RUN_ETCD, SCRIPTS

@@ -3,8 +3,8 @@
 import pytest
 
 from lab.control_plane.simulated.selectors import field_matcher, label_matcher
-from replace_etcd.cluster import CLAIM, NODE, POD, VOLUME
 from replace_etcd.kubernetes import nearby
+from replace_etcd.kubernetes.cluster import CLAIM, NODE, POD, VOLUME
 from replace_etcd.kubernetes.objects import PersistentVolume, PodTemplate
 from replace_etcd.kubernetes.placement.scheduling import HOSTNAME
 

@@ -4,8 +4,8 @@ import copy
 
 import pytest
 
-from replace_etcd.cluster import Object
 from replace_etcd.etcd.etcdctl import etcdctl
+from replace_etcd.kubernetes.cluster import Object
 from replace_etcd.kubernetes.objects import Container
 from replace_etcd.kubernetes.shapes.container_options import etcd_options
 from replace_etcd.kubernetes.shapes.etcdctl_access import accesses

@@ -7,9 +7,9 @@ from types import SimpleNamespace
 import pytest
 import trustme
 
-from replace_etcd.errors import ClusterError, Unreachable
 from replace_etcd.kubernetes.client.credentials import Credential, bearer
 from replace_etcd.kubernetes.client.own_user import UNKNOWN, OwnUser
+from replace_etcd.models.errors import ClusterError, Unreachable
 
 NOT_FOUND = ClusterError(404, "NotFound", "")
 TOKEN = f"a.{base64.urlsafe_b64encode(json.dumps({'sub': 'system:serviceaccount:a:b'}).encode()).decode()}.c"

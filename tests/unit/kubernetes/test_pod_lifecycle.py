@@ -6,11 +6,11 @@ from unittest.mock import AsyncMock
 
 import pytest
 
-from replace_etcd.errors import ALWAYS_FINAL, FINAL, Forbidden, Invalid, OutcomeUnknown, PodRefused
 from replace_etcd.kubernetes.client.responses import command_result
 from replace_etcd.kubernetes.edits.patches import UNFENCED
 from replace_etcd.kubernetes.objects import Pod
 from replace_etcd.kubernetes.pods import lifecycle
+from replace_etcd.models.errors import ALWAYS_FINAL, FINAL, Forbidden, Invalid, OutcomeUnknown, PodRefused
 from replace_etcd.observation.access import NO_SHELL
 
 POD = Pod({"metadata": {"name": "etcd-1-learner", "namespace": "tenant"}})

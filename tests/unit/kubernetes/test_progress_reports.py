@@ -8,8 +8,8 @@ from typing import Any
 
 import pytest
 
-from replace_etcd.cluster import Eviction
 from replace_etcd.etcd.joining import describe_lag
+from replace_etcd.kubernetes.cluster import Eviction
 from replace_etcd.kubernetes.edits import drain
 from replace_etcd.kubernetes.edits.drain import Drain
 from replace_etcd.kubernetes.objects import Pod

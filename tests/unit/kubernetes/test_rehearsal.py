@@ -5,10 +5,10 @@ from unittest.mock import AsyncMock
 
 import pytest
 
-from replace_etcd.cluster import CommandResult
-from replace_etcd.errors import PreconditionFailed
+from replace_etcd.kubernetes.cluster import CommandResult
 from replace_etcd.kubernetes.objects import Pod
 from replace_etcd.kubernetes.pods import lifecycle, wrapper
+from replace_etcd.models.errors import PreconditionFailed
 from replace_etcd.models.failure import Failure
 from replace_etcd.utility import rehearsal
 from tests.support.scripted.script import TARGET

@@ -10,13 +10,13 @@ import pytest
 from aiohttp import web
 from aiohttp.test_utils import RawTestServer
 
-from replace_etcd.cluster import CONFIG_MAP, CUT_OFF, POD, ReadOnly
-from replace_etcd.errors import ClusterError, ConnectionLost, NotStarted, ReplacementError, Unreachable
 from replace_etcd.etcd.client import in_one_command
 from replace_etcd.etcd.etcdctl import ALARM_LIST, MEMBER_LIST, etcdctl
 from replace_etcd.kubernetes.client import api_server, repeated_reads
 from replace_etcd.kubernetes.client.admin_cluster import Configuration, KubernetesCluster
+from replace_etcd.kubernetes.cluster import CONFIG_MAP, CUT_OFF, POD, ReadOnly
 from replace_etcd.kubernetes.shapes.etcdctl_access import documented_access
+from replace_etcd.models.errors import ClusterError, ConnectionLost, NotStarted, ReplacementError, Unreachable
 from replace_etcd.preflight.failed_check import remedy_for_failed_check
 from replace_etcd.settings import Settings
 

@@ -4,13 +4,13 @@ import json
 
 import pytest
 
-from replace_etcd.errors import FINAL, ClusterError, Forbidden, Unauthenticated
 from replace_etcd.kubernetes.client.responses import (
     cluster_error,
     is_undecided,
     refused_by_budget,
     retry_after,
 )
+from replace_etcd.models.errors import FINAL, ClusterError, Forbidden, Unauthenticated
 
 BUSY = b"Too many requests, please try again later.\n"
 REFUSED_BY_PDB = json.dumps(

@@ -4,7 +4,7 @@ from typing import Any
 
 import pytest
 
-from replace_etcd.cluster import Object
+from replace_etcd.kubernetes.cluster import Object
 from replace_etcd.kubernetes.objects import Node, PersistentVolume, Pod
 from replace_etcd.kubernetes.placement.scheduling import (
     excluded_domains,

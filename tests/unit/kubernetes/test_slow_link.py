@@ -9,9 +9,9 @@ import yaml
 from aiohttp import WSMsgType, web
 from aiohttp.test_utils import RawTestServer
 
-from replace_etcd.errors import OutcomeUnknown
 from replace_etcd.kubernetes.client import connection
 from replace_etcd.kubernetes.client.admin_cluster import connect
+from replace_etcd.models.errors import OutcomeUnknown
 
 SUCCESS = b"\x03" + json.dumps({"status": "Success"}).encode()
 

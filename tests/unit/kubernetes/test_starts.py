@@ -10,10 +10,9 @@ from types import SimpleNamespace
 
 import pytest
 
-from replace_etcd.cluster import CommandResult
 from replace_etcd.diagnosis.changes.quota import quota_of
 from replace_etcd.diagnosis.evidence.pod_deletion import why_not_deleted
-from replace_etcd.errors import Forbidden
+from replace_etcd.kubernetes.cluster import CommandResult
 from replace_etcd.kubernetes.objects import Claim, NotFound, Pod, StatefulSet
 from replace_etcd.kubernetes.pods.new_pod import new_pod
 from replace_etcd.kubernetes.shapes.config_maps import ConfigMaps
@@ -28,6 +27,7 @@ from replace_etcd.kubernetes.shapes.etcd_options import UNKNOWN, EtcdOptions, So
 from replace_etcd.kubernetes.shapes.etcdctl_access import accesses
 from replace_etcd.kubernetes.shapes.hosted_etcd import HAS_DATA_ON_VOLUME, is_evident, read_etcd
 from replace_etcd.models.data_volume import HostPath
+from replace_etcd.models.errors import Forbidden
 from replace_etcd.observation.starts import (
     READ_PROCESSES,
     container_with_etcd,

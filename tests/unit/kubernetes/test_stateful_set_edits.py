@@ -6,7 +6,6 @@ A state of the StatefulSet is written as its flag, its strategy, and its preStop
 import jsonpatch
 import pytest
 
-from replace_etcd.errors import PreconditionFailed
 from replace_etcd.kubernetes.edits import stateful_set as edits
 from replace_etcd.kubernetes.edits.halted_rollout import former_strategy, remedy_to_resume
 from replace_etcd.kubernetes.edits.held_pod import FINALIZER
@@ -14,6 +13,7 @@ from replace_etcd.kubernetes.kubectl_commands import LOSES_DATA
 from replace_etcd.kubernetes.objects import Pod, StatefulSet
 from replace_etcd.kubernetes.shapes.pod_template import template_digest
 from replace_etcd.models.data_volume import EmptyDir
+from replace_etcd.models.errors import PreconditionFailed
 from replace_etcd.models.failure import Failure
 from replace_etcd.models.flag import FlagPlace
 from replace_etcd.models.remedy import Remedy

@@ -7,10 +7,10 @@ from types import SimpleNamespace
 import pytest
 from temporalio.testing import ActivityEnvironment
 
-from replace_etcd import step
-from replace_etcd.cluster import POD
+from replace_etcd.kubernetes.cluster import POD
 from replace_etcd.kubernetes.waits import until_gone
 from replace_etcd.models.steps import RunReference, StepResult
+from replace_etcd.steps import step
 
 TERMINATING = {"uid": "1", "deletionTimestamp": "now"}
 

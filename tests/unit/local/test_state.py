@@ -9,11 +9,11 @@ from pathlib import Path
 
 import pytest
 
-from replace_etcd.errors import Forbidden, Unreachable
 from replace_etcd.local import LocalError
 from replace_etcd.local.server import Server
 from replace_etcd.local.server_host import BEING_MADE_BY, MADE_BY, drop_database_of_another_program
 from replace_etcd.local.state import state_of
+from replace_etcd.models.errors import Forbidden, Unreachable
 
 
 @dataclass

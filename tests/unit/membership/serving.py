@@ -1,10 +1,10 @@
 """The answers of members, from the traits of each member."""
 
-from replace_etcd.errors import CommandFailed
 from replace_etcd.etcd.command_results import CommandOutcome
 from replace_etcd.etcd.etcdctl import NOBODY, MemberStatus
 from replace_etcd.etcd.health import ClusterHealth
 from replace_etcd.etcd.serving import Serving
+from replace_etcd.models.errors import CommandFailed
 from replace_etcd.models.plan import Member
 
 DENIALS = {"denies": "etcdserver: permission denied", "rejects": "etcdserver: authentication failed"}

@@ -2,12 +2,13 @@
 
 import pytest
 
-from replace_etcd.cluster import NODE, POD, SECRET
-from replace_etcd.errors import CannotStart
+from replace_etcd.kubernetes.cluster import NODE, POD, SECRET
 from replace_etcd.kubernetes.shapes.disaster_recovery import VARIABLE
-from replace_etcd.membership import refusals, repair_rollout, stop_guard
-from replace_etcd.membership.repair_rollout import Restarts
+from replace_etcd.membership import refusals, stop_guard
+from replace_etcd.models.errors import CannotStart
 from replace_etcd.models.repair import Edit, Repair, Space
+from replace_etcd.recovery.repair import rollout
+from replace_etcd.recovery.repair.rollout import Restarts
 from replace_etcd.recovery.repair.state import read_state
 from replace_etcd.recovery.repair.verdicts import first_to_restart
 from tests.support.doubles.three_pods import FakeAttempt
@@ -52,9 +53,9 @@ def cluster(monkeypatch):
         return None
 
     monkeypatch.setattr("replace_etcd.recovery.repair.state.read_serving", read_serving)
-    monkeypatch.setattr(repair_rollout.PodWatch, "failure", no_diagnosis)
-    monkeypatch.setattr(repair_rollout, "report_progress", str)
-    monkeypatch.setattr(repair_rollout, "PAUSE_SECONDS", 0)
+    monkeypatch.setattr(rollout.PodWatch, "failure", no_diagnosis)
+    monkeypatch.setattr(rollout, "report_progress", str)
+    monkeypatch.setattr(rollout, "PAUSE_SECONDS", 0)
     monkeypatch.setattr(stop_guard, "OBSTACLE_SECONDS", 0)
     monkeypatch.setattr(refusals, "LASTING_SECONDS", 0)
     return cluster
@@ -71,7 +72,7 @@ def waits(cluster, pod, reason, restart_count=0):
 
 
 def crashes(cluster, pod):
-    waits(cluster, pod, "CrashLoopBackOff", repair_rollout.RESTARTS)
+    waits(cluster, pod, "CrashLoopBackOff", rollout.RESTARTS)
 
 
 def lacks_a_key(cluster, pod):

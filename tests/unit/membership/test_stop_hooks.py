@@ -5,13 +5,13 @@ from dataclasses import replace
 
 import pytest
 
-from replace_etcd.cluster import POD, CommandResult
 from replace_etcd.diagnosis.evidence.hooks import REMOVES, harm_of_own_hook
-from replace_etcd.errors import CannotStart
+from replace_etcd.kubernetes.cluster import POD, CommandResult
 from replace_etcd.kubernetes.held_back_pods import REVISION
 from replace_etcd.membership import stop_guard
 from replace_etcd.membership.planned_stops import check_successors
 from replace_etcd.membership.stop_rules import Stop
+from replace_etcd.models.errors import CannotStart
 from replace_etcd.models.repair import Repair, Space
 from replace_etcd.observation.files import with_hooks
 from replace_etcd.observation.observe import read_objects

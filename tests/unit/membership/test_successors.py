@@ -4,12 +4,12 @@ from contextlib import nullcontext
 
 import pytest
 
-from replace_etcd.cluster import CLAIM, CONFIG_MAP, NODE, POD, SECRET, VOLUME
-from replace_etcd.errors import CannotStart, Forbidden
+from replace_etcd.kubernetes.cluster import CLAIM, CONFIG_MAP, NODE, POD, SECRET, VOLUME
 from replace_etcd.kubernetes.placement.scheduling import HOSTNAME
 from replace_etcd.kubernetes.pods import lifecycle
 from replace_etcd.membership import stop_guard
 from replace_etcd.membership.planned_stops import check_successors, pods_to_restart
+from replace_etcd.models.errors import CannotStart, Forbidden
 from replace_etcd.models.recovery import Action, PasswordChange
 from replace_etcd.models.repair import Edit, Repair, Space
 from replace_etcd.recovery.volumes.pod import LABEL

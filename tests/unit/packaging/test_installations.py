@@ -5,7 +5,7 @@ from types import SimpleNamespace
 import pytest
 
 from lab.fixture.names import NAMESPACE
-from replace_etcd.kinds_of_run import check_kinds_of_run
+from replace_etcd.installation.kinds_of_run import check_kinds_of_run
 from replace_etcd.observation.permissions import Right
 from replace_etcd.settings import Settings
 from tests.support.rights.installations import (

@@ -14,8 +14,8 @@ import pytest
 import yaml
 
 from lab.binaries import control_plane_folder
-from replace_etcd.cluster import CRON_JOB, DAEMON_SET
 from replace_etcd.kubernetes.argo_cd import APPLICATION
+from replace_etcd.kubernetes.cluster import CRON_JOB, DAEMON_SET
 from replace_etcd.models.recovery import RECORD_SUFFIX
 from replace_etcd.observation.permissions import Right
 from replace_etcd.preflight.credentials import rights as needed

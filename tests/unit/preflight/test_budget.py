@@ -7,9 +7,9 @@ from typing import Any
 
 import pytest
 
-from replace_etcd.cluster import PDB, Kind, Object
-from replace_etcd.errors import Forbidden, NotYet
+from replace_etcd.kubernetes.cluster import PDB, Kind, Object
 from replace_etcd.kubernetes.objects import DisruptionBudget, Pod, StatefulSet
+from replace_etcd.models.errors import Forbidden, NotYet
 from replace_etcd.models.plan import Verdict
 from replace_etcd.preflight.facts import Budget, Judged, Manifest, Unfinished
 from replace_etcd.preflight.procedures.runbook import PlannedRunbook

@@ -6,15 +6,15 @@ from typing import Any, cast
 import pytest
 import trustme
 
-from replace_etcd.cluster import AdminCluster, CommandResult
-from replace_etcd.errors import PreconditionFailed
+from replace_etcd.kubernetes.cluster import AdminCluster, CommandResult
 from replace_etcd.kubernetes.objects import Container
 from replace_etcd.kubernetes.shapes.etcdctl_access import documented_access
+from replace_etcd.models.errors import PreconditionFailed
 from replace_etcd.observation.files import certificate_files
 from replace_etcd.preflight.trials.certificates import check_in_utility_pod
 from replace_etcd.runtime.certificates import Certificate, parse_certificates, time_left
 from replace_etcd.settings import Settings
-from replace_etcd.toolbox import Toolbox
+from replace_etcd.steps.toolbox import Toolbox
 from tests.support.etcd.scripted_etcd import certificate
 from tests.support.scripted.script import TARGET
 

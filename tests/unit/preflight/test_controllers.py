@@ -10,9 +10,9 @@ from unittest.mock import AsyncMock, patch
 import pytest
 from temporalio.testing import ActivityEnvironment
 
-from replace_etcd.cluster import STATEFUL_SET, Kind, Object
-from replace_etcd.errors import Forbidden
+from replace_etcd.kubernetes.cluster import STATEFUL_SET, Kind, Object
 from replace_etcd.kubernetes.objects import StatefulSet
+from replace_etcd.models.errors import Forbidden
 from replace_etcd.models.plan import Check, Verdict
 from replace_etcd.models.record import Record
 from replace_etcd.models.request import ReplacementRequest
@@ -24,7 +24,7 @@ from replace_etcd.preflight.facts import Unfinished
 from replace_etcd.preflight.stages.objects import ExaminedObjects, examine_objects
 from replace_etcd.preflight.stateful_set.controllers import check_who_replaces
 from replace_etcd.settings import Settings
-from replace_etcd.step import step
+from replace_etcd.steps.step import step
 from replace_etcd.temporal.runs import Chain
 from tests.support.doubles import stateful_sets
 from tests.support.doubles.records import record

@@ -4,7 +4,7 @@ from dataclasses import replace
 
 import pytest
 
-from replace_etcd.cluster import STORAGE_CLASS, Eviction
+from replace_etcd.kubernetes.cluster import STORAGE_CLASS, Eviction
 from replace_etcd.kubernetes.objects import DisruptionBudget, Node, PersistentVolume, Pod
 from replace_etcd.models.plan import Verdict, any_refusal
 from replace_etcd.models.request import PdbMode

@@ -12,11 +12,11 @@ from unittest.mock import AsyncMock
 
 import pytest
 
-from replace_etcd.cluster import CommandResult, Object
-from replace_etcd.errors import ConnectionLost, Forbidden, NotSent, NotYet, Unreachable
 from replace_etcd.etcd import keyspace
 from replace_etcd.etcd.etcdctl import parse_alarms
+from replace_etcd.kubernetes.cluster import CommandResult, Object
 from replace_etcd.kubernetes.objects import Pod, StatefulSet
+from replace_etcd.models.errors import ConnectionLost, Forbidden, NotSent, NotYet, Unreachable
 from replace_etcd.models.healer import Healer
 from replace_etcd.models.phase import Phase
 from replace_etcd.models.plan import NOTHING_TO_REPLACE, Check, Member, Verdict

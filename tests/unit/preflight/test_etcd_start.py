@@ -7,11 +7,11 @@ from typing import Any, cast
 
 import pytest
 
-from replace_etcd.cluster import CONFIG_MAP, AdminCluster, Kind, Object
 from replace_etcd.diagnosis.etcd_start import check_etcd_start
-from replace_etcd.errors import Forbidden
+from replace_etcd.kubernetes.cluster import CONFIG_MAP, AdminCluster, Kind, Object
 from replace_etcd.kubernetes.objects import ConfigMap, Pod, StatefulSet
 from replace_etcd.kubernetes.shapes.config_maps import read_config_maps
+from replace_etcd.models.errors import Forbidden
 from replace_etcd.models.plan import Check, Verdict
 from replace_etcd.models.variants import AddedByWorkflow
 from replace_etcd.preflight.facts import Manifest

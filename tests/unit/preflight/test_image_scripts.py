@@ -6,13 +6,13 @@ from dataclasses import replace
 
 import pytest
 
-from replace_etcd.cluster import CommandResult
 from replace_etcd.diagnosis.etcd_start import membership_scripts
-from replace_etcd.errors import OutcomeUnknown
 from replace_etcd.etcd.member_id_file import fill_command
+from replace_etcd.kubernetes.cluster import CommandResult
 from replace_etcd.kubernetes.edits.stateful_set import flag_restoring_patch, restore_hooks, suspend_hooks
 from replace_etcd.kubernetes.shapes.known_shapes import ACCEPTS_LISTED_MEMBER, REMOVAL_MARKER
 from replace_etcd.kubernetes.shapes.pod_template import find_flag, template_digest
+from replace_etcd.models.errors import OutcomeUnknown
 from replace_etcd.models.phase import Phase
 from replace_etcd.models.plan import Member, Verdict, any_refusal
 from replace_etcd.models.variants import AddedByImage, AddedByImageAfterEdit, AddedByWorkflow

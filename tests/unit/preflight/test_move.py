@@ -6,10 +6,10 @@ from dataclasses import replace
 import pytest
 
 from replace_etcd.diagnosis.next_action import assess
-from replace_etcd.errors import NotYet
 from replace_etcd.kubernetes.objects import AffinityTerm, Node, Pod
 from replace_etcd.kubernetes.placement.scheduling import HOSTNAME, obstacles, selects
 from replace_etcd.kubernetes.pods.volume_trial import POD_NAME, volume_trial_pod
+from replace_etcd.models.errors import NotYet
 from replace_etcd.models.failed_replicas import FailedReplica, FailedReplicasRequest
 from replace_etcd.models.phase import Phase
 from replace_etcd.models.plan import Verdict

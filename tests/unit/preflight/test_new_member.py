@@ -5,7 +5,7 @@ from typing import Any, cast
 
 import pytest
 
-from replace_etcd.cluster import AdminCluster, CommandResult, Kind, Object
+from replace_etcd.kubernetes.cluster import AdminCluster, CommandResult, Kind, Object
 from replace_etcd.kubernetes.objects import Container, Pod, Probe, StatefulSet
 from replace_etcd.models.plan import Check, Member, Verdict
 from replace_etcd.models.request import ReplacementRequest

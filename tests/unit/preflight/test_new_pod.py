@@ -6,9 +6,8 @@ from unittest.mock import AsyncMock
 
 import pytest
 
-from replace_etcd.cluster import CONFIG_MAP
-from replace_etcd.errors import Forbidden
 from replace_etcd.etcd.health import ClusterHealth
+from replace_etcd.kubernetes.cluster import CONFIG_MAP
 from replace_etcd.kubernetes.objects import Pod
 from replace_etcd.kubernetes.pods.new_pod import new_pod, required_keys
 from replace_etcd.kubernetes.pods.trial_pod import NO_PROGRAM, failures, image_trial, unproved_images
@@ -16,6 +15,7 @@ from replace_etcd.kubernetes.quantity import quantity
 from replace_etcd.kubernetes.shapes.hosted_etcd import read_etcd
 from replace_etcd.kubernetes.shapes.pod_template import memory_limit
 from replace_etcd.models.discovery import JoinMethod
+from replace_etcd.models.errors import Forbidden
 from replace_etcd.models.phase import Phase
 from replace_etcd.models.plan import Check, Verdict
 from replace_etcd.preflight import plan

@@ -6,8 +6,8 @@ from typing import Any
 
 import pytest
 
-from replace_etcd.cluster import CLAIM as CLAIMS
-from replace_etcd.cluster import CONFIG_MAP, STORAGE_CLASS, VOLUME, Object
+from replace_etcd.kubernetes.cluster import CLAIM as CLAIMS
+from replace_etcd.kubernetes.cluster import CONFIG_MAP, STORAGE_CLASS, VOLUME, Object
 from replace_etcd.kubernetes.objects import Claim, Node, Pod, StatefulSet
 from replace_etcd.kubernetes.placement.binding import NO_PROVISIONER
 from replace_etcd.models.free_volumes import VolumeDemand, has_room

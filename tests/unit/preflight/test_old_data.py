@@ -5,13 +5,13 @@ from datetime import UTC, datetime, timedelta
 
 import pytest
 
-from replace_etcd.errors import NoProgress, PreconditionFailed
 from replace_etcd.etcd.command_results import CommandOutcome
 from replace_etcd.etcd.histories import Relation
 from replace_etcd.kubernetes.objects import Pod
 from replace_etcd.kubernetes.pods.kept_data import HISTORY
 from replace_etcd.kubernetes.pods.wipe import old_data_on_volume
 from replace_etcd.models.data_volume import EmptyDir
+from replace_etcd.models.errors import NoProgress, PreconditionFailed
 from replace_etcd.models.etcd_diagnosis import Cause
 from replace_etcd.models.plan import Check, Verdict
 from replace_etcd.observation.value import Compared

@@ -4,7 +4,7 @@ from datetime import UTC, datetime, timedelta
 
 import pytest
 
-from replace_etcd.cluster import NODE, STORAGE_CLASS, Object
+from replace_etcd.kubernetes.cluster import NODE, STORAGE_CLASS, Object
 from replace_etcd.kubernetes.objects import Claim, Lease, Node, PersistentVolume, Pod, StatefulSet
 from replace_etcd.models.phase import Phase
 from replace_etcd.models.plan import Verdict, any_refusal

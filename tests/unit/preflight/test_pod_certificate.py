@@ -4,7 +4,7 @@ from unittest.mock import AsyncMock
 
 import pytest
 
-from replace_etcd.cluster import CommandResult
+from replace_etcd.kubernetes.cluster import CommandResult
 from replace_etcd.kubernetes.objects import Pod
 from replace_etcd.kubernetes.shapes.certificate_volumes import secret_key_of
 from replace_etcd.preflight.pods import likeness

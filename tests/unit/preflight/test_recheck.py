@@ -7,10 +7,10 @@ from typing import Any
 
 import pytest
 
-from replace_etcd.cluster import CLAIM, CONFIG_MAP, NODE, POD, STATEFUL_SET, CommandResult, Object
-from replace_etcd.errors import Forbidden, NotStarted, NotYet, PreconditionFailed
 from replace_etcd.etcd import health, keyspace
 from replace_etcd.etcd.survivors import Survivors
+from replace_etcd.kubernetes.cluster import CLAIM, CONFIG_MAP, NODE, POD, STATEFUL_SET, CommandResult, Object
+from replace_etcd.models.errors import Forbidden, NotStarted, NotYet, PreconditionFailed
 from replace_etcd.preflight.recheck import Moment, recheck_before_change
 from tests.support.doubles.recheck import TARGET, _pod, still
 from tests.support.etcd.scripted_etcd import ScriptedEtcd

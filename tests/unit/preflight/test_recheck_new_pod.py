@@ -2,9 +2,9 @@
 
 import pytest
 
-from replace_etcd.cluster import CLAIM, NODE, POD, STATEFUL_SET, VOLUME
-from replace_etcd.errors import Forbidden, NotYet, PreconditionFailed
 from replace_etcd.etcd.survivors import Survivors
+from replace_etcd.kubernetes.cluster import CLAIM, NODE, POD, STATEFUL_SET, VOLUME
+from replace_etcd.models.errors import Forbidden, NotYet, PreconditionFailed
 from replace_etcd.preflight.recheck import Moment, recheck_before_change
 from tests.support.doubles.recheck import TARGET, still
 

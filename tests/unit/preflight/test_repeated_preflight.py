@@ -2,7 +2,8 @@
 
 import pytest
 
-from replace_etcd.errors import (
+from replace_etcd.kubernetes.client.responses import command_result
+from replace_etcd.models.errors import (
     ClusterError,
     Conflict,
     ConnectionLost,
@@ -12,7 +13,6 @@ from replace_etcd.errors import (
     ReplacementError,
     Unreachable,
 )
-from replace_etcd.kubernetes.client.responses import command_result
 from replace_etcd.models.plan import Verdict
 from replace_etcd.preflight.attempt import PreflightAttempt
 

@@ -7,14 +7,14 @@ from unittest.mock import AsyncMock
 
 import pytest
 
-from replace_etcd.cluster import Object
 from replace_etcd.diagnosis.released_rollout import FINISH, KEEP_STOPPED
-from replace_etcd.errors import PreconditionFailed
+from replace_etcd.kubernetes.cluster import Object
 from replace_etcd.kubernetes.edits import stateful_set as edits
 from replace_etcd.kubernetes.edits.halted_rollout import FORMER
 from replace_etcd.kubernetes.objects import Pod, StatefulSet
 from replace_etcd.kubernetes.shapes.pod_template import template_digest
 from replace_etcd.models.commands import ours
+from replace_etcd.models.errors import PreconditionFailed
 from replace_etcd.models.etcd_diagnosis import Cause
 from replace_etcd.models.flag import FlagPlace
 from replace_etcd.models.phase import Phase

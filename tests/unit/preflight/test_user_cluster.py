@@ -2,7 +2,7 @@
 
 import pytest
 
-from replace_etcd.cluster import Object
+from replace_etcd.kubernetes.cluster import Object
 from replace_etcd.kubernetes.objects import UserCluster
 from replace_etcd.preflight.user_cluster import unclear_conditions, work_under_way
 

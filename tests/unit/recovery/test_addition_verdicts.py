@@ -4,10 +4,10 @@ from dataclasses import replace
 
 import pytest
 
-from replace_etcd.errors import NoProgress, NotYet, PreconditionFailed
 from replace_etcd.etcd.etcdctl import NOBODY, MemberStatus
 from replace_etcd.etcd.health import ClusterHealth
 from replace_etcd.models import changed
+from replace_etcd.models.errors import NoProgress, NotYet, PreconditionFailed
 from replace_etcd.models.plan import Member
 from replace_etcd.models.recovery import Addition
 from replace_etcd.recovery.members.plan import needs_restore

@@ -9,7 +9,7 @@ import tarfile
 
 import pytest
 
-from replace_etcd.errors import SnapshotDamaged
+from replace_etcd.models.errors import SnapshotDamaged
 from replace_etcd.settings import Settings
 from replace_etcd.snapshot import archive
 

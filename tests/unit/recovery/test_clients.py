@@ -5,9 +5,9 @@ from types import SimpleNamespace
 import jsonpatch
 import pytest
 
-from replace_etcd.errors import Forbidden, PreconditionFailed
 from replace_etcd.kubernetes.edits.scale import scaled_back, scaled_to_zero
 from replace_etcd.kubernetes.objects import CronJob, StatefulSet, Workload
+from replace_etcd.models.errors import Forbidden, PreconditionFailed
 from replace_etcd.recovery.clients import find_clients
 from replace_etcd.recovery.restore.source import file_of
 from replace_etcd.settings import Settings

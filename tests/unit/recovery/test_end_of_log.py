@@ -7,7 +7,7 @@ from tempfile import TemporaryFile
 
 import pytest
 
-from replace_etcd.errors import NotYet, PreconditionFailed
+from replace_etcd.models.errors import NotYet, PreconditionFailed
 from replace_etcd.recovery.etcd_files import wal
 from replace_etcd.recovery.etcd_files.replays import Part
 from replace_etcd.recovery.volumes import files as reading

@@ -19,10 +19,10 @@ from replace_etcd.diagnosis.changes.owners import (
     remedy_to_pause_healers,
 )
 from replace_etcd.diagnosis.changes.safe_start import remedy_to_turn_off
-from replace_etcd.errors import ClusterError, NotPaused, NotYet
 from replace_etcd.kubernetes.argo_cd import FORMER_POLICY, tracked_by
 from replace_etcd.kubernetes.edits.field_owners import healers_of
 from replace_etcd.kubernetes.objects import ArgoApplication, Resource, StatefulSet
+from replace_etcd.models.errors import ClusterError, NotPaused, NotYet
 from replace_etcd.models.healer import Healer
 from replace_etcd.models.repair import Edit, Repair
 from replace_etcd.models.repair_steps import Resumed

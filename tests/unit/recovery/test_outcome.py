@@ -7,12 +7,12 @@ import pytest
 from replace_etcd.etcd.etcdctl import NOBODY
 from replace_etcd.etcd.outcome import missing_after_recovery, missing_after_rollback
 from replace_etcd.kubernetes.objects import Pod, StatefulSet
-from replace_etcd.membership import repair_rollout
 from replace_etcd.models.etcd_diagnosis import Cause, ClusterCause, Cure, EtcdDiagnosis, MemberDiagnosis
 from replace_etcd.models.phase import Phase
 from replace_etcd.models.recovery import Action
 from replace_etcd.models.repair import Repair, Space
 from replace_etcd.models.result import EtcdNow
+from replace_etcd.recovery.repair import rollout
 from replace_etcd.recovery.repair.state import EtcdState
 from replace_etcd.recovery.repair.verdicts import NO_SPACE, uncured_cause, why_writes_fail
 from tests.support.scripted.scripted_recovery import PODS, recovery_record
@@ -67,13 +67,11 @@ async def test_verification_waits_for_a_restarted_member_without_a_leader(monkey
         return EtcdState(StatefulSet(), {FIRST: Pod(ready)}, serving, "etcd", {})
 
     monkeypatch.setattr(
-        repair_rollout, "read_state", read_state := AsyncMock(side_effect=[state(NOBODY), state("a")])
+        rollout, "read_state", read_state := AsyncMock(side_effect=[state(NOBODY), state("a")])
     )
-    monkeypatch.setattr(repair_rollout, "report_progress", Mock())
-    monkeypatch.setattr(repair_rollout, "PAUSE_SECONDS", 0)
-    await repair_rollout.Restarts(
-        Mock(), Mock(), Mock(repair=Repair(sentence="", served=served))
-    ).until_ready(60)
+    monkeypatch.setattr(rollout, "report_progress", Mock())
+    monkeypatch.setattr(rollout, "PAUSE_SECONDS", 0)
+    await rollout.Restarts(Mock(), Mock(), Mock(repair=Repair(sentence="", served=served))).until_ready(60)
     assert read_state.await_count == reads
 
 

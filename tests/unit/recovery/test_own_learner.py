@@ -8,9 +8,9 @@ import pytest
 from temporalio.testing import ActivityEnvironment
 
 from activities import recovery_departed
-from replace_etcd.errors import PreconditionFailed
 from replace_etcd.etcd.joining import NewMember
 from replace_etcd.models.data_volume import ClaimedVolume
+from replace_etcd.models.errors import PreconditionFailed
 from replace_etcd.models.phase import Phase
 from replace_etcd.models.plan import Member
 from replace_etcd.models.record import Record

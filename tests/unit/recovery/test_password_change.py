@@ -8,10 +8,10 @@ from datetime import UTC, datetime, timedelta
 import pytest
 
 from replace_etcd.diagnosis.evidence.password import wrong_password
-from replace_etcd.errors import CommandFailed, NoProgress, NotYet, PreconditionFailed
 from replace_etcd.etcd.command_results import PASSWORD_REJECTED, CommandOutcome
 from replace_etcd.kubernetes.objects import Container, PodTemplate, StatefulSet
 from replace_etcd.kubernetes.shapes.root_password import login_variables, password_source
+from replace_etcd.models.errors import CommandFailed, NoProgress, NotYet, PreconditionFailed
 from replace_etcd.models.plan import Member
 from replace_etcd.models.recovery import PasswordChange
 from replace_etcd.models.target import EtcdctlAccess

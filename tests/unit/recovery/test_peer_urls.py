@@ -4,10 +4,10 @@ from dataclasses import replace
 
 import pytest
 
-from replace_etcd.errors import NotYet, PreconditionFailed
 from replace_etcd.etcd.etcdctl import MemberStatus
 from replace_etcd.etcd.health import ClusterHealth
 from replace_etcd.kubernetes.objects import StatefulSet
+from replace_etcd.models.errors import NotYet, PreconditionFailed
 from replace_etcd.models.plan import Member
 from replace_etcd.models.recovery import PeerUrlChange, Renaming
 from replace_etcd.recovery.peer_urls.plan import (

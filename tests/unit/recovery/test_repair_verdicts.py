@@ -5,12 +5,12 @@ from unittest.mock import Mock
 import pytest
 
 from replace_etcd.diagnosis.evidence.member_state import Answered, Down, Gap, Unknown
-from replace_etcd.errors import NotYet, PreconditionFailed
 from replace_etcd.etcd.etcdctl import NOBODY
 from replace_etcd.etcd.health import ClusterHealth
 from replace_etcd.etcd.serving import Serving
 from replace_etcd.kubernetes.objects import StatefulSet
 from replace_etcd.kubernetes.shapes.disaster_recovery import VARIABLE
+from replace_etcd.models.errors import NotYet, PreconditionFailed
 from replace_etcd.models.etcd_diagnosis import Cure
 from replace_etcd.models.healer import Application, Healer
 from replace_etcd.models.repair import Edit, Repair

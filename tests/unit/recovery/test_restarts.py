@@ -8,10 +8,10 @@ from replace_etcd.diagnosis.evidence.member_state import Answered, Down
 from replace_etcd.etcd.health import ClusterHealth
 from replace_etcd.etcd.serving import Serving
 from replace_etcd.kubernetes.objects import StatefulSet
-from replace_etcd.membership import repair_rollout
-from replace_etcd.membership.repair_rollout import Restarts
 from replace_etcd.models.plan import Member
 from replace_etcd.models.repair import Repair
+from replace_etcd.recovery.repair import rollout
+from replace_etcd.recovery.repair.rollout import Restarts
 from replace_etcd.recovery.repair.state import EtcdState
 from tests.unit.diagnosis import examples as ex
 
@@ -64,9 +64,9 @@ async def test_only_the_last_voter_is_restarted_and_the_run_waits_for_that(voter
     async def read_state(*_):
         return states.pop(0)
 
-    monkeypatch.setattr(repair_rollout, "read_state", read_state)
-    monkeypatch.setattr(repair_rollout, "PAUSE_SECONDS", 0)
-    monkeypatch.setattr(repair_rollout, "report_progress", str)
+    monkeypatch.setattr(rollout, "read_state", read_state)
+    monkeypatch.setattr(rollout, "PAUSE_SECONDS", 0)
+    monkeypatch.setattr(rollout, "report_progress", str)
     target = SimpleNamespace(
         user_cluster="tenant",
         voters=3,

@@ -5,9 +5,9 @@ from unittest.mock import Mock
 
 import pytest
 
-from replace_etcd.errors import NoProgress, NotYet, PreconditionFailed
 from replace_etcd.etcd.etcdctl import MemberStatus
 from replace_etcd.models import changed
+from replace_etcd.models.errors import NoProgress, NotYet, PreconditionFailed
 from replace_etcd.models.plan import Check
 from replace_etcd.models.recovery import Loss, Reading, RecoveryRequest, VolumeFacts
 from replace_etcd.recovery.etcd_files import identity

@@ -5,11 +5,11 @@ from dataclasses import replace
 import pytest
 
 from replace_etcd.diagnosis.next_action import assess
-from replace_etcd.errors import CommandFailed
 from replace_etcd.etcd.command_results import CommandOutcome
 from replace_etcd.etcd.etcdctl import Alarm
 from replace_etcd.kubernetes.shapes.disaster_recovery import VARIABLE
 from replace_etcd.models.data_volume import EmptyDir
+from replace_etcd.models.errors import CommandFailed
 from replace_etcd.models.etcd_diagnosis import ClusterCause, Cure, EtcdDiagnosis, RootCause
 from replace_etcd.models.phase import Phase
 from replace_etcd.models.plan import Check, Member, any_refusal

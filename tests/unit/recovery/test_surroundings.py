@@ -5,11 +5,11 @@ from types import SimpleNamespace
 
 import pytest
 
-from replace_etcd.cluster import CommandResult
-from replace_etcd.errors import PreconditionFailed
+from replace_etcd.kubernetes.cluster import CommandResult
 from replace_etcd.kubernetes.edits.field_owners import healers_of
 from replace_etcd.kubernetes.objects import ConfigMap, Node, Pod, PodTemplate, StatefulSet
 from replace_etcd.kubernetes.pods.utility_pod import SCRATCH
+from replace_etcd.models.errors import PreconditionFailed
 from replace_etcd.observation.value import Observation
 from replace_etcd.recovery.replicas import _relabels
 from replace_etcd.recovery.target import _check_healers

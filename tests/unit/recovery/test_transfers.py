@@ -5,7 +5,7 @@ from pathlib import Path
 
 import pytest
 
-from replace_etcd.errors import OutcomeUnknown
+from replace_etcd.models.errors import OutcomeUnknown
 from replace_etcd.recovery.volumes.volume import CHUNK_BYTES, SOURCE, MemberVolume
 from replace_etcd.snapshot import transfer
 from tests.support.etcd.volume_directories import Directories, member_volumes

@@ -6,7 +6,7 @@ from unittest.mock import AsyncMock
 
 import pytest
 
-from replace_etcd.errors import CommandFailed
+from replace_etcd.models.errors import CommandFailed
 from replace_etcd.recovery.restore.source import Reader
 from replace_etcd.recovery.volumes.opened_copy import OpenedCopy
 from replace_etcd.recovery.volumes.volume import KILLED

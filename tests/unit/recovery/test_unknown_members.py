@@ -4,11 +4,11 @@ from unittest.mock import AsyncMock, Mock
 
 import pytest
 
-from replace_etcd.errors import PreconditionFailed
 from replace_etcd.etcd.etcdctl import NOBODY
 from replace_etcd.etcd.health import ClusterHealth
 from replace_etcd.kubernetes.objects import Pod
 from replace_etcd.models import changed
+from replace_etcd.models.errors import PreconditionFailed
 from replace_etcd.models.recovery import Procedure, VolumeFacts
 from replace_etcd.recovery import unknown_members
 from replace_etcd.recovery.restore import growing_log

@@ -7,9 +7,9 @@ from types import SimpleNamespace
 
 import pytest
 
-from replace_etcd.cluster import CommandResult
-from replace_etcd.errors import CommandFailed, PreconditionFailed
+from replace_etcd.kubernetes.cluster import CommandResult
 from replace_etcd.kubernetes.pods.kept_data import LAST_HISTORY
+from replace_etcd.models.errors import CommandFailed, PreconditionFailed
 from replace_etcd.recovery.kept_data.plan import plan_deletion
 from replace_etcd.recovery.volumes import volume as scripts
 from replace_etcd.settings import Settings

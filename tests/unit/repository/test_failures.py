@@ -6,7 +6,7 @@ from pathlib import Path
 
 import pytest
 
-from replace_etcd import errors
+from replace_etcd.models import errors
 
 ROOT = Path(__file__).parents[3]
 COVERED = (

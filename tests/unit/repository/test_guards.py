@@ -36,7 +36,7 @@ PREDICTED = {
     "kubernetes/edits/drain:run": ("drain_verdicts", "examine_old_pod"),
     "kubernetes/edits/flag_copy:ensure_flag_copy": ("copied_from", "check_copy_of_config_map"),
     "kubernetes/edits/stateful_set:must_be_edited": ("would_restart", "check_rollout"),
-    "membership/repair_rollout:_delete_pod": ("data_ends_with_pod", "_data_outlives_pods"),
+    "recovery/repair/rollout:_delete_pod": ("data_ends_with_pod", "_data_outlives_pods"),
     "membership/stop_guard:until_safe_to_restart_together": (
         "why_successors_cannot_start",
         "check_successors",
@@ -96,7 +96,7 @@ UNPREDICTABLE = {
         activities/recovery_held_back:_create activities/snapshot:_refused_after_last_attempt
         activities/verification:must_have_data_of_survivors diagnosis/waiting:why_waiting
         membership/learner_pod:hand_over membership/refusals:raise_if_lasting
-        membership/repair_rollout:_try_template
+        recovery/repair/rollout:_try_template
     """,
     "only a Pod of ours can show this, and it does so while the run can still roll back": """
         utility/examination:_must_administer_etcd preflight/trials/certificates:check_in_utility_pod

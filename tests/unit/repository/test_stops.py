@@ -17,10 +17,10 @@ EXEMPT = {
         "kubernetes/edits/held_pod:hold",
         "kubernetes/edits/node_pin:recreate_on_node",
         "kubernetes/pods/lifecycle:delete",
-        "membership/repair_rollout:_delete_pod",
-        "membership/repair_rollout:_delete_stuck",
-        "membership/repair_rollout:_try_template",
-        "membership/repair_rollout:_until_back",
+        "recovery/repair/rollout:_delete_pod",
+        "recovery/repair/rollout:_delete_stuck",
+        "recovery/repair/rollout:_try_template",
+        "recovery/repair/rollout:_until_back",
         "recovery/volumes/in_place:stop",
     ],
     "an earlier step of the same stop has passed the guard": [
@@ -41,7 +41,7 @@ EXEMPT = {
     "the member is down, or has left": [
         "activities/restart:_replace",
         "kubernetes/held_back_pods:_create",
-        "membership/repair_rollout:until_back",
+        "recovery/repair/rollout:until_back",
         "recovery/members/operations:keep_stopped",
     ],
     "the Pod is ours, and a voter leaves a learner Pod by a hand-over": [

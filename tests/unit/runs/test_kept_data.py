@@ -6,9 +6,9 @@ from replace_etcd.models.commands import ours
 from replace_etcd.models.failure import Failure
 from replace_etcd.models.kept_data import KeptDirectory, kept_line
 from replace_etcd.models.remedy import Remedy
+from replace_etcd.models.shown_values import account_of
 from replace_etcd.models.situation import Situation
 from replace_etcd.runs.situations import RESTART_CLIENTS, with_kept, with_left
-from replace_etcd.shown_values import account_of
 
 
 def test_the_line_claims_only_what_was_measured():

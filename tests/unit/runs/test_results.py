@@ -8,9 +8,9 @@ from replace_etcd.models.failure import Failure
 from replace_etcd.models.notice import event_in_words
 from replace_etcd.models.remedy import Remedy
 from replace_etcd.models.result import EtcdNow, Outcome
+from replace_etcd.models.shown_values import account_of
 from replace_etcd.models.situation import Situation
 from replace_etcd.runs.situations import after, held, with_health
-from replace_etcd.shown_values import account_of
 from tests.support.remedies.form import faults_of
 
 

@@ -4,7 +4,7 @@ import asyncio
 
 import pytest
 
-from replace_etcd.errors import NotYet, PreconditionFailed
+from replace_etcd.models.errors import NotYet, PreconditionFailed
 from replace_etcd.runtime.gather import gather
 
 

@@ -10,7 +10,7 @@ from temporalio import activity
 from temporalio.testing import ActivityEnvironment
 from temporalio.worker import ActivityInboundInterceptor, ExecuteActivityInput
 
-from replace_etcd.errors import NotYet
+from replace_etcd.models.errors import NotYet
 from replace_etcd.models.request import ReplacementRequest
 from replace_etcd.models.steps import StepResult
 from replace_etcd.runtime import logs

@@ -2,8 +2,8 @@
 
 import asyncio
 
-from replace_etcd.cluster import NODE
-from replace_etcd.errors import Unreachable
+from replace_etcd.kubernetes.cluster import NODE
+from replace_etcd.models.errors import Unreachable
 from replace_etcd.observation.reading import read_once
 from replace_etcd.runtime.node_list import NodeList
 

@@ -2,9 +2,9 @@
 
 import pytest
 
-from replace_etcd.errors import ClusterError, NotStarted
 from replace_etcd.kubernetes.client import api_server
 from replace_etcd.kubernetes.client.admin_cluster import Configuration, KubernetesCluster
+from replace_etcd.models.errors import ClusterError, NotStarted
 from replace_etcd.runtime.token_bucket import TokenBucket
 
 

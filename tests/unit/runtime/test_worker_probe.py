@@ -8,7 +8,7 @@ import pytest
 from temporalio.service import RPCError, RPCStatusCode
 
 from lab.control_plane.serving import LOOPBACK, reserve_port
-from replace_etcd.errors import ReplacementError, Unauthenticated
+from replace_etcd.models.errors import ReplacementError, Unauthenticated
 from replace_etcd.runtime.worker_probe import WorkerProbe
 
 

@@ -9,9 +9,9 @@ from dataclasses import replace
 
 import pytest
 
-from replace_etcd.cluster import CommandResult
-from replace_etcd.errors import CommandFailed, SnapshotDamaged
+from replace_etcd.kubernetes.cluster import CommandResult
 from replace_etcd.kubernetes.pods.utility_pod import utility_pod
+from replace_etcd.models.errors import CommandFailed, SnapshotDamaged
 from replace_etcd.models.steps import SnapshotInput
 from replace_etcd.settings import Settings
 from replace_etcd.snapshot import in_pod

@@ -7,7 +7,7 @@ import subprocess
 
 import pytest
 
-from replace_etcd.cluster import CommandResult
+from replace_etcd.kubernetes.cluster import CommandResult
 from replace_etcd.recovery.volumes.volume import READ, WRITE
 from replace_etcd.snapshot.in_pod import BLOCKS
 from replace_etcd.snapshot.transfer import Meter, download

@@ -8,9 +8,9 @@ import pytest
 from temporalio.testing import ActivityEnvironment
 
 from activities import etcd_members
-from replace_etcd.cluster import CommandResult
-from replace_etcd.errors import SnapshotGone
+from replace_etcd.kubernetes.cluster import CommandResult
 from replace_etcd.kubernetes.objects import Pod
+from replace_etcd.models.errors import SnapshotGone
 from replace_etcd.models.phase import Phase
 from replace_etcd.models.plan import Member
 from replace_etcd.models.result import Snapshot

@@ -7,11 +7,11 @@ from unittest.mock import AsyncMock, Mock
 import pytest
 
 from activities import snapshot
-from replace_etcd.errors import PreconditionFailed, SnapshotRefused
 from replace_etcd.kubernetes.pods.utility_pod import SCRATCH, utility_pod
-from replace_etcd.membership.planned_repair import with_planned_repair
+from replace_etcd.models.errors import PreconditionFailed, SnapshotRefused
 from replace_etcd.models.repair import Repair, Space
 from replace_etcd.preflight.trials.admission import admit_own_pods
+from replace_etcd.recovery.repair.trials import with_planned_repair
 from replace_etcd.recovery.volumes.volume import MemberVolume
 from replace_etcd.settings import Settings
 from replace_etcd.snapshot.room import WITHOUT_LIMIT, scratch_limit, why_snapshot_exceeds_limit

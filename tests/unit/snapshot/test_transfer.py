@@ -7,8 +7,8 @@ import shutil
 import pytest
 
 from replace_etcd.cli.render.progress import transfer_line
-from replace_etcd.cluster import CommandResult
-from replace_etcd.errors import CommandFailed, NotYet, OutcomeUnknown, SnapshotDamaged
+from replace_etcd.kubernetes.cluster import CommandResult
+from replace_etcd.models.errors import CommandFailed, NotYet, OutcomeUnknown, SnapshotDamaged
 from replace_etcd.snapshot import transfer
 from replace_etcd.snapshot.on_worker import SnapshotOnWorker
 from replace_etcd.snapshot.transfer import Meter, download, while_it_grows

@@ -16,7 +16,15 @@ from temporalio.testing import ActivityEnvironment
 from activities.discovery import DiscoveryActivities
 from activities.doctor import DoctorActivities
 from activities.etcd_health import SurveyActivities
-from replace_etcd.cluster import CONFIG_MAP, POD, STATEFUL_SET, USER_CLUSTER, CommandResult, Kind, Object
+from replace_etcd.kubernetes.cluster import (
+    CONFIG_MAP,
+    POD,
+    STATEFUL_SET,
+    USER_CLUSTER,
+    CommandResult,
+    Kind,
+    Object,
+)
 from replace_etcd.kubernetes.shapes.known_shapes import SHAPES
 from replace_etcd.models.diagnosed import State
 from replace_etcd.models.discovery import DiscoveryRequest, HostedEtcd
@@ -31,7 +39,7 @@ from replace_etcd.models.survey import Replacement, SurveyedEtcd, SurveyRequest
 from replace_etcd.preflight.attempt import PreflightAttempt
 from replace_etcd.preflight.stages.objects import examine_objects
 from replace_etcd.preflight.template import describe
-from replace_etcd.step import step
+from replace_etcd.steps.step import step
 from replace_etcd.survey import all_etcds, direct
 from tests.support.doubles import stateful_sets as sets
 from tests.support.doubles.records import record

@@ -8,10 +8,10 @@ from types import SimpleNamespace
 import pytest
 
 from lab.binaries import etcd_folder
-from replace_etcd.cluster import CommandResult
-from replace_etcd.errors import OutcomeUnknown
+from replace_etcd.kubernetes.cluster import CommandResult
 from replace_etcd.kubernetes.pods.kept_data import LAST_HISTORY
 from replace_etcd.kubernetes.shapes.config_maps import ConfigMaps
+from replace_etcd.models.errors import OutcomeUnknown
 from replace_etcd.models.kept_data import KeptDirectory
 from replace_etcd.observation.kept_data import NO_SHELL, Kept, find_kept_data
 from replace_etcd.observation.value import of_objects

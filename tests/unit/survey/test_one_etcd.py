@@ -8,8 +8,8 @@ from copy import deepcopy
 import pytest
 
 from activities.doctor import examine_health
-from replace_etcd.cluster import POD
 from replace_etcd.etcd import keyspace
+from replace_etcd.kubernetes.cluster import POD
 from replace_etcd.kubernetes.objects import StatefulSet
 from replace_etcd.models.plan import Check, Verdict
 from tests.support.doubles.stateful_sets import KUBECEPTION

@@ -8,8 +8,8 @@ from datetime import UTC, datetime
 
 import jsonpatch
 
-from replace_etcd.cluster import CLAIM, EVENT, NODE, POD, STATEFUL_SET, Eviction
-from replace_etcd.errors import Conflict, Invalid, NotYet
+from replace_etcd.kubernetes.cluster import CLAIM, EVENT, NODE, POD, STATEFUL_SET, Eviction
+from replace_etcd.models.errors import Conflict, Invalid, NotYet
 
 NOW = datetime(2026, 7, 1, 12, tzinfo=UTC)
 STAMP = "2026-07-01T12:00:00Z"

@@ -5,7 +5,10 @@ from contextlib import nullcontext
 from dataclasses import replace
 from functools import partial
 
-from replace_etcd.cluster import (
+from replace_etcd.etcd.etcdctl import Alarm
+from replace_etcd.etcd.health import ClusterHealth
+from replace_etcd.etcd.joining import NewMember
+from replace_etcd.kubernetes.cluster import (
     CLAIM,
     CONFIG_MAP,
     DEPLOYMENT,
@@ -15,22 +18,19 @@ from replace_etcd.cluster import (
     VOLUME,
     CommandResult,
 )
-from replace_etcd.errors import (
-    NoProgress,
-    NotYet,
-    OutcomeUnknown,
-    PreconditionFailed,
-    RecordGone,
-)
-from replace_etcd.etcd.etcdctl import Alarm
-from replace_etcd.etcd.health import ClusterHealth
-from replace_etcd.etcd.joining import NewMember
 from replace_etcd.kubernetes.edits.halted_rollout import FORMER, SUSPENDED
 from replace_etcd.kubernetes.edits.scale import REPLICAS
 from replace_etcd.kubernetes.held_back_pods import Creation
 from replace_etcd.kubernetes.objects import Pod, StatefulSet
 from replace_etcd.kubernetes.pods import trial_pod
 from replace_etcd.models.data_volume import ClaimedVolume, EmptyDir
+from replace_etcd.models.errors import (
+    NoProgress,
+    NotYet,
+    OutcomeUnknown,
+    PreconditionFailed,
+    RecordGone,
+)
 from replace_etcd.models.etcd_diagnosis import Cure, EtcdDiagnosis
 from replace_etcd.models.failure import Failure
 from replace_etcd.models.healer import Healer

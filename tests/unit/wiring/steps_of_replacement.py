@@ -6,7 +6,10 @@ from dataclasses import replace
 from datetime import timedelta
 from pathlib import Path
 
-from replace_etcd.cluster import (
+from replace_etcd.etcd.etcdctl import Alarm
+from replace_etcd.etcd.health import ClusterHealth
+from replace_etcd.etcd.removal import SentRemoval
+from replace_etcd.kubernetes.cluster import (
     CLAIM,
     NODE,
     PDB,
@@ -16,7 +19,17 @@ from replace_etcd.cluster import (
     CommandResult,
     Eviction,
 )
-from replace_etcd.errors import (
+from replace_etcd.kubernetes.edits.cordon import HOLDER_PREFIX, NODE_LOCK, RUN_PREFIX
+from replace_etcd.kubernetes.edits.disruption_budget import INSTEAD_OF, TEMPORARY
+from replace_etcd.kubernetes.edits.out_of_service import OUR_TAINT, TAINT_PREFIX
+from replace_etcd.kubernetes.objects import Claim, Node, Pod, StatefulSet
+from replace_etcd.kubernetes.pods.rehearsal_pod import rehearsal_pod_name
+from replace_etcd.kubernetes.pods.utility_pod import RUN_LABEL
+from replace_etcd.kubernetes.pods.wipe import NOT_FOUND, REFUSALS
+from replace_etcd.kubernetes.pods.wrapper import Wrapper
+from replace_etcd.kubernetes.shapes.pod_template import template_digest
+from replace_etcd.models.data_volume import EmptyDir, HostPath
+from replace_etcd.models.errors import (
     CannotStart,
     ClusterError,
     Forbidden,
@@ -28,19 +41,6 @@ from replace_etcd.errors import (
     Recovered,
     Unreachable,
 )
-from replace_etcd.etcd.etcdctl import Alarm
-from replace_etcd.etcd.health import ClusterHealth
-from replace_etcd.etcd.removal import SentRemoval
-from replace_etcd.kubernetes.edits.cordon import HOLDER_PREFIX, NODE_LOCK, RUN_PREFIX
-from replace_etcd.kubernetes.edits.disruption_budget import INSTEAD_OF, TEMPORARY
-from replace_etcd.kubernetes.edits.out_of_service import OUR_TAINT, TAINT_PREFIX
-from replace_etcd.kubernetes.objects import Claim, Node, Pod, StatefulSet
-from replace_etcd.kubernetes.pods.rehearsal_pod import rehearsal_pod_name
-from replace_etcd.kubernetes.pods.utility_pod import RUN_LABEL
-from replace_etcd.kubernetes.pods.wipe import NOT_FOUND, REFUSALS
-from replace_etcd.kubernetes.pods.wrapper import Wrapper
-from replace_etcd.kubernetes.shapes.pod_template import template_digest
-from replace_etcd.models.data_volume import EmptyDir, HostPath
 from replace_etcd.models.failure import Failure
 from replace_etcd.models.phase import Phase
 from replace_etcd.models.plan import Backup, Check

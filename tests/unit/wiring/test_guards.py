@@ -5,7 +5,7 @@ from functools import cache
 
 import pytest
 
-from replace_etcd.errors import LockLost, PreconditionFailed
+from replace_etcd.models.errors import LockLost, PreconditionFailed
 from tests.support.repository.sources import sources
 from tests.support.scripted.declared import DECLARED
 from tests.unit.wiring import steps_of_recovery, steps_of_replacement

@@ -11,8 +11,8 @@ from types import SimpleNamespace
 
 from pydantic import BaseModel
 
-from replace_etcd.cluster import Kind
 from replace_etcd.etcd.etcdctl import MemberStatus
+from replace_etcd.kubernetes.cluster import Kind
 from replace_etcd.kubernetes.objects import Container, Resource
 from replace_etcd.models.failure import Failure
 from replace_etcd.models.plan import Check, Member

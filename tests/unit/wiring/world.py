@@ -19,11 +19,11 @@ from unittest.mock import patch
 from temporalio.exceptions import ApplicationError
 from temporalio.testing import ActivityEnvironment
 
-from replace_etcd.cluster import CONFIG_MAP, POD
-from replace_etcd.errors import ReplacementError
 from replace_etcd.etcd.joining import NewMember
 from replace_etcd.etcd.survivors import Survivors
+from replace_etcd.kubernetes.cluster import CONFIG_MAP, POD
 from replace_etcd.kubernetes.objects import Resource
+from replace_etcd.models.errors import ReplacementError
 from replace_etcd.models.record import TAKEN_BY_HAND, Record
 from replace_etcd.models.recovery import RecoveryTarget
 from replace_etcd.models.steps import Fence
@@ -32,8 +32,8 @@ from replace_etcd.record.fence import Attempt
 from replace_etcd.recovery import for_recovery
 from replace_etcd.recovery.volumes.volume import MemberVolume
 from replace_etcd.settings import Settings
+from replace_etcd.steps.toolbox import TemporalIdentity, Toolbox
 from replace_etcd.temporal.runs import Chain
-from replace_etcd.toolbox import TemporalIdentity, Toolbox
 from tests.support.activity_harness import ScriptedRuns
 from tests.support.scripted.declared import ACTIVITIES, DECLARED, UNDONE_BY
 from tests.unit.wiring.clock import Stuck, run_skipping_waits

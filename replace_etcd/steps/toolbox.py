@@ -4,7 +4,7 @@ import asyncio
 from dataclasses import dataclass, field
 
 from replace_etcd.audit.log import AuditLog, Messenger
-from replace_etcd.cluster import AdminCluster, CommandResult
+from replace_etcd.kubernetes.cluster import AdminCluster, CommandResult
 from replace_etcd.kubernetes.objects import ConfigMap
 from replace_etcd.models.record import Record
 from replace_etcd.runtime.node_list import NodeList

@@ -15,7 +15,7 @@ from replace_etcd.observation.permissions import Right, missing_rights
 from replace_etcd.preflight.credentials import rights
 from replace_etcd.recovery.target import RIGHTS
 from replace_etcd.settings import Settings
-from replace_etcd.toolbox import Toolbox
+from replace_etcd.steps.toolbox import Toolbox
 
 NAME = "kinds of run"
 IN_PLACE = "replacement in place"

@@ -2,12 +2,12 @@
 
 from collections.abc import Sequence
 
-from replace_etcd.cluster import POD
 from replace_etcd.diagnosis.repair.decision import as_changed
-from replace_etcd.errors import Conflict, Forbidden, Invalid
+from replace_etcd.kubernetes.cluster import POD
 from replace_etcd.kubernetes.nearby import nodes_around
 from replace_etcd.membership.planned_stops import check_memory
 from replace_etcd.membership.successors import why_successors_are_refused, why_successors_cannot_start
+from replace_etcd.models.errors import Conflict, Forbidden, Invalid
 from replace_etcd.models.plan import SNAPSHOT, Check, Judged
 from replace_etcd.models.recovery import RecoveryTarget
 from replace_etcd.models.repair import Edit, Repair
@@ -18,7 +18,7 @@ from replace_etcd.recovery.repair.memory import with_limit_that_fits
 from replace_etcd.recovery.repair.plan import checks_of, further_permissions, with_repair
 from replace_etcd.recovery.volumes.pod import pod_for_dry_run, source_for_repair
 from replace_etcd.snapshot.room import why_snapshot_exceeds_limit
-from replace_etcd.toolbox import Toolbox
+from replace_etcd.steps.toolbox import Toolbox
 
 
 async def with_planned_repair(

@@ -14,11 +14,11 @@ from temporalio.contrib.pydantic import pydantic_data_converter
 from temporalio.exceptions import ApplicationError, FailureError
 from temporalio.worker import ActivityInboundInterceptor, ExecuteActivityInput, Interceptor
 
-from replace_etcd.errors import ReplacementError
+from replace_etcd.models.errors import ReplacementError
 from replace_etcd.models.failure import Failure
 from replace_etcd.models.shortening import shortened
 from replace_etcd.runtime import defects
-from replace_etcd.step import options_of
+from replace_etcd.steps.step import options_of
 
 ROOM_WHILE_RETRIED = 3_600
 """Bytes for an error that is retried; Temporal's 4 KiB (`limit.mutableStateActivityFailureSize.error`) include the

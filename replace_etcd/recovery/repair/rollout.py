@@ -10,13 +10,12 @@ from collections.abc import AsyncIterator, Collection, Mapping
 from contextlib import asynccontextmanager, suppress
 from dataclasses import dataclass, field
 
-from replace_etcd.cluster import POD, Patch
 from replace_etcd.diagnosis.changes.owners import remedy_to_pause
 from replace_etcd.diagnosis.evidence.hooks import has_hook
 from replace_etcd.diagnosis.evidence.pod import IMAGE_REASONS
 from replace_etcd.diagnosis.repair.never_formed import has_history
 from replace_etcd.diagnosis.waiting import EtcdWatch, PodWatch
-from replace_etcd.errors import CannotStart, ChangeReverted, Conflict, NoProgress, NotYet, PreconditionFailed
+from replace_etcd.kubernetes.cluster import POD, Patch
 from replace_etcd.kubernetes.edits.halted_rollout import halting
 from replace_etcd.kubernetes.edits.patches import guarded_delete
 from replace_etcd.kubernetes.held_back_pods import create_held_back_pods, held_back, must_have_claims
@@ -26,6 +25,14 @@ from replace_etcd.membership.refusals import Refusals
 from replace_etcd.membership.restart import OTHERS_SECONDS
 from replace_etcd.membership.stop_guard import prepare_stop, until_safe_to_restart_together
 from replace_etcd.membership.stop_rules import Stop
+from replace_etcd.models.errors import (
+    CannotStart,
+    ChangeReverted,
+    Conflict,
+    NoProgress,
+    NotYet,
+    PreconditionFailed,
+)
 from replace_etcd.models.failure import Failure
 from replace_etcd.models.recovery import RecoveryTarget
 from replace_etcd.models.variants import ON_DELETE
@@ -38,8 +45,8 @@ from replace_etcd.recovery.repair.plan import repair_in
 from replace_etcd.recovery.repair.state import EtcdState, read_state
 from replace_etcd.recovery.repair.verdicts import first_to_restart, must_know_members
 from replace_etcd.runtime.backoff import pause_after
-from replace_etcd.step import report_progress
-from replace_etcd.toolbox import Toolbox
+from replace_etcd.steps.step import report_progress
+from replace_etcd.steps.toolbox import Toolbox
 
 PAUSE_SECONDS = 1.0
 """Each read of the state costs every member an exec."""

@@ -1,7 +1,7 @@
 """`@step` declares an activity together with its timeouts and its summary.
 
 Every step sends heartbeats, and no step acts on an input from before a reset of the workflow.
-`temporal/step_errors.py` converts a step's errors for Temporal.
+`steps/step_errors.py` converts a step's errors for Temporal.
 
 Temporal's SDK is imported only where a step is declared or runs: `diagnose` shares code with the steps, and must start
 quickly.
@@ -19,9 +19,9 @@ from typing import Any, Literal, ParamSpec, TypeVar
 
 from pydantic import BaseModel
 
-from replace_etcd.errors import Defect, LockLost, ReplacementError
 from replace_etcd.models import heartbeat
 from replace_etcd.models.ending import excerpt_of
+from replace_etcd.models.errors import Defect, LockLost, ReplacementError
 from replace_etcd.models.failure import Failure
 from replace_etcd.models.request import Limits
 from replace_etcd.models.steps import Fence, StepResult

@@ -1,0 +1,1 @@
+"""Checks of our own installation: its permissions and its settings."""
