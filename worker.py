@@ -56,7 +56,7 @@ from activities.replica_pod import ReplicaPodActivities
 from activities.restart import RestartActivities
 from activities.runs import ReplacementRunActivities, RunActivities
 from activities.snapshot import SnapshotActivities
-from activities.stateful_set import GuardActivities, StatefulSetActivities
+from activities.stateful_set import HoldActivities, StatefulSetActivities
 from activities.utility_pod import UtilityPodActivities
 from activities.verification import VerificationActivities
 from activities.whole_etcd import WholeEtcdActivities
@@ -157,7 +157,7 @@ ACTIVITIES: dict[type, list[Callable[..., Any]]] = {
     ],
     VerificationActivities: [VerificationActivities.verify_replacement],
     SnapshotActivities: [SnapshotActivities.take_snapshot, SnapshotActivities.copy_snapshot],
-    GuardActivities: [GuardActivities.note_hold, GuardActivities.stand_guard],
+    HoldActivities: [HoldActivities.note_hold, HoldActivities.stand_guard],
     DeadNodeActivities: [
         DeadNodeActivities.taint_dead_node,
         DeadNodeActivities.delete_pod_of_dead_node,

@@ -16,7 +16,7 @@ from replace_etcd.etcd.survivors import output_of
 from replace_etcd.kubernetes.cluster import POD, CommandResult
 from replace_etcd.kubernetes.edits.cordon import keep_cordoned
 from replace_etcd.kubernetes.edits.drain import pods_on
-from replace_etcd.kubernetes.edits.held_pod import is_held
+from replace_etcd.kubernetes.edits.stopped_pod import is_kept_stopped
 from replace_etcd.kubernetes.objects import NotFound, Pod
 from replace_etcd.kubernetes.pods import gate, trial_pod
 from replace_etcd.kubernetes.pods.gated_pod import pod_with_utility_container
@@ -55,7 +55,7 @@ from replace_etcd.models.steps import LeftInPlace, StepInput, UtilityPodInput
 from replace_etcd.models.target import ReplacementTarget
 from replace_etcd.observation.replica_pods import pods_of_replacement
 from replace_etcd.record.fence import fenced
-from replace_etcd.record.template_guard import guarded_edit
+from replace_etcd.record.watchdog import watchdog_of_edit
 from replace_etcd.steps.step import MONTH, reporting, step
 
 WIPE_SECONDS = 300.0
@@ -99,7 +99,7 @@ class DataDirectoryActivities(Activities):
         async with (
             fenced(self._tools, input, defer=True) as attempt,
             # If the run has edited the StatefulSet, a revert would restart survivors, so the edit is made again.
-            guarded_edit(self._tools, attempt, target),
+            watchdog_of_edit(self._tools, attempt, target),
         ):
             if input.fence.run_id != input.fence.first_run_id:
                 # A reset run may not know that the new member exists. The utility Pod is gone in that case, and
@@ -160,19 +160,26 @@ class DataDirectoryActivities(Activities):
         return bytes(read)
 
     async def _volume_must_be_free(self, input: UtilityPodInput) -> None:
-        """Raise if another pod uses the volume, if the held pod was released, or if the utility Pod is gone."""
+        """Raise if another pod uses the volume, if the stopped pod was released, or if the utility Pod is gone."""
         target = input.target
         if isinstance(target.data_volume, HostPath):  # a pod of any namespace can mount it
             pods = await pods_on(self._tools, target.node)
         else:
             pods = await pods_of_replacement(self._tools, target)
         for pod in pods:
-            if uses_data(pod, target) and pod.node_name and pod.uid != input.utility_uid and not is_held(pod):
+            if (
+                uses_data(pod, target)
+                and pod.node_name
+                and pod.uid != input.utility_uid
+                and not is_kept_stopped(pod)
+            ):
                 error = PreconditionFailed if pod.is_terminating else VolumeTaken
                 raise error(
                     f"pod {pod.name} uses {target.data_volume} on {pod.node_name}, so nothing was deleted"
                 )
-        if target.procedure.holds_pod and not any(is_held(pod) and uses_data(pod, target) for pod in pods):
+        if target.procedure.keeps_pod_stopped and not any(
+            is_kept_stopped(pod) and uses_data(pod, target) for pod in pods
+        ):
             raise VolumeTaken(f"somebody has let pod {target.replica} go, so nothing was deleted")
         if all(pod.uid != input.utility_uid for pod in pods):
             name = pod_with_utility_container(target, self._tools.settings)

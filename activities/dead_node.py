@@ -20,7 +20,6 @@ from replace_etcd.etcd.learner import Learner
 from replace_etcd.etcd.removal import is_listed, must_leave_no_member
 from replace_etcd.kubernetes.cluster import CLAIM, LEASE, NODE, POD, Kind, Patch
 from replace_etcd.kubernetes.edits.cordon import release_node
-from replace_etcd.kubernetes.edits.held_pod import has_finalizer
 from replace_etcd.kubernetes.edits.kept_volume import keep_volume
 from replace_etcd.kubernetes.edits.out_of_service import (
     KEY,
@@ -31,6 +30,7 @@ from replace_etcd.kubernetes.edits.out_of_service import (
     untaint,
 )
 from replace_etcd.kubernetes.edits.patches import guarded_delete, guarded_patch
+from replace_etcd.kubernetes.edits.stopped_pod import has_finalizer
 from replace_etcd.kubernetes.objects import Node, Pod
 from replace_etcd.kubernetes.placement import nodes
 from replace_etcd.kubernetes.pods.next_volume import NextVolume
@@ -41,7 +41,7 @@ from replace_etcd.models.remedy import Remedy
 from replace_etcd.models.steps import LeftInPlace, NodeDownInput, StepInput, StepResult
 from replace_etcd.models.target import ReplacementTarget
 from replace_etcd.record.fence import Attempt, fenced
-from replace_etcd.record.template_guard import guarded_edit
+from replace_etcd.record.watchdog import watchdog_of_edit
 from replace_etcd.steps.step import report_progress, step
 
 TURN_SECONDS = 120.0
@@ -190,7 +190,9 @@ class DeadNodeActivities(Activities):
             return
         if pod.node_name in ("", target.node):
             await guarded_delete(self._tools, attempt, POD, pod, grace=0)
-            if target.procedure.holds_pod:  # the node has failed while our finalizer kept the pod stopped
+            if (
+                target.procedure.keeps_pod_stopped
+            ):  # the node has failed while our finalizer kept the pod stopped
                 # Delete the Pod in which the new member was to run, and remove that finalizer.
                 await Learner(self._tools, attempt, target, target.replica).delete_and_release(grace=0)
 
@@ -253,7 +255,7 @@ class VolumeClaimActivities(Activities):
         """
         target = input.target
         # A revert of the run's edit of the StatefulSet would restart survivors.
-        async with fenced(self._tools, input) as attempt, guarded_edit(self._tools, attempt, target):
+        async with fenced(self._tools, input) as attempt, watchdog_of_edit(self._tools, attempt, target):
             trial = NextVolume(self._tools, attempt, target)
             await self._must_have_no_member(target)
             claim = await self._tools.cluster.get(CLAIM, target.claim, target.user_cluster)

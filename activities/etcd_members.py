@@ -67,8 +67,8 @@ from replace_etcd.models.target import ReplacementTarget
 from replace_etcd.preflight.recheck import Moment, recheck_before_change
 from replace_etcd.preflight.trials.volume import must_be_wipeable
 from replace_etcd.record.fence import Attempt, fenced
-from replace_etcd.record.template_guard import delete_pod_without_existing, guarded_edit
 from replace_etcd.record.traces import traces_of
+from replace_etcd.record.watchdog import delete_pod_without_existing, watchdog_of_edit
 from replace_etcd.runtime.gather import gather
 from replace_etcd.snapshot.presence import absence_on_worker, why_not_in_pod
 from replace_etcd.steps.step import FIRST, MONTH, report_progress, reporting, step
@@ -349,8 +349,8 @@ class EtcdMemberActivities(Activities):
     async def _removal_outcome(self, target: ReplacementTarget) -> SentRemoval:
         """Find out whether the member was removed, when the record cannot show it.
 
-        The template is edited, or the pod is held, from before the removal until the new member is a voter. Otherwise
-        no removal is pending.
+        The template is edited, or the pod is kept stopped, from before the removal until the new member is a voter.
+        Otherwise no removal is pending.
         """
         if await traces_of(target).is_undone(self._tools, target):
             return SentRemoval.LOST
@@ -368,7 +368,7 @@ class EtcdMemberActivities(Activities):
         target = input.target
         async with (
             fenced(self._tools, input, defer=True) as attempt,
-            guarded_edit(self._tools, attempt, target),
+            watchdog_of_edit(self._tools, attempt, target),
             unless_quorum_is_lost(self._tools, target),
         ):
             added = await NewMember.of(self._survivors, attempt, target).add(
@@ -386,7 +386,7 @@ class EtcdMemberActivities(Activities):
     async def _wait_for_image(self, input: StepInput) -> MemberAdded:
         """Uncordon the node so that the pod starts on its empty directory, and wait until its image adds the member."""
         target = input.target
-        async with fenced(self._tools, input) as attempt, guarded_edit(self._tools, attempt, target):
+        async with fenced(self._tools, input) as attempt, watchdog_of_edit(self._tools, attempt, target):
             # A pod that was created while the edit was reverted would write the old ID to the volume.
             await delete_pod_without_existing(self._tools, attempt, target)
             await release_node(self._tools, attempt, target, keep_lock=True)
@@ -410,7 +410,7 @@ class EtcdMemberActivities(Activities):
         target = input.target
         new_id = input.new_member_id
         done = StepResult(note=f"{new_id} is a voter")
-        async with fenced(self._tools, input) as attempt, guarded_edit(self._tools, attempt, target):
+        async with fenced(self._tools, input) as attempt, watchdog_of_edit(self._tools, attempt, target):
             new = NewMember.of(self._survivors, attempt, target, new_id)
             pod = await watch_new_pod(
                 self._tools,
@@ -453,7 +453,7 @@ class EtcdMemberActivities(Activities):
         members: list[Member] = []
         async with (
             fenced(self._tools, input, defer=True, writes_phase=False) as attempt,
-            guarded_edit(self._tools, attempt, target),
+            watchdog_of_edit(self._tools, attempt, target),
         ):
             ready = await watch_new_pod(
                 self._tools, target, lambda pod: pod.is_ready, seconds=input.patience_seconds

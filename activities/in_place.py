@@ -1,6 +1,6 @@
 """The steps of a replacement in place, which change no node, no StatefulSet and no PodDisruptionBudget.
 
-1. `hold_failed_pod` deletes the failed pod, and *holds* it with a finalizer: its containers stop, but the StatefulSet
+1. `hold_failed_pod` deletes the failed pod, and keeps it with a finalizer: its containers stop, but the StatefulSet
    cannot create the pod again while the name is taken. Other files' steps then remove the member and wipe its volume.
 2. `run_learner` starts the new member on that volume in the learner Pod, and promotes the member.
 3. `hand_over_member` deletes the learner Pod and the finalizer, so that the member continues in the StatefulSet's pod.
@@ -21,7 +21,7 @@ from replace_etcd.etcd.learner import Learner
 from replace_etcd.etcd.progress import Progress, wait_until
 from replace_etcd.etcd.survivors import GONE_PROBE_SECONDS, LAST_PROBE_SECONDS
 from replace_etcd.kubernetes.cluster import POD, STATEFUL_SET
-from replace_etcd.kubernetes.edits import held_pod
+from replace_etcd.kubernetes.edits import stopped_pod
 from replace_etcd.kubernetes.edits.headless_service import publish_all_pods, restore_headless_service
 from replace_etcd.kubernetes.edits.stateful_set import read_stateful_set
 from replace_etcd.kubernetes.held_back_pods import create_held_back_pods, without_owner
@@ -38,7 +38,7 @@ from replace_etcd.models.errors import (
 from replace_etcd.models.steps import HandOverInput, NewMemberInput, StepInput, StepResult, WatchInput
 from replace_etcd.models.target import ReplacementTarget
 from replace_etcd.preflight.recheck import Moment, recheck_before_change
-from replace_etcd.record.events import send_hold_event
+from replace_etcd.record.events import send_stop_event
 from replace_etcd.record.fence import Attempt, fenced
 from replace_etcd.record.unfinished_replacement import bring_back_survivors
 from replace_etcd.runs.situations import remedy_to_let_go
@@ -47,7 +47,7 @@ from replace_etcd.steps.step import FIRST, MONTH, step
 
 
 class InPlaceActivities(Activities):
-    """Steps that hold the failed pod, and run the new member in the learner Pod."""
+    """Steps that keep the failed pod stopped, and run the new member in the learner Pod."""
 
     @step(
         lambda input: f"stop {', '.join(input.target.replicas)}",
@@ -56,7 +56,7 @@ class InPlaceActivities(Activities):
         interruptible=True,
     )
     async def hold_failed_pod(self, input: WatchInput) -> StepResult:
-        """Stop the failed pods, and keep the StatefulSet from creating them again. Done if they are held.
+        """Stop the failed pods, and keep the StatefulSet from creating them again. Done if they are kept stopped.
 
         Raises `Recovered` if a member answers, and `VolumeTaken` if a pod has added a member since the plan.
         """
@@ -76,8 +76,8 @@ class InPlaceActivities(Activities):
                 )
             for other in target.each_replica[1:]:
                 await self._survivors.must_not_have_recovered(other, seconds=LAST_PROBE_SECONDS)
-            await gather(*(self._hold(attempt, each) for each in target.each_replica))
-        return StepResult(note=f"the finalizer {held_pod.FINALIZER} keeps the pod")
+            await gather(*(self._keep_stopped(attempt, each) for each in target.each_replica))
+        return StepResult(note=f"the finalizer {stopped_pod.FINALIZER} keeps the pod")
 
     @step(
         "remove the other failed members",
@@ -91,7 +91,7 @@ class InPlaceActivities(Activities):
             for other in target.each_replica[1:]:
                 if not removal.is_listed(await self._survivors.members(target), other.member_id):
                     continue
-                if not held_pod.is_held(
+                if not stopped_pod.is_kept_stopped(
                     await self._tools.cluster.get(POD, other.replica, target.user_cluster)
                 ):
                     raise VolumeTaken(f"somebody has let pod {other.replica} start again")
@@ -185,7 +185,7 @@ class InPlaceActivities(Activities):
             # the pods that `OrderedReady` holds back.
             orphans = await without_owner(self._tools, target.user_cluster, target.replicas)
             for replica in target.replicas:
-                await held_pod.release(self._tools, attempt, replica, target.user_cluster)
+                await stopped_pod.release(self._tools, attempt, replica, target.user_cluster)
             await restore_headless_service(self._tools, attempt, target)
             creation = await create_held_back_pods(
                 self._tools,
@@ -221,22 +221,22 @@ class InPlaceActivities(Activities):
         voters = [each for each in members if each.started and not each.learner]
         return any(each.name == target.member_name and each.id != target.member_id for each in voters)
 
-    async def _hold(self, attempt: Attempt, target: ReplacementTarget) -> None:
+    async def _keep_stopped(self, attempt: Attempt, target: ReplacementTarget) -> None:
         pod = await self._tools.cluster.get(POD, target.replica, target.user_cluster)
         if not target.is_removed and (pod is None or pod.uid != target.pod_uid):
             raise PreconditionFailed(f"pod {target.replica} was deleted or re-created since the plan")
         if pod is None:
             raise NotYet(f"the StatefulSet has not created pod {target.replica} yet")
-        why = _why_held(target)
-        await held_pod.hold(self._tools, attempt, pod, why)
-        send_hold_event(self._tools, pod, why)
+        why = _why_stopped(target)
+        await stopped_pod.keep_stopped(self._tools, attempt, pod, why)
+        send_stop_event(self._tools, pod, why)
 
 
-def _why_held(target: ReplacementTarget) -> str:
+def _why_stopped(target: ReplacementTarget) -> str:
     """The text for `kubectl describe`. The pod looks stuck, and the usual advice for such a pod is harmful here."""
     namespace = target.user_cluster
     return (
-        f"replace-etcd replaces this etcd member, and holds the pod until the new member is a voter."
+        f"replace-etcd replaces this etcd member, and keeps the pod stopped until the new member is a voter."
         f" Do not remove the finalizer. See where the replacement stands: {ours('status', namespace)}."
         f" Continue it: {ours('start', user_cluster=namespace, stateful_set=target.stateful_set)}."
         f" If etcd is being deleted: {remedy_to_let_go(namespace).commands[0]}"

@@ -17,8 +17,8 @@ from activities import Activities
 from replace_etcd.etcd.learner import Learner
 from replace_etcd.etcd.removal import volume_must_have_no_member
 from replace_etcd.kubernetes.cluster import POD
-from replace_etcd.kubernetes.edits.held_pod import is_held
 from replace_etcd.kubernetes.edits.stateful_set import read_stateful_set
+from replace_etcd.kubernetes.edits.stopped_pod import is_kept_stopped
 from replace_etcd.kubernetes.objects import NotFound, Pod, StatefulSet
 from replace_etcd.kubernetes.pods import gate, gated_pod, lifecycle
 from replace_etcd.kubernetes.pods.learner_pod import learner_pod_name
@@ -69,25 +69,27 @@ class LearnerPodActivities(Activities):
         target = input.target
         cluster = self._tools.cluster
         async with fenced(self._tools, input, defer=True) as attempt:
-            stateful_set, held, pod = await gather(
+            stateful_set, stopped, pod = await gather(
                 read_stateful_set(self._tools, target),
                 cluster.get(POD, target.replica, target.user_cluster),
                 self._reusable_pod(attempt, input),
             )
-            if held is None or not is_held(held):
+            if stopped is None or not is_kept_stopped(stopped):
                 error = VolumeTaken if target.is_removed else PreconditionFailed
                 raise error(f"somebody has let pod {target.replica} start again")
             own = await Learner(self._tools, attempt, target, target.replica).own_pod(stateful_set)
             admitted = await as_admitted(cluster, own)  # while a quota has room for the dry run
             if pod is None:
-                wrapper = await self._rehearse(attempt, input, stateful_set, own, held)
-                pod = await self._create(attempt, input, own, held, wrapper)
+                wrapper = await self._rehearse(attempt, input, stateful_set, own, stopped)
+                pod = await self._create(attempt, input, own, stopped, wrapper)
             pod = await self._wait_at_gate(target, pod, own)
             if missing := await missing_tools(self._tools, pod):
                 raise _unusable_image(target, Failure(cause=f"it has no {', '.join(missing)}"))
 
             differences, ready, _ = await gather(
-                differences_from_own_pod(self._tools, target, pod, own=own, admitted=admitted, held=held),
+                differences_from_own_pod(
+                    self._tools, target, pod, own=own, admitted=admitted, stopped=stopped
+                ),
                 ContainerTrials(self._tools).of(target, pod, input.fence.first_run_id),
                 self._reach_survivors(attempt, input, pod),
             )
@@ -117,28 +119,28 @@ class LearnerPodActivities(Activities):
         return await delete_pod_of_run(self._tools, input, learner_pod_name(input.target.replica))
 
     async def _rehearse(
-        self, attempt: Attempt, input: StepInput, stateful_set: StatefulSet, own: Pod, held: Pod
+        self, attempt: Attempt, input: StepInput, stateful_set: StatefulSet, own: Pod, stopped: Pod
     ) -> Wrapper | None:
         """Return the wrapper once the script has passed; also for each member that is removed with this one."""
         tools, target = self._tools, input.target
         rehearsal = Rehearsal(tools, attempt, input, target, own)
         if (wrapper := await rehearsal.wrapper()) is None:
             return None
-        await rehearsal.in_place_of(held, wrapper)
+        await rehearsal.in_place_of(stopped, wrapper)
         for planned in [] if target.is_removed else target.each_replica[1:]:
             try:
                 other = await with_own_volume(tools, planned)
             except NotFound as error:
                 unknown = f"the start of {planned.replica} cannot be rehearsed: {error}"
                 raise final_error(target, Failure(cause=unknown)) from error
-            other_held = await tools.cluster.get(POD, other.replica, target.user_cluster)
-            if other_held is None or not is_held(other_held):
+            other_stopped = await tools.cluster.get(POD, other.replica, target.user_cluster)
+            if other_stopped is None or not is_kept_stopped(other_stopped):
                 raise PreconditionFailed(f"somebody has let pod {other.replica} start again")
             other_own = await Learner(tools, attempt, other, other.replica).own_pod(stateful_set)
             of_other = replace(
                 wrapper, name=other.member_name, peer_urls=other.peer_urls, member_id=other.member_id
             )
-            await Rehearsal(tools, attempt, input, other, other_own).in_place_of(other_held, of_other)
+            await Rehearsal(tools, attempt, input, other, other_own).in_place_of(other_stopped, of_other)
         return wrapper
 
     async def _reach_survivors(self, attempt: Attempt, input: StepInput, pod: Pod) -> None:
@@ -167,7 +169,7 @@ class LearnerPodActivities(Activities):
         return None
 
     async def _create(
-        self, attempt: Attempt, input: StepInput, own: Pod, held: Pod, wrapper: Wrapper | None
+        self, attempt: Attempt, input: StepInput, own: Pod, stopped: Pod, wrapper: Wrapper | None
     ) -> Pod:
         """Create the Pod, with the utility container as a sidecar or as an init container, whichever is admitted."""
         target = input.target
@@ -175,7 +177,7 @@ class LearnerPodActivities(Activities):
         credentials = await ContainerTrials(self._tools).credentials(target)
         wanted = gated_pod.GatedPod(
             own,
-            held,
+            stopped,
             target,
             self._tools.settings,
             fence.first_run_id,

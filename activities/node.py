@@ -54,11 +54,11 @@ from replace_etcd.models.failure import as_line
 from replace_etcd.models.steps import (
     DrainInput,
     EvictionInput,
-    NodeGuardInput,
     NodeTaken,
     StepInput,
     StepResult,
     UncordonInput,
+    WatchdogInput,
     WatchInput,
 )
 from replace_etcd.models.target import ReplacementTarget
@@ -66,11 +66,11 @@ from replace_etcd.preflight.recheck import Moment, recheck_before_change
 from replace_etcd.record.events import send_event
 from replace_etcd.record.fence import Attempt, fenced
 from replace_etcd.record.node_holders import holder_names, locking_run, release_from_gone_holders
-from replace_etcd.record.template_guard import (
+from replace_etcd.record.watchdog import (
     MISSING_A_VOTER,
     delete_pod_without_existing,
-    guarded_edit,
-    guarded_while_waiting,
+    watchdog_of_edit,
+    watchdog_while_waiting,
 )
 from replace_etcd.runtime.gather import gather
 from replace_etcd.steps.step import FIRST, MONTH, RequestLimit, report_progress, step
@@ -78,7 +78,7 @@ from replace_etcd.steps.step import FIRST, MONTH, RequestLimit, report_progress,
 EVICTED_SECONDS = 45.0
 WATCH_SECONDS = 60.0
 TURN_SECONDS = 600.0
-GUARD_SECONDS = 1.0
+WATCHDOG_SECONDS = 1.0
 
 
 class NodeActivities(Activities):
@@ -96,8 +96,8 @@ class NodeActivities(Activities):
 
         The lock is released together with the cordon. After `TURN_SECONDS` the attempt fails with `NotYet` to free its
         activity slot: more replacements may wait for one node than the worker has slots, and the holder needs a slot
-        too. If the member is already removed, the edit of the StatefulSet is guarded during the wait. If the node is
-        deleted, the next plan decides how to continue. A holder that is provably gone is not waited for.
+        too. If the member is already removed, the edit of the StatefulSet has a watchdog during the wait. If the node
+        is deleted, the next plan decides how to continue. A holder that is provably gone is not waited for.
         """
         try:
             return await self._wait_for_lock(input)
@@ -109,7 +109,7 @@ class NodeActivities(Activities):
         turn_ends = time.monotonic() + TURN_SECONDS
         async with (
             fenced(self._tools, input, defer=True) as attempt,
-            guarded_while_waiting(self._tools, attempt, target),
+            watchdog_while_waiting(self._tools, attempt, target),
         ):
             while (other := await self._try_to_lock(attempt, input)) != target.user_cluster:
                 await attempt.take_if_deferred()  # so that the record shows the phase of this wait
@@ -174,7 +174,7 @@ class NodeActivities(Activities):
             # The member is removed, and its successor does not vote yet. A pod that was created while the edit was
             # reverted would write the old ID to the volume, so that pod is deleted before it can be scheduled.
             if not attempt.namespace_is_gone and attempt.furthest in MISSING_A_VOTER:
-                async with guarded_edit(self._tools, attempt, input.target):
+                async with watchdog_of_edit(self._tools, attempt, input.target):
                     await delete_pod_without_existing(self._tools, attempt, input.target)
             _, note = await self._patch(attempt, input.target, change, may_be_gone=True)
             is_continued = input.fence.continues_earlier_run
@@ -187,7 +187,7 @@ class NodeActivities(Activities):
         schedule_to_close_timeout=MONTH,
         waits=True,
     )
-    async def let_survivors_start(self, input: NodeGuardInput) -> StepResult:
+    async def let_survivors_start(self, input: WatchdogInput) -> StepResult:
         """Until the step is cancelled, lift this replacement's cordon whenever a survivor's pod waits for a node.
 
         The failed pod can then start, too. The other steps notice that, and roll back or evict the pod again. So an
@@ -198,7 +198,7 @@ class NodeActivities(Activities):
         def waits(pod: Pod | None) -> bool:
             return pod is not None and not pod.node_name
 
-        async def guard(survivor: str) -> None:
+        async def watch(survivor: str) -> None:
             while True:
                 with suppress(NotYet):
                     await cluster.wait_for(POD, survivor, target.user_cluster, waits, seconds=TURN_SECONDS)
@@ -206,9 +206,9 @@ class NodeActivities(Activities):
                     is_ours = node and HOLDER_PREFIX + target.user_cluster in node.annotations
                     if node and is_ours and node.is_cordoned:
                         await cluster.patch(NODE, target.node, None, [added(UNSCHEDULABLE, False)])
-                    await asyncio.sleep(GUARD_SECONDS)
+                    await asyncio.sleep(WATCHDOG_SECONDS)
 
-        await gather(*(guard(each.pod) for each in target.survivors))
+        await gather(*(watch(each.pod) for each in target.survivors))
         return StepResult()
 
     @step(

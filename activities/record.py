@@ -51,7 +51,7 @@ class RecordActivities(Activities):
         """Create the record, or take it over from an earlier run that this run resumes.
 
         Idempotent: the record names its run, so a retry recognises its own record. Raises `LockLost`, without any
-        change, if another replacement holds the record.
+        change, if another replacement has the record.
         """
         return StepResult(note=await _claim(self._tools, input))
 

@@ -1,8 +1,8 @@
 """The activities that add members to an etcd which still has its quorum.
 
 A replica has *departed* if it has no voting member. Its volume is compared with the data of the remaining voters, and
-its pod is *held*: deleted, but kept from being created again by a finalizer. Its old data is moved aside, and a learner
-starts on the volume in a learner Pod. After the promotion, the hand-over follows once the *guard* has found that the
+its pod is kept stopped. Its old data is moved aside, and a learner
+starts on the volume in a learner Pod. After the promotion, the hand-over follows once the guard has found that the
 quorum can spare the voter for that time.
 
 A learner does not count for the quorum, so the voters keep theirs whatever happens to its pod. Every decision rests on
@@ -33,7 +33,7 @@ from replace_etcd.etcd.progress import Progress, wait_until
 from replace_etcd.etcd.running_member import RunningMember
 from replace_etcd.etcd.serving import read_serving
 from replace_etcd.kubernetes.cluster import POD
-from replace_etcd.kubernetes.edits import held_pod
+from replace_etcd.kubernetes.edits import stopped_pod
 from replace_etcd.kubernetes.edits.headless_service import publish_all_pods, restore_headless_service
 from replace_etcd.kubernetes.edits.stateful_set import pods_of
 from replace_etcd.kubernetes.pods import lifecycle
@@ -151,7 +151,7 @@ class RecoveryDepartedActivities(RecoveryActivities):
         interruptible=True,
     )
     async def stop_departed_pods(self, input: PodsInput) -> StepResult:
-        """Hold the pods, so that no start script adds a voter or forms a cluster.
+        """Keep the pods stopped, so that no start script adds a voter or forms a cluster.
 
         Idempotent: a stopped pod stays stopped. A pod whose member has become a voter since the plan keeps running.
         """
@@ -199,7 +199,7 @@ class RecoveryDepartedActivities(RecoveryActivities):
         return StepResult(note=note)
 
     @step(
-        "let the held pods start again",
+        "let the stopped pods start again",
         start_to_close_timeout=timedelta(minutes=15),
         schedule_to_close_timeout=timedelta(minutes=30),
         restores=True,
@@ -270,21 +270,23 @@ class RecoveryLearnerActivities(RecoveryActivities):
         interruptible=True,
     )
     async def add_learner(self, input: LearnerInput) -> LeftInPlace:
-        """Move the old data aside while the pod is held, and add the learner.
+        """Move the old data aside while the pod is kept stopped, and add the learner.
 
-        Idempotent: its own learner is kept while the pod is held, and marker files show how far the move has come.
+        Idempotent: its own learner stays while the pod is kept stopped, and marker files show the move's progress.
         """
         tools, target, name = self._tools, input.target, input.pod
         async with with_few_attempts(), fenced(tools, input) as attempt:
-            is_held = held_pod.is_held(await tools.cluster.get(POD, name, target.user_cluster))
-            if not is_held and await remove_leftovers(tools, attempt, target, [name]):
+            is_kept_stopped = stopped_pod.is_kept_stopped(
+                await tools.cluster.get(POD, name, target.user_cluster)
+            )
+            if not is_kept_stopped and await remove_leftovers(tools, attempt, target, [name]):
                 await keep_stopped(tools, attempt, target, name)
             if (voters := await ask_voters(tools, target)).votes(name):
                 return LeftInPlace(note=f"{name} has become a voter meanwhile")
             volume = await mount(tools, attempt, target, name)
             await volume.must_have_room(DATA, voters.status.db_size + WAL_BYTES)
             learner = await self._add(attempt, target, name)
-            if not held_pod.is_held(await tools.cluster.get(POD, name, target.user_cluster)):
+            if not stopped_pod.is_kept_stopped(await tools.cluster.get(POD, name, target.user_cluster)):
                 raise NotYet(f"somebody has let pod {name} start again")
             await attempt.check_before_change()
             await volume.set_data_aside()

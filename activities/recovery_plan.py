@@ -69,9 +69,9 @@ from replace_etcd.observation.lookup import find_stateful_set
 from replace_etcd.observation.observe import BRIEFLY, observe, read_objects
 from replace_etcd.observation.replica import with_unused_volumes
 from replace_etcd.observation.value import Observation
-from replace_etcd.preflight.closed_namespace import refuse_closed_namespace
 from replace_etcd.preflight.credentials.root_identity import refuse_without_client_pod
 from replace_etcd.preflight.facts import RootClient
+from replace_etcd.preflight.stages.closed_namespace import refuse_closed_namespace
 from replace_etcd.preflight.trials.client_pod import start_client_pod
 from replace_etcd.record.fence import fenced
 from replace_etcd.record.node_holders import read_record

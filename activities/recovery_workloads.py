@@ -16,7 +16,7 @@ from functools import partial
 from activities import RecoveryActivities
 from replace_etcd.etcd.learner import Learner
 from replace_etcd.kubernetes.cluster import CLAIM, LEASE, NODE, POD, STATEFUL_SET, Patch
-from replace_etcd.kubernetes.edits import held_pod
+from replace_etcd.kubernetes.edits import stopped_pod
 from replace_etcd.kubernetes.edits.headless_service import publish_all_pods, restore_headless_service
 from replace_etcd.kubernetes.edits.kept_volume import keep_volume
 from replace_etcd.kubernetes.edits.patches import added, guarded_delete, guarded_patch
@@ -149,7 +149,7 @@ class RecoveryWorkloadActivities(RecoveryActivities):
 
             async def stop(pod: Pod) -> None:
                 grace = 0 if pod.node_name in lost else MEMBER_GRACE_SECONDS
-                if held_pod.has_finalizer(pod):  # by a replacement that cannot continue without a quorum
+                if stopped_pod.has_finalizer(pod):  # by a replacement that cannot continue without a quorum
                     await Learner(tools, attempt, target, pod.name).delete_and_release(grace)
                 await lifecycle.delete(tools, attempt, pod, grace=grace)
 

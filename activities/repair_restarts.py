@@ -79,7 +79,7 @@ class RepairRestartActivities(RecoveryActivities):
             )
             # No pod is awaited if too many members are down for a quorum, for causes that the edit does not cure.
             awaited = verdicts.pods_to_await(repair, target.voters, [*input.failed, *stuck])
-            async with restarts.guarding(input.revision):  # sets `OnDelete` again if somebody reverts it
+            async with restarts.watchdog(input.revision):  # sets `OnDelete` again if somebody reverts it
                 state = await restarts.restart(state, stuck, awaited, START_SECONDS, together=input.together)
             restarts.refusals.raise_if_lasting()  # Kubernetes refuses to create a new pod
             # The preStop hooks of these pods have removed their members, which a later step adds again.

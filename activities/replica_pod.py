@@ -29,7 +29,7 @@ from replace_etcd.models.steps import LeftInPlace, StepInput, StepResult
 from replace_etcd.models.target import ReplacementTarget
 from replace_etcd.models.variants import ON_DELETE
 from replace_etcd.record.fence import fenced
-from replace_etcd.record.template_guard import guarded_edit
+from replace_etcd.record.watchdog import watchdog_of_edit
 from replace_etcd.steps.step import step
 
 
@@ -74,7 +74,7 @@ class ReplicaPodActivities(Activities):
         member with this name or peer URL is listed, because the deletion may destroy that member's data.
         """
         target = input.target
-        async with fenced(self._tools, input) as attempt, guarded_edit(self._tools, attempt, target):
+        async with fenced(self._tools, input) as attempt, watchdog_of_edit(self._tools, attempt, target):
             await keep_cordoned(self._tools, attempt, target)
             pod = await self._tools.cluster.get(POD, target.replica, target.user_cluster)
             if pod is None or _is_successor(pod, target):
@@ -116,8 +116,8 @@ class ReplicaPodActivities(Activities):
         target = input.target
         async with (
             fenced(self._tools, input) as attempt,
-            # The template has its original flag again, so only `OnDelete` is guarded.
-            guarded_edit(self._tools, attempt, target, flag=False),
+            # The template has its original flag again, so the watchdog keeps only `OnDelete`.
+            watchdog_of_edit(self._tools, attempt, target, flag=False),
         ):
             pod = await unpin_when_created(self._tools, attempt, target)
             stateful_set = await read_stateful_set(self._tools, target)

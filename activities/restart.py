@@ -40,8 +40,8 @@ from replace_etcd.models.remedy import Remedy
 from replace_etcd.models.steps import LeftInPlace, NewMemberInput, StepInput
 from replace_etcd.models.target import ReplacementTarget
 from replace_etcd.record.fence import Attempt, fenced
-from replace_etcd.record.template_guard import guarded_edit
 from replace_etcd.record.traces import pods_of_this_run
+from replace_etcd.record.watchdog import watchdog_of_edit
 from replace_etcd.runtime.backoff import pause_after
 from replace_etcd.steps.step import FIRST, MONTH, report_progress, step
 
@@ -68,8 +68,8 @@ class RestartActivities(Activities):
         restarted = []
         async with (
             fenced(self._tools, input, defer=True) as attempt,
-            # Set `OnDelete` again if somebody reverts it. The flag is restored already, and is not guarded.
-            guarded_edit(self._tools, attempt, target, flag=False),
+            # Set `OnDelete` again if somebody reverts it. The flag is restored already, and has no watchdog.
+            watchdog_of_edit(self._tools, attempt, target, flag=False),
         ):
             stateful_set = await read_stateful_set(self._tools, target)
             if flag_of(stateful_set, target) == target.flag.existing:

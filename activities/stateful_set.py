@@ -38,7 +38,7 @@ from replace_etcd.models.steps import HoldInput, LeftInPlace, StepInput, StepRes
 from replace_etcd.models.target import ReplacementTarget
 from replace_etcd.models.variants import ON_DELETE
 from replace_etcd.record.fence import Attempt, fenced
-from replace_etcd.record.template_guard import guarded_edit
+from replace_etcd.record.watchdog import watchdog_of_edit
 from replace_etcd.steps.step import FIRST, RequestLimit, report_progress, step
 
 SERVICE_TRIES = 5
@@ -150,7 +150,7 @@ class StatefulSetActivities(Activities):
         return left_by_rollback(found, serving, target)
 
     async def _widen_service(self, attempt: Attempt, target: ReplacementTarget) -> None:
-        """Make the Service publish not-Ready pods. After the removal an error is only reported: the guard retries."""
+        """Make the Service publish not-Ready pods. After the removal, only report an error: the watchdog retries."""
         try:
             await headless_service.publish_all_pods(self._tools, attempt, target)
         except (ClusterError, Unreachable) as error:
@@ -172,7 +172,7 @@ class StatefulSetActivities(Activities):
         return []
 
 
-class GuardActivities(Activities):
+class HoldActivities(Activities):
     """Steps of a replacement on hold. A reverted edit would restart survivors, and so lose the quorum."""
 
     @step(
@@ -197,8 +197,8 @@ class GuardActivities(Activities):
 
         Idempotent: the StatefulSet is patched only while it differs from the edit.
 
-        There is nothing to guard before the member is removed. Once the new member is a voter, the replacement restores
-        the flag and then the update strategy, and the guard does not undo either.
+        There is nothing to watch before the member is removed. Once the new member is a voter, the replacement restores
+        the flag and then the update strategy, and the watchdog does not undo either.
         """
         async with fenced(self._tools, input) as attempt:
             if attempt.namespace_is_gone:
@@ -214,9 +214,9 @@ class GuardActivities(Activities):
                 return StepResult(
                     note="nothing to guard: the new member is a voter, and the strategy is restored"
                 )
-            # The guard is a background task. Once the new member is a voter, it keeps only `OnDelete`.
-            async with guarded_edit(self._tools, attempt, input.target, flag=not rejoined) as guard:
-                guarded = "updateStrategy OnDelete" + ("" if rejoined else " and the flag existing")
-                report_progress(f"guarding {guarded}; waiting for `resolve`")
-                await guard
+            # Once the new member is a voter, the watchdog keeps only `OnDelete`.
+            async with watchdog_of_edit(self._tools, attempt, input.target, flag=not rejoined) as watchdog:
+                kept = "updateStrategy OnDelete" + ("" if rejoined else " and the flag existing")
+                report_progress(f"guarding {kept}; waiting for `resolve`")
+                await watchdog
         return StepResult()

@@ -1,9 +1,9 @@
 """Watches the whole etcd during a replacement in place, for two harms that the stopped pod of the failed member can do.
 
-A finalizer *holds* that pod, so it is never Ready. With `OrderedReady`, the StatefulSet then re-creates no later pod,
-and a lost pod of a survivor would cost the quorum. So `look_after_etcd`, the *guard*, runs beside the steps and creates
-such a pod. The finalizer would also block the deletion of the StatefulSet or its namespace. So the guard returns if it
-sees such a deletion, and `let_go_of_deleted_etcd` removes the finalizer.
+That pod is kept stopped, so it is never Ready. With `OrderedReady`, the StatefulSet then re-creates no later pod,
+and a lost pod of a survivor would cost the quorum. So `look_after_etcd`, the watchdog, runs beside the steps and
+creates such a pod. The finalizer would also block the deletion of the StatefulSet or its namespace. So the watchdog
+returns if it sees such a deletion, and `let_go_of_deleted_etcd` removes the finalizer.
 
 A survivor's pod is created from the StatefulSet revision that the pod last ran, so that a changed template reaches no
 member while another member is down.
@@ -19,11 +19,11 @@ from temporalio.exceptions import ApplicationError, ApplicationErrorCategory
 from activities import Activities
 from replace_etcd.kubernetes.cluster import POD
 from replace_etcd.kubernetes.deletion import why_deleted
-from replace_etcd.kubernetes.edits.held_pod import has_finalizer
+from replace_etcd.kubernetes.edits.stopped_pod import has_finalizer
 from replace_etcd.kubernetes.objects import Pod
 from replace_etcd.models.errors import ClusterError, NotYet, Unreachable
 from replace_etcd.models.janitor import Search
-from replace_etcd.models.steps import Deletion, NodeGuardInput
+from replace_etcd.models.steps import Deletion, WatchdogInput
 from replace_etcd.models.target import ReplacementTarget
 from replace_etcd.record.letting_go import find_deleted, let_go
 from replace_etcd.record.unfinished_replacement import bring_back_survivors, readable_record
@@ -31,13 +31,13 @@ from replace_etcd.runtime.gather import first_of
 from replace_etcd.steps.step import FIRST, MONTH, report_progress, step
 
 TURN_SECONDS = 300.0
-"""After this long the guard gives up its slot of the worker for a moment: a step of the same run may need a slot."""
+"""After this long the watchdog gives up its slot of the worker for a moment: a step of the same run may need a slot."""
 PAUSE_SECONDS = 0.5
 NEXT_TURN = timedelta(milliseconds=100)
 
 
 class WholeEtcdActivities(Activities):
-    """The guard that runs beside the steps in place, and the step that follows if that guard ends."""
+    """The watchdog that runs beside the steps in place, and the step that follows if that watchdog ends."""
 
     @step(
         "look after the survivors of {target.stateful_set}",
@@ -45,7 +45,7 @@ class WholeEtcdActivities(Activities):
         schedule_to_close_timeout=12 * MONTH,
         waits=True,
     )
-    async def look_after_etcd(self, input: NodeGuardInput) -> Deletion:
+    async def look_after_etcd(self, input: WatchdogInput) -> Deletion:
         """Create each survivor's pod that the StatefulSet holds back. Returns only if the etcd is being deleted.
 
         After `TURN_SECONDS` the attempt fails and is retried, which adds no event to the history.
@@ -56,7 +56,7 @@ class WholeEtcdActivities(Activities):
         ):
             return Deletion(why=why)
         raise ApplicationError(
-            "the guard continues in its next attempt",
+            "the watchdog continues in its next attempt",
             type=NotYet.__name__,
             category=ApplicationErrorCategory.BENIGN,
             next_retry_delay=NEXT_TURN,
@@ -74,8 +74,8 @@ class WholeEtcdActivities(Activities):
         found = await find_deleted(self._tools, namespace)
         for each in found:
             await let_go(self._tools, namespace, each)
-        held = ", ".join(pod for each in found for pod in each.held)
-        note = f"released {held}, so the deletion can end" if held else "no pod is held"
+        stopped = ", ".join(pod for each in found for pod in each.stopped)
+        note = f"released {stopped}, so the deletion can end" if stopped else "no pod is kept stopped"
         return Deletion(why=found[0].why if found else "", note=note)
 
     async def _until_deleted(self, target: ReplacementTarget) -> str:

@@ -22,7 +22,7 @@ from workflows.replacement import planning
 from workflows.replacement.parent import Parent
 from workflows.replacement.procedures import PROCEDURES
 from workflows.replacement.run import Run
-from workflows.replacement.whole_etcd import guarding_etcd, release_deleted_etcd
+from workflows.replacement.whole_etcd import release_deleted_etcd, watchdog_of_etcd
 
 with workflow.unsafe.imports_passed_through():
     from activities.node import NodeActivities as Node
@@ -34,7 +34,7 @@ with workflow.unsafe.imports_passed_through():
     from replace_etcd.models.request import ReplacementRequest
     from replace_etcd.models.reset import ResetExamined
     from replace_etcd.models.result import Outcome, ReplacementResult
-    from replace_etcd.models.steps import NodeGuardInput
+    from replace_etcd.models.steps import WatchdogInput
 
 REMOVAL_FORGOTTEN = "RemovalForgotten"
 """The error of a step if the workflow was reset to a point before a removal that has already happened."""
@@ -85,7 +85,7 @@ class ReplaceEtcdReplica(RunWorkflow):
         try:
             # Both start an activity beside the steps, so that a survivor that loses its pod gets a new one. The second
             # also halts the run if somebody deletes the etcd.
-            with _letting_survivors_start(run), guarding_etcd(run):
+            with _letting_survivors_start(run), watchdog_of_etcd(run):
                 return await self._replace_members(is_planned=not may_take_up)
         except Halted as deletion:
             await release_deleted_etcd(run, str(deletion))
@@ -176,13 +176,11 @@ def _letting_survivors_start(run: Run) -> Iterator[None]:
     """If a survivor is on the node that the run cordons, lift the cordon whenever that survivor's pod waits."""
     target = run.steps.target
     summary = f"let survivors start on {target.node}"
-    guard = (
-        start(Node.let_survivors_start, NodeGuardInput(target=target), summary)
-        if target.shares_node
-        else None
+    watchdog = (
+        start(Node.let_survivors_start, WatchdogInput(target=target), summary) if target.shares_node else None
     )
     try:
         yield
     finally:
-        if guard and not guard.done():
-            guard.cancel()
+        if watchdog and not watchdog.done():
+            watchdog.cancel()

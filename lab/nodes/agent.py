@@ -166,8 +166,8 @@ class NodeAgent:
     def _take(self, pod: Json) -> None:
         uid = pod["metadata"]["uid"]
         has_ended = pod.get("status", {}).get("phase") in {"Succeeded", "Failed"}
-        is_held = pod["metadata"].get("deletionGracePeriodSeconds") == 0
-        if (has_ended or is_held) and uid not in self.runtime.records:
+        is_kept_stopped = pod["metadata"].get("deletionGracePeriodSeconds") == 0
+        if (has_ended or is_kept_stopped) and uid not in self.runtime.records:
             return
         record = self.runtime.records.setdefault(uid, PodRecord.of(pod))
         self._worker(record).update(pod)

@@ -168,7 +168,7 @@ async def _start_claimed(
         if claim.taken_over and (run_id := await _find_older_run(services, claim.workflow_id, key)):
             started = StartResult(claim.workflow_id, run_id, repeated=True)
         else:
-            is_new = not (claim.taken_over or kinds.of_request(request).holds_record(request))
+            is_new = not (claim.taken_over or kinds.of_request(request).locks_record(request))
             started = await _start(services, request, claim.workflow_id, key, is_new=is_new)
     except AlreadyRunningProblem:
         await services.try_to_store("a key stays claimed", lambda store: store.release(key.text))

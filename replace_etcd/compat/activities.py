@@ -213,6 +213,7 @@ NAMES = OldNames(
     },
     renamed={
         "activities.recovery_pods": {"RecoveryPodActivities": "RecoveryWorkloadActivities"},
+        "activities.stateful_set": {"GuardActivities": "HoldActivities"},
         "activities.verification": {"what_is_not_healthy": "health_problems"},
         "replace_etcd.by_hand.way_back": {"WayBack": "Rollback"},
         "replace_etcd.by_hand.way_forward": {"WayForward": "Completion"},
@@ -359,6 +360,7 @@ NAMES = OldNames(
             "make_room": "clean_up",
             "save": _save_snapshot,
         },
+        "replace_etcd.local.server.Server": {"hold": "attach"},
         "replace_etcd.snapshot.on_worker.Transfer": {"to_come": "missing"},
         "replace_etcd.snapshot.on_worker.Transfers": {"refusal": renaming(arrival="transfer")(_refusal)},
         "replace_etcd.steps.step.StepOptions": {
@@ -384,7 +386,7 @@ NAMES = OldNames(
         "activities.restart.RestartActivities",
         "activities.snapshot.SnapshotActivities",
         "activities.stateful_set.StatefulSetActivities",
-        "activities.stateful_set.GuardActivities",
+        "activities.stateful_set.HoldActivities",
         "activities.utility_pod.UtilityPodActivities",
         "activities.verification.VerificationActivities",
         "activities.dead_node.VolumeClaimActivities",

@@ -87,6 +87,16 @@ def _newest_with_recoveries(newest_of: Function) -> Function:
     return adapted
 
 
+def _offer_with_command(init: Function) -> Function:
+    """Release 0.3.0 took a command first, which no page shows any more."""
+
+    def adapted(self: Any, command: Any = None, latest: Any = None, **fields: Any) -> None:
+        init(self, latest=latest, **fields)
+        vars(self)["command"] = command
+
+    return adapted
+
+
 def _server_with_descriptor(init: Function) -> Function:
     """Release 0.3.0 took a descriptor of the directory instead of the socket's path, and no version."""
 
@@ -235,6 +245,7 @@ NAMES = OldNames(
         "replace_etcd.temporal.service": {"see_to_schedule": "ensure_schedule"},
     },
     members={
+        "replace_etcd.api.site.offers.Offer": {"command": property(lambda self: vars(self)["command"])},
         "replace_etcd.runs.view.FoundRun": {
             "story": "details",
             "runs": "is_running",
@@ -260,6 +271,7 @@ NAMES = OldNames(
         "replace_etcd.temporal.replacements.AnswerRejected",
     ),
     adapters={
+        "replace_etcd.api.site.offers": {"Offer.__init__": _offer_with_command},
         "replace_etcd.audit.store": {"AuditStore.newest_of": _newest_with_recoveries},
         "replace_etcd.local.server": {"Server.__init__": _server_with_descriptor},
     },

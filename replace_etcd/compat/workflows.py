@@ -62,7 +62,7 @@ class _Saga:
 
     def start_guard(self: Any, activity: Any, order: Any, summary: str) -> Any:
         del order
-        guard, self._saga_guard = self._start_guard(activity, summary)
+        guard, self._saga_guard = self._start_watchdog(activity, summary)
         return guard
 
     async def end_guard(self: Any, guard: Any) -> None:

@@ -56,7 +56,8 @@ def check_etcd_start(
 
 
 def _etcd_of(observed: Observation, pod: Pod) -> Container:
-    return pod.container_spec(observed.container.name)
+    """Empty for a pod of which a survey keeps no spec."""
+    return pod.find_container(observed.container.name)
 
 
 def _container(observed: Observation) -> tuple[Container, str]:

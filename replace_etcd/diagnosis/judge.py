@@ -171,7 +171,7 @@ def _diagnose_from_findings(incident: ObservedIncident) -> EtcdDiagnosis:
     if not observed.has_majority:
         return _diagnose_without_majority(incident)
     diagnosis = _diagnose_with_majority(observed, findings, _diagnose_failed_members(incident))
-    if incident.decisions or observed.unfinished_replacement or observed.held:
+    if incident.decisions or observed.unfinished_replacement or observed.kept_stopped:
         return diagnosis
     remedy = remedy_to_repair(incident, incident.to_repair) or diagnosis.remedy
     return diagnosis.model_copy(update={"remedy": remedy})
@@ -217,7 +217,7 @@ def _remedy_for_member(incident: ObservedIncident, finding: Finding, member: Mem
     if remedy and unfinished.has_stopped(observed, member):
         return unfinished.continuation(observed)
     is_new_member = record and record.replica == member.name and record.new_member_id
-    if member.is_held or is_new_member:
+    if member.is_kept_stopped or is_new_member:
         return unfinished.remedy_for_stale_dns(finding.cause) or remedy
     return remedy
 

@@ -104,7 +104,7 @@ def damage_by_rollout(incident: ObservedIncident) -> str:
     stateful_set = observed.stateful_set
     others = [pod for name, pod in observed.pods.items() if name not in incident.findings]
     behind = [pod for pod in others if is_outdated(pod, stateful_set)]
-    if not behind or observed.unfinished_replacement or observed.held or scale_up_of(incident):
+    if not behind or observed.unfinished_replacement or observed.kept_stopped or scale_up_of(incident):
         return ""
     hook_may_remove = any(has_hook(observed.as_stated(pod)) for pod in behind) and may_run_harmful_hook(
         observed

@@ -112,7 +112,7 @@ class EtcdClient:
     ) -> None:
         """`known` has prefetched results by pod. Each result is used once; a repeated query runs `etcdctl` again.
 
-        `learner_pods` has, by the name of a held pod, the Pod in which its member runs, and so `etcdctl` has to.
+        `learner_pods` has, by the name of a stopped pod, the Pod in which its member runs, and so `etcdctl` has to.
         """
         self.tools = tools
         self._learner_pods = learner_pods or {}

@@ -217,9 +217,9 @@ async def wait_for_image(
 
 
 async def watch_new_pod(
-    tools: Toolbox, target: ReplacementTarget, holds: Callable[[Pod], bool], *, seconds: float
+    tools: Toolbox, target: ReplacementTarget, is_met: Callable[[Pod], bool], *, seconds: float
 ) -> Pod | None:
-    """Watch the new member's pod briefly until `holds(pod)`. A watch is cheaper than polling etcd through execs.
+    """Watch the new member's pod briefly until `is_met(pod)`. A watch is cheaper than polling etcd through execs.
 
     Returns None if the condition is not met in time, or if the pod is gone. The caller's polls then find the cause.
     """
@@ -229,7 +229,7 @@ async def watch_new_pod(
             POD,
             target.replica,
             target.user_cluster,
-            lambda pod: pod is None or holds(pod),
+            lambda pod: pod is None or is_met(pod),
             seconds=min(seconds, WATCH_SECONDS),
             exists=True,
         )

@@ -1,4 +1,4 @@
-"""Runs a new member in the learner Pod while the member's own pod is held."""
+"""Runs a new member in the learner Pod while the member's own pod is kept stopped."""
 
 from contextlib import suppress
 from dataclasses import dataclass
@@ -10,7 +10,7 @@ from replace_etcd.etcd.etcdctl import ENDPOINT_STATUS
 from replace_etcd.etcd.start_script import is_behind_script, wrapper_for
 from replace_etcd.etcd.starting import ask_starting_member
 from replace_etcd.kubernetes.cluster import POD, CommandResult, Patch, ReadOnly, gone
-from replace_etcd.kubernetes.edits import held_pod
+from replace_etcd.kubernetes.edits import stopped_pod
 from replace_etcd.kubernetes.edits.patches import ChangePermit, guarded_patch
 from replace_etcd.kubernetes.objects import NotFound, Pod, StatefulSet
 from replace_etcd.kubernetes.pods import gate, gated_pod, lifecycle
@@ -77,8 +77,8 @@ class Learner:
         own pod may have written to the volume, so `VolumeTaken` is raised.
         """
         cluster, namespace = self.tools.cluster, self.target.user_cluster
-        held, found = await cluster.get(POD, self.replica, namespace), await self.find()
-        if held is None or not held_pod.is_held(held):
+        stopped, found = await cluster.get(POD, self.replica, namespace), await self.find()
+        if stopped is None or not stopped_pod.is_kept_stopped(stopped):
             if not new.started:
                 raise VolumeTaken(f"somebody has let pod {self.replica} start before its new member")
             return self.replica
@@ -97,7 +97,7 @@ class Learner:
                 raise NoProgress(f"no Pod of ours can make {self.replica} join: {error}") from error
             manifest = learner_pod(
                 own,
-                held,
+                stopped,
                 self.target,
                 self.tools.settings,
                 members=named,
@@ -191,4 +191,4 @@ class Learner:
         That pod starts on the new member's data, so etcd ignores `--initial-cluster-state=new`.
         """
         await self.delete(grace)
-        await held_pod.release(self.tools, self.permit, self.replica, self.target.user_cluster)
+        await stopped_pod.release(self.tools, self.permit, self.replica, self.target.user_cluster)

@@ -7,7 +7,7 @@ the members keep running until the next StatefulSet adopts them.
 import re
 
 from replace_etcd.kubernetes.cluster import CONFIG_MAP, NAMESPACE, POD, STATEFUL_SET
-from replace_etcd.kubernetes.edits.held_pod import has_finalizer
+from replace_etcd.kubernetes.edits.stopped_pod import has_finalizer
 from replace_etcd.kubernetes.nearby import OF_STATEFUL_SETS
 from replace_etcd.kubernetes.objects import Pod, StatefulSet
 from replace_etcd.models.errors import ClusterError, Forbidden
@@ -33,7 +33,7 @@ def pods_named_after(stateful_set: str, pods: list[Pod]) -> list[Pod]:
 
 
 def _are_deleted(pods: list[Pod], successor: StatefulSet | None) -> bool:
-    """Whether the pods went with their StatefulSet. A held pod then keeps the reference to its former owner."""
+    """Whether the pods went with their StatefulSet. A stopped pod then keeps the reference to its former owner."""
     if successor is None:
         return all(_owners_of(pod) or pod.is_terminating for pod in pods)
     return any(_owners_of(pod) - {successor.uid} for pod in filter(has_finalizer, pods))

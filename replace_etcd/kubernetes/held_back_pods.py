@@ -99,7 +99,7 @@ async def create_held_back_pods(
 
 
 async def without_owner(tools: Toolbox, namespace: str, names: Collection[str]) -> list[str]:
-    """Return those of the pods that have no owner: a StatefulSet that was created again adopts no held pod."""
+    """Return those of the pods that have no owner: a StatefulSet that was created again adopts no stopped pod."""
     pods = [await tools.cluster.get(POD, name, namespace) for name in names]
     return [pod.name for pod in pods if pod and not pod.owners]
 

@@ -20,14 +20,14 @@ async def wait_for(
     """`AdminCluster.wait_for` for the kind, name and namespace in `place`. `until` completes "waiting until"."""
     why = ""
 
-    def holds(found: R | None) -> bool:
+    def is_met(found: R | None) -> bool:
         nonlocal why
         why = _state_of(found)
         return condition(found)
 
     with reporting(lambda: f"waiting until {until}{why and f': {why}'}"):
         try:
-            return await tools.cluster.wait_for(*place, holds, seconds=seconds, after=after)
+            return await tools.cluster.wait_for(*place, is_met, seconds=seconds, after=after)
         except NotYet as error:
             findings = error.failure.findings
             raise NotYet(f"waited {seconds:.0f} s until {until}", said=why, findings=findings) from error

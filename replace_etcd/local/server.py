@@ -43,12 +43,12 @@ class Server:
     def __init__(self, directory: Path, socket: Path, program: Path, version: str) -> None:
         self._directory, self._socket, self._program, self._version = directory, socket, program, version
         self._host: subprocess.Popen[bytes] | None = None
-        self._hold: tuple[asyncio.StreamReader, asyncio.StreamWriter] | None = None
+        self._attachment: tuple[asyncio.StreamReader, asyncio.StreamWriter] | None = None
 
     @property
     def is_running(self) -> bool:
-        """Whether the server that this command holds still runs."""
-        return self._hold is not None and not self._hold[0].at_eof()
+        """Whether the server that this command uses still runs."""
+        return self._attachment is not None and not self._attachment[0].at_eof()
 
     @property
     def client_config(self) -> dict[str, Any]:
@@ -60,7 +60,7 @@ class Server:
         """Start a host, without waiting for it. It exits at once if another host runs already."""
         arguments = ["private" if private else "shared", self._version, str(self._program), *ARGUMENTS]
         with (self._directory / LOG).open("ab") as log:
-            self._host = subprocess.Popen(  # not asyncio's, which would kill a host that others hold
+            self._host = subprocess.Popen(  # not asyncio's, which would kill a host that others use
                 [sys.executable, "-IS", server_host.__file__, *arguments],
                 cwd=self._directory,
                 env=_environment(),
@@ -70,12 +70,12 @@ class Server:
                 start_new_session=True,
             )
 
-    async def hold(self, *, private: bool, meanwhile: Callable[[], object] = lambda: None) -> None:
+    async def attach(self, *, private: bool, meanwhile: Callable[[], object] = lambda: None) -> None:
         """Keep a server running until `release`, and wait until it listens; `meanwhile` runs while it starts."""
         try:
             async with asyncio.timeout(START_SECONDS):
                 with waiting_for("the local Temporal server to start"):
-                    while not await self._try_to_hold(meanwhile):
+                    while not await self._try_to_attach(meanwhile):
                         if self._needs_host():
                             self._start_host(private=private)
                         await asyncio.sleep(server_host.POLL_SECONDS)
@@ -93,16 +93,16 @@ class Server:
         return True
 
     def release(self) -> None:
-        """Let the server stop, unless another command holds it."""
-        if self._hold is not None:
-            self._hold[1].close()
-            self._hold = None
+        """Let the server stop, unless another command uses it."""
+        if self._attachment is not None:
+            self._attachment[1].close()
+            self._attachment = None
 
-    async def _try_to_hold(self, meanwhile: Callable[[], object]) -> bool:
+    async def _try_to_attach(self, meanwhile: Callable[[], object]) -> bool:
         self.release()
         with suppress(FileNotFoundError, ConnectionError):
-            reader, writer = self._hold = await asyncio.open_unix_connection(self._socket)
-            writer.write(server_host.HOLD)
+            reader, writer = self._attachment = await asyncio.open_unix_connection(self._socket)
+            writer.write(server_host.ATTACH)
             meanwhile()
             return await reader.readline() == server_host.READY
         return False

@@ -4,7 +4,8 @@ The dev server has no access control, and listens on several TCP ports. So it ru
 where nobody else can connect. The only way in is a Unix socket in the person's private state directory, on which this
 process is an HTTP CONNECT proxy.
 
-Each command keeps one more connection open, its hold. When the last hold closes, also by `kill -9`, the server stops.
+Each command keeps one more connection open, its *attachment*. When the last attachment closes, also by `kill -9`, the
+server stops.
 
 This file runs as a script in the state directory. It imports only the standard library, so that it starts quickly, and
 has no threads yet when it enters the namespace. The arguments are `private` or `shared`, the version of
@@ -28,10 +29,10 @@ BEING_MADE_BY = "being-made-by"
 """Becomes `MADE_BY` once the server listens: `temporal` never completes a schema that it has begun to create."""
 DROPPED = "database-dropped"
 """Exists from the deletion of a database until a command has reported that."""
-HOLD, READY = b"HOLD\r\n\r\n", b"ready\n"
+ATTACH, READY = b"HOLD\r\n\r\n", b"ready\n"
 NO_NAMESPACE, ANOTHER_HOST = 3, 4
 """Exit codes: the kernel refuses the namespace; another host has the lock."""
-FIRST_HOLD_SECONDS = 120.0
+FIRST_ATTACHMENT_SECONDS = 120.0
 POLL_SECONDS = 0.02
 PORTS = range(20_000, 32_000)
 """Below the ephemeral range, from which the kernel gives the server its other ports before this port is bound."""
@@ -81,16 +82,16 @@ def free_port() -> int:
 
 
 class Host:
-    """Forwards the socket's connections to the server, and counts the holds."""
+    """Forwards the socket's connections to the server, and counts the attachments."""
 
     def __init__(self) -> None:
         self._port = free_port()
-        self._holds = 0
+        self._attachments = 0
         self._listens = asyncio.Event()
         self._released = asyncio.Event()
 
     async def run(self, command: list[str]) -> int:
-        """Run the server until the last hold is released; return 1 if the server ends first."""
+        """Run the server until the last attachment closes; return 1 if the server ends first."""
         Path(SOCKET).unlink(missing_ok=True)  # noqa: ASYNC240 - nothing else runs yet
         await asyncio.start_unix_server(self._serve, SOCKET)
         server = await asyncio.create_subprocess_exec(
@@ -98,7 +99,7 @@ class Host:
         )
         loop = asyncio.get_running_loop()
         loop.add_signal_handler(signal.SIGTERM, self._released.set)
-        loop.call_later(FIRST_HOLD_SECONDS, self._release_if_not_held)
+        loop.call_later(FIRST_ATTACHMENT_SECONDS, self._release_if_unused)
         probe = asyncio.create_task(self._until_server_listens())
         ends = [asyncio.create_task(server.wait()), asyncio.create_task(self._released.wait())]
         await asyncio.wait(ends, return_when=asyncio.FIRST_COMPLETED)
@@ -109,8 +110,8 @@ class Host:
         await server.wait()
         return 0 if self._released.is_set() else 1
 
-    def _release_if_not_held(self) -> None:
-        if not self._holds:
+    def _release_if_unused(self) -> None:
+        if not self._attachments:
             self._released.set()
 
     async def _until_server_listens(self) -> None:
@@ -128,20 +129,20 @@ class Host:
     async def _serve(self, reader: asyncio.StreamReader, writer: asyncio.StreamWriter) -> None:
         with suppress(OSError, EOFError):
             request = await reader.readuntil(b"\r\n\r\n")
-            await (self._hold if request == HOLD else self._forward)(reader, writer)
+            await (self._attach if request == ATTACH else self._forward)(reader, writer)
         writer.close()
 
-    async def _hold(self, reader: asyncio.StreamReader, writer: asyncio.StreamWriter) -> None:
+    async def _attach(self, reader: asyncio.StreamReader, writer: asyncio.StreamWriter) -> None:
         if self._released.is_set():
             return
-        self._holds += 1
+        self._attachments += 1
         listens = asyncio.create_task(self._listens.wait())
         listens.add_done_callback(lambda _: writer.write(READY))
         try:
             await reader.read()
         finally:
-            self._holds -= 1
-            self._release_if_not_held()
+            self._attachments -= 1
+            self._release_if_unused()
 
     async def _forward(self, reader: asyncio.StreamReader, writer: asyncio.StreamWriter) -> None:
         from_server, to_server = await asyncio.open_connection("127.0.0.1", self._port)

@@ -223,10 +223,10 @@ async def open_session(
         logs.configure("json", log)
         with server_of(state.directory, program, version) as server:
             try:
-                await server.hold(private=True, meanwhile=meanwhile)
+                await server.attach(private=True, meanwhile=meanwhile)
             except NoPrivateNetwork as error:
                 await accept_open_ports(str(error))
-                await server.hold(private=False, meanwhile=meanwhile)
+                await server.attach(private=False, meanwhile=meanwhile)
             session = Session(
                 server, await _client_of(server), cluster, state, local_settings(settings, state)
             )

@@ -80,8 +80,8 @@ async def why_own_pod_cannot_start(tools: Toolbox, target: Target, replica: str)
 
     Returns None if the replica's member does not run.
     """
-    held, learner = await read_present_pods(tools, target, replica)
-    if not (learner or (held and held.container(target.container).is_running)):
+    current, learner = await read_present_pods(tools, target, replica)
+    if not (learner or (current and current.container(target.container).is_running)):
         return None
     try:
         (seen,) = await _observe(tools, target, [replica], (), Start.SCHEDULED)
@@ -184,7 +184,7 @@ async def _why_containers_fail(tools: Toolbox, successions: Sequence[Succession]
         return failure
     untried = [seen for seen, problems in zip(successions, results, strict=True) if problems is None]
     for seen in untried:
-        is_running = seen.held and seen.held.container(seen.target.container).is_running
+        is_running = seen.current and seen.current.container(seen.target.container).is_running
         if is_running and (problems := await try_containers(tools, seen, is_required=True)):
             return _of_pods([seen], [own_pod.why_not_started(problems)])
     return None

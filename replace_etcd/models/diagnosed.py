@@ -73,7 +73,7 @@ class Diagnosed(Message):
     not_read: list[str] = []
     """Evidence that could not be read."""
     held: IfSet[Remedy | None] = None
-    """If the namespace has no etcd any more: the pod that a replacement still holds there, and what to do."""
+    """If the namespace has no etcd any more: the pod that a replacement still keeps stopped there, and what to do."""
     made_at: datetime
 
     def having(self, state: State) -> list[DiagnosedEtcd]:

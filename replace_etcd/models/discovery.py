@@ -106,7 +106,7 @@ class UnfinishedRun(Message):
     """A replacement or a recovery as the cluster shows it, for somebody whose Temporal does not have the run."""
 
     recorded: dict[str, str | None] = {}
-    """The fields of its record that `status` shows; empty if only a held pod is left."""
+    """The fields of its record that `status` shows; empty if only a stopped pod is left."""
     account: Failure
 
 

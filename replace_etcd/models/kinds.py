@@ -65,7 +65,7 @@ class RunKind:
     """Whether a volume leaves a node that is confirmed to be off, which a taint makes faster."""
 
     # Behaviour
-    dry_run_holds_record = False
+    dry_run_locks_record = False
     """Whether a dry run locks etcd, too. It then has the workflow ID of a real run."""
     replaces_members = True
     """Whether the audit counts the run as a replacement, which has a replica and a new member."""
@@ -97,13 +97,13 @@ class RunKind:
         """Return the action that the request asks for."""
         return self.default_action
 
-    def holds_record(self, request: Request) -> bool:
+    def locks_record(self, request: Request) -> bool:
         """Whether the request's run locks etcd, so that only one such run may exist."""
-        return self.dry_run_holds_record or not request.dry_run
+        return self.dry_run_locks_record or not request.dry_run
 
     def id_parts(self, request: Any, /) -> tuple[str, str]:
         """Return the prefix and the end of a workflow ID, which is fixed if Temporal has to refuse a second run."""
-        if self.holds_record(request):
+        if self.locks_record(request):
             return self.id_prefix, request.user_cluster
         return PLAN_PREFIX, f"{request.user_cluster}.{_unique_suffix()}"
 
@@ -169,7 +169,7 @@ class _Recovery(RunKind):
     approval_hint = ", with the StatefulSet's NAME"
     moves_volume = False
 
-    dry_run_holds_record = True
+    dry_run_locks_record = True
     replaces_members = False
     yields_when_held = False
     can_be_stuck = False  # it takes no budget away, and writes no phase while it waits for its approval

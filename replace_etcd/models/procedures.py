@@ -59,10 +59,10 @@ class Runbook:
     has_to_be_chosen = False
     """Whether a preflight selects the procedure only if the request leaves the choice to the preflight."""
     uses_template = True
-    """Whether the new member first starts from the pod template, whose flag and update strategy then need a guard."""
+    """Whether the new member first starts from the pod template, whose flag and update strategy need a watchdog."""
     cordons_node = True
     """Whether the failed pod's node is cordoned and locked."""
-    holds_pod = False
+    keeps_pod_stopped = False
     """Whether a finalizer keeps the failed pod's name, so that the StatefulSet creates no successor."""
     runs_learner_pod = False
     """Whether the new member runs in a Pod of replace-etcd until the member is a voter."""
@@ -129,13 +129,13 @@ def _volumes_of_move(target: _Target) -> list[str]:
 
 
 class InPlace:
-    """Hold the failed pod, and run the new member as a learner: no node, StatefulSet, ConfigMap or budget changes."""
+    """Keep the failed pod stopped, and run a learner beside it: no node, StatefulSet, ConfigMap or budget changes."""
 
     name = Procedure.IN_PLACE
     has_to_be_chosen = True
     uses_template = False
     cordons_node = False
-    holds_pod = True
+    keeps_pod_stopped = True
     runs_learner_pod = True
 
     def edit_policy(self, **_: bool) -> EditPolicy:
@@ -143,7 +143,7 @@ class InPlace:
         return ReconciledObjects()
 
     def stops_pod_before_removal(self, _volume: DataVolume) -> bool:
-        """Return True: a held pod keeps its volume, whatever the volume's kind."""
+        """Return True: a stopped pod keeps its volume, whatever the volume's kind."""
         return True
 
     def describe_removal(self, target: _Target, _eviction: str, removal: list[str]) -> list[str]:
@@ -157,14 +157,14 @@ class InPlace:
         return "change no node, StatefulSet, ConfigMap or PodDisruptionBudget"
 
     def what_stays(self, target: _Target, phase: Phase, steps: Sequence[str], *, removed: bool) -> list[str]:
-        """Describe whether the failed pods are still held, or handed back to the StatefulSet."""
+        """Describe whether the failed pods are still kept stopped, or handed back to the StatefulSet."""
         of_joining = [name for name in steps if name in ("add_member", "run_learner", "wait_for_voter")]
         image_adds = phase in JOINING and not target.joining.workflow_adds_member
         if phase in REJOINED or image_adds or of_joining[-1:] == ["wait_for_voter"]:
             return [f"the old member is removed, and {target.replica} is handed back to the StatefulSet"]
         if of_joining[-1:] == ["run_learner"] and steps[-1] == "hand_over_member":
-            held = ", ".join(target.replicas)
-            return ["the new member is a voter", f"until the hand-over, a finalizer keeps {held} stopped"]
+            pods = ", ".join(target.replicas)
+            return ["the new member is a voter", f"until the hand-over, a finalizer keeps {pods} stopped"]
         member = "the member is removed" if removed else "nobody can tell whether the member is removed"
         if target.volume_to_leave:
             return [member, *_volumes_of_move(target)]

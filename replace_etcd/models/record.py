@@ -49,7 +49,7 @@ class Record(Successor):
     furthest: Phase = Phase.PREFLIGHT
     """The furthest phase reached. Unlike `phase`, it is not changed by a hold or a rollback."""
     attempt: str = ""
-    """The random token of the attempt that holds the record; empty if the record is released."""
+    """The random token of the attempt that has the record; empty if the record is released."""
     attempt_number: int = 1
     """Temporal's number of that attempt within its step."""
     until: datetime
@@ -74,7 +74,7 @@ class Record(Successor):
     """The IDs of the members whose data the run sets aside, so that the script by hand does not delete that data."""
     interrupted_workflow_id: str = ""
     interrupted_run_id: str = ""
-    """Set if the janitor holds the record: the interrupted run, by which people and the audit know the replacement."""
+    """Set if the janitor has the record: the interrupted run, by which people and the audit know the replacement."""
     held_by: str = Field(default="", exclude_if=lambda owner: not owner)
     """`USER@HOST` if the run is in a person's local Temporal, which nobody else can ask."""
     outcome: Outcome | None = None

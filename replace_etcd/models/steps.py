@@ -76,8 +76,8 @@ class StepInput(Message):
     fence: Fence
 
 
-class NodeGuardInput(Message):
-    """The input of the guard that runs beside the steps."""
+class WatchdogInput(Message):
+    """The input of the watchdog that runs beside the steps."""
 
     target: ReplacementTarget
 

@@ -1,10 +1,10 @@
-"""Finds the pods that a replacement holds, and the learner Pods in which their members run meanwhile."""
+"""Finds the pods that a replacement keeps stopped, and the learner Pods in which their members run meanwhile."""
 
 from dataclasses import replace
 
 from replace_etcd.etcd.serving import learner_pod_of
 from replace_etcd.kubernetes.cluster import CONFIG_MAP
-from replace_etcd.kubernetes.edits.held_pod import is_held
+from replace_etcd.kubernetes.edits.stopped_pod import is_kept_stopped
 from replace_etcd.models.phase import Phase
 from replace_etcd.models.record import Record
 from replace_etcd.models.recovery import RECORD_SUFFIX
@@ -15,21 +15,23 @@ from replace_etcd.steps.toolbox import Toolbox
 
 
 async def with_learner_pods(tools: Toolbox, observed: Observation) -> Observation:
-    """Mark each held member, and add its learner Pod. An etcd without a held pod costs no request."""
+    """Mark each stopped member, and add its learner Pod. An etcd without a stopped pod costs no request."""
 
     async def completed(member: MemberEvidence) -> MemberEvidence:
-        if not is_held(member.pod):
+        if not is_kept_stopped(member.pod):
             return member
         found = await if_permitted(learner_pod_of(tools, observed.namespace, member.name, member.container))
-        return replace(member, is_held=True, learner_pod=found)
+        return replace(member, is_kept_stopped=True, learner_pod=found)
 
-    if not any(is_held(each.pod) for each in observed.members) or await _has_recovery(tools, observed):
+    if not any(is_kept_stopped(each.pod) for each in observed.members) or await _has_recovery(
+        tools, observed
+    ):
         return observed
     return replace(observed, members=list(await gather(*map(completed, observed.members))))
 
 
 async def _has_recovery(tools: Toolbox, observed: Observation) -> bool:
-    """A recovery holds pods, too, and keeps track of their members itself; but only once it is past its plan."""
+    """A recovery that is past its plan keeps pods stopped, too, and tracks their members itself."""
     name = tools.settings.record.removesuffix(RECORD_SUFFIX) + RECORD_SUFFIX
     record = await if_permitted(tools.cluster.get(CONFIG_MAP, name, observed.namespace))
     try:

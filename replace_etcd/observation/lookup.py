@@ -6,7 +6,7 @@ settings; the only StatefulSet in the namespace that runs etcd.
 
 from dataclasses import dataclass, field
 
-from replace_etcd.kubernetes.cluster import STATEFUL_SET
+from replace_etcd.kubernetes.cluster import NAMESPACE, STATEFUL_SET
 from replace_etcd.kubernetes.edits.stateful_set import pods_of
 from replace_etcd.kubernetes.objects import StatefulSet
 from replace_etcd.kubernetes.shapes.hosted_etcd import container_name, is_evident, read_etcd
@@ -33,6 +33,11 @@ class FoundEtcd:
     """The etcd StatefulSets of the namespace, if there are several and the request names none."""
     begun_exists: bool | None = None
     """If another StatefulSet has an unfinished replacement, whether that StatefulSet still exists."""
+
+
+async def namespace_exists(tools: Toolbox, namespace: str) -> bool:
+    """Whether the namespace exists; `Forbidden` if this identity may not read that."""
+    return await tools.cluster.get(NAMESPACE, namespace) is not None
 
 
 async def find_stateful_set(

@@ -6,7 +6,7 @@ from dataclasses import dataclass
 
 from replace_etcd.etcd.serving import learner_pod_of
 from replace_etcd.kubernetes.cluster import CLAIM, POD, VOLUME, Kind
-from replace_etcd.kubernetes.edits.held_pod import is_held
+from replace_etcd.kubernetes.edits.stopped_pod import is_kept_stopped
 from replace_etcd.kubernetes.nearby import (
     hosts_that_matter,
     merged,
@@ -34,7 +34,7 @@ class Succession:
     """A member's present pod, and the pod in which that member would start next."""
 
     target: Target
-    held: Pod | None
+    current: Pod | None
     """The pod that has the replica's name."""
     learner: Pod | None
     """The learner Pod, if the member runs there."""
@@ -58,7 +58,7 @@ class Succession:
     @property
     def present(self) -> Pod | None:
         """The pod that has the member now."""
-        return self.learner or self.held
+        return self.learner or self.current
 
     @property
     def node(self) -> str:
@@ -68,7 +68,7 @@ class Succession:
     @property
     def leaving(self) -> list[Pod]:
         """The pods that make room for the own pod."""
-        return [*filter(None, [self.learner, self.held])]
+        return [*filter(None, [self.learner, self.current])]
 
     @property
     def shares_claims(self) -> bool:
@@ -90,8 +90,10 @@ class Succession:
 async def read_present_pods(tools: Toolbox, target: Target, replica: str) -> tuple[Pod | None, Pod | None]:
     """Return the pod that has the replica's name, and the learner Pod if the member runs there."""
     namespace = target.user_cluster
-    held = await tools.cluster.get(POD, replica, namespace)
-    return held, await learner_pod_of(tools, namespace, replica, target.container) if is_held(held) else None
+    current = await tools.cluster.get(POD, replica, namespace)
+    return current, await learner_pod_of(tools, namespace, replica, target.container) if is_kept_stopped(
+        current
+    ) else None
 
 
 async def observe_succession(
@@ -108,8 +110,8 @@ async def observe_succession(
     The pods of other namespaces matter only if it needs more of its node. `selectors` select further pods.
     """
     cluster, namespace = tools.cluster, target.user_cluster
-    held, learner = await read_present_pods(tools, target, own.name)
-    present = learner or held
+    current, learner = await read_present_pods(tools, target, own.name)
+    present = learner or current
     node = present.node_name if present else ""
     may_move = may_move or not node
     selectors = [*selectors_in(own), *selectors]
@@ -118,7 +120,7 @@ async def observe_succession(
     )
     if present and node and growth(own, present):
         pods += await if_permitted(cluster.find(POD, fields=f"spec.nodeName={node}")) or []
-    leaving = [pod.uid for pod in (held, learner) if pod]
+    leaving = [pod.uid for pod in (current, learner) if pod]
     others = {pod.uid: pod for pod in pods if pod.uid not in leaving}
     claims = {name: await cluster.get(CLAIM, name, namespace) for name in own.claim_names}
     is_unseen = isinstance(target, ReplacementTarget) and target.node_uid == UNSEEN
@@ -132,7 +134,7 @@ async def observe_succession(
         nodes = merged(nodes, await nodes_of_volume(cluster, next(filter(None, volumes), None)))
     return Succession(
         target,
-        held,
+        current,
         learner,
         stateful_set,
         own,

@@ -58,7 +58,7 @@ async def try_peers(etcd: EtcdClient, asked: Observation, *, is_thorough: bool =
 
     Without `is_thorough`, as for a step that polls, nothing is tried from a member that does not complain.
     """
-    running = [each for each in asked.members if each.is_running and not each.is_held]
+    running = [each for each in asked.members if each.is_running and not each.is_kept_stopped]
     outside = [each for each in running if each.name not in asked.following and not each.denies_status]
     if len(running) < 2 or asked.etcdctl is None or asked.etcdctl.already_set:
         return []
@@ -105,7 +105,9 @@ async def with_trials_of_stopped(etcd: EtcdClient, observed: Observation) -> Obs
 
 def _ends_before_etcd(member: MemberEvidence) -> bool:
     log = member.logs.previous + member.logs.current
-    is_placed = member.address and not member.is_held and (member.node is None or member.node.is_ready)
+    is_placed = (
+        member.address and not member.is_kept_stopped and (member.node is None or member.node.is_ready)
+    )
     has_ended = member.container_status.last_termination and not member.status
     return bool(is_placed and has_ended) and not (FINDS_DATA.search(log) or STARTS_SERVER.search(log))
 

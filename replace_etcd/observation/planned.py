@@ -65,7 +65,7 @@ async def with_own_volume(tools: Toolbox, other: ReplacementTarget) -> Replaceme
     }
     if isinstance(volume := location.volume, ClaimedVolume):
         claim = await _existing(tools, CLAIM, volume.name, other.user_cluster)
-        # The held pod has ended, so it no longer has a ReadWriteOncePod claim to itself.
+        # The stopped pod has ended, so it no longer has a ReadWriteOncePod claim to itself.
         fields |= {"claim": volume.name, "claim_uid": claim.uid, "claim_is_exclusive": False}
     else:
         fields |= {"pod_volume": volume, "node_uid": (await _existing(tools, NODE, node)).uid}

@@ -189,10 +189,10 @@ class MemberEvidence:
     unread: tuple[Unread, ...] = ()
     compared: Compared | None = None
     """Only of a member that answers outside the majority, and only in a full observation."""
-    is_held: bool = False
-    """Whether a replacement holds the pod."""
+    is_kept_stopped: bool = False
+    """Whether a replacement keeps the pod stopped."""
     learner_pod: Pod | None = None
-    """The Pod of ours in which the member runs while its own pod is held."""
+    """The Pod of ours in which the member runs while its own pod is kept stopped."""
     claim_events: list[Event] = field(default_factory=list)
     """The Events of the unbound claims for which the pod waits; the newest last."""
     storage_classes: list[StorageClass] | None = None
@@ -388,10 +388,10 @@ class Observation:
     """The PersistentVolumes whose claim was a member's, and is gone. They are looked for if no majority serves."""
     unread: tuple[Unread, ...] = ()
     unfinished_recovery: Remedy | None = None
-    """How to continue the recovery that holds this etcd."""
+    """How to continue the recovery that has locked this etcd."""
     unfinished_replacement: Record | None = None
     deletion: str = ""
-    """What is being deleted of this etcd. Known only together with `unfinished_replacement`, and if a pod is held."""
+    """What is being deleted of this etcd. Known only with `unfinished_replacement`, and if a pod is kept stopped."""
     trial_client: TrialClient | None = None
     """The Pod that has repeated as root the commands that etcd denied."""
     why_no_trial_client: Check | None = None
@@ -425,13 +425,13 @@ class Observation:
         return {each.name: each.pod for each in (*self.members, *self.former) if each.pod}
 
     @property
-    def held(self) -> list[str]:
-        """The pods that a replacement holds."""
-        return [each.name for each in self.members if each.is_held]
+    def kept_stopped(self) -> list[str]:
+        """The pods that a replacement keeps stopped."""
+        return [each.name for each in self.members if each.is_kept_stopped]
 
     @property
     def learner_pods(self) -> dict[str, str]:
-        """By the name of a held pod, the Pod in which its member runs."""
+        """By the name of a stopped pod, the Pod in which its member runs."""
         return {each.name: each.runs_in for each in self.members if each.learner_pod}
 
     @property
@@ -579,7 +579,7 @@ class Observation:
 
     def without_learner_pods(self) -> Self:
         """Return the observation of the members' own pods, in which a member in a learner Pod is silent."""
-        silence = CommandOutcome[MemberStatus](error=NotStarted("the pod is held"))
+        silence = CommandOutcome[MemberStatus](error=NotStarted("the pod is kept stopped"))
         members = [replace(m, learner_pod=None, answer=silence) if m.learner_pod else m for m in self.members]
         return replace(self, members=members)
 

@@ -12,11 +12,11 @@ from replace_etcd.models.target import ReplacementTarget
 from replace_etcd.observation.healers import read_healers
 from replace_etcd.preflight.actions import actions_of
 from replace_etcd.preflight.attempt import PreflightAttempt
-from replace_etcd.preflight.closed_namespace import refuse_closed_namespace
 from replace_etcd.preflight.facts import Placement
 from replace_etcd.preflight.members import snapshot_copy
 from replace_etcd.preflight.members.cause import diagnosis_for_move
 from replace_etcd.preflight.members.isolated_start import diagnosis_after_trial
+from replace_etcd.preflight.stages.closed_namespace import refuse_closed_namespace
 from replace_etcd.preflight.stages.full_volume import name_files_of_full_volume
 from replace_etcd.preflight.stages.members import Unidentified, examine_members
 from replace_etcd.preflight.stages.new_pod import examine_successor

@@ -183,7 +183,7 @@ async def _try_new_pod(
         problems.append(f"pod {target.replica} would not terminate: it has the finalizer {finalizers}")
     if has_stopped or not target.data_volume.follows_replica:  # the last moment before the removal
         refused = ""
-        if pod is None or not has_stopped or target.procedure.holds_pod:
+        if pod is None or not has_stopped or target.procedure.keeps_pod_stopped:
             ending = [each for each in (pod, utility) if each]
             pod = new_pod(await read_stateful_set(tools, target), target.replica)
             refused = (await try_admission(tools.cluster, pod, ending)).refused

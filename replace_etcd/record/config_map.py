@@ -45,5 +45,5 @@ def target_fields(target: Target) -> dict[str, Any]:
 
 def record_data(tools: Toolbox, record: Record) -> dict[str, str]:
     """Return the data of the ConfigMap: the record, and the instructions for its phase."""
-    held = record.model_copy(update={"held_by": tools.temporal.owner})  # only the holder writes the record
-    return held.model_copy(update={"by_hand": instructions(held, tools.settings)}).to_data()
+    signed = record.model_copy(update={"held_by": tools.temporal.owner})  # only the holder writes the record
+    return signed.model_copy(update={"by_hand": instructions(signed, tools.settings)}).to_data()

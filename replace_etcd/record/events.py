@@ -1,4 +1,4 @@
-"""Kubernetes Events on the StatefulSet and on a held pod, so that `kubectl describe` shows the replacement.
+"""Kubernetes Events on the StatefulSet and on a stopped pod, so that `kubectl describe` shows the replacement.
 
 An Event is sent in the background for each phase that the record enters. Events are only informational, so a failure to
 create one is ignored.
@@ -65,8 +65,8 @@ def send_event(tools: Toolbox, record: Record, ended: Outcome | None = None) -> 
     _send_later(tools, _event(STATEFUL_SET, Resource({"metadata": metadata}), kind, reason, message))
 
 
-def send_hold_event(tools: Toolbox, pod: Pod, why: str) -> None:
-    """Send an Event that says why this pod is held; return at once."""
+def send_stop_event(tools: Toolbox, pod: Pod, why: str) -> None:
+    """Send an Event that says why this pod is kept stopped; return at once."""
     _send_later(tools, _event(POD, pod, "Warning", "HeldForReplacement", why))
 
 

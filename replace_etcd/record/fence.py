@@ -8,7 +8,7 @@ its lease (`until`). The rules (docs/contributors/fencing.md, rules 1 to 3):
   attempt, a later step or a newer run.
 - Before taking the record, it waits for the whole length of the previous holder's lease, unless the workflow has
   received the result of the holder's step. Holder and successor each count on their own clock.
-- Right before each change, it checks that it still holds the record, and renews a lease that is running out.
+- Right before each change, it checks that it still has the record, and renews a lease that is running out.
 - If no earlier attempt can be alive, it may defer taking the record until its first change. The compare-and-swap then
   serves as the check for that change, and a worker that dies earlier leaves no lease to wait for.
 
@@ -59,7 +59,7 @@ GONE = "somebody deleted the record (ConfigMap {namespace}/{name})"
 
 
 class Attempt:
-    """One activity attempt's hold on the record, which permits the attempt to change the cluster."""
+    """One activity attempt's lease of the record, which permits the attempt to change the cluster."""
 
     def __init__(self, tools: Toolbox, input: FencedInput, *, changes: bool = True) -> None:
         """With `changes=False` the attempt gets no lease: it is harmless when stale, so no successor waits for it."""
@@ -152,7 +152,7 @@ class Attempt:
         """Take the record by compare-and-swap, and write `fields`. Return the record as it was before.
 
         Waits for the previous holder's lease first. Returns None if the namespace is gone, and the record with it:
-        nothing can be held or changed there.
+        nothing can be locked or changed there.
         """
         must_know_earlier_changes(self._input)
         while True:
@@ -375,7 +375,7 @@ async def fenced(
     defer: bool = False,
     writes_phase: bool = True,
 ) -> AsyncIterator[Attempt]:
-    """Hold the record for the duration of one activity attempt.
+    """Lease the record for the duration of one activity attempt.
 
     `changes=False` is for steps that change nothing in the cluster, and need no lease.
 

@@ -1,14 +1,14 @@
-"""Releases the held pods of an etcd that is being deleted, because they would block the deletion.
+"""Releases the stopped pods of an etcd that is being deleted, because they would block the deletion.
 
-A held pod would keep its claim, its StatefulSet and its namespace. The release needs no fence, because there is no etcd
-left to protect. It needs no record either, which may have been deleted with the namespace.
+A stopped pod would keep its claim, its StatefulSet and its namespace. The release needs no fence, because there is no
+etcd left to protect. It needs no record either, which may have been deleted with the namespace.
 """
 
 from dataclasses import dataclass
 
 from replace_etcd.kubernetes.cluster import CONFIG_MAP, POD
 from replace_etcd.kubernetes.deletion import pods_named_after, why_deleted
-from replace_etcd.kubernetes.edits import held_pod
+from replace_etcd.kubernetes.edits import stopped_pod
 from replace_etcd.kubernetes.edits.headless_service import restore_headless_service
 from replace_etcd.kubernetes.edits.patches import UNFENCED
 from replace_etcd.kubernetes.nearby import OF_STATEFUL_SETS
@@ -22,45 +22,45 @@ from replace_etcd.steps.toolbox import Toolbox
 
 @dataclass(frozen=True)
 class DeletedEtcd:
-    """An etcd that is being deleted, and the held pods that a run has left in it."""
+    """An etcd that is being deleted, and the stopped pods that a run has left in it."""
 
     why: str
-    held: list[str]
+    stopped: list[str]
     target: ReplacementTarget | None
     """From the record of a replacement in place, if that record exists."""
 
 
 async def find_deleted(tools: Toolbox, namespace: str) -> list[DeletedEtcd]:
-    """Return each etcd of the namespace that is being deleted, and has a held pod or a replacement in place."""
+    """Return each etcd of the namespace that is being deleted, and has a stopped pod or a replacement in place."""
     record = await readable_record(tools, namespace)
-    target = record.target if record and record.target and record.target.procedure.holds_pod else None
-    held = [
+    target = record.target if record and record.target and record.target.procedure.keeps_pod_stopped else None
+    stopped = [
         pod
         for pod in await tools.cluster.find(POD, namespace, labels=OF_STATEFUL_SETS)
-        if held_pod.has_finalizer(pod)
+        if stopped_pod.has_finalizer(pod)
     ]
-    names = {pod.name.rpartition("-")[0] for pod in held} | ({target.stateful_set} if target else set())
+    names = {pod.name.rpartition("-")[0] for pod in stopped} | ({target.stateful_set} if target else set())
     found = []
     for name in sorted(names):
         own = target if target and target.stateful_set == name else None
         if why := await why_deleted(tools, namespace, name, own.stateful_set_uid if own else ""):
-            found.append(DeletedEtcd(why, [pod.name for pod in pods_named_after(name, held)], own))
+            found.append(DeletedEtcd(why, [pod.name for pod in pods_named_after(name, stopped)], own))
     return found
 
 
 async def let_go(tools: Toolbox, namespace: str, deleted: DeletedEtcd) -> None:
-    """Delete the run's Pods and its trial of a new volume, release the held pods, and delete the record last."""
+    """Delete the run's Pods and its trial of a new volume, release the stopped pods, and delete the record last."""
     cluster = tools.cluster
     target = deleted.target
-    own_pods = [*map(learner_pod_name, deleted.held)]
+    own_pods = [*map(learner_pod_name, deleted.stopped)]
     if target:
         own_pods.append(utility_pod_name(target, tools.settings))
         await restore_headless_service(tools, UNFENCED, target)
     for name in own_pods:
         if pod := await cluster.get(POD, name, namespace):
             await cluster.delete(POD, name, namespace, uid=pod.uid)
-    for name in deleted.held:
-        await held_pod.release(tools, UNFENCED, name, namespace)
+    for name in deleted.stopped:
+        await stopped_pod.release(tools, UNFENCED, name, namespace)
     if target and target.trial_claim:
         await NextVolume(tools, UNFENCED, target).discard()
     if target and (record := await cluster.get(CONFIG_MAP, tools.settings.record, namespace)):

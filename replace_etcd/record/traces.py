@@ -2,7 +2,6 @@
 
 from replace_etcd.kubernetes.cluster import CONFIG_MAP, NODE, POD, STATEFUL_SET
 from replace_etcd.kubernetes.edits.cordon import HOLDER_PREFIX, cordon_holders
-from replace_etcd.kubernetes.edits.held_pod import has_finalizer
 from replace_etcd.kubernetes.edits.stateful_set import (
     flag_in_pod,
     flag_of,
@@ -10,13 +9,14 @@ from replace_etcd.kubernetes.edits.stateful_set import (
     pods_of,
     read_stateful_set,
 )
+from replace_etcd.kubernetes.edits.stopped_pod import has_finalizer
 from replace_etcd.kubernetes.objects import Pod
 from replace_etcd.kubernetes.pods.learner_pod import learner_pod_name
 from replace_etcd.kubernetes.pods.utility_pod import utility_pod_name
 from replace_etcd.kubernetes.shapes.pod_template import template_digest
 from replace_etcd.models.request import Procedure
 from replace_etcd.models.target import ReplacementTarget
-from replace_etcd.record.template_guard import edit_is_undone
+from replace_etcd.record.watchdog import edit_is_undone
 from replace_etcd.runtime.gather import gather
 from replace_etcd.steps.toolbox import Toolbox
 
@@ -77,7 +77,7 @@ class InPlaceTraces:
     """The finalizer on the failed pod, the utility Pod and the learner Pod."""
 
     async def is_undone(self, tools: Toolbox, target: ReplacementTarget) -> bool:
-        """Whether the failed pod is no longer held. A pod that leaves its volume is never held, so nothing shows it."""
+        """Whether the failed pod has lost our finalizer. A pod that leaves its volume never gets that finalizer."""
         if target.volume_to_leave:
             return False
         return not has_finalizer(await tools.cluster.get(POD, target.replica, target.user_cluster))

@@ -30,7 +30,7 @@ async def with_unfinished_replacement(tools: Toolbox, observed: Observation) -> 
     record = await readable_record(tools, observed.namespace)
     if record and record.replica in observed.stateful_set.pod_names:
         observed = replace(observed, unfinished_replacement=record)
-    if observed.held:
+    if observed.kept_stopped:
         uid = observed.stateful_set.uid
         observed = replace(
             observed, deletion=await why_deleted(tools, observed.namespace, observed.name, uid)
@@ -46,7 +46,7 @@ async def bring_back_survivors(
     That needs no fence: the StatefulSet wants these pods, whichever attempt creates them. `revisions` are newer than
     those of the target.
     """
-    if not target.procedure.holds_pod:
+    if not target.procedure.keeps_pod_stopped:
         return Creation()
     return await create_held_back_pods(
         tools,

@@ -112,8 +112,8 @@ async def for_stopped_members(
 def _warn_of_pending(stateful_set: StatefulSet, pending: Sequence[PendingChange]) -> Check:
     pods = sorted({pod for change in pending for pod in change.pods})
     evidence = introduced("a pod that is created again also gets", map(str, pending))
-    if held := [pod for pod in pods if is_below_partition(pod, stateful_set, former_strategy(stateful_set))]:
-        evidence.append(f"the partition does not hold that back from {enumerated(held)} during the run")
+    if below := [pod for pod in pods if is_below_partition(pod, stateful_set, former_strategy(stateful_set))]:
+        evidence.append(f"the partition does not hold that back from {enumerated(below)} during the run")
     return Check.warn(PENDING, evidence, "revert the change before you approve, unless you want that change")
 
 

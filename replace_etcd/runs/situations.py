@@ -103,9 +103,10 @@ def remedy_to_diagnose(namespace: str) -> Remedy:
 
 
 def remedy_to_let_go(namespace: str) -> Remedy:
-    """Return the remedy for a held pod that keeps the deletion of its etcd from ending."""
+    """Return the remedy for a stopped pod that keeps the deletion of its etcd from ending."""
     return Remedy.of(
-        "release the held pod, so that the deletion can end", ours("take-over", namespace, reason="deleted")
+        "release the stopped pod, so that the deletion can end",
+        ours("take-over", namespace, reason="deleted"),
     )
 
 

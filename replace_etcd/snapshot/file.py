@@ -50,9 +50,9 @@ class TrailingChecksum:
     def feed(self, chunk: bytes) -> None:
         """Add the next chunk of the file to the checksum."""
         self.size += len(chunk)
-        held = self._tail + chunk
-        self._content.update(memoryview(held)[:-DIGEST])
-        self._tail = held[-DIGEST:]
+        pending = self._tail + chunk
+        self._content.update(memoryview(pending)[:-DIGEST])
+        self._tail = pending[-DIGEST:]
 
     @property
     def is_present(self) -> bool:

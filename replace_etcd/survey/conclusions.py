@@ -86,7 +86,7 @@ def forecast_replacement(
         (kind is not ActionKind.REPLACE, Replacement.REFUSED, with_advice()),
         (True, Replacement.POSSIBLE, etcd.provided_that and f"if {etcd.provided_that}"),
     ]
-    return next((replacement, Failure.of(why)) for holds, replacement, why in answers if holds)
+    return next((replacement, Failure.of(why)) for applies, replacement, why in answers if applies)
 
 
 def unfinished_rollout(stateful_set: StatefulSet, pods: dict[str, MemberPod]) -> str:

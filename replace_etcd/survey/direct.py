@@ -129,7 +129,7 @@ async def _survey(tools: Toolbox, namespace: str | None, describe: Describe) -> 
     healthy = {each.etcd.namespace for each in etcds if _state(each) is State.HEALTHY}
     found_records = await records_in(tools, healthy, are_few=in_detail)
     records = [found_records.get(each.etcd.namespace, []) for each in etcds]
-    held = await _held_without_etcd(tools, namespace) if namespace and not etcds else None
+    stopped = await _stopped_without_etcd(tools, namespace) if namespace and not etcds else None
     not_seen += [
         f"the diagnosis is incomplete, because {what} could not be read: {why}"
         for what, why in failed.items()
@@ -142,7 +142,7 @@ async def _survey(tools: Toolbox, namespace: str | None, describe: Describe) -> 
         not_seen=[without_passwords(each) for each in not_seen],
         not_read=[without_passwords(each) for each in found.not_read],
         made_at=datetime.now(UTC),
-        held=held,
+        held=stopped,
     )
     return DirectSurvey(result, [each.evidence for each in etcds])
 
@@ -158,8 +158,8 @@ def _without_unchecked_advice(etcd: DiagnosedEtcd) -> DiagnosedEtcd:
     return etcd.model_copy(update={"next": remedy})
 
 
-async def _held_without_etcd(tools: Toolbox, namespace: str) -> Remedy | None:
-    """A held pod outlives its StatefulSet."""
+async def _stopped_without_etcd(tools: Toolbox, namespace: str) -> Remedy | None:
+    """A stopped pod outlives its StatefulSet."""
     found = await if_permitted(find_unfinished(tools, namespace))
     if found is None:
         return None

@@ -10,7 +10,7 @@ from replace_etcd.diagnosis.evidence.unfinished_run import (
     remedy_to_take_over,
 )
 from replace_etcd.kubernetes.cluster import CONFIG_MAP, POD
-from replace_etcd.kubernetes.edits.held_pod import FINALIZER, has_finalizer
+from replace_etcd.kubernetes.edits.stopped_pod import FINALIZER, has_finalizer
 from replace_etcd.kubernetes.nearby import OF_STATEFUL_SETS
 from replace_etcd.kubernetes.objects import StatefulSet
 from replace_etcd.models import kinds
@@ -46,20 +46,22 @@ class Unfinished:
 
 
 async def find_unfinished(tools: Toolbox, namespace: str) -> Unfinished | None:
-    """Return the run that has a record in the namespace, or has left a held pod in a deleted etcd.
+    """Return the run that has a record in the namespace, or has left a stopped pod in a deleted etcd.
 
     A recovery comes before a replacement, which cannot continue until that recovery has ended.
     """
     records = (await records_in(tools, [namespace], are_few=True))[namespace]
     record = max(records, key=lambda record: record.recovery is not None, default=None)
     pods = await tools.cluster.find(POD, namespace, labels=OF_STATEFUL_SETS)
-    held = ", ".join(pod.name for pod in pods if has_finalizer(pod))
-    if not (record or held):
+    stopped = ", ".join(pod.name for pod in pods if has_finalizer(pod))
+    if not (record or stopped):
         return None
-    why_held = (
-        f"the finalizer {FINALIZER} keeps {held} stopped until the new member is a voter" if held else ""
+    why_stopped = (
+        f"the finalizer {FINALIZER} keeps {stopped} stopped until the new member is a voter"
+        if stopped
+        else ""
     )
-    facts = Failure.of(_state_of(record) if record else "", why_held)
+    facts = Failure.of(_state_of(record) if record else "", why_stopped)
     if deleted := await find_deleted(tools, namespace):
         return Unfinished(
             record, Failure.of(deleted[0].why, facts).with_remedies(remedy_to_let_go(namespace))
@@ -69,7 +71,9 @@ async def find_unfinished(tools: Toolbox, namespace: str) -> Unfinished | None:
     elif record and record.recovery:
         remedy = how_to_continue(namespace, record.recovery.stateful_set, record)
     else:
-        remedy = remedy_to_continue(namespace, record.replica if record else held.partition(",")[0], record)
+        remedy = remedy_to_continue(
+            namespace, record.replica if record else stopped.partition(",")[0], record
+        )
     return Unfinished(record, facts.with_remedies(remedy))
 
 

@@ -104,7 +104,7 @@ async def of_user_cluster(
     which = f"({USER_CLUSTER.name} = {literal(user_cluster)} OR ({USER_CLUSTER.name} IS NULL AND {unusual}))"
     if only_running:
         which += f" AND {RUNNING}"
-    elif not kind.dry_run_holds_record:
+    elif not kind.dry_run_locks_record:
         which += f" AND {NOT_PLANNED}"
     for run in await search(client, task_queue, kind, which, unusual):
         if not await _acts_on(client, run, user_cluster):
@@ -121,7 +121,7 @@ async def _acts_on(client: Client, run: WorkflowExecution, user_cluster: str) ->
     if run.id.startswith(PLAN_PREFIX) and attributes.get(OUTCOME) == Outcome.REFUSED:
         return False  # alerts make many of these
     request = await request_of(client, run)
-    is_plan = request.get("dry_run") and not kinds.of_type(run.workflow_type).dry_run_holds_record
+    is_plan = request.get("dry_run") and not kinds.of_type(run.workflow_type).dry_run_locks_record
     return not is_plan and request.get("user_cluster", attributes.get(USER_CLUSTER)) == user_cluster
 
 

@@ -219,7 +219,7 @@ async def _start_for_one_etcd(
     client: Client, request: Request, task_queue: str, wanted: str, memo: Mapping[str, Any] | None
 ) -> Handle:
     kind = kinds.of_request(request)
-    if kind.holds_record(request):
+    if kind.locks_record(request):
         other = await any_id.of_user_cluster(
             client, task_queue, kind, request.user_cluster, only_running=True
         )
@@ -390,7 +390,7 @@ async def current_step(run: WorkflowHandle[Any, Any]) -> str:
     described = await run.describe()
     for pending in described.raw_description.pending_activities:
         found = await _attempt_of(described, pending)
-        failure = found.failure
+        failure = found.detailed_failure
         error = f"attempt {found.number}, last error: {failure.description}" if failure else ""
         parts = [doing(pending.activity_type.name), error, found.words_before_commands]
         return printable(one_line("; ".join(filter(None, parts))))

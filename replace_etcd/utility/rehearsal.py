@@ -64,9 +64,9 @@ class Rehearsal:
         except NotFound as error:
             raise self._unseen(Failure(cause=str(error))) from error
 
-    async def in_place_of(self, held: Pod, found: Wrapper) -> None:
-        """Rehearse while the member's pod is held; raise unless the script starts the member."""
-        await self._run((await self._pod(found)).in_place_of(held))
+    async def in_place_of(self, stopped: Pod, found: Wrapper) -> None:
+        """Rehearse while the member's pod is kept stopped; raise unless the script starts the member."""
+        await self._run((await self._pod(found)).in_place_of(stopped))
 
     async def beside_member(self, node: str, owner: Object, found: Wrapper) -> None:
         """Rehearse on this node while the member's pod stays; raise unless the script starts the member."""
@@ -183,7 +183,7 @@ class Rehearsal:
                 f"the script must not wait for {others}, because a stopped pod has no DNS name"
             )
         # The plan refuses a template that no pod has run. Further failed pods keep the survivors' template, because
-        # a held pod has no log that shows its options.
+        # a stopped pod has no log that shows its options.
         if not (target.is_removed or target.trial_claim):
             remedy = remedy.then(
                 f"delete pod {target.replica} if you have edited the pod template, so that it runs the new script"

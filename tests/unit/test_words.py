@@ -17,7 +17,7 @@ OF_EVERY_RUN = (
 VENDORS_WORDS = re.compile(r"user cluster|admin cluster|kubeception", re.IGNORECASE)
 ONLY_ON_GKE = {"drain.py", "known_shapes.py", "namespace.py", "objects.py", "user_cluster.py"}
 WORKER = re.compile(r"\bworker")
-ONLY_WITH_A_SHARED_WORKER = {"doctor.py", "drain.py", "choice.py", "snapshot_copy.py"}
+ONLY_WITH_A_SHARED_WORKER = {"closed_namespace.py", "doctor.py", "drain.py", "choice.py", "snapshot_copy.py"}
 FILE_OF_OURS = re.compile(r"\b(docs|deploy)/")
 
 

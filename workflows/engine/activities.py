@@ -1,4 +1,4 @@
-"""Turns the declared options of a step (`replace_etcd.steps.step`) into Temporal's timeouts, retry policy and task queue."""
+"""Turns the declared options of a step into Temporal's timeouts, retry policy and task queue."""
 
 from collections.abc import Awaitable, Callable, Sequence
 from dataclasses import dataclass

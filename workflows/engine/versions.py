@@ -23,7 +23,7 @@ mark_earlier_changes_inherited = _deprecated_patch("nothing-begun-is-forgotten")
 """Mark that the run takes responsibility for what earlier runs have changed or sent."""
 mark_left_alarm_disarmed = _deprecated_patch("disarm-left-alarm")
 """Mark that a resumed run first disarms the alarm of the removed member."""
-mark_guard_during_node_hold = _deprecated_patch("guard-while-a-node-is-waited-for")
+mark_watchdog_during_node_hold = _deprecated_patch("guard-while-a-node-is-waited-for")
 """Mark that a reverted edit of the StatefulSet is repeated while the run waits for a failed node."""
 mark_approval_survives_a_recovered_node = _deprecated_patch("a-node-that-is-back-is-no-change")
 """Mark that an approval stays valid when the failed node becomes Ready again."""
@@ -77,7 +77,7 @@ members_are_handed_over = _patch("members-are-handed-over")
 """Whether the members that a recovery adds run in learner Pods, until all of them are voters."""
 
 # Release 0.5.0
-etcd_is_guarded = _patch("the-etcd-is-looked-after")
+etcd_has_watchdog = _patch("the-etcd-is-looked-after")
 """Whether a run in place creates the survivors' held-back pods, and notices a deletion of the etcd."""
 learner_pod_comes_first = _patch("the-learner-pod-comes-first")
 """Whether the learner Pod starts before the removal, and does the utility Pod's work."""

@@ -29,7 +29,7 @@ with workflow.unsafe.imports_passed_through():
     from activities.dead_node import DeadNodeActivities as DeadNode
     from activities.etcd_members import EtcdMemberActivities as Members
     from activities.record import RecordActivities as Record
-    from activities.stateful_set import GuardActivities as Guard
+    from activities.stateful_set import HoldActivities as Hold
     from replace_etcd.models.ending import Statement, reason_fields
     from replace_etcd.models.failure import Failure
     from replace_etcd.models.notice import WaitReason
@@ -107,7 +107,7 @@ class Rollback(Holds):
         return held(failure, [*stays, self._snapshot_copy.whereabouts])
 
     async def _record_hold(self, question: Situation) -> None:
-        await self._steps.run_compensation(Guard.note_hold, **reason_fields(quoted_reason(question)))
+        await self._steps.run_compensation(Hold.note_hold, **reason_fields(quoted_reason(question)))
 
     async def _ask(self, limits: Limits, question: Situation) -> tuple[Resolution | None, bool]:
         if self._abandoned:
@@ -116,7 +116,7 @@ class Rollback(Holds):
             await self.parent.notify(WaitReason.HELD, as_reason(question))
         # During the wait, an activity repeats our edit of the StatefulSet if somebody reverts it, so that no rollout
         # restarts a healthy member.
-        async with self._steps.survivors_guarded():
+        async with self._steps.watchdog_of_survivors():
             return await super()._ask(limits, question)
 
     async def leave_dead_node(self, target: ReplacementTarget, limits: Limits) -> bool:
@@ -148,10 +148,10 @@ class Rollback(Holds):
     @asynccontextmanager
     async def _waiting_for_nodes(self, why: Situation) -> AsyncIterator[None]:
         steps = self._steps
-        await steps.run(Guard.note_hold, **reason_fields(quoted_reason(why)))
+        await steps.run(Hold.note_hold, **reason_fields(quoted_reason(why)))
         if not steps.can_roll_back:
-            versions.mark_guard_during_node_hold()
-        async with nullcontext() if steps.can_roll_back else steps.survivors_guarded():
+            versions.mark_watchdog_during_node_hold()
+        async with nullcontext() if steps.can_roll_back else steps.watchdog_of_survivors():
             yield
 
     async def _give_up_on_nodes(self, _why: Situation, resolution: Resolution | None) -> NoReturn:

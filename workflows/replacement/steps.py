@@ -22,7 +22,7 @@ from workflows.replacement.removal_state import MemberRemoval, Removal
 
 with workflow.unsafe.imports_passed_through():
     from activities.etcd_members import EtcdMemberActivities as Members
-    from activities.stateful_set import GuardActivities as Guard
+    from activities.stateful_set import HoldActivities as Hold
     from replace_etcd.models.errors import ALWAYS_FINAL, FINAL
     from replace_etcd.models.phase import BEFORE_THE_REMOVAL, Phase
     from replace_etcd.models.plan import Backup
@@ -125,30 +125,30 @@ class Steps(StepRunner):
         return self.member_removal.state
 
     @asynccontextmanager
-    async def survivors_guarded(self) -> AsyncIterator[None]:
+    async def watchdog_of_survivors(self) -> AsyncIterator[None]:
         """Within this block, repeat the edit of the StatefulSet if somebody reverts it, so that no survivor restarts.
 
         The edit sets `--initial-cluster-state=existing` and the update strategy `OnDelete`. A background activity
         repeats the edit, and is not listed among the steps.
         """
-        guard, publishing = self._start_guard(Guard.stand_guard)
+        watchdog, publishing = self._start_watchdog(Hold.stand_guard)
         yield
-        guard.cancel()
+        watchdog.cancel()
         with suppress(ActivityError):
-            await guard
+            await watchdog
         del publishing  # referenced until here, so that the task is not garbage-collected
 
-    def _start_guard(
+    def _start_watchdog(
         self, activity: Activity[InputT, ResultT], summary: str = ""
     ) -> tuple[workflow.ActivityHandle[ResultT], asyncio.Task[None]]:
         input = self._input(activity, {})
         summary = summary or options_of(activity).summary_of(input)
         timeouts = timeouts_of(activity, self._limits)
-        guard = self._start(activity, input, summary, timeouts, ALWAYS_FINAL, is_urgent=True)
-        return guard, asyncio.create_task(self._publish_end_of(guard))
+        watchdog = self._start(activity, input, summary, timeouts, ALWAYS_FINAL, is_urgent=True)
+        return watchdog, asyncio.create_task(self._publish_end_of(watchdog))
 
-    async def _publish_end_of(self, guard: workflow.ActivityHandle[Any]) -> None:
+    async def _publish_end_of(self, watchdog: workflow.ActivityHandle[Any]) -> None:
         """Follow the activity's end with a command, so that a replay does not merge its workflow task with the next."""
-        await workflow.wait([guard])
+        await workflow.wait([watchdog])
         versions.mark_command_after_background_task()
         self._publish(step_ended=True)

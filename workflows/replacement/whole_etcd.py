@@ -22,37 +22,37 @@ with workflow.unsafe.imports_passed_through():
     from replace_etcd.models.errors import ALWAYS_FINAL
     from replace_etcd.models.janitor import Search
     from replace_etcd.models.result import Outcome
-    from replace_etcd.models.steps import NodeGuardInput
+    from replace_etcd.models.steps import WatchdogInput
     from replace_etcd.runs.situations import remedy_to_let_go
 
 
 @contextmanager
-def guarding_etcd(run: Run) -> Iterator[None]:
+def watchdog_of_etcd(run: Run) -> Iterator[None]:
     """Run the background activity during the block. If the etcd is deleted, a step or a wait raises `Halted`."""
     target = run.steps.target
-    if not (target.procedure.holds_pod and versions.etcd_is_guarded()):
+    if not (target.procedure.keeps_pod_stopped and versions.etcd_has_watchdog()):
         yield
         return
     summary = f"look after the survivors of {target.stateful_set}"
-    guard = start(WholeEtcd.look_after_etcd, NodeGuardInput(target=target), summary, final=ALWAYS_FINAL)
+    watchdog = start(WholeEtcd.look_after_etcd, WatchdogInput(target=target), summary, final=ALWAYS_FINAL)
     is_needed = True
 
     def halt_if_deleted(_: object) -> None:
-        has_failed = guard.cancelled() or guard.exception() is not None
+        has_failed = watchdog.cancelled() or watchdog.exception() is not None
         if not is_needed:
             return
         if has_failed:
-            workflow.logger.error("the survivors' pods are no longer guarded")
-        elif why := guard.result().why:
+            workflow.logger.error("the survivors' pods have no watchdog any more")
+        elif why := watchdog.result().why:
             run.steps.halt(why)
         run.publish()
 
-    guard.add_done_callback(halt_if_deleted)
+    watchdog.add_done_callback(halt_if_deleted)
     try:
         yield
     finally:
         is_needed = False
-        guard.cancel()
+        watchdog.cancel()
 
 
 async def release_deleted_etcd(run: Run, why: str) -> NoReturn:
@@ -62,7 +62,7 @@ async def release_deleted_etcd(run: Run, why: str) -> NoReturn:
     try:
         done = await start(WholeEtcd.let_go_of_deleted_etcd, search, why, final=ALWAYS_FINAL)
     except ActivityError as error:
-        failure = failure_of(error.cause or error).prefixed("a held pod may keep the deletion from ending")
+        failure = failure_of(error.cause or error).prefixed("a stopped pod may keep the deletion from ending")
         run.report.fail(Outcome.LEFT_INCOMPLETE, why, failure.with_remedies(remedy_to_let_go(namespace)))
     run.report.fail(
         Outcome.ROLLED_BACK if run.steps.can_roll_back else Outcome.LEFT_INCOMPLETE, why, done.note

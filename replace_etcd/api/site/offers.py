@@ -16,7 +16,7 @@ from replace_etcd.runs.view import RunView
 INHERITED_BY_REPAIR = ("user_cluster", "incident", "reason", "client_secret")
 
 
-@dataclass(frozen=True)
+@dataclass(frozen=True, kw_only=True)
 class Offer:
     """What a plan's page offers. `latest` is the newest run of the user cluster since the plan was made.
 
@@ -35,9 +35,9 @@ class Offer:
 async def offer_of(services: Services, plan: RunView) -> Offer | None:
     """The offer on the page of a run; None if nothing can be started there."""
     if _replacement_of(plan):
-        return Offer(await _run_after(services, plan.view))
+        return Offer(latest=await _run_after(services, plan.view))
     if _repair_after(plan):
-        return Offer(await _run_after(services, plan.view), "Plan the repair")
+        return Offer(latest=await _run_after(services, plan.view), label="Plan the repair")
     return None
 
 

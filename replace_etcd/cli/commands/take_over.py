@@ -51,7 +51,7 @@ async def take_over(
 ) -> int:
     """Restore the objects that a replacement or a recovery changed, if its Temporal is lost or it will not be finished.
 
-    If the namespace or the StatefulSet is being deleted, the held pod is released.
+    If the namespace or the StatefulSet is being deleted, the stopped pod is released.
     Otherwise a run that Temporal reports as running is refused. Exit codes:
     0 everything is restored, or left in a safe state; 1 the take-over cannot continue;
     2 bad input; 3 refused.

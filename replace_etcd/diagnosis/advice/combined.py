@@ -116,7 +116,7 @@ def first_step(incident: ObservedIncident, diagnosis: EtcdDiagnosis) -> Remedy |
     Almost any remedy starts a pod, if only by letting the kubelet succeed. A repair and a restore need no such step.
     """
     observed = incident.observed
-    is_replacing = observed.held or observed.unfinished_replacement
+    is_replacing = observed.kept_stopped or observed.unfinished_replacement
     if is_replacing or (diagnosis.cure is Cure.REPLACE and observed.has_majority):
         is_safe = observed.has_majority and has_healthy_peers(observed)
         return None if is_safe else before_a_start(observed)
@@ -219,7 +219,7 @@ def _with_shared_names(findings: Mapping[str, Finding]) -> dict[str, Finding]:
 
 def _remedy_to_make(change: Change, member: MemberEvidence, incident: ObservedIncident) -> Remedy:
     observed = incident.observed
-    if observed.unfinished_replacement or observed.held:
+    if observed.unfinished_replacement or observed.kept_stopped:
         return remedy_to_change(observed.stateful_set, change, member)
     if change.is_by_hand:
         return remedy_to_change_by_hand(observed.stateful_set, change)

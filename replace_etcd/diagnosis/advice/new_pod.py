@@ -58,8 +58,8 @@ def deletion_before(
 
 def why_not_renewed(member: MemberEvidence, pod: Pod, observed: Observation) -> str:
     """Return the harm of a deletion; empty if the member keeps its data and its vote, and gets a pod that works."""
-    if member.is_held:
-        return "a replacement holds that pod"
+    if member.is_kept_stopped:
+        return "a replacement keeps that pod stopped"
     if why := why_not_deleted(member, observed):
         return why
     # Without a majority, nobody could add a member again.

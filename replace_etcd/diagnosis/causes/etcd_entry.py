@@ -95,7 +95,7 @@ class EtcdEntry:
         return diagnosis.model_copy(update=kind)
 
     def _counts_in(self, observed: Observation) -> bool:
-        is_replacing = observed.unfinished_replacement or observed.held
+        is_replacing = observed.unfinished_replacement or observed.kept_stopped
         if is_replacing and self.explains is Explains.SYMPTOMS and not self.in_replacement:
             return False
         needs_outage = self.explains in (Explains.OUTAGE, Explains.SYMPTOMS) and not self.beside_unknown

@@ -242,18 +242,18 @@ def held_back(incident: ObservedIncident, _: EtcdDiagnosis) -> Explanation | Non
     awaited = observed.member(next(iter(waiting.values())))
     finding = incident.findings.get(awaited.name)
     pods = enumerated(waiting)
-    are_held = f"The StatefulSet has OrderedReady, and holds back {pods} until {awaited.name} is Ready."
+    are_held_back = f"The StatefulSet has OrderedReady, and holds back {pods} until {awaited.name} is Ready."
     if finding and finding.is_own_cause:
         is_repaired_first = observed.has_majority and finding.cause.cure is Cure.REPAIR
         if is_repaired_first or _would_stop_every_pod(finding, awaited, observed):
             return None
-        text = are_held
+        text = are_held_back
     elif observed.has_majority:
         return None
     elif names := probes.that_wait_for_quorum(observed.container):
-        text = f"{are_held} But the {names[0]} of that pod passes only with a quorum."
+        text = f"{are_held_back} But the {names[0]} of that pod passes only with a quorum."
     elif has_failed_probes(awaited, observed.now):
-        text = f"{are_held} But that pod does not become Ready without a quorum."
+        text = f"{are_held_back} But that pod does not become Ready without a quorum."
     else:
         return None
     return Explanation([text], by_recovery(observed, STARTS_HELD_BACK))

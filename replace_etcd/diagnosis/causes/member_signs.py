@@ -116,21 +116,21 @@ def denial(case: Case) -> Evidence | None:
 
 
 def in_learner_pod(case: Case) -> Evidence | None:
-    """A replacement holds the pod, and runs the member in a Pod of its own."""
+    """A replacement keeps the pod stopped, and runs the member in a Pod of its own."""
     return (
         Evidence(names={"learner_pod": case.member.runs_in})
-        if held(case) and case.member.learner_pod
+        if kept_stopped(case) and case.member.learner_pod
         else None
     )
 
 
-def held(case: Case) -> Evidence | None:
-    """A replacement holds the pod."""
-    return Evidence() if case.etcd and case.member.is_held else None
+def kept_stopped(case: Case) -> Evidence | None:
+    """A replacement keeps the pod stopped."""
+    return Evidence() if case.etcd and case.member.is_kept_stopped else None
 
 
 def awaits_replacement(case: Case) -> Evidence | None:
-    """With OrderedReady, the StatefulSet waits for a pod that a replacement holds."""
+    """With OrderedReady, the StatefulSet waits for a pod that a replacement keeps stopped."""
     awaited = case.etcd and unfinished.held_back_by_replacement(case.etcd).get(case.member.name)
     return Evidence(names={"awaited": awaited}) if awaited else None
 
@@ -150,8 +150,8 @@ def not_listed(case: Case) -> Evidence | None:
     could_start = finding.cause.cure is not Cure.REPAIR or finding.cause.has(Trait.OF_NO_QUORUM) or is_stuck
     if member.denies_status or finding.cause is Cause.NODE_DOWN or not could_start:
         return None
-    held = f", and {finding.text}" if member.is_held else ""
-    return Evidence(names={"held": held}) if case.etcd and _is_removed(member, case.etcd) else None
+    stopped = f", and {finding.text}" if member.is_kept_stopped else ""
+    return Evidence(names={"stopped": stopped}) if case.etcd and _is_removed(member, case.etcd) else None
 
 
 def _is_removed(member: MemberEvidence, etcd: Observation) -> bool:

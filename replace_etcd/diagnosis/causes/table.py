@@ -36,7 +36,7 @@ from replace_etcd.diagnosis.evidence.readiness import NO_CERTIFICATE, TO_METRICS
 from replace_etcd.diagnosis.incident import ObservedIncident
 from replace_etcd.diagnosis.repair.decision import decide_repair
 from replace_etcd.diagnosis.repair.never_formed import NEVER_FORMED
-from replace_etcd.kubernetes.edits.held_pod import FINALIZER
+from replace_etcd.kubernetes.edits.stopped_pod import FINALIZER
 from replace_etcd.kubernetes.shapes.known_shapes import AFTER_DELETION, UNKNOWN_MEMBER_ID, WITHOUT_MEMBER_ID
 from replace_etcd.models.etcd_diagnosis import Cause, ClusterCause, Cure, RootCause
 from replace_etcd.observation.value import Observation
@@ -106,9 +106,9 @@ TABLE: list[EtcdEntry | Entry] = [
     # An unfinished replacement has stopped the member.
     Entry("learner Pod", PodStage.NO_ANSWER, member.in_learner_pod, Cause.STARTING,
           "runs in Pod {learner_pod} of its replacement, and does not answer yet", FINISH),
-    Entry("held pod", PodStage.NO_ANSWER, member.held, Cause.TERMINATING,
+    Entry("stopped pod", PodStage.NO_ANSWER, member.kept_stopped, Cause.TERMINATING,
           f"is stopped for its replacement: the finalizer {FINALIZER} keeps the pod, and has to stay", FINISH),
-    Entry("behind a held pod", PodStage.NO_ANSWER, member.awaits_replacement, Cause.NO_POD,
+    Entry("behind a stopped pod", PodStage.NO_ANSWER, member.awaits_replacement, Cause.NO_POD,
           "has no pod: with OrderedReady the StatefulSet waits for {awaited}, so the replacement creates the pod",
           FINISH),
 
@@ -477,7 +477,7 @@ TABLE: list[EtcdEntry | Entry] = [
     Revision("still listed", PodStage.NO_ANSWER, member.still_listed, Cause.UNKNOWN_ERROR,
              "{finding}, although it is still in the majority's member list", conclusion=MAY_CURE),
     Revision("not listed", PodStage.NO_ANSWER, member.not_listed, Cause.REMOVED,
-             "has no member: it was removed from the cluster{held}"),
+             "has no member: it was removed from the cluster{stopped}"),
     Revision("probe without a quorum", PodStage.STARTED, peers.probe_without_quorum, Cause.STARTING,
              "is restarted by its {probe}, which needs a quorum{down}", WAITS_FOR_OTHERS, is_waiting=True),
 ]

@@ -34,7 +34,7 @@ def may_need_recovery(observed: Observation, findings: Mapping[str, Finding]) ->
         for finding in findings.values()
     ):
         return False
-    return bool(observed.held) or any(
+    return bool(observed.kept_stopped) or any(
         _may_lie_in_volume(finding, observed.member(pod)) for pod, finding in findings.items()
     )
 

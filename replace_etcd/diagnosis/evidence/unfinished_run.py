@@ -59,19 +59,21 @@ def remedy_to_continue(namespace: str, replica: str, record: Record | None) -> R
 
 
 def continuation(observed: Observation) -> Remedy | None:
-    """Return how the replacement of this etcd is finished; None if neither a record nor a held pod shows one."""
+    """Return how the replacement of this etcd is finished; None if neither a record nor a stopped pod shows one."""
     if voters_to_hand_over(observed):
         return remedy_to_hand_over(observed.namespace, observed.name)
     record = observed.unfinished_replacement
-    replica = record.replica if record else next(iter(observed.held), "")
+    replica = record.replica if record else next(iter(observed.kept_stopped), "")
     return remedy_to_continue(observed.namespace, replica, record) if replica else None
 
 
 def voters_to_hand_over(observed: Observation) -> list[str]:
-    """Return the held pods if no replacement has a record, and each of their members votes in its learner Pod."""
+    """Return the stopped pods if no replacement has a record, and each of their members votes in its learner Pod."""
     voting = {pod for pod, status in observed.following.items() if not status.learner}
-    is_left = observed.has_majority and not observed.unfinished_replacement and set(observed.held) < voting
-    return [*observed.held] if is_left else []
+    is_left = (
+        observed.has_majority and not observed.unfinished_replacement and set(observed.kept_stopped) < voting
+    )
+    return [*observed.kept_stopped] if is_left else []
 
 
 def remedy_to_hand_over(namespace: str, stateful_set: str) -> Remedy:
@@ -87,7 +89,7 @@ def held_back_by_replacement(observed: Observation) -> dict[str, str]:
     """Return the members' pods that a continued replacement would create, each with the pod that holds it back."""
     record = observed.unfinished_replacement
     target = record.target if record else None
-    if not observed.held and not (target and target.procedure.holds_pod):
+    if not observed.kept_stopped and not (target and target.procedure.keeps_pod_stopped):
         return {}
     return {
         pod: awaited
@@ -97,15 +99,15 @@ def held_back_by_replacement(observed: Observation) -> dict[str, str]:
 
 
 def has_removed(observed: Observation, member: MemberEvidence) -> bool:
-    """Whether the record shows that a held pod's member is removed, and no successor runs. That needs no quorum."""
+    """Whether the record shows that a stopped pod's member is removed, and no successor runs. That needs no quorum."""
     record = observed.unfinished_replacement
-    is_stopped = member.is_held and not member.learner_pod
+    is_stopped = member.is_kept_stopped and not member.learner_pod
     return bool(is_stopped and record and record.replica == member.name and record.furthest in REMOVED)
 
 
 def has_stopped(observed: Observation, member: MemberEvidence) -> bool:
     """Whether the replacement itself is why a member does not answer."""
-    return member.is_held or member.name in held_back_by_replacement(observed)
+    return member.is_kept_stopped or member.name in held_back_by_replacement(observed)
 
 
 def remedy_for_stale_dns(cause: Cause) -> Remedy | None:

@@ -155,7 +155,7 @@ def suspension_of_option(incident: ObservedIncident) -> Repair:
 
 def decide_repair(observed: Observation, findings: Findings) -> RepairAndObstacle:
     """Return the repair, if any applies, and its first obstacle, if any. No repair applies during a replacement."""
-    if observed.unfinished_replacement or observed.held or not observed.container:
+    if observed.unfinished_replacement or observed.kept_stopped or not observed.container:
         return None, None
     needed = _with_memory_of_members(observed, _merged(observed, _partial_repairs(observed, findings)))
     working = working_members(observed, killed_for_alarm(observed))

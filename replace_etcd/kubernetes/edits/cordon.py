@@ -67,10 +67,10 @@ def cordon(node: Node, holder: str, *, adopt: bool = False) -> tuple[Patch, str]
         return ([] if unschedulable else [added(UNSCHEDULABLE, True)]), "cordoned already"
     if unschedulable and not holders and not adopt:
         raise PreconditionFailed(f"somebody else cordoned {node.name}: the new member could not start there")
-    held = added("/metadata/annotations", node.annotations | {holder: "cordoned"})
+    noted = added("/metadata/annotations", node.annotations | {holder: "cordoned"})
     if unschedulable:
-        return [held], f"was cordoned already by {', '.join(holders) or 'a person'}"
-    return [held, added(UNSCHEDULABLE, True)], "cordoned"
+        return [noted], f"was cordoned already by {', '.join(holders) or 'a person'}"
+    return [noted, added(UNSCHEDULABLE, True)], "cordoned"
 
 
 async def release_node(

@@ -47,9 +47,9 @@ async def must_publish_all_pods(tools: Toolbox, target: ReplacementTarget) -> No
     """Raise if `publishNotReadyAddresses` was reverted: the survivors could not resolve the new member's name.
 
     After the member's removal this is no reason to stop: the step that waits for the new member sets the field again.
-    In place, the field is set when the pod is held, and a member that moves to a new volume is removed before that.
+    In place, the field is set when the pod stops, and a member that moves to a new volume is removed before that.
     """
-    is_set_later = target.is_removed or (target.procedure.holds_pod and target.volume_to_leave)
+    is_set_later = target.is_removed or (target.procedure.keeps_pod_stopped and target.volume_to_leave)
     if (name := target.service_to_widen) and not is_set_later:
         found = await tools.cluster.get(SERVICE, name, target.user_cluster)
         if found is None or not found.publishes_all_pods:

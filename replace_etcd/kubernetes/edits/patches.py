@@ -21,10 +21,10 @@ Change = Callable[[R | None], Patch]
 
 
 class ChangePermit(Protocol):
-    """The permission to change the cluster, checked before each change. The attempt that holds the record has it."""
+    """The permission to change the cluster, checked before each change. The attempt that has the record has it."""
 
     async def check_before_change(self) -> None:
-        """Raise if another attempt holds the record now; otherwise count one change as in flight."""
+        """Raise if another attempt has the record now; otherwise count one change as in flight."""
 
     def settled(self) -> None:
         """Note that the API server has responded to the change, so that it is no longer in flight."""

@@ -10,8 +10,8 @@ replacement at that moment. A pod runs the hook of its own spec, so the pod that
 from replace_etcd.kubernetes import kubectl_commands
 from replace_etcd.kubernetes.cluster import POD, STATEFUL_SET, Patch
 from replace_etcd.kubernetes.edits.halted_rollout import FORMER, noting, remedy_to_resume
-from replace_etcd.kubernetes.edits.held_pod import has_finalizer
 from replace_etcd.kubernetes.edits.patches import added, replaced, tested
+from replace_etcd.kubernetes.edits.stopped_pod import has_finalizer
 from replace_etcd.kubernetes.nearby import selector_text
 from replace_etcd.kubernetes.objects import Object, Pod, StatefulSet, UpdateStrategy
 from replace_etcd.kubernetes.ordinals import is_below_partition
@@ -212,7 +212,7 @@ async def pods_of(tools: Toolbox, stateful_set: StatefulSet) -> list[Pod]:
 def owned_pods(pods: list[Pod], stateful_set: StatefulSet) -> list[Pod]:
     """Return those of the pods that the StatefulSet owns, sorted by name.
 
-    A held pod counts by its name: a StatefulSet that was created again adopts no pod that is terminating.
+    A stopped pod counts by its name: a StatefulSet that was created again adopts no pod that is terminating.
     """
 
     def is_owned(pod: Pod) -> bool:

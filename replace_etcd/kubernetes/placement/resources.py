@@ -79,7 +79,7 @@ def exceeded_in(quota: ResourceQuota, coming: Iterable[Pod], leaving: Iterable[P
 def fits_quota_without(refusal: str, leaving: Iterable[Pod], *, only_stop: bool = False) -> bool:
     """Whether the error is an exceeded ResourceQuota that will have enough room once the `leaving` pods are gone.
 
-    If the pods `only_stop`, as a held pod does, their objects stay, and `count/pods` still counts them.
+    If the pods `only_stop`, as a stopped pod does, their objects stay, and `count/pods` still counts them.
     """
     match = _EXCEEDED.search(refusal)
     if match is None:

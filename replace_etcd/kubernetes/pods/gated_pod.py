@@ -80,7 +80,7 @@ class GatedPod:
     """Builds the Pod for the pod `own` that the StatefulSet would create. `credentials` are those of `etcdctl`."""
 
     own: Pod
-    held: Pod
+    stopped: Pod
     target: ReplacementTarget
     settings: Settings
     run: str
@@ -99,7 +99,7 @@ class GatedPod:
         requests = Resources(self.target.resources).requests
         needs_room = any(quantity(amount) for amount in requests.values())
         prepares_data = any(map(self._mounts_data, self._template().init_containers))
-        has_mesh = set(self.held.container_names) - set(self.own.container_names)
+        has_mesh = set(self.stopped.container_names) - set(self.own.container_names)
         if (needs_room or prepares_data) and not has_mesh:
             return [as_init_container]
         return [self._with_sidecar(), as_init_container]
@@ -137,7 +137,7 @@ class GatedPod:
         target = self.target
         pod = copy_of_member(
             self._template(),
-            self.held,
+            self.stopped,
             target,
             self.settings,
             members=gate.PASSED_MEMBERS,

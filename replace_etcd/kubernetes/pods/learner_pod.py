@@ -52,7 +52,7 @@ def initial_cluster(members: list[Member]) -> str:
 
 def learner_pod(
     own: Pod,
-    held: Pod,
+    stopped: Pod,
     target: Target,
     settings: Settings,
     *,
@@ -62,7 +62,7 @@ def learner_pod(
 ) -> Pod:
     """Return the Pod for a member that is added already. A drain that has evicted its earlier Pod does not stop it."""
     pod = copy_of_member(
-        own, held, target, settings, members=initial_cluster(members), script_id=script_id, wrapper=wrapper
+        own, stopped, target, settings, members=initial_cluster(members), script_id=script_id, wrapper=wrapper
     )
     tolerations = [toleration.json for toleration in pod.tolerations]
     return pod.with_spec({"tolerations": [*tolerations, ON_CORDONED_NODE]})
@@ -70,7 +70,7 @@ def learner_pod(
 
 def copy_of_member(
     own: Pod,
-    held: Pod,
+    stopped: Pod,
     target: Target,
     settings: Settings,
     *,
@@ -80,11 +80,11 @@ def copy_of_member(
 ) -> Pod:
     """Return the Pod for the pod `own` that the StatefulSet would create, which no webhook has changed yet.
 
-    The `held` pod is the owner, so the Pod cannot outlive the hold. `members` is the value of `--initial-cluster`. A
+    The `stopped` pod is the owner, so the Pod cannot outlive it. `members` is the value of `--initial-cluster`. A
     `script_id` is the new member's ID, if the image has start scripts that the Pod skips. Every script needs a
     `wrapper`.
     """
-    name = held.name
+    name = stopped.name
     spec = _with_name_of_member(own.spec, name)
     _disarm_probes_and_hooks(spec, own.container_index(target.container))
     pod = Pod({"spec": spec})
@@ -98,12 +98,12 @@ def copy_of_member(
     elif config_file_in(pod.container_spec(target.container)):
         pod = join_with_config_file(pod, members, target, settings)
     spec = pod.spec
-    _place_on_node(spec, held)
+    _place_on_node(spec, stopped)
 
     annotations = own.annotations
-    if has_same_template(own, held):
-        _copy_security_contexts(spec, held)
-    if constraint := held.annotations.get(ADMITTED_SCC):
+    if has_same_template(own, stopped):
+        _copy_security_contexts(spec, stopped)
+    if constraint := stopped.annotations.get(ADMITTED_SCC):
         annotations.setdefault(REQUIRED_SCC, constraint)
     labels = {key: value for key, value in own.labels.items() if key != REVISION}
     return pod_manifest(
@@ -113,13 +113,13 @@ def copy_of_member(
         spec,
         labels=labels | {LABEL: name},
         annotations=annotations,
-        ownerReferences=[owner_reference(POD, name, held.uid)],
+        ownerReferences=[owner_reference(POD, name, stopped.uid)],
     )
 
 
-def has_same_template(own: Pod, held: Pod) -> bool:
-    """Whether the held pod was made from the template of the member's next pod."""
-    return held.revision == own.labels[REVISION]
+def has_same_template(own: Pod, stopped: Pod) -> bool:
+    """Whether the stopped pod was made from the template of the member's next pod."""
+    return stopped.revision == own.labels[REVISION]
 
 
 def _skipping_scripts(etcd: Container, member_id: str) -> Container:
@@ -163,17 +163,17 @@ def _disarm_probes_and_hooks(spec: Object, index_of_etcd: int) -> None:
         etcd["startupProbe"]["initialDelaySeconds"] = NEVER
 
 
-def _place_on_node(spec: Object, held: Pod) -> None:
-    """Let the scheduler place the Pod on the held pod's node, so that the scheduler also preempts for the Pod.
+def _place_on_node(spec: Object, stopped: Pod) -> None:
+    """Let the scheduler place the Pod on the stopped pod's node, so that the scheduler also preempts for the Pod.
 
-    Before Kubernetes 1.27 a held pod does not end. The scheduler then keeps its room for it, and lets it repel the Pod.
-    The volume was checked for that node.
+    Before Kubernetes 1.27 a stopped pod does not end. The scheduler then keeps its room for it, and lets it repel
+    the Pod. The volume was checked for that node.
     """
     spec.pop("schedulingGates", None)
-    node = held.node_name
+    node = stopped.node_name
     if not node:
         return
-    if not held.has_ended:
+    if not stopped.has_ended:
         spec["nodeName"] = node
         return
     ((field, by_name),) = node_affinity(node)["nodeAffinity"].items()

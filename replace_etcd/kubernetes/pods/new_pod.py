@@ -10,7 +10,7 @@ from dataclasses import dataclass
 from datetime import datetime
 
 from replace_etcd.kubernetes.cluster import POD, AdminCluster
-from replace_etcd.kubernetes.edits.held_pod import FINALIZER
+from replace_etcd.kubernetes.edits.stopped_pod import FINALIZER
 from replace_etcd.kubernetes.objects import MountedKeys, Pod, PodTemplate, SourceReference, StatefulSet
 from replace_etcd.kubernetes.placement.resources import fits_quota_without
 from replace_etcd.kubernetes.shapes.flag_in_config_map import is_in_config_map

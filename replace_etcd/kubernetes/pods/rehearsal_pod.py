@@ -37,9 +37,9 @@ class RehearsalPod:
     members: str
     labels_of_run: dict[str, str]
 
-    def in_place_of(self, held: Pod) -> Pod:
-        """Return the Pod with the node, the resources and the DNS name of the held pod, like the learner Pod."""
-        pod = self._copy(held, [volume for volume in self.own.volumes if self._has_data(volume)])
+    def in_place_of(self, stopped: Pod) -> Pod:
+        """Return the Pod with the node, the resources and the DNS name of the stopped pod, like the learner Pod."""
+        pod = self._copy(stopped, [volume for volume in self.own.volumes if self._has_data(volume)])
         labels = {key: value for key, value in pod.labels.items() if key != LABEL}
         return pod.with_metadata({"labels": labels | self.labels_of_run})
 
@@ -67,7 +67,7 @@ class RehearsalPod:
         }
         return pod.with_fields({"spec": spec}).with_metadata(metadata)
 
-    def _copy(self, held: Pod, emptied: list[Volume]) -> Pod:
+    def _copy(self, stopped: Pod, emptied: list[Volume]) -> Pod:
         """A sidecar with the data is left out, because it might back up the empty directory."""
         target, names = self.target, {volume.name for volume in emptied}
         containers = [
@@ -81,7 +81,7 @@ class RehearsalPod:
         ]
         pod = copy_of_member(
             self.own.with_containers(containers).with_spec({"volumes": volumes}),
-            held,
+            stopped,
             target,
             self.settings,
             members=self.members,

@@ -129,7 +129,7 @@ def utility_pod(
         **common_pod_fields(target),
     }
     labels = labels_of_run(run, generation)
-    if takes_place_of_member(target):  # past the scheduler, because the held pod may repel these labels
+    if takes_place_of_member(target):  # past the scheduler, because the stopped pod may repel these labels
         spec["nodeName"], labels = target.node, target.member_labels | labels
     return pod_manifest(utility_pod_name(target, settings), target, settings, spec, labels=labels)
 
@@ -155,7 +155,7 @@ def has_source(volume: Volume, source: Object) -> bool:
 
 
 def takes_place_of_member(target: ReplacementTarget) -> bool:
-    """Whether the utility Pod runs only while the member's pod is held, and so can have the labels of that pod."""
+    """Whether the utility Pod runs only while the member's pod is kept stopped, and so can have that pod's labels."""
     return bool(target.member_labels) and not target.volume_to_leave
 
 

@@ -178,7 +178,7 @@ def volume_trial_rights(user_cluster: str) -> list[Right]:
 
 
 def pod_volume_rights(user_cluster: str) -> list[Right]:
-    """Return the permission to hold a pod, or to label a new pod without a claim with a revision."""
+    """Return the permission to keep a pod stopped, or to label a new pod without a claim with a revision."""
     return [Right("patch", "", "pods", namespace=user_cluster)]
 
 

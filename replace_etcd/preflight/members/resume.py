@@ -14,7 +14,7 @@ from collections.abc import Collection
 from dataclasses import replace
 
 from replace_etcd.kubernetes import kubectl_commands
-from replace_etcd.kubernetes.edits.held_pod import has_finalizer, is_held
+from replace_etcd.kubernetes.edits.stopped_pod import has_finalizer, is_kept_stopped
 from replace_etcd.kubernetes.shapes.flag_in_config_map import copied_from, is_in_config_map
 from replace_etcd.kubernetes.shapes.known_shapes import expects_entrypoint
 from replace_etcd.kubernetes.shapes.pod_template import flag_text_in
@@ -232,7 +232,7 @@ def _has_started_wrongly(
 ) -> bool:
     """Whether the replica's pod may have written to the emptied volume, as a member other than the added one."""
     if procedure.runs_learner:
-        return not is_held(manifest.pods[replica])
+        return not is_kept_stopped(manifest.pods[replica])
     has_other_id = members.cause_of(replica) in (Cause.REMOVED, Cause.OTHER_CLUSTER)
     return procedure.joining.workflow_adds_member and has_other_id and _may_be_kept(manifest, procedure)
 

@@ -4,8 +4,8 @@ from datetime import datetime
 
 from replace_etcd.kubernetes import kubectl_commands
 from replace_etcd.kubernetes.cluster import SECRET
-from replace_etcd.kubernetes.edits.held_pod import is_held
 from replace_etcd.kubernetes.edits.stateful_set import has_other_revision
+from replace_etcd.kubernetes.edits.stopped_pod import is_kept_stopped
 from replace_etcd.kubernetes.kubectl_commands import kubectl, patch
 from replace_etcd.kubernetes.objects import Node, Pod
 from replace_etcd.kubernetes.ordinals import ordinal_of
@@ -58,7 +58,7 @@ def check_old_pod(
     pod = manifest.pods[replica]
     stateful_set = manifest.stateful_set
     of_template = stateful_set.template.finalizers
-    is_overdue = not is_held(pod) and overdue_seconds(pod, now) > OVERDUE_SECONDS
+    is_overdue = not is_kept_stopped(pod) and overdue_seconds(pod, now) > OVERDUE_SECONDS
     # No controller is expected to remove a finalizer that the template sets, or that is still on an overdue pod.
     peers = [] if of_template or is_overdue else [*manifest.pods_of(replaced.survivors).values()]
     lasting = lasting_finalizers(pod, peers)

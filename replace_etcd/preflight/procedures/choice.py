@@ -2,7 +2,7 @@
 
 from contextlib import suppress
 
-from replace_etcd.kubernetes.edits.held_pod import has_finalizer
+from replace_etcd.kubernetes.edits.stopped_pod import has_finalizer
 from replace_etcd.kubernetes.objects import Node, NotFound
 from replace_etcd.kubernetes.placement.node_fit import obstacles_in_cluster, obstacles_on
 from replace_etcd.kubernetes.pods.new_pod import new_pod
@@ -77,7 +77,7 @@ def choose_by_limits(
 
 
 def _begun(manifest: Manifest, unfinished: Unfinished) -> type[PlannedProcedure] | None:
-    """Return the procedure of an unfinished replacement. Without a record, a held pod shows the procedure in place."""
+    """Return the procedure of an unfinished replacement. Without a record, our finalizer shows a run in place."""
     if unfinished.target:
         return BY_NAME[unfinished.target.procedure.name]
     return PlannedInPlace if any(map(has_finalizer, manifest.pods.values())) else None

@@ -1,4 +1,4 @@
-"""The procedure in place in the preflight: it holds the failed pod, and edits nothing that others own."""
+"""The procedure in place in the preflight: it keeps the failed pod stopped, and edits nothing that others own."""
 # ruff: noqa: D102, ARG002 - `PlannedProcedure` documents the methods, and decides their parameters
 
 from collections.abc import Collection
@@ -7,7 +7,7 @@ from dataclasses import dataclass, replace
 from typing import Any, Self
 
 from replace_etcd.kubernetes.edits.cordon import must_be_unscheduled
-from replace_etcd.kubernetes.edits.held_pod import FINALIZER, is_held
+from replace_etcd.kubernetes.edits.stopped_pod import FINALIZER, is_kept_stopped
 from replace_etcd.kubernetes.objects import Node, PersistentVolume, Pod
 from replace_etcd.kubernetes.placement.resources import fits_quota_without
 from replace_etcd.kubernetes.pods.learner_pod import learner_pod_name
@@ -47,7 +47,7 @@ from replace_etcd.settings import Settings
 
 @dataclass(frozen=True)
 class PlannedInPlace(PlannedProcedure):
-    """The failed pod is held by a finalizer, and the new member catches up in a learner Pod beside it."""
+    """The failed pod is kept stopped, and the new member catches up in a learner Pod beside it."""
 
     title = "in place"
     model = InPlace()
@@ -188,9 +188,9 @@ class PlannedInPlace(PlannedProcedure):
             raise NotYet(f"somebody has cordoned {target.node}, where the new member has to start")
 
     def must_be_stopped(self, target: ReplacementTarget, pod: Pod | None) -> None:
-        if target.volume_to_leave:  # a pod on a dead node is deleted, not held
+        if target.volume_to_leave:  # a pod on a dead node is deleted, not kept stopped
             must_be_unscheduled(pod, target)
-        elif not is_held(pod):
+        elif not is_kept_stopped(pod):
             raise PreconditionFailed(f"somebody has let pod {target.replica} start again")
 
 

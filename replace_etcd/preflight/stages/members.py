@@ -113,7 +113,7 @@ async def examine_members(
         return Unidentified([attempt.refusal_for(NAME, error)])
     if refusal := etcd.refuse_needed_learner_pod(observed):
         return Unidentified([*of_survivors, refusal], objects.procedure.members_of(observed))
-    # The member of a held pod is the one whose replacement continues, wherever that member runs.
+    # The member of a stopped pod is the one whose replacement continues, wherever that member runs.
     observed = observed.without_learner_pods()
     found = await judge_members(attempt, manifest, objects.procedure, objects.unfinished, observed)
     return replace(found, checks=[*of_survivors, *found.checks])

@@ -205,7 +205,7 @@ async def _examine_healers(
 
 
 async def _refuse_unusable(tools: Toolbox, manifest: Manifest, *, with_pods: bool) -> ExaminedObjects | None:
-    """Refuse a StatefulSet that a recovery holds, or that is too small for a replacement."""
+    """Refuse a StatefulSet that a recovery has locked, or that is too small for a replacement."""
     found = manifest.stateful_set
     if (with_pods or is_stopped_by_recovery(found)) and (recovery := await unfinished_recovery(tools, found)):
         refusal = Check.refuse("StatefulSet", recovery.evidence, recovery.remedy)
@@ -238,9 +238,11 @@ async def _choose_procedure(
     wanted = attempt.request.procedure
     if chosen := choice.choose_by_manifest(manifest, product, wanted, unfinished):
         return chosen
-    to_hold_pods = pod_volume_rights(attempt.namespace)
+    to_keep_pods_stopped = pod_volume_rights(attempt.namespace)
     with_nodes = choice.host_path_of(manifest) is not None
-    limits = await observe_limits(attempt.tools, manifest.stateful_set, to_hold_pods, with_nodes=with_nodes)
+    limits = await observe_limits(
+        attempt.tools, manifest.stateful_set, to_keep_pods_stopped, with_nodes=with_nodes
+    )
     return choice.choose_by_limits(manifest, product, wanted, limits)
 
 

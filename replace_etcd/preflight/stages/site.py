@@ -115,6 +115,6 @@ async def _examine_node(
 
 
 async def observe_holders(tools: Toolbox, nodes: list[Node], but: str = "") -> list[tuple[Node, Holder]]:
-    """Return the replacements that hold these nodes, except that of the user cluster `but`."""
-    held = [(node, name) for node in nodes for name in holder_names(node) if name != but]
-    return [(node, await examine_holder(tools, node, name)) for node, name in held]
+    """Return the replacements that have locked these nodes, except that of the user cluster `but`."""
+    locks = [(node, name) for node in nodes for name in holder_names(node) if name != but]
+    return [(node, await examine_holder(tools, node, name)) for node, name in locks]

@@ -64,7 +64,7 @@ def check_image_scripts(
             if chosen and entrypoint.may_exist:
                 start = _with_files_of_scripts(chosen, manifest, volume, entrypoint)
                 checks += _check_start_from_snapshot(manifest)
-                is_guarded = procedure.model.holds_pod and has_healthy_peers(members.observed)
+                is_guarded = procedure.model.keeps_pod_stopped and has_healthy_peers(members.observed)
                 checks += _check_disaster_recovery(
                     manifest, resumption, seen.recovery_marker, is_guarded=is_guarded
                 )

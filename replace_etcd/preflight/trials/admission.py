@@ -104,11 +104,11 @@ def _pods_of_run(
     pods = []
     if target.learner_pod_comes_first:  # on a new volume, that Pod starts only after the removal
         own = new_pod(manifest.stateful_set, target.replica)
-        held = manifest.pods[target.replica].with_fields({"status": {"phase": "Failed"}})
+        stopped = manifest.pods[target.replica].with_fields({"status": {"phase": "Failed"}})
         on_own_claim = target.model_copy(update={"volume_to_leave": ""})
         has_script = target.has_start_scripts or is_behind_script(own.container_spec(target.container))
         wrapper = ANY_WRAPPER if has_script else None
-        gated = GatedPod(own, held, on_own_claim, settings, "dry-run", 0, wrapper=wrapper)
+        gated = GatedPod(own, stopped, on_own_claim, settings, "dry-run", 0, wrapper=wrapper)
         pods.append(gated.manifests()[arrangement])
     if not (target.has_one_pod or joins_only):
         pods.append(utility_pod(target, settings, "dry-run", 0))

@@ -6,8 +6,8 @@ Without these survivors there may be no quorum, and the preflight would refuse t
 from contextlib import suppress
 
 from replace_etcd.kubernetes.cluster import POD
-from replace_etcd.kubernetes.edits.held_pod import has_finalizer
 from replace_etcd.kubernetes.edits.patches import UNFENCED
+from replace_etcd.kubernetes.edits.stopped_pod import has_finalizer
 from replace_etcd.kubernetes.held_back_pods import create_held_back_pods, held_back
 from replace_etcd.models.errors import NotYet
 from replace_etcd.models.plan import Check

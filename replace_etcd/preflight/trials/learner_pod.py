@@ -28,18 +28,18 @@ _CONNECTED = re.compile(r"server preface|handshake|tls:|connection closed|transp
 
 
 async def differences_from_own_pod(
-    tools: Toolbox, target: ReplacementTarget, pod: Pod, *, own: Pod, admitted: Pod, held: Pod
+    tools: Toolbox, target: ReplacementTarget, pod: Pod, *, own: Pod, admitted: Pod, stopped: Pod
 ) -> list[str]:
     """Compare the running Pod with the member's `own` pod. That is `admitted` itself if its dry run was refused.
 
-    Only the held pod shows the user that a pod of the StatefulSet's controller gets: the dry run is our own request.
+    Only the stopped pod shows the user that a pod of the StatefulSet's controller gets: the dry run is our own request.
     """
     container = target.container
     differences = await _differences_of_certificate(tools, target, pod, own)
     if admitted is not own:
         differences += likeness.differences_of_setting(pod, admitted, container)
-    if has_same_template(own, held):
-        differences += likeness.differences_of_user(pod, held, container)
+    if has_same_template(own, stopped):
+        differences += likeness.differences_of_user(pod, stopped, container)
     elif admitted is not own:
         differences += likeness.differences_of_user(pod, admitted, container)
     return differences

@@ -41,10 +41,10 @@ async def try_quota(tools: Toolbox, admitted: Sequence[Pod], leaving: list[Pod])
 
 async def try_scheduler(tools: Toolbox, seen: Succession, admitted: Pod) -> StatusCondition:
     """Return the condition `PodScheduled` of a Pod with the pod's tolerations, selectors, claims and added requests."""
-    if not (seen.held and seen.node) or admitted.node_name:
+    if not (seen.current and seen.node) or admitted.node_name:
         return StatusCondition()
-    manifest = _trial(tools, seen, admitted, seen.held)
-    added = {name: f"{amount:f}" for name, amount in growth(admitted, seen.held).items()}
+    manifest = _trial(tools, seen, admitted, seen.current)
+    added = {name: f"{amount:f}" for name, amount in growth(admitted, seen.current).items()}
     etcd = manifest.container_spec(seen.target.container)
     resources = etcd.resources.json | {"requests": etcd.resources.requests | added}
     manifest = manifest.with_container(etcd.with_fields({"resources": resources}))
@@ -79,40 +79,40 @@ async def try_containers(tools: Toolbox, seen: Succession, *, is_required: bool 
 
     Returns None if the trial Pod is not admitted. A required trial waits for a quota instead, and then fails.
     """
-    if not (seen.held and seen.node):
+    if not (seen.current and seen.node):
         return []
-    manifest = _trial(tools, seen, seen.own, seen.held)
+    manifest = _trial(tools, seen, seen.own, seen.current)
     try:
         trial = await _run(tools, seen, manifest, trial_pod.has_result, waits_for_quota=is_required)
     except NotYet as error:
         return [f"a trial Pod with the template's containers has not started: {error}"]
     except (Forbidden, Invalid) as error:
         return [f"its images cannot be tried without a trial Pod: {error.message}"] if is_required else None
-    return [*trial_pod.failures(trial), *_moved_tag(seen, seen.held, trial)]
+    return [*trial_pod.failures(trial), *_moved_tag(seen, seen.current, trial)]
 
 
-def _moved_tag(seen: Succession, held: Pod, trial: Pod) -> list[str]:
+def _moved_tag(seen: Succession, current: Pod, trial: Pod) -> list[str]:
     """A tag such as `latest` may stand for another etcd release by now, and no rollback returns to the former image."""
     name = seen.target.container
     image = trial.container_spec(name).image
-    if image != held.container_spec(name).image or "@" in image or exact_release(image):
+    if image != current.container_spec(name).image or "@" in image or exact_release(image):
         return []
-    running, tried = (pod.container(name).image_id for pod in (held, trial))
+    running, tried = (pod.container(name).image_id for pod in (current, trial))
     differs = running and tried and running.rpartition(":")[2] != tried.rpartition(":")[2]
-    if differs and held.container(name).is_running:
+    if differs and current.container(name).is_running:
         return [f"{image} is another image by now; etcd runs in {running}"]
     return []
 
 
-def _trial(tools: Toolbox, seen: Succession, pod: Pod, held: Pod) -> Pod:
+def _trial(tools: Toolbox, seen: Succession, pod: Pod, current: Pod) -> Pod:
     target = seen.target
-    owner = owner_reference(POD, seen.replica, held.uid)
+    owner = owner_reference(POD, seen.replica, current.uid)
     manifest = trial_pod.image_trial(pod, target, tools.settings, node=seen.node, owner=owner)
     if target.restarts_old_pods:  # several members are tried at once
         name = f"{tools.settings.utility_name_prefix}-{ordinal_of(seen.replica)}-template-trial"
         manifest = manifest.with_metadata({"name": name})
         etcd = manifest.container_spec(target.container)
-        if etcd.image == held.container_spec(target.container).image:
+        if etcd.image == current.container_spec(target.container).image:
             # The image need not have `etcdctl` on its path.
             manifest = manifest.with_container(etcd.with_fields({"command": [trial_pod.NO_PROGRAM]}))
     return trial_pod.without_requests(manifest)

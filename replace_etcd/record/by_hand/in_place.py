@@ -1,6 +1,6 @@
 """The manual steps for a replacement in place. kubectl can roll back or hand over, but not make the learner Pod."""
 
-from replace_etcd.kubernetes.edits.held_pod import FINALIZER
+from replace_etcd.kubernetes.edits.stopped_pod import FINALIZER
 from replace_etcd.kubernetes.pods.learner_pod import learner_pod_name
 from replace_etcd.models.phase import PAST_THE_REMOVAL, Phase
 from replace_etcd.models.record import Record

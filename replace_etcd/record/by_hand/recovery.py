@@ -2,7 +2,7 @@
 
 import shlex
 
-from replace_etcd.kubernetes.edits.held_pod import FINALIZER
+from replace_etcd.kubernetes.edits.stopped_pod import FINALIZER
 from replace_etcd.kubernetes.kubectl_commands import kubectl
 from replace_etcd.models.phase import IRREVERSIBLE, Phase
 from replace_etcd.models.record import Record

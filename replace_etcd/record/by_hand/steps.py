@@ -106,16 +106,16 @@ class Steps:
         target = self.target
         node = quote(target.node)
         ours = f"{HOLDER_PREFIX}{target.user_cluster}"
-        held = f"field node {node} '{{.metadata.annotations}}' | grep -o '{HOLDER_PREFIX}[^\":]*'"
-        others = f"{held} | grep -qvxF {quote(ours)}"
+        holders = f"field node {node} '{{.metadata.annotations}}' | grep -o '{HOLDER_PREFIX}[^\":]*'"
+        others = f"{holders} | grep -qvxF {quote(ours)}"
         has_other_holder = f"""[ "$(field node {node} '{{.metadata.annotations.{NODE_LOCK}}}')" !="""
         off, run = (quote(f"{prefix}{target.user_cluster}") for prefix in (TAINT_PREFIX, RUN_PREFIX))
-        tainted = held.replace(HOLDER_PREFIX, TAINT_PREFIX)
+        tainted = holders.replace(HOLDER_PREFIX, TAINT_PREFIX)
         has_our_taint = f"field node {node} '{{.spec.taints[*].value}}' | grep -qw {OUR_TAINT.value}"
         return Step(
             f"Uncordon {target.node}, unless another replacement has it cordoned, too.",
             [
-                f"if {held} | grep -qxF {quote(ours)}; then",
+                f"if {holders} | grep -qxF {quote(ours)}; then",
                 f"  {others} || kubectl uncordon {node}",
                 f"  kubectl annotate node {node} {quote(f'{ours}-')}",
                 "fi",

@@ -8,7 +8,7 @@ from replace_etcd.etcd.client import EtcdClient, output_of
 from replace_etcd.etcd.joining import NewMember
 from replace_etcd.etcd.serving import learner_pods_of
 from replace_etcd.kubernetes.cluster import CLAIM, POD
-from replace_etcd.kubernetes.edits import held_pod
+from replace_etcd.kubernetes.edits import stopped_pod
 from replace_etcd.kubernetes.pods import lifecycle
 from replace_etcd.kubernetes.pods.new_pod import new_pod
 from replace_etcd.models.errors import NotYet
@@ -100,7 +100,7 @@ async def keep_stopped(tools: Toolbox, attempt: Attempt, target: RecoveryTarget,
     cluster, namespace = tools.cluster, target.user_cluster
     if (pod := await cluster.get(POD, name, namespace)) is None:
         stateful_set = await read_stateful_set(tools, target)
-        pod = new_pod(stateful_set, name).with_metadata({"finalizers": [held_pod.FINALIZER]})
+        pod = new_pod(stateful_set, name).with_metadata({"finalizers": [stopped_pod.FINALIZER]})
         pod = pod.with_spec({"schedulerName": "replace-etcd"})
         pod = await lifecycle.create(tools, attempt, pod)
         if not await has_claim(tools, target, name):
@@ -108,4 +108,4 @@ async def keep_stopped(tools: Toolbox, attempt: Attempt, target: RecoveryTarget,
             await cluster.create(CLAIM, new_claim(stateful_set, target.member(name)), namespace)
             attempt.settled()
     # Delete the pod behind a finalizer: its containers stop, and the StatefulSet cannot reuse the name.
-    await held_pod.hold(tools, attempt, pod)
+    await stopped_pod.keep_stopped(tools, attempt, pod)

@@ -1,7 +1,7 @@
 """Rolls a repair's pod template out, in place of the StatefulSet controller: deletes pods, and waits for their members.
 
 A *stale* pod has to restart. It is known by its UID, so no attempt deletes a successor. A member that may serve stops
-only after *the guard* (stop_guard.py) has allowed that stop.
+only after the guard (stop_guard.py) has allowed that stop.
 """
 
 import asyncio
@@ -39,7 +39,7 @@ from replace_etcd.models.variants import ON_DELETE
 from replace_etcd.observation.replica import now_of, recent_log
 from replace_etcd.observation.value import MemberEvidence
 from replace_etcd.record.fence import Attempt
-from replace_etcd.record.template_guard import beside, guard_stateful_set
+from replace_etcd.record.watchdog import beside, keep_stateful_set_edited
 from replace_etcd.recovery.answers import read_stateful_set
 from replace_etcd.recovery.repair.plan import repair_in
 from replace_etcd.recovery.repair.state import EtcdState, read_state
@@ -95,7 +95,7 @@ class Restarts:
     """The pods that have restarted before the others, each with the time until which the others wait for it."""
 
     @asynccontextmanager
-    async def guarding(self, revision: str) -> AsyncIterator[None]:
+    async def watchdog(self, revision: str) -> AsyncIterator[None]:
         """Keep `OnDelete` while a member is missing; raise `ChangeReverted` afterwards if it was reverted."""
         tools, target = self.tools, self.target
 
@@ -105,7 +105,7 @@ class Restarts:
             return operations
 
         self._revision = revision
-        async with beside(guard_stateful_set(tools, self.attempt, target, restoring)):
+        async with beside(keep_stateful_set_edited(tools, self.attempt, target, restoring)):
             yield
         found = await read_stateful_set(tools, target)
         if self._is_reverted:
@@ -135,7 +135,7 @@ class Restarts:
             must_be_as_changed(state.stateful_set, revision)
             await self._until_free_to_stop(pod)
             must_be_as_changed(await read_stateful_set(self.tools, self.target), revision)
-        async with self.guarding(revision):
+        async with self.watchdog(revision):
             if state.still_has(stale):
                 await self._delete_pod(state.pods[pod])
             return await self.until_back(stale, [pod], seconds)

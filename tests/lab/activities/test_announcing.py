@@ -7,7 +7,7 @@ from typing import Any, cast
 import pytest
 
 from activities.record import RecordActivities
-from activities.stateful_set import GuardActivities
+from activities.stateful_set import HoldActivities
 from replace_etcd.kubernetes.cluster import EVENT, AdminCluster, Kind
 from replace_etcd.kubernetes.objects import Object
 from replace_etcd.models.errors import Forbidden
@@ -33,7 +33,7 @@ async def told(harness: ActivityHarness, number: int) -> list[Object]:
 async def test_each_phase_leaves_one_event_on_the_stateful_set(harness: ActivityHarness) -> None:
     await harness.claim()
     record = RecordActivities(harness.tools)
-    guard = GuardActivities(harness.tools)
+    guard = HoldActivities(harness.tools)
     for why in ("no quorum", "no quorum"):  # a second attempt writes no new Event
         await harness.run(guard.note_hold, harness.input(HoldInput, Phase.HELD, reason=why))
     closing = harness.input(

@@ -17,11 +17,11 @@ from replace_etcd.models.errors import PreconditionFailed
 from replace_etcd.models.flag import FlagPlace
 from replace_etcd.models.phase import Phase
 from replace_etcd.models.steps import StepInput
-from replace_etcd.record import template_guard
+from replace_etcd.record import watchdog
 from replace_etcd.record.by_hand.completion import Completion
 from replace_etcd.record.by_hand.names import names
 from replace_etcd.record.fence import fenced
-from replace_etcd.record.template_guard import guarded_edit
+from replace_etcd.record.watchdog import watchdog_of_edit
 from tests.support.activity_harness import SETTINGS, ActivityHarness
 from tests.support.doubles.records import record
 
@@ -116,13 +116,13 @@ async def test_a_copy_that_somebody_deletes_while_a_member_is_missing_is_made_ag
 ) -> None:
     """This also holds once the flag is restored: the new member uses the copy until its own restart."""
     harness = by_config_map
-    monkeypatch.setattr(template_guard, "NEIGHBOURS_SECONDS", 0.1)
+    monkeypatch.setattr(watchdog, "NEIGHBOURS_SECONDS", 0.1)
     await harness.run(StatefulSetActivities(harness.tools).join_existing_on_delete, harness.input(StepInput))
 
     async def deleted_and_back(input: StepInput) -> StepInput:
         async with (
             fenced(harness.tools, input) as attempt,
-            guarded_edit(harness.tools, attempt, harness.target, flag=flag),
+            watchdog_of_edit(harness.tools, attempt, harness.target, flag=flag),
         ):
             found = await config_map(harness, COPY)
             assert found is not None

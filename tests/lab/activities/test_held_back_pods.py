@@ -5,7 +5,7 @@ import pytest
 from activities.in_place import InPlaceActivities
 from replace_etcd.kubernetes.cluster import NAMESPACE, POD
 from replace_etcd.kubernetes.deletion import why_deleted
-from replace_etcd.kubernetes.edits import held_pod
+from replace_etcd.kubernetes.edits import stopped_pod
 from replace_etcd.kubernetes.edits.patches import UNFENCED, added
 from replace_etcd.kubernetes.held_back_pods import create_held_back_pods
 from replace_etcd.kubernetes.objects import Pod
@@ -32,12 +32,12 @@ CLAIM = {
 async def tools(cluster, scratch, kubelet):
     made = ActivityHarness(cluster).tools
     yield made
-    await held_pod.release(made, UNFENCED, "etcd-1", scratch.namespace)
+    await stopped_pod.release(made, UNFENCED, "etcd-1", scratch.namespace)
 
 
-async def with_held_pod(tools, scratch, **spec):
+async def with_stopped_pod(tools, scratch, **spec):
     pods = await scratch.running_set(**spec)
-    await held_pod.hold(tools, UNFENCED, Pod(pods["etcd-1"]))
+    await stopped_pod.keep_stopped(tools, UNFENCED, Pod(pods["etcd-1"]))
     await scratch.settled()
     return pods
 
@@ -73,7 +73,7 @@ async def create(tools, scratch, revisions=None):
 async def test_pod_gets_its_own_revision_or_else_the_controllers(
     tools, scratch, strategy, knows_revision, flag
 ):
-    before = await with_held_pod(tools, scratch, updateStrategy=strategy, volumeClaimTemplates=[CLAIM])
+    before = await with_stopped_pod(tools, scratch, updateStrategy=strategy, volumeClaimTemplates=[CLAIM])
     await scratch.set_flag("existing")
     await delete(scratch, "etcd-2")
     assert "etcd-2" not in await scratch.settled()
@@ -89,7 +89,7 @@ async def test_pod_gets_its_own_revision_or_else_the_controllers(
 
 
 async def test_pod_that_the_kubelet_has_evicted_is_replaced(tools, scratch):
-    before = await with_held_pod(tools, scratch)
+    before = await with_stopped_pod(tools, scratch)
     status = {"status": {"phase": "Failed", "reason": "Evicted"}}
     await scratch.client.patch("pods", "etcd-2", status, scratch.namespace, subresource="status")
     assert uid_of((await scratch.settled())["etcd-2"]) == uid_of(before["etcd-2"])
@@ -97,7 +97,7 @@ async def test_pod_that_the_kubelet_has_evicted_is_replaced(tools, scratch):
 
 
 async def test_pod_of_a_scale_down_is_not_created(tools, scratch):
-    await with_held_pod(tools, scratch)
+    await with_stopped_pod(tools, scratch)
     await scratch.client.patch("statefulsets", "etcd", {"spec": {"replicas": 2}}, scratch.namespace)
     await delete(scratch, "etcd-2")
     assert str(await create(tools, scratch)) == ""
@@ -105,7 +105,7 @@ async def test_pod_of_a_scale_down_is_not_created(tools, scratch):
 
 
 async def test_pod_without_its_claim_is_not_created(tools, scratch):
-    await with_held_pod(tools, scratch, volumeClaimTemplates=[CLAIM])
+    await with_stopped_pod(tools, scratch, volumeClaimTemplates=[CLAIM])
     await delete(scratch, "etcd-2")
     await scratch.client.delete("persistentvolumeclaims", "data-etcd-2", scratch.namespace)
     assert "cannot be created: claim data-etcd-2" in str(await create(tools, scratch))
@@ -114,23 +114,23 @@ async def test_pod_without_its_claim_is_not_created(tools, scratch):
 
 @pytest.mark.parametrize("has_successor", [False, True])
 @pytest.mark.parametrize("policy", ["Background", "Orphan"])
-async def test_only_a_deletion_with_the_pods_releases_the_held_pod(tools, scratch, policy, has_successor):
-    await with_held_pod(tools, scratch)
+async def test_only_a_deletion_with_the_pods_releases_the_stopped_pod(tools, scratch, policy, has_successor):
+    await with_stopped_pod(tools, scratch)
     assert await find_deleted(tools, scratch.namespace) == []
     await scratch.until_gone("statefulsets", "etcd", await delete_set(scratch, policy))
     if has_successor:
         await scratch.stateful_set()
     found = await find_deleted(tools, scratch.namespace)
-    assert [each.held for each in found] == ([] if policy == "Orphan" else [["etcd-1"]])
+    assert [each.stopped for each in found] == ([] if policy == "Orphan" else [["etcd-1"]])
     for each in found:
         await let_go(tools, scratch.namespace, each)
-    assert held_pod.has_finalizer(await tools.cluster.get(POD, "etcd-1", scratch.namespace)) == (
+    assert stopped_pod.has_finalizer(await tools.cluster.get(POD, "etcd-1", scratch.namespace)) == (
         policy == "Orphan"
     )
 
 
 async def test_foreground_deletion_gets_no_pod_and_ends(tools, scratch):
-    before = await with_held_pod(tools, scratch)
+    before = await with_stopped_pod(tools, scratch)
     uid = await delete_set(scratch, "Foreground")
     await scratch.until_gone("pods", "etcd-2", uid_of(before["etcd-2"]))
     assert (await create(tools, scratch)).created == []
@@ -140,7 +140,7 @@ async def test_foreground_deletion_gets_no_pod_and_ends(tools, scratch):
 
 
 async def test_deleted_namespace_is_recognised_without_the_permission_to_read_it(tools, scratch, monkeypatch):
-    await with_held_pod(tools, scratch)
+    await with_stopped_pod(tools, scratch)
     get = tools.cluster.get
 
     async def without_namespaces(kind, *place):
@@ -158,10 +158,10 @@ async def test_deleted_namespace_is_recognised_without_the_permission_to_read_it
 
 
 async def test_released_orphan_gets_its_successor_without_waiting_for_the_controller(tools, scratch):
-    before = await with_held_pod(tools, scratch)
+    before = await with_stopped_pod(tools, scratch)
     await scratch.until_gone("statefulsets", "etcd", await delete_set(scratch, "Orphan"))
     successor = await scratch.stateful_set()
-    await held_pod.release(tools, UNFENCED, "etcd-1", scratch.namespace)
+    await stopped_pod.release(tools, UNFENCED, "etcd-1", scratch.namespace)
     await create_held_back_pods(
         tools, UNFENCED, scratch.namespace, "etcd", among=["etcd-1"], revisions={}, overlooked=["etcd-1"]
     )
@@ -173,7 +173,7 @@ async def test_released_orphan_gets_its_successor_without_waiting_for_the_contro
 async def test_pod_is_created_without_the_option_that_would_delete_its_data(tools, scratch):
     template = stateful_set("etcd", 3)["spec"]["template"]
     template["spec"]["containers"][0]["env"] = [{"name": "ETCD_DISASTER_RECOVERY", "value": "yes"}]
-    await with_held_pod(tools, scratch, template=template)
+    await with_stopped_pod(tools, scratch, template=template)
     await delete(scratch, "etcd-2")
     assert (await create(tools, scratch)).created == ["etcd-2"]
     (container,) = (await scratch.settled())["etcd-2"]["spec"]["containers"]

@@ -206,14 +206,14 @@ async def test_hold_reason_names_a_pod_that_cannot_be_created(tmp_path):
         await deny(admin, "tonight", "CREATE", "pods", but=others, message=message)
         await until_said(product.cluster, message)
         handle = await product.start(limits={"rejoin": "PT5S"})
-        _, what_happened, _, _, remedy, *_ = await why_held(product, handle)
+        _, what_happened, _, _, remedy, *_ = await why_stopped(product, handle)
         assert what_happened.startswith(f"{FAILED} has no pod")
         assert message in what_happened
         assert remedy == "repair the cause of this failure, then resolve retry"
 
         await remove(product.cluster)
         await handle.execute_update("resolve", {"choice": "retry", "by": "ann"})
-        what_happened, _, try_again, remedy, *_ = await why_held(product, handle)
+        what_happened, _, try_again, remedy, *_ = await why_stopped(product, handle)
         assert what_happened.startswith(f"{FAILED} has no pod")
         assert message in what_happened
         assert remedy == "then resolve retry"
@@ -229,7 +229,7 @@ async def test_hold_reason_names_a_pod_that_cannot_be_created(tmp_path):
     replaced(result, report)
 
 
-async def why_held(product, handle):
+async def why_stopped(product, handle):
     """Return the lines of the hold reason, once the run is on hold."""
     async with asyncio.timeout(WITHIN):
         while not (progress := await product.progress(handle)).waiting_for:  # noqa: ASYNC110 - only a query tells

@@ -9,8 +9,8 @@ import pytest
 from lab.fixture import facts_of
 from lab.options import LabOptions
 from replace_etcd.kubernetes.cluster import NODE, POD, STATEFUL_SET
-from replace_etcd.kubernetes.edits.held_pod import has_finalizer
 from replace_etcd.kubernetes.edits.patches import added
+from replace_etcd.kubernetes.edits.stopped_pod import has_finalizer
 from tests.support.clients.local_mode import person
 from tests.support.faults.proxy import Held, Rule, answers, on
 from tests.support.lab.kubectl import Kubectl

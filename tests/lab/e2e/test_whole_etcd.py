@@ -10,7 +10,7 @@ from lab.fixture import facts_of
 from lab.options import LabOptions
 from replace_etcd.kubernetes.cluster import CONFIG_MAP, POD, STATEFUL_SET
 from replace_etcd.kubernetes.cluster import NAMESPACE as NAMESPACES
-from replace_etcd.kubernetes.edits.held_pod import FINALIZER, has_finalizer
+from replace_etcd.kubernetes.edits.stopped_pod import FINALIZER, has_finalizer
 from tests.support.clients.local_mode import hold, person
 from tests.support.faults.proxy import Held, Rule, answers, on
 from tests.support.kubernetes.readiness import is_ready

@@ -46,10 +46,10 @@ async def test_shim_starts_after_an_interrupted_first_start_without_proc(state, 
     (tmp_path / "installed").symlink_to(temporal_program())
     shim = script(tmp_path, '[ -e begun ] || { touch begun temporal.db; exit 1; }\n"$HOME/installed" "$@"')
     with server_of(state, shim) as interrupted, pytest.raises(LocalError, match="has exited"):
-        await interrupted.hold(private=True)
+        await interrupted.attach(private=True)
 
     with server_of(state, shim) as started:
-        await started.hold(private=True)
+        await started.attach(private=True)
         assert (await (await _client_of(started)).count_workflows()).count == 0
         socket = started.client_config["http_connect_proxy_config"].target_host.removeprefix("unix:")
         assert len(socket) <= LONGEST_SOCKET_ON_MACOS

@@ -71,7 +71,7 @@ async def running_server(parent, *, private):
         directory = parent / str(number)
         (directory / "queues").mkdir(parents=True)
         with server_of(directory, temporal_program()) as server, socket.socket() as reserved:
-            await server.hold(private=private)
+            await server.attach(private=private)
             try:
                 reserved.bind(("127.0.0.1", server_process(directory)[1] if private else 0))
             except OSError:

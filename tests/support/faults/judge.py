@@ -61,7 +61,7 @@ class ClusterState:
     held: tuple[str, ...] = ()
     """The pods with a finalizer, and the learner Pod."""
     trial: tuple[str, ...] = ()
-    """The claim and the volume of a move's trial. Like a held pod, they stay only for an unfinished replacement."""
+    """The claim and the volume of a move's trial. Like a stopped pod, they stay only for an unfinished replacement."""
     recorded: str | None = None
     """The reason in the record; None if there is no record, and empty if the record has no reason."""
 

@@ -23,7 +23,7 @@ from activities.etcd_members import EtcdMemberActivities as Members
 from activities.node import NodeActivities as Node
 from activities.pod_disruption_budget import PodDisruptionBudgetActivities as Budget
 from activities.preflight import PreflightActivities
-from activities.stateful_set import GuardActivities as Guard
+from activities.stateful_set import HoldActivities as Guard
 from replace_etcd import compat
 from replace_etcd.local.server import Server, server_of
 from replace_etcd.models.errors import MoreToPutBack

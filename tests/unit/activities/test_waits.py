@@ -100,7 +100,7 @@ def etcd(monkeypatch):
     monkeypatch.setattr(progress, "pause_after", lambda _: 0)
     for module in (in_place, restart, verification, recovery_departed):
         monkeypatch.setattr(module, "fenced", lambda *_, **__: nullcontext(FakeAttempt()))
-    monkeypatch.setattr(restart, "guarded_edit", lambda *_, **__: nullcontext())
+    monkeypatch.setattr(restart, "watchdog_of_edit", lambda *_, **__: nullcontext())
     monkeypatch.setattr(restart, "release_node", AsyncMock())
     return Etcd()
 

@@ -11,7 +11,7 @@ from tests.support.audit.audit_store import Run
 from tests.support.repository.sources import sources
 
 REGISTERED = {method.__name__ for methods in worker.ACTIVITIES.values() for method in methods}
-UNRECORDED_CALLS = {"start", "_start_guard", "_take_over"}
+UNRECORDED_CALLS = {"start", "_start_watchdog", "_take_over"}
 """These functions start an activity without the runner of steps, so the audit gets no event."""
 
 

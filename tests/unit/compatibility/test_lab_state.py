@@ -7,7 +7,7 @@ from pathlib import Path
 import pytest
 
 import replace_etcd
-from replace_etcd.kubernetes.edits.held_pod import has_finalizer
+from replace_etcd.kubernetes.edits.stopped_pod import has_finalizer
 from replace_etcd.kubernetes.objects import Pod
 from replace_etcd.kubernetes.pods.kept_data import HISTORY
 from replace_etcd.kubernetes.pods.wipe import old_data_on_volume

@@ -28,6 +28,8 @@ FOLDER = Path(__file__).parent / "incidents"
 SUFFIX = ".json.xz"
 LOCAL_PATH = re.compile(r"/(?:tmp|var/tmp|work|root|home)/[\w./-]*")
 NOT_NEEDED = ("managedFields", "kubectl.kubernetes.io/last-applied-configuration")
+RENAMED = {"is_held": "is_kept_stopped"}
+"""Today's names of the fields in older recordings."""
 
 
 def load(name):
@@ -95,6 +97,7 @@ def _decoded(stored):  # noqa: PLR0911
         vars(error).update(value[1])
         return error
     if dataclasses.is_dataclass(kind):
+        value = {RENAMED.get(name, name): each for name, each in value.items()}
         return kind(**value)  # `compat.plain_json` turns the stored JSON into views
     return datetime.fromisoformat(value) if kind is datetime else kind(value)
 

@@ -34,7 +34,7 @@ def changed(observed, pod, **fields):
 
 def in_learner_pod(fates):
     learner = ex.pod(ex.running()) | {"metadata": {"name": "etcd-1-learner"}}
-    return changed(observation(fates), "etcd-1", is_held=True, learner_pod=learner)
+    return changed(observation(fates), "etcd-1", is_kept_stopped=True, learner_pod=learner)
 
 
 def names(remedy):
@@ -45,7 +45,7 @@ def names(remedy):
     ("found", "command"), [(record(), "start"), (None, "start"), (record(held_by=""), "status")]
 )
 def test_survivor_that_is_held_back_leads_to_the_replacement_and_not_to_a_recovery(found, command):
-    observed = changed(observation(["healthy", "damaged", "no pod"]), "etcd-1", is_held=True)
+    observed = changed(observation(["healthy", "damaged", "no pod"]), "etcd-1", is_kept_stopped=True)
     observed = changed(replace(observed, unfinished_replacement=found), "etcd-2", claims=CLAIMS)
     diagnosis = assess(observed)
     assert "with OrderedReady the StatefulSet waits for" in diagnosis.of("etcd-2").finding
@@ -54,13 +54,13 @@ def test_survivor_that_is_held_back_leads_to_the_replacement_and_not_to_a_recove
 
 
 def test_survivor_without_its_claim_leaves_the_recovery_in_the_advice():
-    observed = changed(observation(["healthy", "damaged", "no pod"]), "etcd-1", is_held=True)
+    observed = changed(observation(["healthy", "damaged", "no pod"]), "etcd-1", is_kept_stopped=True)
     assert "recover" in str(assess(replace(observed, unfinished_replacement=record())).next.remedy)
 
 
 @pytest.mark.parametrize(("furthest", "is_removed"), [(Phase.ADDING, True), (Phase.DRAINING, False)])
 def test_removed_member_cannot_help_a_survivor_to_a_quorum(furthest, is_removed):
-    observed = changed(observation(["healthy", "damaged", "damaged"]), "etcd-1", is_held=True)
+    observed = changed(observation(["healthy", "damaged", "damaged"]), "etcd-1", is_kept_stopped=True)
     diagnosis = assess(replace(observed, unfinished_replacement=record(furthest=furthest)))
     assert (names(diagnosis.next.remedy) == ["recover"]) == is_removed
 
@@ -83,7 +83,7 @@ def test_etcd_whose_voter_awaits_the_hand_over_is_not_healthy():
 
 
 def test_deletion_leads_to_take_over():
-    observed = changed(observation(["no pod", "damaged", "no pod"]), "etcd-1", is_held=True)
+    observed = changed(observation(["no pod", "damaged", "no pod"]), "etcd-1", is_kept_stopped=True)
     diagnosis = assess(replace(observed, deletion="namespace tenant is being deleted"))
     assert names(diagnosis.next.remedy) == ["take-over"]
 

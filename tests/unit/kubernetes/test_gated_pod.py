@@ -36,7 +36,7 @@ def own_pod(resources=None, **spec):
     return new_pod(made, "kube-etcd-1")
 
 
-def held_pod(own, phase="Failed"):
+def stopped_pod(own, phase="Failed"):
     held = copy.deepcopy(own).with_fields({"status": {"phase": phase}})
     held["metadata"]["uid"] = "held"
     held["spec"]["nodeName"] = "node-2"
@@ -45,7 +45,7 @@ def held_pod(own, phase="Failed"):
 
 def manifests(own, held=None, **target):
     target = TARGET.model_copy(update={"container": "etcd", "claim": "disk-kube-etcd-1", **target})
-    return GatedPod(own, held or held_pod(own), target, Settings(), "run", 1).manifests()
+    return GatedPod(own, held or stopped_pod(own), target, Settings(), "run", 1).manifests()
 
 
 def names(pod, field="containers"):
@@ -90,7 +90,7 @@ def test_init_containers_that_prepare_the_data_run_after_the_wipe_unless_a_mesh_
     (pod,) = manifests(own)
     assert names(pod, "initContainers") == ["certificates", "replace-etcd-image", CONTAINER, "prepare"]
 
-    held = held_pod(own)
+    held = stopped_pod(own)
     held["spec"]["containers"].append({"name": "proxy"})
     assert names(manifests(own, held)[0]) == ["etcd", CONTAINER]
 
@@ -101,7 +101,7 @@ def test_an_init_container_that_adds_the_member_does_not_run_before_the_removal(
         assert "rejoin" not in names(pod, "initContainers")
 
 
-def test_the_scheduler_places_the_pod_unless_it_still_counts_the_held_pod():
+def test_the_scheduler_places_the_pod_unless_it_still_counts_the_stopped_pod():
     zone = {"matchExpressions": [{"key": "zone", "operator": "Exists"}]}
     required = "requiredDuringSchedulingIgnoredDuringExecution"
     own = own_pod(affinity={"nodeAffinity": {required: {"nodeSelectorTerms": [zone]}}})
@@ -109,12 +109,12 @@ def test_the_scheduler_places_the_pod_unless_it_still_counts_the_held_pod():
     on_node = {"matchFields": [{"key": "metadata.name", "operator": "In", "values": ["node-2"]}]}
     assert spec["affinity"]["nodeAffinity"][required]["nodeSelectorTerms"] == [zone | on_node]
     assert not {"nodeName", "nodeSelector", "tolerations"} & spec.keys()
-    assert manifests(own, held_pod(own, "Running"))[0]["spec"]["nodeName"] == "node-2"
+    assert manifests(own, stopped_pod(own, "Running"))[0]["spec"]["nodeName"] == "node-2"
 
 
-def test_the_pod_gets_the_user_that_admission_gave_to_the_held_pod():
+def test_the_pod_gets_the_user_that_admission_gave_to_the_stopped_pod():
     own = own_pod()
-    held = held_pod(own)
+    held = stopped_pod(own)
     held["metadata"]["annotations"] = {"openshift.io/scc": "restricted-v2"}
     held["spec"]["securityContext"] = {"fsGroup": 1000660000}
     held["spec"]["containers"][0]["securityContext"] = {"runAsUser": 1000660000}

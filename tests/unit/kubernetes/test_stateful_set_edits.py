@@ -8,7 +8,7 @@ import pytest
 
 from replace_etcd.kubernetes.edits import stateful_set as edits
 from replace_etcd.kubernetes.edits.halted_rollout import former_strategy, remedy_to_resume
-from replace_etcd.kubernetes.edits.held_pod import FINALIZER
+from replace_etcd.kubernetes.edits.stopped_pod import FINALIZER
 from replace_etcd.kubernetes.kubectl_commands import LOSES_DATA
 from replace_etcd.kubernetes.objects import Pod, StatefulSet
 from replace_etcd.kubernetes.shapes.pod_template import template_digest
@@ -285,7 +285,7 @@ def test_rollout_is_not_advised_if_a_restart_loses_the_data():
     assert remedy == Remedy.of("do not continue the rollout", why=LOSES_DATA)
 
 
-def test_pods_count_by_their_owner_and_held_pods_by_their_name():
+def test_pods_count_by_their_owner_and_stopped_pods_by_their_name():
     def pod(name, owner, *finalizers):
         return Pod(
             {"metadata": {"name": name, "ownerReferences": [{"uid": owner}], "finalizers": [*finalizers]}}

@@ -22,7 +22,7 @@ from replace_etcd.preflight.procedures.in_place import PlannedInPlace
 from replace_etcd.preflight.stages.new_pod import examine_scripts
 from replace_etcd.preflight.stateful_set.controllers import check_who_replaces
 from replace_etcd.record.by_hand import instructions
-from replace_etcd.record.template_guard import _restoring_patch
+from replace_etcd.record.watchdog import _restoring_patch
 from replace_etcd.settings import Settings
 from tests.support.doubles.planning import (
     STATE,

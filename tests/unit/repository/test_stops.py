@@ -7,14 +7,14 @@ from tests.support.repository.sources import PRODUCT, sources
 
 STOPS = re.compile(
     r"guarded_delete\((?![^()]*\bCLAIM\b)|cluster\.delete\(POD|cluster\.evict\b|lifecycle\.delete\(|in_place\.stop\("
-    r"|\b(scaled_to_zero|END_ETCD)\b|(held_pod\.|await )hold\(|recreate_on_node\(|\.delete_and_release\("
+    r"|\b(scaled_to_zero|END_ETCD)\b|stopped_pod\.keep_stopped\(|recreate_on_node\(|\.delete_and_release\("
     r"|\._(delete_pod|delete_stuck|until_back|try_template|restart)\("
 )
 GUARDS = re.compile(r"await (self\._)?(prepare_stop|until_safe_to_\w+|until_free_to_stop|pass_guard)\(")
 EXEMPT = {
     "its callers are checked": [
         "activities/restart:_restart",
-        "kubernetes/edits/held_pod:hold",
+        "kubernetes/edits/stopped_pod:keep_stopped",
         "kubernetes/edits/node_pin:recreate_on_node",
         "kubernetes/pods/lifecycle:delete",
         "recovery/repair/rollout:_delete_pod",
@@ -31,12 +31,12 @@ EXEMPT = {
         "activities/dead_node:_delete_pod",
         "activities/dead_node:release_volume_claim",
         "activities/dead_node:_delete",
-        "activities/in_place:_hold",
+        "activities/in_place:_keep_stopped",
         "activities/node:_delete",
         "activities/node:_evict",
         "activities/replica_pod:recreate_failed_pod",
         "kubernetes/edits/node_pin:unpin_when_created",
-        "record/template_guard:delete_pod_without_existing",
+        "record/watchdog:delete_pod_without_existing",
     ],
     "the member is down, or has left": [
         "activities/restart:_replace",

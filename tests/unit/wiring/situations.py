@@ -5,7 +5,7 @@ from contextlib import nullcontext
 from replace_etcd.etcd.etcdctl import MemberStatus
 from replace_etcd.kubernetes.cluster import CLAIM, LEASE, NODE, PDB, POD, SERVICE, STATEFUL_SET, CommandResult
 from replace_etcd.kubernetes.edits.headless_service import OURS
-from replace_etcd.kubernetes.edits.held_pod import FINALIZER
+from replace_etcd.kubernetes.edits.stopped_pod import FINALIZER
 from replace_etcd.kubernetes.held_back_pods import Creation
 from replace_etcd.models.errors import NoProgress
 from replace_etcd.models.plan import Member

@@ -1268,7 +1268,7 @@ REPAIRS = [
                 "verdicts.pods_to_restart_at_once": {REPLICA: "uid-1", LAST: "uid-2"},
                 "verdicts.departed_pods": [],
                 "verdicts.pods_to_restart_in_turn": [FIRST],
-                "Restarts.guarding": block,
+                "Restarts.watchdog": block,
                 "Restarts.restart": state_with(*PODS, stale=[LAST]),
             },
             read_state=state_with(FIRST),

@@ -1152,7 +1152,7 @@ OUR_PODS = [
     *cases(
         "let_go_of_deleted_etcd",
         during(Phase.ROLLING_BACK),
-        answers(find_deleted=[Named("etcd", held=[REPLICA], why="it is deleted")], let_go=None),
+        answers(find_deleted=[Named("etcd", stopped=[REPLICA], why="it is deleted")], let_go=None),
     ),
     *cases(
         "look_after_etcd",

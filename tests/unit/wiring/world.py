@@ -40,7 +40,9 @@ from tests.unit.wiring.clock import Stuck, run_skipping_waits
 from tests.unit.wiring.memory_cluster import MemoryCluster, differences, merged
 from tests.unit.wiring.transcript import Named, brief, stored_fields
 
-GUARD = re.compile(r".*must_.*|until_safe_.*|until_none_.*|recheck_.*|guarded_(edit|while_waiting)|unless_.*")
+GUARD = re.compile(
+    r".*must_.*|until_safe_.*|until_none_.*|recheck_.*|watchdog_(of_edit|while_waiting)|unless_.*"
+)
 CHANGE = "! "
 """Begins each line that changes the cluster, etcd or a volume."""
 CLASSES = {

@@ -51,7 +51,7 @@ NEIGHBOURS_SECONDS = (
 
 
 @asynccontextmanager
-async def guarded_edit(
+async def watchdog_of_edit(
     tools: Toolbox, attempt: Attempt, target: ReplacementTarget, *, flag: bool = True
 ) -> AsyncIterator[asyncio.Task[None]]:
     """While the block runs, restore `OnDelete`, and with `flag` also `existing`, whenever somebody reverts them.
@@ -61,38 +61,38 @@ async def guarded_edit(
     """
     if not target.data_volume.follows_replica and attempt.furthest is Phase.REMOVING:
         flag = False  # the member may still be listed, and a pod without its data must not get `existing`
-    async with beside(_guard(tools, attempt, target, flag)) as guard:
-        yield guard
+    async with beside(_watch(tools, attempt, target, flag)) as watchdog:
+        yield watchdog
 
 
 @asynccontextmanager
-async def beside(guarding: Coroutine[Any, Any, None]) -> AsyncIterator[asyncio.Task[None]]:
-    """Run a guard during the block. An error of the guard ends the block."""
-    guard = asyncio.create_task(guarding)
-    guarded = cast("asyncio.Task[object]", asyncio.current_task())
-    guard.add_done_callback(lambda ended: None if _has_not_failed(ended) else guarded.cancel())
+async def beside(watching: Coroutine[Any, Any, None]) -> AsyncIterator[asyncio.Task[None]]:
+    """Run a watchdog during the block. An error of the watchdog ends the block."""
+    watchdog = asyncio.create_task(watching)
+    block = cast("asyncio.Task[object]", asyncio.current_task())
+    watchdog.add_done_callback(lambda ended: None if _has_not_failed(ended) else block.cancel())
     try:
-        yield guard
+        yield watchdog
     except asyncio.CancelledError:
-        if _has_not_failed(guard):
+        if _has_not_failed(watchdog):
             raise
-        guarded.uncancel()  # the guard has failed and cancelled this task: raise its error
-        guard.result()
+        block.uncancel()  # the watchdog has failed and cancelled this task: raise its error
+        watchdog.result()
     finally:
-        guard.cancel()
+        watchdog.cancel()
         with suppress(asyncio.CancelledError):
-            await guard
+            await watchdog
 
 
 @asynccontextmanager
-async def guarded_while_waiting(
+async def watchdog_while_waiting(
     tools: Toolbox, attempt: Attempt, target: ReplacementTarget
 ) -> AsyncIterator[None]:
-    """Guard the edit during a wait, if a member is removed and the new member is not a voter yet."""
+    """Keep the edit during a wait, if a member is removed and the new member is not a voter yet."""
     if attempt.namespace_is_gone or attempt.furthest not in MISSING_A_VOTER:
         yield
         return
-    async with guarded_edit(tools, attempt, target):
+    async with watchdog_of_edit(tools, attempt, target):
         yield
 
 
@@ -112,44 +112,44 @@ async def delete_pod_without_existing(tools: Toolbox, attempt: Attempt, target: 
         )
 
 
-def _has_not_failed(guard: asyncio.Task[None]) -> bool:
-    """Whether the guard is still running, was cancelled, or has lost the record to another attempt."""
-    return not guard.done() or guard.cancelled() or guard.exception() is None
+def _has_not_failed(watchdog: asyncio.Task[None]) -> bool:
+    """Whether the watchdog is still running, was cancelled, or has lost the record to another attempt."""
+    return not watchdog.done() or watchdog.cancelled() or watchdog.exception() is None
 
 
-async def _guard(tools: Toolbox, attempt: Attempt, target: ReplacementTarget, flag: bool) -> None:
-    """Guard the StatefulSet, the Service and the ConfigMap copy concurrently. When one guard ends, all end."""
+async def _watch(tools: Toolbox, attempt: Attempt, target: ReplacementTarget, flag: bool) -> None:
+    """Watch the StatefulSet, the Service and the ConfigMap copy concurrently. When one watchdog ends, all end."""
     if not target.procedure.uses_template:
         return
     restoring = partial(_restoring_patch, target=target, flag=flag)
-    guards = [asyncio.create_task(guard_stateful_set(tools, attempt, target, restoring))]
+    watchdogs = [asyncio.create_task(keep_stateful_set_edited(tools, attempt, target, restoring))]
     if target.edit_policy.allows_edits and attempt.furthest in JOINING:
         keep = _restore_periodically(
             f"PodDisruptionBudget {target.pdb} could not be made strict again",
             partial(keep_strict, tools, attempt, target),
             seconds=BUDGET_SECONDS,
         )
-        guards.append(asyncio.create_task(keep))
+        watchdogs.append(asyncio.create_task(keep))
     if flag and (service := target.service_to_widen):
         keep = _restore_periodically(
             f"Service {service} does not name the new member",
             partial(publish_all_pods, tools, attempt, target),
         )
-        guards.append(asyncio.create_task(keep))
+        watchdogs.append(asyncio.create_task(keep))
     if needs_copy(target):  # the new member uses the copy until the replacement restarts its pod
         keep = _restore_periodically(
             f"ConfigMap {target.flag.existing} could not be restored",
             partial(ensure_flag_copy, tools, attempt, target),
         )
-        guards.append(asyncio.create_task(keep))
+        watchdogs.append(asyncio.create_task(keep))
     try:
-        ended, _ = await asyncio.wait(guards, return_when=asyncio.FIRST_COMPLETED)
+        ended, _ = await asyncio.wait(watchdogs, return_when=asyncio.FIRST_COMPLETED)
         for each in ended:
             each.result()
     finally:
-        for each in guards:
+        for each in watchdogs:
             each.cancel()
-        await asyncio.gather(*guards, return_exceptions=True)
+        await asyncio.gather(*watchdogs, return_exceptions=True)
 
 
 async def _restore_periodically(
@@ -158,7 +158,7 @@ async def _restore_periodically(
     """Call `restore` periodically, to restore a Service or ConfigMap that the new member needs.
 
     An operator may revert the Service later than the StatefulSet. A failure is reported with the prefix `error_prefix`,
-    and does not end the other guards.
+    and does not end the other watchdogs.
     """
     while True:
         try:
@@ -172,10 +172,10 @@ async def _restore_periodically(
         await asyncio.sleep(seconds or NEIGHBOURS_SECONDS)
 
 
-async def guard_stateful_set(
+async def keep_stateful_set_edited(
     tools: Toolbox, attempt: Attempt, target: Target, restoring: Change[StatefulSet]
 ) -> None:
-    """Watch the StatefulSet, and restore the edit. Request errors are retried; losing the record ends the guard."""
+    """Watch the StatefulSet, and restore the edit. Request errors are retried; losing the record ends the watchdog."""
     place = (STATEFUL_SET, target.stateful_set, target.user_cluster)
     while True:
         try:

@@ -4,11 +4,11 @@ The API server authorizes a request before it looks for the namespace, so a typo
 errors, and a list of the missing permissions, would only hide the cause.
 """
 
-from replace_etcd.kubernetes.cluster import NAMESPACE
 from replace_etcd.models.errors import Forbidden, ReplacementError
 from replace_etcd.models.invalid import did_you_mean
 from replace_etcd.models.plan import Check
 from replace_etcd.models.remedy import Remedy
+from replace_etcd.observation.lookup import namespace_exists
 from replace_etcd.observation.permissions import Right, missing_rights
 from replace_etcd.steps.toolbox import Toolbox
 
@@ -30,7 +30,7 @@ async def refuse_closed_namespace(tools: Toolbox, namespace: str) -> Check | Non
         return None
     near = did_you_mean(namespace, set(tools.settings.namespaces) - {namespace})
     try:
-        exists = await tools.cluster.get(NAMESPACE, namespace) is not None
+        exists = await namespace_exists(tools, namespace)
     except Forbidden:
         return _refuse_unknown(tools, namespace, near)
     except ReplacementError:

@@ -1,4 +1,4 @@
-"""Holds a member's pod: stops the pod, and keeps the StatefulSet from creating the next one.
+"""Keeps a member's pod stopped, so that the StatefulSet does not create the next pod.
 
 A deleted pod with a finalizer loses its containers but keeps its name. That needs no cordon and no edit of the
 StatefulSet, and no PodDisruptionBudget counts the pod as healthy.
@@ -14,12 +14,12 @@ from replace_etcd.models.errors import Conflict, NotYet
 from replace_etcd.steps.toolbox import Toolbox
 
 FINALIZER = "replace-etcd/keep-stopped"
-WHY_HELD = "replace-etcd/why-held"
+WHY_STOPPED = "replace-etcd/why-held"
 STOP_SECONDS = 60.0
 
 
-async def hold(tools: Toolbox, permit: ChangePermit, pod: Pod, why: str = "") -> None:
-    """Stop this pod, and never its successor; `NotYet` if the pod has gone before it could be held.
+async def keep_stopped(tools: Toolbox, permit: ChangePermit, pod: Pod, why: str = "") -> None:
+    """Stop this pod, and never its successor; `NotYet` if the pod has gone before it got the finalizer.
 
     `why` becomes an annotation, for whoever finds the pod terminating.
     """
@@ -30,41 +30,45 @@ async def hold(tools: Toolbox, permit: ChangePermit, pod: Pod, why: str = "") ->
         # Kubernetes refuses a new finalizer once the pod terminates.
         if not found or is_gone(found) or has_finalizer(found) or found.is_terminating:
             return []
-        explained = [added("/metadata/annotations", found.annotations | {WHY_HELD: why})] if why else []
+        explained = [added("/metadata/annotations", found.annotations | {WHY_STOPPED: why})] if why else []
         return [added("/metadata/finalizers", [*found.finalizers, FINALIZER]), *explained]
 
     now = await guarded_patch(tools, permit, POD, name, namespace, change=with_finalizer, found=pod)
-    if not (is_gone(now) or is_held(now)):
+    if not (is_gone(now) or is_kept_stopped(now)):
         with suppress(Conflict):  # the name belongs to another pod by now
             await guarded_delete(tools, permit, POD, pod, grace=tools.settings.eviction_grace_seconds)
         until = f"the kubelet has stopped {name}"
         now = await wait_for(
-            tools, (POD, name, namespace), lambda found: is_gone(found) or is_held(found), until, STOP_SECONDS
+            tools,
+            (POD, name, namespace),
+            lambda found: is_gone(found) or is_kept_stopped(found),
+            until,
+            STOP_SECONDS,
         )
     if is_gone(now):
         raise NotYet(f"pod {name} was terminating already, and its successor has to be stopped")
 
 
 async def release(tools: Toolbox, permit: ChangePermit, name: str, namespace: str) -> None:
-    """Let a held pod go, so that the StatefulSet creates the next one. Any other pod is not changed."""
+    """Remove the finalizer, so that the StatefulSet creates the next one. Any other pod is not changed."""
 
     def without_finalizer(found: Pod | None) -> Patch:
         if found is None or not has_finalizer(found):
             return []
         others = [finalizer for finalizer in found.finalizers if finalizer != FINALIZER]
         patch = [added("/metadata/finalizers", others)]
-        if WHY_HELD in found.annotations:  # the pod stays if the hold was interrupted before the deletion
-            patch.append({"op": "remove", "path": "/metadata/annotations/" + WHY_HELD.replace("/", "~1")})
+        if WHY_STOPPED in found.annotations:  # the pod stays if the step was interrupted before the deletion
+            patch.append({"op": "remove", "path": "/metadata/annotations/" + WHY_STOPPED.replace("/", "~1")})
         return patch
 
     await guarded_patch(tools, permit, POD, name, namespace, change=without_finalizer)
 
 
 def has_finalizer(pod: Pod | None) -> bool:
-    """Whether the pod is held, or about to be."""
+    """Whether the pod is kept stopped, or about to be."""
     return pod is not None and FINALIZER in pod.finalizers
 
 
-def is_held(pod: Pod | None) -> bool:
+def is_kept_stopped(pod: Pod | None) -> bool:
     """Whether only the finalizer keeps the pod. The kubelet sets the grace period to 0 when the containers are gone."""
     return pod is not None and has_finalizer(pod) and pod.deletion_grace_seconds == 0

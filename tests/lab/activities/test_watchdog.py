@@ -9,7 +9,7 @@ import pytest
 from temporalio.testing import ActivityEnvironment
 
 from activities.node import NodeActivities
-from activities.stateful_set import GuardActivities, StatefulSetActivities
+from activities.stateful_set import HoldActivities, StatefulSetActivities
 from replace_etcd.kubernetes.cluster import CONFIG_MAP, SERVICE, STATEFUL_SET, Patch
 from replace_etcd.kubernetes.edits.stateful_set import flag_of
 from replace_etcd.kubernetes.objects import StatefulSet
@@ -17,9 +17,9 @@ from replace_etcd.models.errors import RecordGone
 from replace_etcd.models.phase import Phase
 from replace_etcd.models.steps import StepInput
 from replace_etcd.models.variants import ON_DELETE
-from replace_etcd.record import template_guard
+from replace_etcd.record import watchdog
 from replace_etcd.record.fence import fenced
-from replace_etcd.record.template_guard import guarded_edit
+from replace_etcd.record.watchdog import watchdog_of_edit
 from tests.support.activity_harness import SETTINGS, ActivityHarness, without_services
 from tests.support.kubernetes.stored_record import give_to
 
@@ -46,7 +46,7 @@ async def guard(
     input = harness.input(StepInput, phase)
     fence = input.fence.model_copy(update={"furthest": furthest})
     standing = environment.run(
-        GuardActivities(harness.tools).stand_guard, input.model_copy(update={"fence": fence})
+        HoldActivities(harness.tools).stand_guard, input.model_copy(update={"fence": fence})
     )
     task: asyncio.Future[object] = asyncio.ensure_future(standing)
     waiting = asyncio.create_task(stands.wait())
@@ -118,7 +118,7 @@ async def test_guard_reapplies_a_reverted_service_edit(
     guarded: ActivityHarness, monkeypatch: pytest.MonkeyPatch
 ) -> None:
     """Also if only the Service is reverted: an operator writes it after the StatefulSet."""
-    monkeypatch.setattr(template_guard, "NEIGHBOURS_SECONDS", 0.1)
+    monkeypatch.setattr(watchdog, "NEIGHBOURS_SECONDS", 0.1)
     namespace = guarded.target.user_cluster
     spec = {"clusterIP": "None", "selector": {"app": "kube-etcd"}, "ports": [{"port": 2380}]}
     await guarded.cluster.create(SERVICE, {"metadata": {"name": "guarded"}, "spec": spec}, namespace)
@@ -225,7 +225,7 @@ async def test_a_wait_under_guard_ends_with_the_record(guarded: ActivityHarness)
         async with (
             fenced(guarded.tools, guarded.input(StepInput, Phase.REJOINING)) as attempt,
             asyncio.timeout(30),
-            guarded_edit(guarded.tools, attempt, guarded.target),
+            watchdog_of_edit(guarded.tools, attempt, guarded.target),
         ):
             await delete_record(guarded)
             await patch(guarded, ROLLING)
