@@ -61,7 +61,7 @@ UNPREDICTABLE = {
         activities/dead_node:_must_still_be_down activities/dead_node:_must_have_no_member
         activities/etcd_members:disarm_alarm_of_removed_member activities/in_place:remove_other_members
         activities/learner_pod:_rehearse
-        activities/in_place:_hold activities/node:_evict activities/node:_try_to_lock activities/node:_patch
+        activities/in_place:_keep_stopped activities/node:_evict activities/node:_try_to_lock activities/node:_patch
         activities/recovery_cluster:_uid_of_etcd activities/recovery_workloads:stop_members
         activities/recovery_workloads:_must_still_be_lost activities/replica_pod:stop_rollouts
         activities/snapshot:_utility_pod activities/snapshot:take_snapshot activities/snapshot:copy_snapshot
