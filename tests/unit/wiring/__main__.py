@@ -2,11 +2,11 @@
 
 from collections import defaultdict
 
-from tests.unit.wiring import runs, steps_of_recovery, steps_of_replacement
+from tests.unit.wiring.cases import RUNS, STEPS
 from tests.unit.wiring.transcript import FOLDER, approve
 
 subjects = defaultdict(dict)
-for case in (*steps_of_replacement.CASES, *steps_of_recovery.CASES, *runs.CASES):
+for case in (*STEPS, *RUNS):
     subjects[case.subject][case] = case.transcript()
 for file in FOLDER.rglob("*.txt"):
     file.unlink()

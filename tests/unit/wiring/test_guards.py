@@ -8,20 +8,19 @@ import pytest
 from replace_etcd.models.errors import LockLost, PreconditionFailed
 from tests.support.repository.sources import sources
 from tests.support.scripted.declared import DECLARED
-from tests.unit.wiring import steps_of_recovery, steps_of_replacement
+from tests.unit.wiring.cases import STEPS
 from tests.unit.wiring.world import GUARD, World, record
 
-CASES = [*steps_of_replacement.CASES, *steps_of_recovery.CASES]
 FENCED = [
     case
-    for case in CASES
+    for case in STEPS
     if case.name == "as usual" and {"fence", "target"} <= DECLARED[case.step].input.model_fields.keys()
 ]
 WITHOUT_FENCE = {"claim_replacement_record", "claim_recovery_record"}
 """These create the record."""
 
 
-@pytest.mark.parametrize("case", [case for case in CASES if case.is_refused], ids=str)
+@pytest.mark.parametrize("case", [case for case in STEPS if case.is_refused], ids=str)
 def test_refused_step_changes_nothing(case):
     world = World().run(case)
     assert world.error
@@ -40,7 +39,7 @@ def test_stale_attempt_changes_nothing(case):
 def first_case_of_each_guard():
     """By the calling function and the guard's name."""
     found = {}
-    for case in CASES:
+    for case in STEPS:
         for call in World().run(case).guards:
             found.setdefault(call, case)
     return found

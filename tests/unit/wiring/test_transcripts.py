@@ -3,11 +3,10 @@
 import pytest
 
 from tests.support.scripted.declared import DECLARED, REPORTING
-from tests.unit.wiring import runs, steps_of_recovery, steps_of_replacement
+from tests.unit.wiring.cases import RUNS, STEPS
 from tests.unit.wiring.transcript import approved, approved_cases
 
-STEPS = [*steps_of_replacement.CASES, *steps_of_recovery.CASES]
-CASES = [*STEPS, *runs.CASES]
+CASES = [*STEPS, *RUNS]
 TESTED_ELSEWHERE = {
     "preflight",
     "diagnose",

@@ -1,0 +1,1 @@
+"""The cases of the steps, in a file that is named like their file in `activities/`."""

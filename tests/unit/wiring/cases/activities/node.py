@@ -1,0 +1,127 @@
+"""The cases of the steps in `activities/node.py`."""
+
+from replace_etcd.kubernetes.cluster import NODE, Eviction
+from replace_etcd.kubernetes.edits.cordon import HOLDER_PREFIX, NODE_LOCK
+from replace_etcd.models.phase import Phase
+from tests.unit.wiring.situations.cluster import NAMESPACE, annotated, new_pod
+from tests.unit.wiring.situations.replacement import (
+    NODE_2,
+    cordoned,
+    during,
+    edited,
+    follows_a_removal,
+    locked,
+    other_node,
+    pending,
+    reached,
+    resumed,
+    seen_long_ago,
+    tainted,
+)
+from tests.unit.wiring.world import answers, attempt, cases, endless, fence, inputs, put, target
+
+CASES = [
+    *cases(
+        "take_node",
+        during(Phase.WAITING_FOR_NODE),
+        also={
+            "a retry after the removal": [attempt(2), reached(Phase.CLEANING), edited],
+            "the node was created again": [other_node],
+        },
+        refused={"another run has it": [annotated(NODE, NODE_2, {NODE_LOCK: "other"})]},
+    ),
+    *cases(
+        "cordon_node",
+        during(Phase.DRAINING),
+        also={
+            "the plan has adopted a cordon": [
+                put(NODE, NODE_2, spec={"unschedulable": True}),
+                target(cordon_is_ours=True),
+            ]
+        },
+        refused={
+            "somebody has cordoned it": [put(NODE, NODE_2, spec={"unschedulable": True})],
+            "it was created again": [other_node],
+        },
+    ),
+    *cases(
+        "uncordon_node",
+        during(Phase.ROLLING_BACK),
+        cordoned,
+        locked,
+        also={
+            "for the new member": [fence(phase=Phase.ADDING), inputs(keeps_it=True), edited, pending],
+            "the pod was created during a revert": [fence(phase=Phase.ADDING), pending, edited],
+            "another run has cordoned it, too": [
+                annotated(NODE, NODE_2, {HOLDER_PREFIX + "other": "cordoned"})
+            ],
+            "an earlier run has cordoned another node": [
+                resumed,
+                put(
+                    NODE,
+                    "node-3",
+                    metadata={"annotations": {HOLDER_PREFIX + NAMESPACE: "cordoned"}},
+                    spec={"unschedulable": True},
+                ),
+            ],
+            "it is only tainted": [annotated(NODE, NODE_2, {HOLDER_PREFIX + NAMESPACE: None}), tainted],
+            "it was created again": [other_node],
+        },
+    ),
+    *cases(
+        "watch_failed_member",
+        during(Phase.DRAINING),
+        also={
+            "it has failed for long": [answers(seconds_to_watch=1.0)],
+            "its data is wrong": [target(is_proved_wrong=True)],
+        },
+    ),
+    *cases(
+        "evict_failed_pod",
+        during(Phase.DRAINING),
+        cordoned,
+        also={
+            "it was watched just now": [answers(seen_just_now=True, last_probe=1.2), seen_long_ago],
+            "a controller keeps the budget": [target(is_reconciled=True)],
+            "it is gone already": [pending],
+            **{
+                f"the strict budget refuses, {why}": [
+                    given,
+                    answers({"cluster.evict": Eviction(admitted=False, status=429, reason="no")}),
+                ]
+                for why, given in {
+                    "as planned": inputs(is_budget_strict=True),
+                    "after the removal": target(is_removed=True),
+                    "after an earlier removal": follows_a_removal,
+                }.items()
+            },
+        },
+        refused={
+            "the original budget refuses": [
+                answers({"cluster.evict": Eviction(admitted=False, status=429, reason="no")})
+            ]
+        },
+    ),
+    *cases(
+        "drain_node", during(Phase.DRAINING), inputs(delete_emptydir_data=True, force=False, skip_uids=[])
+    ),
+    *cases(
+        "wait_until_failed_pod_is_gone",
+        during(Phase.DRAINING),
+        pending,
+        refused={"its successor has a node": [new_pod()], "it stays": [new_pod(uid="uid-1")]},
+    ),
+    *cases(
+        "let_survivors_start",
+        during(Phase.DRAINING),
+        cordoned,
+        also={
+            "a survivor waits": [new_pod(0, node=None), endless(20)],
+            "the cordon is not ours": [
+                new_pod(0, node=None),
+                endless(20),
+                annotated(NODE, NODE_2, {HOLDER_PREFIX + NAMESPACE: None}),
+            ],
+        },
+    ),
+]

@@ -1,0 +1,116 @@
+"""The cases of the steps in `activities/pod_disruption_budget.py`."""
+
+from replace_etcd.kubernetes.cluster import PDB
+from replace_etcd.models.errors import ClusterError, NotYet
+from replace_etcd.models.phase import Phase
+from replace_etcd.models.plan import Backup
+from tests.support.scripted.script import TARGET
+from tests.unit.wiring.memory_cluster import merged
+from tests.unit.wiring.situations.cluster import LEARNER, SURVIVORS, annotated
+from tests.unit.wiring.situations.replacement import BACKUP, during, reached, rejoined, seen_long_ago, strict
+from tests.unit.wiring.world import (
+    answers,
+    cases,
+    fence,
+    gone,
+    inputs,
+    members,
+    no_record,
+    put,
+    record,
+    settings,
+    target,
+)
+
+CASES = [
+    *cases(
+        "back_up_pod_disruption_budget",
+        during(Phase.PROTECTING),
+        also={
+            "an earlier run has made it strict": [strict, record(backup=BACKUP)],
+            "an earlier run has deleted it": [gone(PDB, TARGET.pdb), record(backup=BACKUP)],
+            "there is none": [gone(PDB, TARGET.pdb), target(pdb_uid=None)],
+        },
+        refused={"it was created again": [put(PDB, TARGET.pdb, metadata={"uid": "uid-other"})]},
+    ),
+    *cases(
+        "delete_pod_disruption_budget",
+        during(Phase.DRAINING),
+        inputs(backup=BACKUP),
+        also={"the last probe is old": [seen_long_ago], "it is gone": [seen_long_ago, gone(PDB, TARGET.pdb)]},
+        refused={"it has changed": [put(PDB, TARGET.pdb, spec={"minAvailable": 1})]},
+    ),
+    *cases(
+        "protect_survivors",
+        during(Phase.DRAINING),
+        inputs(backup=BACKUP),
+        also={
+            "it is deleted": [gone(PDB, TARGET.pdb)],
+            "there was none": [gone(PDB, TARGET.pdb), inputs(backup=Backup())],
+            "somebody has changed it": [put(PDB, TARGET.pdb, spec={"minAvailable": 1})],
+            "a controller keeps it": [target(is_reconciled=True)],
+        },
+    ),
+    *cases(
+        "restore_pod_disruption_budget",
+        during(Phase.ROLLING_BACK),
+        strict,
+        inputs(backup=BACKUP),
+        also={
+            "after the replacement": [fence(phase=Phase.RESTORING)],
+            "somebody has annotated it": [annotated(PDB, TARGET.pdb, {"ticket": "7"})],
+            "somebody has relaxed it": [put(PDB, TARGET.pdb, spec={"maxUnavailable": 1})],
+            "it is deleted": [gone(PDB, TARGET.pdb)],
+            "its owner is deleted, too": [
+                gone(PDB, TARGET.pdb),
+                inputs(
+                    backup=Backup(
+                        manifest=merged(
+                            BACKUP.manifest,
+                            {
+                                "metadata": {
+                                    "ownerReferences": [
+                                        {"apiVersion": "v1", "kind": "ConfigMap", "name": "owner", "uid": "1"}
+                                    ]
+                                }
+                            },
+                        )
+                    )
+                ),
+            ],
+            "only the record has the backup": [
+                inputs(backup=Backup()),
+                record(backup=BACKUP),
+                gone(PDB, TARGET.pdb),
+            ],
+            "only its annotation has the backup": [inputs(backup=Backup()), fence(phase=Phase.RESTORING)],
+            "there was none": [inputs(backup=Backup()), record(backup=Backup())],
+            "there was none, as usual for the product": [
+                inputs(backup=Backup()),
+                record(backup=Backup()),
+                settings(stateful_set="other"),
+            ],
+            "there was none, and somebody has relaxed ours": [
+                inputs(backup=Backup()),
+                record(backup=Backup()),
+                put(PDB, TARGET.pdb, spec={"maxUnavailable": 1}),
+            ],
+            "a voter is missing": [
+                fence(phase=Phase.HELD),
+                reached(Phase.REJOINING),
+                members(*SURVIVORS, LEARNER),
+                gone(PDB, TARGET.pdb),
+            ],
+            "the survivors do not answer": [
+                fence(phase=Phase.HELD),
+                reached(Phase.REJOINING),
+                answers({"Survivors.members": NotYet("no answer")}),
+            ],
+            "the new member votes": [fence(phase=Phase.HELD), reached(Phase.REJOINING), rejoined],
+            "the namespace is gone": [
+                no_record,
+                answers({"cluster.create": ClusterError(404, "NotFound", "no namespace")}),
+            ],
+        },
+    ),
+]

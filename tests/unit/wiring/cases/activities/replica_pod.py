@@ -1,0 +1,61 @@
+"""The cases of the steps in `activities/replica_pod.py`."""
+
+from replace_etcd.kubernetes.cluster import NODE
+from replace_etcd.models.phase import Phase
+from tests.unit.wiring.situations.cluster import (
+    OLD,
+    SURVIVORS,
+    UNSTARTED,
+    new_pod,
+    stateful_set,
+    template,
+    with_service,
+)
+from tests.unit.wiring.situations.replacement import (
+    NODE_2,
+    PARTITION,
+    cordoned,
+    during,
+    edited,
+    in_empty_dir,
+    on_host_path,
+    removed,
+)
+from tests.unit.wiring.world import cases, members, put, target
+
+CASES = [
+    *cases(
+        "stop_rollouts",
+        during(Phase.PROTECTING),
+        on_host_path,
+        with_service,
+        refused={"somebody edits it": [stateful_set(updateStrategy=PARTITION)]},
+    ),
+    *cases(
+        "recreate_failed_pod",
+        during(Phase.CLEANING),
+        on_host_path,
+        edited,
+        cordoned,
+        removed,
+        also={
+            "the node was uncordoned": [put(NODE, NODE_2, spec={"unschedulable": None})],
+            "it is created already": [
+                new_pod(node=None, spec={"nodeSelector": {"kubernetes.io/hostname": NODE_2}})
+            ],
+        },
+        refused={
+            "the member is listed": [members(*SURVIVORS, OLD)],
+            "it may be joining": [members(*SURVIVORS, UNSTARTED), target(added_member_id="b2"), new_pod()],
+        },
+    ),
+    *cases(
+        "adopt_replaced_pod",
+        during(Phase.RESTORING),
+        in_empty_dir,
+        edited,
+        new_pod(),
+        stateful_set(template=template()),
+        also={"somebody has changed the template": [stateful_set(template=template(image="other"))]},
+    ),
+]

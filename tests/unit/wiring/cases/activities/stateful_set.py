@@ -1,0 +1,85 @@
+"""The cases of the steps in `activities/stateful_set.py`."""
+
+from replace_etcd.kubernetes.cluster import STATEFUL_SET
+from replace_etcd.models.errors import Forbidden, Unreachable
+from replace_etcd.models.phase import Phase
+from tests.unit.wiring.situations.cluster import (
+    ETCD,
+    ON_DELETE,
+    ROLLING,
+    new_pod,
+    stateful_set,
+    template,
+    widened,
+    with_service,
+)
+from tests.unit.wiring.situations.replacement import PARTITION, during, edited, in_place, reached
+from tests.unit.wiring.world import answers, attempt, cases, gone, inputs, put, target
+
+FORBIDDEN = Forbidden(403, "Forbidden", "it is forbidden")
+halted = stateful_set(updateStrategy=ON_DELETE)
+other_stateful_set = put(STATEFUL_SET, ETCD, metadata={"uid": "uid-other"})
+
+CASES = [
+    *cases(
+        "join_existing_on_delete",
+        during(Phase.PROTECTING),
+        with_service,
+        also={
+            "the Service is forbidden": [answers({"headless_service.publish_all_pods": FORBIDDEN})],
+            "the Service is forbidden after the removal": [
+                target(is_removed=True),
+                answers({"headless_service.publish_all_pods": FORBIDDEN}),
+            ],
+        },
+        refused={
+            "it was created again": [other_stateful_set],
+            "somebody edits it": [stateful_set(updateStrategy=PARTITION)],
+        },
+    ),
+    *cases("restore_initial_cluster_state", during(Phase.RESTORING), edited),
+    *cases(
+        "restore_update_strategy",
+        during(Phase.RESTORING),
+        halted,
+        widened,
+        also={
+            "a pod would restart": [edited, new_pod(), stateful_set(template=template())],
+            "the controller is behind": [put(STATEFUL_SET, ETCD, metadata={"generation": 2})],
+        },
+    ),
+    *cases(
+        "restore_flag_and_strategy",
+        during(Phase.ROLLING_BACK),
+        edited,
+        widened,
+        also={
+            "nothing is edited": [stateful_set(template=template(), updateStrategy=ROLLING)],
+            "a survivor has restarted": [new_pod(0)],
+            "somebody has set a strategy": [stateful_set(updateStrategy=PARTITION)],
+            "somebody has set the flag": [stateful_set(template=template("other"))],
+            "the StatefulSet is deleted": [gone(STATEFUL_SET, ETCD)],
+            "the Service is forbidden": [answers({"headless_service.restore_headless_service": FORBIDDEN})],
+            "the Service cannot be reached": [
+                attempt(4),
+                answers({"headless_service.restore_headless_service": Unreachable("no route")}),
+            ],
+            "the Service still cannot be reached": [
+                attempt(5),
+                answers({"headless_service.restore_headless_service": Unreachable("no route")}),
+            ],
+        },
+    ),
+    *cases("note_hold", during(Phase.HELD), inputs(reason="it went wrong")),
+    *cases(
+        "stand_guard",
+        during(Phase.HELD),
+        reached(Phase.CLEANING),
+        also={
+            "no member is removed": [reached(Phase.DRAINING)],
+            "in place": [in_place],
+            "the flag is restored": [reached(Phase.RESTORING), halted],
+            "the strategy is restored": [reached(Phase.RESTORING)],
+        },
+    ),
+]

@@ -1,0 +1,39 @@
+"""The cases of the steps in `activities/verification.py`."""
+
+from dataclasses import replace
+
+from replace_etcd.etcd.health import ClusterHealth
+from replace_etcd.models.phase import Phase
+from tests.unit.wiring.situations.cluster import FIRST, LAST, NEW, ONE_DOWN, PODS, REPLICA, SURVIVORS, status
+from tests.unit.wiring.situations.replacement import cordoned, during, new_member
+from tests.unit.wiring.world import InTurn, answers, attempt, cases
+
+HEALTH = ClusterHealth(
+    {pod: status(each.id) for pod, each in zip(PODS, (SURVIVORS[0], NEW, SURVIVORS[1]), strict=True)},
+    members=[*SURVIVORS, NEW],
+    alarms=[],
+    comparison="equal hashes",
+)
+DIFFERING = replace(HEALTH, difference="hashes differ", readings={FIRST: "1", LAST: "1", REPLICA: "2"})
+
+CASES = cases(
+    "verify_replacement",
+    during(Phase.VERIFYING),
+    new_member,
+    answers(read_health=HEALTH),
+    also={
+        "a survivor is down": [
+            answers(
+                {"VotersOfQuorum.wait": ONE_DOWN},
+                read_health=InTurn(replace(HEALTH, statuses={}), HEALTH),
+            )
+        ]
+    },
+    refused={
+        "the cordon is left": [cordoned],
+        "the new member is removed": [answers(read_health=replace(HEALTH, members=[*SURVIVORS]))],
+        "the hashes differ": [answers(read_health=DIFFERING), attempt(3)],
+        "the hashes still differ": [answers(read_health=DIFFERING), attempt(4)],
+        "a sample differs": [answers(read_health=replace(DIFFERING, has_different_sample=True))],
+    },
+)

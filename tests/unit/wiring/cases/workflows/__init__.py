@@ -1,0 +1,1 @@
+"""The cases of the workflows, by procedure."""

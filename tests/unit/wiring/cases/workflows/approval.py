@@ -1,0 +1,160 @@
+"""The cases of the approval of a replacement."""
+
+from replace_etcd.models import changed
+from replace_etcd.models.failed_replicas import ApprovedPlan, digest
+from replace_etcd.models.phase import Phase
+from replace_etcd.models.plan import DrainedPod, Resume
+from replace_etcd.models.request import Approval, NodeDown
+from replace_etcd.models.steps import ApprovalChecked, NodeTaken
+from replace_etcd.runs.replacement_effects import digest_of_effects
+from tests.support.scripted.script import TARGET
+from tests.unit.wiring.in_memory_temporal import Fails, meanwhile, person, planned, request, results
+from tests.unit.wiring.runs import cases
+from tests.unit.wiring.situations.replacement_runs import (
+    REFUSES,
+    dead,
+    plan_with,
+    preflight,
+    replacement,
+    resumes,
+)
+from tests.unit.wiring.transcript import Named
+from tests.unit.wiring.world import InTurn, target
+
+
+def child_of(approved_target=None, **fields):
+    def given(run):
+        approved = approved_target or run.target
+        run.parent = Named("", workflow_id="parent")
+        run.arguments = [
+            ApprovedPlan(
+                digest=digest(approved),
+                digest_without_node=digest_of_effects(approved),
+                approval=Approval(approver="ann"),
+                **fields,
+            )
+        ]
+
+    return given
+
+
+MORE_EVICTIONS = {"drained": [DrainedPod(namespace="web", name="other", uid="3", evict=True)]}
+approval = request(require_approval=True)
+
+CASES = cases(
+    "approval",
+    replacement,
+    approval,
+    sweeps=[],
+    also={
+        "it is declined": [person("decline")],
+        "nobody answers": [person("nothing")],
+        "it is aborted": [person("abort")],
+        "it is aborted after an earlier removal": [person("abort"), resumes(Phase.CLEANING)],
+        "the answer is for a hold": [person("retry")],
+        "the worker insists": [request(require_approval=False), planned(needs_approval=True)],
+        "the approver is verified": [
+            planned(needs_verified_approval=True),
+            results(check_approval=ApprovalChecked(is_verified=True)),
+        ],
+        "the approver is not verified": [
+            planned(needs_verified_approval=True),
+            results(check_approval=ApprovalChecked()),
+        ],
+        "the plan now refuses": [results(preflight=InTurn(preflight, REFUSES))],
+        "the plan now has another member": [results(preflight=InTurn(preflight, plan_with(member_id="b9")))],
+        "the plan now evicts more": [results(preflight=InTurn(preflight, plan_with(MORE_EVICTIONS)))],
+        "the plan now lacks the removal": [results(preflight=InTurn(preflight, plan_with(is_removed=True)))],
+        "a resumed plan lacks the removal": [
+            results(
+                preflight=InTurn(
+                    preflight, plan_with({"resume": Resume(step=Phase.CLEANING, why="")}, is_removed=True)
+                )
+            )
+        ],
+        "the plan now has another node": [
+            results(preflight=InTurn(preflight, plan_with(node="node-4", node_uid="4")))
+        ],
+        "the plan now drains the node": [
+            target(drain_mode="replica"),
+            results(preflight=InTurn(preflight, plan_with(drain_mode="node"))),
+        ],
+        "the plan differs after a wait": [
+            results(
+                take_node=NodeTaken(waited=True),
+                preflight=InTurn(preflight, preflight, plan_with(member_id="b9")),
+            )
+        ],
+        "the plan evicts more after a wait": [
+            results(
+                take_node=NodeTaken(waited=True),
+                preflight=InTurn(preflight, preflight, plan_with(MORE_EVICTIONS)),
+            )
+        ],
+        "the plan is the same after a wait": [results(take_node=NodeTaken(waited=True))],
+        "the plan differs after the removal": [
+            meanwhile(add_member=Fails()),
+            person("approve", "retry"),
+            results(preflight=InTurn(preflight, preflight, plan_with(claim_uid="other"))),
+        ],
+        "the plan differs before a second removal": [
+            target(follows_earlier_removal=True),
+            meanwhile(cordon_node=Fails()),
+            person("approve", "retry"),
+            results(preflight=InTurn(preflight, preflight, plan_with(member_id="b9"))),
+        ],
+        "the run has moved the pod": [dead, person("approve", "off")],
+        "somebody else has moved the pod": [
+            dead,
+            person("approve", "retry"),
+            results(
+                preflight=InTurn(
+                    preflight, preflight, plan_with(node="node-4", node_uid="4", node_ready=True)
+                )
+            ),
+        ],
+        "it outlasts a reset": [meanwhile(claim_replacement_record="reset")],
+        "a parent has it": [request(require_approval=False), child_of()],
+        "a parent has it for another plan": [
+            request(require_approval=False),
+            child_of(changed(TARGET, member_id="b9")),
+        ],
+        "a parent has it for the pod before": [
+            request(require_approval=False),
+            child_of(changed(TARGET, pod_uid="before")),
+        ],
+        "a parent has it for the runbook": [
+            request(require_approval=False),
+            child_of(),
+            results(preflight=InTurn(plan_with(in_place=True), preflight)),
+        ],
+        "a parent's is not verified": [
+            request(require_approval=False),
+            child_of(),
+            planned(needs_verified_approval=True),
+            results(check_approval=ApprovalChecked()),
+        ],
+        "a parent hears of a hold": [
+            request(require_approval=False),
+            child_of(),
+            meanwhile(add_member=Fails()),
+        ],
+        "a parent knows that the node is off": [
+            request(require_approval=False),
+            dead,
+            child_of(node_down=NodeDown(by="ann"), lost_lease="then"),
+        ],
+        "the node has answered since": [
+            request(require_approval=False),
+            dead,
+            child_of(node_down=NodeDown(by="ann"), lost_lease="before"),
+        ],
+        "that knowledge is not verified": [
+            request(require_approval=False),
+            dead,
+            child_of(node_down=NodeDown(by="ann"), lost_lease="then"),
+            planned(needs_verified_approval=True),
+            results(check_approval=InTurn(ApprovalChecked(is_verified=True), ApprovalChecked())),
+        ],
+    },
+)

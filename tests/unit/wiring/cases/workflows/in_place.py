@@ -1,0 +1,58 @@
+"""The cases of a replacement in place."""
+
+import asyncio
+
+from replace_etcd.models.phase import Phase
+from replace_etcd.models.steps import Deletion, SnapshotTaken
+from tests.unit.wiring.in_memory_temporal import Fails, meanwhile, results
+from tests.unit.wiring.runs import SWEEPS, TO_COPY, cases
+from tests.unit.wiring.situations.cluster import SNAPSHOT
+from tests.unit.wiring.situations.replacement import OTHER
+from tests.unit.wiring.situations.replacement_runs import RESUMED, in_place, replacement, resumes
+from tests.unit.wiring.world import target
+
+
+def after(seconds, result):
+    return lambda *_: asyncio.sleep(seconds, result)
+
+
+CASES = cases(
+    "in_place",
+    replacement,
+    in_place,
+    sweeps=SWEEPS,
+    also=RESUMED
+    | {
+        "the image adds the member": [target(joins_by_itself=True, service_to_widen="")],
+        "another member has failed": [target(other_members=[OTHER])],
+        "the runbook has left a Pod": [resumes(Phase.ADDING), target(stray_utility_uid="1")],
+        "an earlier release has planned it": [target(learner_pod_comes_first=False)],
+        "that plan rolls back": [
+            target(learner_pod_comes_first=False),
+            resumes(Phase.PROTECTING),
+            meanwhile(take_snapshot=Fails()),
+        ],
+        "nodes may not be read": [
+            target(node_uid="unseen"),
+            resumes(Phase.PROTECTING),
+            meanwhile(take_snapshot=Fails()),
+        ],
+        "the snapshot is copied at once": [results(take_snapshot=SnapshotTaken(to_copy=TO_COPY))],
+        "the snapshot is copied slowly": [
+            results(
+                take_snapshot=SnapshotTaken(to_copy=TO_COPY),
+                copy_snapshot=after(60, SnapshotTaken(snapshot=SNAPSHOT)),
+            )
+        ],
+        "the copy fails": [results(take_snapshot=SnapshotTaken(to_copy=TO_COPY), copy_snapshot=Fails())],
+        "no copy begins without a removal": [
+            results(take_snapshot=SnapshotTaken(to_copy=TO_COPY)),
+            meanwhile(remove_member=Fails("RemovalDidNotStart")),
+        ],
+        "the hand-over fails twice": [results(hand_over_member=Fails())],
+        "the etcd is deleted": [results(look_after_etcd=after(2.5, Deletion(why="it is deleted")))],
+        "the etcd is deleted after the removal": [
+            results(look_after_etcd=after(6.5, Deletion(why="it is deleted")))
+        ],
+    },
+)

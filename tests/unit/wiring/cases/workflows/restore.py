@@ -1,0 +1,154 @@
+"""The cases of a restore, of its undo, and of the deletion of kept data."""
+
+from replace_etcd.models.phase import Phase
+from replace_etcd.models.plan import Impact
+from replace_etcd.models.recovery import Action, Procedure, Renaming
+from replace_etcd.models.recovery_steps import (
+    MembersObserved,
+    PlanConfirmed,
+    SourceConfirmed,
+    SwitchedVolumes,
+    TargetUpdated,
+    Verified,
+)
+from replace_etcd.models.repair import Repair
+from tests.unit.wiring.in_memory_temporal import Fails, meanwhile, person, planned, request, results
+from tests.unit.wiring.runs import SWEEPS, TO_COPY, cases
+from tests.unit.wiring.situations.cluster import FIRST, LAST
+from tests.unit.wiring.situations.recovery import HELD_BACK, IMAGE, OPTION, PROBE, REFUSED, member_is
+from tests.unit.wiring.situations.recovery_runs import LOST, continues, lost_node, recovery, updated
+from tests.unit.wiring.world import InTurn, both, target
+
+suspends = target(
+    repair=Repair(
+        sentence="", edits=[IMAGE], suspended=[PROBE], suspended_earlier=[OPTION], is_part_of_restore=True
+    )
+)
+copies_later = both(
+    target(copies_later=True),
+    results(examine_data=lambda _run, input: TargetUpdated(target=input.target, to_copy=TO_COPY)),
+)
+blocks = target(renaming=Renaming(changes=[]), has_pre_stop_hook=True)
+switch_is_retried = both(meanwhile(switch_data=Fails()), person("approve", "retry"))
+NOT_CONFIRMED = PlanConfirmed(refusals=[REFUSED])
+
+CASES = [
+    *cases(
+        "restore",
+        recovery(Procedure.RESTORE),
+        sweeps=SWEEPS,
+        also={
+            "a dry run": [request(dry_run=True)],
+            "a dry run beside an unfinished run": [request(dry_run=True), continues(Phase.STOPPING)],
+            "the plan refuses": [planned(checks=[REFUSED])],
+            "a check of another procedure refuses": [planned(checks=Impact.KEEPS_TEMPLATE.concerns(REFUSED))],
+            "the examination refuses": [results(examine_data=updated([REFUSED]))],
+            "the examination chooses a start": [
+                results(examine_data=updated(procedure=Procedure.START_PODS, held_back=HELD_BACK))
+            ],
+            "that start is refused": [
+                planned(checks=Impact.KEEPS_TEMPLATE.concerns(REFUSED)),
+                results(examine_data=updated(procedure=Procedure.START_PODS, held_back=HELD_BACK)),
+            ],
+            "it is declined": [person("decline")],
+            "nobody approves": [person("nothing")],
+            "it is aborted instead": [person("abort")],
+            "the approval no longer applies": [results(confirm_recovery_plan=NOT_CONFIRMED)],
+            "a node is lost": [lost_node, person("approve", "off")],
+            "nobody confirms that it is off": [lost_node, person("approve", "nothing")],
+            "it is aborted at that question": [lost_node],
+            "the source still serves": [target(is_provisional=True)],
+            "a volume admits one pod": [member_is(FIRST, is_exclusive=True)],
+            "the pods stay": [target(keeps_pods=True)],
+            "the snapshot is copied later": [copies_later],
+            "a member runs, and the snapshot is copied later": [copies_later, target(running_pod=FIRST)],
+            "that copy rolls back": [copies_later, meanwhile(stop_clients=Fails())],
+            "that copy is given up after a hold": [
+                copies_later,
+                meanwhile(start_members=Fails()),
+                person("approve", "retry"),
+            ],
+            "a healer is not paused": [
+                suspends,
+                meanwhile(change_template=Fails("NotPaused")),
+                person("approve", "retry"),
+            ],
+            "the approval no longer applies after that hold": [
+                suspends,
+                meanwhile(change_template=Fails("NotPaused")),
+                person("approve", "retry"),
+                results(confirm_recovery_plan=InTurn(PlanConfirmed(), NOT_CONFIRMED)),
+            ],
+            "an interrupted run is rolled back first": [continues(Phase.STOPPING), blocks, suspends],
+            "it continues the switch": [
+                continues(Phase.SWITCHING),
+                results(find_switched_volumes=SwitchedVolumes(pods=[LAST])),
+            ],
+            "it continues a switch that has not begun, and fails": [
+                continues(Phase.SWITCHING),
+                meanwhile(confirm_source=Fails()),
+            ],
+            "it continues the start": [continues(Phase.STARTING)],
+            "the switch is retried": [switch_is_retried],
+            "the switch is retried without the restored data": [
+                switch_is_retried,
+                results(find_switched_volumes=SwitchedVolumes(pods=[], unprepared=[FIRST])),
+            ],
+            "a member has new writes during the switch": [
+                switch_is_retried,
+                person("retry"),
+                results(
+                    find_switched_volumes=SwitchedVolumes(pods=[LAST]),
+                    confirm_source=InTurn(SourceConfirmed(), Fails("Moved")),
+                ),
+            ],
+            "a node is lost during the switch": [
+                switch_is_retried,
+                person("off"),
+                target(keeps_pods=True),
+                results(observe_members=MembersObserved(members=[LOST], stateful_set_uid="other")),
+            ],
+            "nobody confirms that during the switch": [
+                switch_is_retried,
+                results(observe_members=MembersObserved(members=[LOST])),
+            ],
+            "that node returns": [
+                switch_is_retried,
+                person("retry"),
+                results(observe_members=InTurn(MembersObserved(members=[LOST]), MembersObserved())),
+            ],
+            "the source has left its volume": [switch_is_retried, member_is(LAST, needs_volume=True)],
+            "a volume is lost after the switch": [
+                meanwhile(start_members=Fails()),
+                person("approve", "retry"),
+                results(observe_members=MembersObserved(members=[LOST], failed=[FIRST])),
+            ],
+            "only a majority serves after a retry": [
+                results(verify_recovery=Fails(), observe_members=MembersObserved(failed=[FIRST])),
+                person("approve", "retry"),
+            ],
+            "the verification is denied": [
+                results(verify_recovery=Verified.of("no write was tried", members=[]))
+            ],
+        },
+    ),
+    *cases("restore_with_edits", recovery(Procedure.RESTORE), suspends, blocks, sweeps=["fails"]),
+    *cases(
+        "undo",
+        recovery(Procedure.UNDO, action=Action.UNDO),
+        also={
+            "the old data is another recovery's": [
+                results(find_kept_data=InTurn(updated(), updated(token="other")))
+            ],
+            "the old data is gone": [results(find_kept_data=InTurn(updated(), updated([REFUSED])))],
+            "the switch is retried": [switch_is_retried],
+            "a volume is lost": [lost_node],
+            "it continues the start": [continues(Phase.STARTING)],
+        },
+    ),
+    *cases(
+        "deletion",
+        recovery(Procedure.DELETE_OLD_DATA, action=Action.DELETE_OLD_DATA),
+        also={"the deletion fails": [meanwhile(delete_kept_data=Fails())]},
+    ),
+]

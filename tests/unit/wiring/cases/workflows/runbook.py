@@ -1,0 +1,169 @@
+"""The cases of a replacement that follows the runbook."""
+
+from replace_etcd.models import changed
+from replace_etcd.models.data_volume import EmptyDir, HostPath
+from replace_etcd.models.phase import Phase
+from replace_etcd.models.request import SignedReason
+from replace_etcd.models.reset import ResetExamined
+from replace_etcd.models.steps import (
+    EarlierChanges,
+    LeftInPlace,
+    MemberRemoved,
+    MembersSeen,
+    NodeTaken,
+    RemovalSettled,
+    StepResult,
+)
+from tests.support.scripted.script import TARGET, VOTERS
+from tests.unit.wiring.in_memory_temporal import Fails, meanwhile, person, request, results
+from tests.unit.wiring.runs import SWEEPS, cases
+from tests.unit.wiring.situations.cluster import LAST, ONE_DOWN
+from tests.unit.wiring.situations.replacement_runs import (
+    REFUSES,
+    RESUMED,
+    plan_with,
+    preflight,
+    replacement,
+    resumes,
+)
+from tests.unit.wiring.world import InTurn, target
+
+CASES = [
+    *cases(
+        "runbook",
+        replacement,
+        sweeps=SWEEPS,
+        also=RESUMED
+        | {
+            "a dry run": [request(dry_run=True)],
+            "the plan refuses": [results(preflight=REFUSES)],
+            "the drain has options": [
+                request(force_drain=True, delete_emptydir_data=False, require_snapshot=True)
+            ],
+            "the budget is kept": [request(pod_disruption_budget="keep", drain="replica")],
+            "the budget is kept, and the node is drained": [request(pod_disruption_budget="keep")],
+            "the cordon fails without the node's lock": [
+                request(pod_disruption_budget="keep", drain="replica"),
+                meanwhile(cordon_node=Fails()),
+            ],
+            "the plan evicts only the replica": [target(drain_mode="replica")],
+            "the claim admits one pod": [target(claim_is_exclusive=True)],
+            "a survivor shares the node": [target(shares_node=True)],
+            "the member has raised an alarm": [
+                results(
+                    remove_member=MemberRemoved(
+                        members=[], alarm_stands=True, snapshot_loss="the snapshot is gone"
+                    )
+                )
+            ],
+            "the snapshot may be gone at the end": [
+                results(
+                    verify_replacement=MembersSeen(members=VOTERS, snapshot_doubt="another worker has it")
+                )
+            ],
+            "it waits for the node": [results(take_node=InTurn(NodeTaken(waited=True), NodeTaken()))],
+            "the pod moves during that wait": [
+                results(
+                    take_node=NodeTaken(waited=True), preflight=InTurn(preflight, plan_with(node="node-3"))
+                )
+            ],
+            "the node dies during that wait": [
+                results(
+                    take_node=InTurn(NodeTaken(waited=True), NodeTaken()),
+                    preflight=InTurn(preflight, plan_with(node_ready=False), preflight),
+                ),
+                person("retry"),
+            ],
+            "the removal does not start": [meanwhile(remove_member=Fails("RemovalDidNotStart"))],
+            "the removal is lost": [
+                meanwhile(remove_member=Fails("OutcomeUnknown")),
+                results(settle_removal=RemovalSettled(may_be_sent=False)),
+            ],
+            "the removal is applied after all": [
+                meanwhile(remove_member=Fails("OutcomeUnknown")),
+                results(settle_removal=RemovalSettled(may_be_sent=True, is_removed=True)),
+            ],
+            "the removal stays unknown after a retry": [
+                meanwhile(remove_member=Fails("OutcomeUnknown")),
+                person("retry"),
+            ],
+            "the removal is lost by the retry": [
+                meanwhile(remove_member=Fails("OutcomeUnknown")),
+                person("retry"),
+                results(
+                    settle_removal=InTurn(RemovalSettled(may_be_sent=True), RemovalSettled(may_be_sent=False))
+                ),
+            ],
+            "the snapshot is lost once": [
+                meanwhile(remove_member=Fails("SnapshotGone")),
+                results(settle_removal=RemovalSettled(may_be_sent=False)),
+            ],
+            "the snapshot is always lost": [
+                results(remove_member=Fails("SnapshotGone"), settle_removal=RemovalSettled(may_be_sent=False))
+            ],
+            "the snapshot is lost after the command": [meanwhile(remove_member=Fails("SnapshotGone"))],
+            "the utility Pod is always lost": [results(clean_data_directory=Fails("UtilityPodGone"))],
+            "the utility Pod stays": [meanwhile(clean_data_directory=Fails(), delete_utility_pod=Fails())],
+            "the record is lost before the hold": [
+                meanwhile(clean_data_directory=Fails(), delete_utility_pod=Fails("LockLost"))
+            ],
+            "nobody answers the hold": [meanwhile(add_member=Fails()), person("nothing")],
+            "the hold is cancelled": [meanwhile(add_member=Fails()), person("cancel")],
+            "the plan refuses after a retry": [
+                meanwhile(add_member=Fails()),
+                person("retry"),
+                results(preflight=InTurn(preflight, REFUSES)),
+            ],
+            "it is cancelled": [meanwhile(drain_node="cancel")],
+            "the rollback loses the record": [meanwhile(drain_node=Fails(), uncordon_node=Fails("LockLost"))],
+            "the rollback leaves something": [
+                meanwhile(drain_node=Fails()),
+                results(
+                    restore_flag_and_strategy=LeftInPlace.of("OnDelete stays"),
+                    delete_replacement_record=StepResult(etcd=changed(ONE_DOWN, missing=[LAST])),
+                ),
+            ],
+            "the rollback learns of earlier changes": [
+                meanwhile(claim_replacement_record=Fails(), delete_replacement_record=Fails("MoreToPutBack"))
+            ],
+            "the rollback learns of a removal": [
+                meanwhile(claim_replacement_record=Fails(), delete_replacement_record=Fails("MoreToPutBack")),
+                results(
+                    recall_what_was_begun=EarlierChanges(
+                        target=TARGET, can_roll_back=False, furthest=Phase.CLEANING, is_removed=True
+                    )
+                ),
+            ],
+            "the record shows a forgotten removal": [
+                meanwhile(cordon_node=Fails("RemovalForgotten")),
+                results(settle_removal=RemovalSettled(may_be_sent=True)),
+            ],
+            "a reset has forgotten a stop": [
+                meanwhile(drain_node="reset"),
+                results(examine_reset=ResetExamined(furthest=Phase.DRAINING, stop=SignedReason(by="ann"))),
+            ],
+            "a second member is removed": [
+                target(follows_earlier_removal=True),
+                meanwhile(cordon_node="abort"),
+            ],
+            "the second removal does not start": [
+                target(follows_earlier_removal=True),
+                meanwhile(remove_member=Fails("RemovalDidNotStart")),
+            ],
+            "the second removal is lost": [
+                target(follows_earlier_removal=True),
+                meanwhile(remove_member=Fails()),
+                results(settle_removal=RemovalSettled(may_be_sent=False)),
+            ],
+        },
+    ),
+    *cases(
+        "runbook_without_claim",
+        replacement,
+        target(pod_volume=HostPath(path="/data")),
+        also={
+            "in an emptyDir": [target(pod_volume=EmptyDir(name="data"))],
+            "it resumes the wipe": [resumes(Phase.CLEANING)],
+        },
+    ),
+]

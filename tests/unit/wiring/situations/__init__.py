@@ -1,0 +1,1 @@
+"""The objects, the answers and the variations from which the cases are built."""
