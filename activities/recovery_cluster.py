@@ -2,8 +2,6 @@
 
 The members are observed again after a hold or an interruption, because the target has only what the plan has seen. The
 recovered cluster is verified before its clients are started.
-
-A node is *lost* if it is not Ready or was deleted.
 """
 
 import asyncio

@@ -3,10 +3,8 @@
 A restore examines the data on every volume, chooses the source, restores the source's snapshot beside each member's
 data, and then switches. The old data is kept until `--undo` switches back to it, or `--delete-old-data` deletes it.
 
-The target also has what the steps have found so far; a step returns the changed target to the workflow. A *candidate*
-is data from which etcd could be restored: that of a member, or a file. To *open* a candidate is to start etcd on a copy
-of it, inside a recovery Pod. A log's *fingerprint* changes whenever the member writes, and so shows that an examination
-is stale.
+The target also has what the steps have found so far; a step returns the changed target to the workflow. A log's
+*fingerprint* changes whenever the member writes, and so shows that an examination is stale.
 """
 
 import asyncio

@@ -1,9 +1,8 @@
 """The activities that add members to an etcd which still has its quorum.
 
-A replica has *departed* if it has no voting member. Its volume is compared with the data of the remaining voters, and
-its pod is kept stopped. Its old data is moved aside, and a learner
-starts on the volume in a learner Pod. After the promotion, the hand-over follows once the guard has found that the
-quorum can spare the voter for that time.
+The volume of a departed replica is compared with the data of the remaining voters, and its pod is kept stopped. Its old
+data is moved aside, and a learner starts on the volume in a learner Pod. After the promotion, the hand-over follows
+once the guard has found that the quorum can spare the voter for that time.
 
 A learner does not count for the quorum, so the voters keep theirs whatever happens to its pod. Every decision rests on
 the leader's member list, never on the answer to a change.

@@ -1,9 +1,8 @@
 """The steps that plan a recovery: from the objects, as root, and again after a wait for a person or a reset.
 
 `plan_recovery` observes etcd, chooses a procedure, and returns the checks and the target. The plan reads no volume, so
-a later step, the *examination*, completes the plan and may still choose another procedure. If the members deny their
-status, `examine_repair` asks them from a client Pod. `confirm_recovery_plan` plans again, and refuses if the approval
-does not cover the new plan.
+the examination may still choose another procedure. If the members deny their status, `examine_repair` asks them from a
+client Pod. `confirm_recovery_plan` plans again, and refuses if the approval does not cover the new plan.
 
 A replacement and a recovery each have their own record, which stays if the run is unfinished.
 """

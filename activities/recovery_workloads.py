@@ -2,8 +2,8 @@
 
 A recovery stops the clients and the members by scaling them to 0, and keeps each former size in an annotation on the
 workload. The target `keeps_pods` if the data would be deleted with the pods, or if a controller would revert the
-scaling. An image that cannot be pulled then stops etcd inside its pods. A *lost* node is not Ready or was deleted, and
-a person has confirmed that its machine is off.
+scaling. An image that cannot be pulled then stops etcd inside its pods. Before these steps, a person has confirmed
+that the machine of each lost node is off.
 
 Under `OrderedReady`, the controller would start only the first member. So `start_members` creates all pods itself, with
 the record as their owner, and hands them to the StatefulSet once that is scaled back.

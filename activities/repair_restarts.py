@@ -3,8 +3,7 @@
 `change_template` has set `updateStrategy: OnDelete`, so a pod gets the new template only when a step deletes it. That
 step has also listed the *stale* pods: by name, the UID of each pod that has to restart. The workflow then runs:
 
-1. `restart_stuck_members`, for the stale pods whose members do not serve. A member *serves* if it is a voter that
-   follows the leader.
+1. `restart_stuck_members`, for the stale pods whose members do not serve.
 2. `restart_member`, for one serving member at a time, after a guard has checked that etcd can spare that member.
 3. `plan_return_of_members`, after each restart in which a pod's preStop hook has removed its member from the cluster.
 4. `verify_repair`, at the end of the repair.

@@ -4,11 +4,10 @@ A rollout respects neither etcd's quorum nor a PodDisruptionBudget. So the templ
 set in one patch, and other steps restart the pods. An annotation keeps the former strategy, which is restored only if
 the controller would then restart no pod.
 
-An *edit* changes one field of the template or of a ConfigMap. A *suspension* is an edit that lasts only until every
-member serves, such as a removed probe; an annotation lists the suspensions. A person has to pause any healer first. A
-chart's variable `ETCD_DISASTER_RECOVERY` makes a pod delete its data if it starts without healthy peers. Such a pod
-also writes a *marker* file, which makes every later pod delete its data. So the marker is removed before that variable
-is turned on again.
+An *edit* changes one field of the template or of a ConfigMap. An annotation lists the suspensions. A person has to
+pause any healer first. A chart's variable `ETCD_DISASTER_RECOVERY` makes a pod delete its data if it starts without
+healthy peers. Such a pod also writes a *marker* file, which makes every later pod delete its data. So the marker is
+removed before that variable is turned on again.
 
 The patch `disowning` gives up our managed fields, so that a later server-side apply, as by Helm, has no conflict.
 """

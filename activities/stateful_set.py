@@ -138,9 +138,8 @@ class StatefulSetActivities(Activities):
     async def _restore_template(self, attempt: Attempt, target: ReplacementTarget) -> list[Failure]:
         """Restore the flag, then the update strategy; return each thing that was not restored."""
         found = await read_stateful_set(self._tools, target)
-        if (
-            found.update_strategy.json != ON_DELETE
-        ):  # somebody else's strategy returns after the edit of the flag
+        # The edit of the flag sets `OnDelete`. A strategy that somebody else has set is restored afterwards.
+        if found.update_strategy.json != ON_DELETE:
             target = changed(target, update_strategy=found.update_strategy.json)
         await self._template.edit(
             attempt, target, lambda now: flag_restoring_patch(now, target) or [touch(now)], found=found

@@ -10,8 +10,8 @@ A step that has failed may have acted all the same, and another run may have mad
 compensation reads the current state first, and reverts only a change that it finds.
 
 A *procedure* is the sequence of steps that a run has chosen. Each procedure lists its compensations in the order that
-is safe, which is not the order of the steps in reverse. Replacements, recoveries and the *janitor*, the workflow that
-cleans up after terminated runs, all roll back through `roll_back`.
+is safe, which is not the order of the steps in reverse. Replacements, recoveries and the janitor all roll back through
+`roll_back`.
 """
 
 from collections.abc import Awaitable, Callable, Collection, Iterable, Sequence
@@ -19,13 +19,8 @@ from inspect import unwrap
 from types import CodeType, FunctionType, ModuleType
 from typing import Any, Generic, TypeVar
 
-from temporalio import workflow
-
 from workflows.engine.activities import Activity
 from workflows.engine.steps import StepRunner
-
-with workflow.unsafe.imports_passed_through():
-    from replace_etcd.models.phase import Phase
 
 StepsT = TypeVar("StepsT", bound=StepRunner)
 Compensation = Callable[[StepsT], Awaitable[None]]
@@ -85,12 +80,11 @@ async def roll_back(
     steps: StepsT, order: Sequence[Compensation[StepsT]], *, also_due: Collection[Compensation[StepsT]] = ()
 ) -> None:
     """Run the compensations that are due, in a procedure's order. `also_due` is for the changes of an earlier run."""
-    steps.enter(Phase.ROLLING_BACK)
-    steps.is_rollback_incomplete = False  # set by a compensation that leaves work for another run
+    steps.begin_rollback()
     for compensation in order:
         if steps.is_due(compensation) or compensation in also_due:
             await compensation(steps)
-    steps.to_undo.clear()
+    steps.end_rollback()
 
 
 def _names(compensations: Iterable[Compensation[Any]]) -> str:

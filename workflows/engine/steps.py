@@ -194,6 +194,15 @@ class StepRunner:
         """Whether a rollback has to run this compensation."""
         return compensation.__name__ in self.to_undo
 
+    def begin_rollback(self) -> None:
+        """Enter the rollback. Whether an earlier rollback was incomplete no longer counts."""
+        self.enter(Phase.ROLLING_BACK)
+        self.is_rollback_incomplete = False
+
+    def end_rollback(self) -> None:
+        """Note that every compensation that was due has run."""
+        self.to_undo.clear()
+
     async def run_read_only(
         self, activity: Activity[InputT, ResultT], question: InputT, summary: str
     ) -> ResultT:

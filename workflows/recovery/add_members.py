@@ -1,7 +1,7 @@
 """Adds the members that have left, while the others have a quorum; nothing is restored.
 
-A *departed* pod is one whose member has left the member list, as after a preStop hook. The plan's `addition` names
-those pods. Each is kept stopped while its new member runs in a learner Pod. Once all are voters, each is handed over.
+The plan's `addition` names the departed pods, whose members a preStop hook may have removed. Each pod is kept stopped
+while its new member runs in a learner Pod. Once all are voters, each is handed over.
 
 There is no point of no return: a failed step rolls back, and a promoted member stays. If etcd cannot safely spare a
 voter for its hand-over, that voter stays in its learner Pod, and the next recovery hands it over.

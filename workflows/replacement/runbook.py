@@ -2,11 +2,10 @@
 
 This procedure is the default only for GKE on-prem. Elsewhere it runs on request, or if `in_place.py` cannot.
 
-The run stops the failed pod, removes its member, empties the data directory through a *utility Pod* that mounts the
-volume, and adds a new member. Meanwhile the node is cordoned, and the PodDisruptionBudget (PDB) is *strict*: it admits
-no eviction. The template has `--initial-cluster-state=existing` (the *flag*) and the strategy `OnDelete`, so that no
-healthy member restarts. `run.target` is what the plan has fixed, and `run.todo` says which parts are left. The *record*
-is the ConfigMap that locks the etcd.
+The run stops the failed pod, removes its member, empties the data directory through a utility Pod, and adds a new
+member. Meanwhile the node is cordoned, and the PodDisruptionBudget (PDB) admits no eviction. The template has
+`--initial-cluster-state=existing` and the strategy `OnDelete`, so that no healthy member restarts.
+`run.todo` says which parts are left.
 
 The numbers are the runbook's. Steps without a number are missing there (docs/concepts/runbook.md has the reason for
 each). A step that fails raises. `ReplaceEtcdReplica` then rolls back, or past the removal calls `leave_safe_state` and

@@ -3,9 +3,6 @@
 That release set the update strategy to OnDelete, and wrapped etcd's command in the pod template, so that a departed
 replica's own pod started as a learner. The plan of that run (`target.addition`) has the original strategy, command and
 revision.
-
-`guarded_patch` computes a patch from the object's present state, and sends it only if `attempt`, this activity attempt,
-still has the run's lock.
 """
 
 from replace_etcd.kubernetes.cluster import POD, STATEFUL_SET, Patch

@@ -1,8 +1,7 @@
 """Decides whether a recovery is a repair, checks the repair, and writes its plan for the approval. No I/O.
 
 The diagnosis has decided which fields change and which pods restart. The `of_…` functions put that into clauses that
-follow the word "will". A *suspension* is an edit that lasts only until every member serves, such as a removed probe.
-The *examination* is the step before the approval that may start Pods, and so can log in to etcd as root.
+follow the word "will".
 
 In a `Repair`, the `failed` pods are those that the repair cures, and the `down` pods do not serve for another reason.
 Of the `down` pods, those that are `crashing` because of their data get the new template, and the others are
@@ -10,9 +9,6 @@ Of the `down` pods, those that are `crashing` because of their data get the new 
 any case. `together` means that all members restart at once. `hook` describes a preStop hook that may remove its member,
 and `space` is set if the database is full. `owner` says what a person has to change in Helm's values or in Git, so that
 the edits last.
-
-The repair is stored in the *target*, the plan's data that every step gets. A *client Pod* is a Pod of ours that runs
-`etcdctl` with root's credentials.
 """
 
 from replace_etcd.diagnosis.advice.combined import advises_repair

@@ -1,4 +1,4 @@
-"""Only the end of a log travels, unless that end leaves a doubt; with a real shell."""
+"""The worker reads only a log's last entries from the Pod, unless they leave a doubt. A real shell runs the script."""
 
 import os
 from functools import partial
