@@ -40,12 +40,12 @@ def with_next_action(notice: Notice, plan: Plan | None) -> Notice:
     action = instead_of_replacement(notice.event, plan) if of_action(notice.action).replaces_members else None
     if action is None or notice.situation is None:
         return notice
-    told = notice.situation.model_copy(update={"cause": "", "failure": None, "remedy": [action.remedy]})
-    return notice.model_copy(update={"situation": told})
+    situation = notice.situation.model_copy(update={"cause": "", "failure": None, "remedy": [action.remedy]})
+    return notice.model_copy(update={"situation": situation})
 
 
 def repair_command(action: NextAction | None) -> OurCommand | None:
-    """Return the `recover` that a button may start: it is the whole next action, and chooses no data."""
+    """Return the `recover` command that a button may start; None if the action has other commands or options."""
     if action is None or action.kind not in (ActionKind.REPAIR, ActionKind.ADD_MEMBERS):
         return None
     match action.remedy.command_values:

@@ -33,7 +33,7 @@ _QUESTIONS = {
 
 
 def question_of(waiting_for: str) -> QuestionWords:
-    """The question that `Progress.waiting_for` names, which may be a newer worker's."""
+    """Return the words for a value of `Progress.waiting_for`. A newer worker may send a value that is unknown here."""
     unknown = QuestionWords(
         f"waits for {waiting_for}", "no longer waits", f"waiting for {waiting_for.replace('_', ' ')}"
     )
@@ -67,16 +67,16 @@ def command(choice: str, workflow_id: str, kind: RunKind) -> OurCommand:
 
 
 def needing_token(choices: Iterable[str], *, only_verified: bool) -> list[str]:
-    """The choices that only the HTTP API and its pages can send."""
+    """Return the choices that need a token, which only the HTTP API and its pages can verify."""
     return [each for each in choices if only_verified and each in LET_A_RUN_CONTINUE]
 
 
 def with_token(choice: str, workflow_id: str, kind: RunKind) -> str:
-    """How to give an answer that needs a token; stands in place of the answer's command."""
+    """Return the text that is shown in place of the command, for an answer that needs a token."""
     route = f"/v1/replacements/{quote(workflow_id, safe='')}/{kind.answers[choice].command.name}"
     return f"this answer needs a token: sign in on the run's web page, or POST {route}"
 
 
 def about_run(name: str, workflow_id: str) -> OurCommand:
-    """The command with this name, such as `watch`, for a run."""
+    """Return a command, such as `watch`, with the run as its argument."""
     return ours(name, user_cluster_of(workflow_id))

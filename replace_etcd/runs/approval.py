@@ -23,7 +23,7 @@ class Effects:
     harms: Sequence[str] = ()
     """The clauses that a later plan may drop without a new approval."""
     identities: Mapping[str, str] = field(default_factory=dict)
-    """The UID, member ID or digest of each object, under the statement that it has changed; empty if not known."""
+    """The UID, member ID or digest of each object; empty if not known. The key is the message for a changed value."""
 
 
 def differences(approved: Effects, now: Effects, *, has_begun: bool) -> list[str]:

@@ -26,7 +26,7 @@ RETRY = Remedy.of(RESOLVE_RETRY)
 REPAIR_AND_RETRY = Remedy.of("repair the cause of this failure").followed_by(RETRY)
 
 ANOTHER_PROBLEM = "another problem"
-"""Sets what else is wrong apart from what a run has achieved."""
+"""The heading that separates other problems from what a run has achieved."""
 CHECK_ORIGINAL = (
     "if a cluster still runs at the old peer URLs, diagnose it: copies acknowledge entries in place of its members,"
     " which can then crash or lag until its leader is restarted"
@@ -59,14 +59,14 @@ def after(cause: Failure | str, *stays: Statement) -> Situation:
 
 
 def _with_statement(situation: Situation, statement: Failure | str) -> Situation:
-    told = Situation.of(statement)
-    stays = [*situation.stays, *filter(None, [told.what_happened])]
-    remedy = [*situation.remedy, *(each for each in told.remedy if each not in situation.remedy)]
+    added = Situation.of(statement)
+    stays = [*situation.stays, *filter(None, [added.what_happened])]
+    remedy = [*situation.remedy, *(each for each in added.remedy if each not in situation.remedy)]
     return situation.model_copy(update={"stays": stays, "remedy": remedy})
 
 
 def after_recovery(situation: Situation, target: RecoveryTarget) -> Situation:
-    """Name the restored data. After every switch of the data, a client may have cached what etcd no longer has."""
+    """Add which data was restored, and the advice to restart the clients, which may have cached other data."""
     obstacles = target.restart_obstacles
     if target.held_back and obstacles:
         warnings = introduced("the next restart of all pods would stop in the same way", obstacles)
@@ -174,7 +174,7 @@ def as_reason(question: Situation) -> str:
 
 
 def quoted_reason(question: Situation) -> Quotation:
-    """The same text with its excerpt, for the record."""
+    """Return the text of `as_reason` for the record, with the range of that text before the first command."""
     statements = [*question.failure.statements] if question.failure else [question.cause]
     prose = None
     for each in question.remedy:
@@ -198,7 +198,7 @@ def held(failure: Failure, stays: Sequence[Statement], otherwise: Sequence[str] 
     first, *others = stays
     situation = after(failure, f"meanwhile {first}", *others)
     remedy = [each.while_held() for each in situation.remedy]
-    if isinstance(failure, Refusal):  # a check says itself how to go on
+    if isinstance(failure, Refusal):  # the remedy of a check already says how to continue
         return situation.model_copy(update={"remedy": remedy})
     retry = RETRY if remedy else REPAIR_AND_RETRY
     return situation.model_copy(update={"remedy": [*remedy, retry]}).otherwise(*otherwise)

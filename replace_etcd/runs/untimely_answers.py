@@ -14,7 +14,7 @@ class Standing:
     """What a run is doing, the answers that it accepts now, and the answers that it has accepted."""
 
     state: str
-    """Follows "it is"."""
+    """Completes the clause "it is ..."."""
     choices: list[str]
     is_planning: bool
     approved: Approval | None = None
@@ -25,7 +25,7 @@ class Standing:
 
 
 def why_untimely(choice: str, run: Standing) -> str:
-    """The cause of the rejection, and the next step."""
+    """Return the message that rejects the answer `choice`: the cause, and the next step."""
     cause, next_step = _of_the_plan(choice, run) if choice in OF_THE_PLAN else _of_a_hold(choice, run)
     if run.choices:
         next_step = f"it accepts: {', '.join(run.choices)}"

@@ -65,7 +65,7 @@ class FoundRun:
 
 @dataclass(frozen=True)
 class RunView:
-    """One run. `is_live` if a worker has supplied `progress`; `outage` says what has not answered."""
+    """One run. `is_live` says that a worker has supplied `progress`; `outage` says why no worker has."""
 
     found: FoundRun
     view: ReplacementView
@@ -132,7 +132,7 @@ class RunView:
 
     @property
     def situation(self) -> Situation:
-        """What the run tells people; for a run of release 0.3.0 or older, what its reason and its plan tell."""
+        """What the run reports to people. For a run of release 0.3.0 or older, it is derived from reason and plan."""
         told = self.progress.situation
         if told is None:
             failure = self.found.details and self.found.details.janitors_failure
@@ -190,7 +190,7 @@ class RunView:
 
     @property
     def can_taint_node(self) -> bool:
-        """Whether the out-of-service taint would move the member's volume sooner; it may, if the plan is not known."""
+        """Whether the out-of-service taint would move the member's volume sooner; true if the plan is not known."""
         target = self.plan.target if self.plan else None
         is_useful = target is None or (target.volume_can_move and not target.node_is_deleted)
         return self.found.kind.moves_volume and not self.is_of_many and is_useful
@@ -215,7 +215,7 @@ def without_brief_retry(
 
 
 def stored_phase(run: WorkflowExecution) -> str | None:
-    """The phase that Temporal has stored. A terminated run, and one of an earlier release, may end in a rollback."""
+    """Return the phase in Temporal's search attribute. A closed run that has stopped in its rollback counts as done."""
     phase = run.typed_search_attributes.get(search_attributes.PHASE)
     return Phase.DONE.value if run.close_time and phase == Phase.ROLLING_BACK else phase
 
@@ -295,8 +295,8 @@ def _with_ending(run: RunView, ending: replacements.Ending, at: datetime | None)
     ended: dict[str, Any] = {"outcome": outcome, "finished_at": at}
     if result is not None:
         ended |= {"replica": result.replica or run.view.replica, "approved_by": result.approved_by}
-    told = result.situation if result else None
-    progress = _progress_of(plan, told, steps=steps, outcome=outcome, reason=ending.reason)
+    situation = result.situation if result else None
+    progress = _progress_of(plan, situation, steps=steps, outcome=outcome, reason=ending.reason)
     view = run.view.model_copy(update=ended)
     left = tuple(result.left) if result else ()
     return replace(run, view=view, progress=progress, plan=plan, left=left, result=result, ending=ending)
@@ -305,21 +305,21 @@ def _with_ending(run: RunView, ending: replacements.Ending, at: datetime | None)
 def _from_request(
     found: FoundRun, described: WorkflowExecutionDescription, request: dict[str, Any], admin_cluster: str
 ) -> RunView:
-    """A run that the audit lacks. The request may be invalid, so its fields are taken as text."""
-    said = {name: str(value) for name, value in request.items() if value}
+    """Return the view of a run that the audit lacks. The request may be invalid, so its fields are taken as text."""
+    fields = {name: str(value) for name, value in request.items() if value}
     kind = found.kind
-    where, replica = kind.named_in(said)
+    where, replica = kind.named_in(fields)
     view = ReplacementView(
         run_id=found.run_id,
         workflow_id=found.workflow_id,
         user_cluster=where or found.workflow_id,
         replica=replica,
-        incident=said.get("incident"),
-        requested_by=said.get("requested_by"),
-        dry_run="dry_run" in said,
+        incident=fields.get("incident"),
+        requested_by=fields.get("requested_by"),
+        dry_run="dry_run" in fields,
         started_at=described.start_time,
         admin_cluster=admin_cluster,
-        action=kind.default_action and said.get("action", kind.default_action),
-        request_reason=said.get("reason", ""),
+        action=kind.default_action and fields.get("action", kind.default_action),
+        request_reason=fields.get("reason", ""),
     )
     return RunView(found, view, request, _progress_of(None))

@@ -68,16 +68,16 @@ class Request(Requested, Protocol):
 def details(workflow_id: str, request: Request, plan: Plan | None, progress: Progress) -> str:
     """Render the page of a replacement: etcd's health, any pending question, the steps, the diagnosis and the plan.
 
-    The means to approve follow the request, the plan and its warnings.
+    While the run waits for approval, the answers come after the request, the plan and its warnings.
     """
     kind = kinds.of_request(request)
     subject = kind.subject(request, plan)
-    told = progress.situation or Situation(cause=progress.reason)
+    shown = progress.situation or Situation(cause=progress.reason)
     outcome = (
-        f": {event_in_words(progress.outcome, kind.action_of(request), told)}" if progress.outcome else ""
+        f": {event_in_words(progress.outcome, kind.action_of(request), shown)}" if progress.outcome else ""
     )
     lines = [f"### {subject} of {request.user_cluster}{outcome}", ""]
-    lines += _situation(told)
+    lines += _situation(shown)
     lines += in_cluster(progress.cluster)
     lines += rejection(progress.rejected_signal)
     lines += _question(progress) if progress.waiting_for else []
@@ -93,7 +93,7 @@ def details(workflow_id: str, request: Request, plan: Plan | None, progress: Pro
         return "\n".join([*lines, *answers, *steps, *diagnosis, *actions, *_checks("Checks", plan.checks)])
     passed = [each for each in plan.checks if each.verdict is Verdict.OK]
     warnings = [each for each in plan.checks if each.verdict is not Verdict.OK]
-    if progress.diagnosis and progress.diagnosis.summary in (told.state, told.cause):
+    if progress.diagnosis and progress.diagnosis.summary in (shown.state, shown.cause):
         diagnosis = _logs(progress.diagnosis)
     lines += [*_requested(request), *diagnosis, *actions]
     lines += [*_checks("Warnings", warnings), ""] if warnings else []
@@ -249,10 +249,10 @@ def restored_details(records: list[Restored], steps: list[Step], current: str | 
     if not records:
         return "There is no record of a replacement or a recovery."
     lines = ["| namespace | replica | phase | verdict | |", "|---|---|---|---|---|"]
-    for one in records:
-        verdict = f"{one.verdict.value}, **restored**" if one.outcome else one.verdict.value
-        where = f"| {one.user_cluster} | {one.replica} | {one.phase.value} | {verdict} |"
-        lines.append(f"{where} {_cell(one.reason)} |")
+    for record in records:
+        verdict = f"{record.verdict.value}, **restored**" if record.outcome else record.verdict.value
+        where = f"| {record.user_cluster} | {record.replica} | {record.phase.value} | {verdict} |"
+        lines.append(f"{where} {_cell(record.reason)} |")
     return "\n".join([*lines, "", *_checklist(steps, current)])
 
 
@@ -267,7 +267,7 @@ def page(
 ) -> str:
     """Render the page of `ReplaceFailedReplicas`: the replicas in their order of replacement, and any question.
 
-    The means to approve follow the request and the replicas; other answers come first.
+    While the run waits for approval, the answers come after the request and the table. Otherwise they come first.
     """
     lines = [f"### Failed replicas: {in_words(replicas) or 'none'}", "", *_situation(told)]
     answers = _answers(choices, needs_token, workflow_id, kinds.FLEET)

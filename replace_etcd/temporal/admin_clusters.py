@@ -1,4 +1,4 @@
-"""Workflow ids, also of several admin clusters that share one Temporal, and perhaps one audit.
+"""Builds workflow ids that stay distinct if several admin clusters share one Temporal or one audit.
 
 User clusters in two admin clusters may have the same name, so the workflow ids of a named admin cluster include its
 name. The ids of an unnamed admin cluster do not, so it needs a Temporal namespace to itself.
@@ -8,10 +8,7 @@ from replace_etcd.models import kinds
 
 
 def prefix_of(prefix: str, admin_cluster: str) -> str:
-    """The prefix of an admin cluster's ids.
-
-    It is unambiguous, because the names of admin clusters and user clusters contain no dot.
-    """
+    """Return the prefix of an admin cluster's ids. It is unambiguous, because no cluster's name contains a dot."""
     return f"{prefix}{admin_cluster}." if admin_cluster else prefix
 
 
@@ -24,6 +21,7 @@ def belongs_to_another_admin_cluster(admin_cluster: str, workflow_id: str, user_
     """Whether the workflow id belongs to a run in another admin cluster; false for a free-form id."""
     if not workflow_id.startswith(kinds.PREFIXES_OF_ONE_ETCD):
         return False
+    # The id of a named admin cluster has the form PREFIX.ADMIN_CLUSTER.USER_CLUSTER.
     _, *names = workflow_id.split(".")
     named = names[0] if names[1:2] == [user_cluster] else ""
     return named != admin_cluster

@@ -1,7 +1,7 @@
 """Decides which plans are announced to people, and with which command. No I/O.
 
-Whoever asks for a plan reads it, but nobody waits for the plan that an alert has made. The API marks such a plan in the
-run's memo, and not in the request, because workers of earlier releases refuse a request with an unknown field.
+A person who asks for a plan reads that plan, but nobody reads the plan of an alert unless it is announced. The API
+marks such a plan in the run's memo, because workers of earlier releases refuse a request with an unknown field.
 """
 
 from replace_etcd.models import Message
@@ -37,7 +37,7 @@ def is_news(outcome: Outcome, plan: Plan | None, earlier_findings: list[str]) ->
 
 
 def next_commands(request: ReplacementRequest, result: ReplacementResult) -> list[str]:
-    """The command that carries out an alert's plan; for a refused plan, those of the next action instead."""
+    """Return the command that carries out an alert's plan; for a refused plan, the commands of the next action."""
     if result.outcome is Outcome.PLANNED:
         return [str(start_command(request, result.replica))]
     diagnosis = result.plan.diagnosis if result.plan else None

@@ -32,7 +32,7 @@ UUID = re.compile(r"[0-9a-f]{8}(-[0-9a-f]{4}){3}-[0-9a-f]{12}")
 RUNNING = "ExecutionStatus = 'Running'"
 NOT_PLANNED = f"({OUTCOME.name} IS NULL OR {OUTCOME.name} != '{Outcome.PLANNED}')"
 NO_PLAN = f"WorkflowId NOT STARTS_WITH '{PLAN_PREFIX}' AND {NOT_PLANNED}"
-"""Leaves out every dry run, except one with another id that is running or was refused."""
+"""Leaves out every dry run, except a dry run with an unusual workflow id that is running or was refused."""
 MOST_MATCHES = 100
 TIMEOUT = timedelta(seconds=5)
 UNSUPPORTED = (RPCStatusCode.INVALID_ARGUMENT, RPCStatusCode.UNIMPLEMENTED)
@@ -65,9 +65,9 @@ async def describe(
 
 
 async def with_id(client: Client, name: str, task_queue: str | None) -> WorkflowExecutionDescription | None:
-    """The newest run of this workflow id, or the run with this run id; None if it is of no kind of run.
+    """Return the newest run of this workflow id, or the run with this run id; None if it is no `RunKind`.
 
-    A name that may mean a user cluster of this task queue never finds a run of another admin cluster.
+    If the name could also be a user cluster, a run on another task queue (of another admin cluster) is ignored.
     """
     found = await describe(client, name)
     may_be_user_cluster = re.fullmatch(DNS_LABEL, name) and not UUID.fullmatch(name)
@@ -80,7 +80,7 @@ async def with_id(client: Client, name: str, task_queue: str | None) -> Workflow
 
 
 async def last_of_chain(client: Client, run: WorkflowExecutionDescription) -> WorkflowExecutionDescription:
-    """The run that continues this one; only the run of a whole node continues as new."""
+    """Follow continue-as-new to the last run of the chain. Only a fleet continues as new."""
     while run.status is WorkflowExecutionStatus.CONTINUED_AS_NEW:
         handle = client.get_workflow_handle(run.id, run_id=run.run_id)
         end = await anext(
@@ -96,7 +96,7 @@ async def of_user_cluster(
 ) -> WorkflowExecutionDescription | None:
     """The user cluster's running replacement or recovery, else its newest one.
 
-    The task queue stands for the admin cluster. A plan is no replacement, but a recovery's dry run takes the record.
+    The task queue identifies the admin cluster. Dry runs are left out, except those of a recovery: they take the lock.
     """
     # A run sets its search attribute when a worker begins it; until then, only its input names the user cluster.
     prefixes = kinds.PREFIXES_OF_ONE_ETCD
@@ -116,7 +116,7 @@ async def of_user_cluster(
 
 
 async def _acts_on(client: Client, run: WorkflowExecution, user_cluster: str) -> bool:
-    """The input decides: no search attribute marks a dry run, and the start form copies those of another run."""
+    """The run's input decides, because no search attribute marks a dry run, and the Web UI's form copies attributes."""
     attributes = run.typed_search_attributes
     if run.id.startswith(PLAN_PREFIX) and attributes.get(OUTCOME) == Outcome.REFUSED:
         return False  # alerts make many of these
@@ -128,7 +128,7 @@ async def _acts_on(client: Client, run: WorkflowExecution, user_cluster: str) ->
 async def running_on_node(
     client: Client, task_queue: str, node: str | None
 ) -> WorkflowExecutionDescription | None:
-    """The running replacement of all failed replicas of this node, or without a node of the admin cluster."""
+    """Return the running fleet for this node; if `node` is None, the fleet for the whole admin cluster."""
     for run in await search(client, task_queue, kinds.FLEET, RUNNING):
         request = await request_of(client, run)
         is_wanted = request.get("node") == node and not request.get("dry_run")
@@ -138,7 +138,7 @@ async def running_on_node(
 
 
 async def search(client: Client, task_queue: str, kind: RunKind, *conditions: str) -> list[WorkflowExecution]:
-    """The runs that meet the first condition which the server understands, the running and the newest ones first."""
+    """List the runs by the first of the conditions that the server supports: running runs first, then the newest."""
     for condition in conditions:
         query = f"WorkflowType = '{kind.workflow_type}' AND TaskQueue = {literal(task_queue)} AND {condition}"
         try:

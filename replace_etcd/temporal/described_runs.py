@@ -94,14 +94,14 @@ class TemporalRuns:
         return await replacements.requested_by(self._client, described)
 
     async def origin_of(self, workflow_id: str, run_id: str) -> RunOrigin:
-        """Where a run in our namespace comes from; raises `RPCError` if Temporal does not answer."""
+        """Return the first run IDs of a run's chain and of its parent's; `RPCError` if Temporal does not answer."""
         own = await self._info(workflow_id, run_id)
         parent = own.parent_execution
         of_parent = await self._info(parent.workflow_id, parent.run_id) if parent.run_id else None
         return RunOrigin(own.first_run_id, of_parent.first_run_id if of_parent else "")
 
     async def reset_of(self, workflow_id: str, run_id: str) -> ResetExamined:
-        """What the runs before a reset have received; raises `RPCError` if Temporal does not answer."""
+        """Return the stop and the answers from before a run's reset; `RPCError` if Temporal does not answer."""
         return await read_reset(self._client, workflow_id, run_id)
 
     async def _info(self, workflow_id: str, run_id: str) -> WorkflowExecutionInfo:
@@ -152,14 +152,14 @@ class TemporalRuns:
         newest = await self._describe(record, run_id="")
         if newest.first_run_id == record.first_run_id:
             return Chain.CLOSED if newest.status in ENDED else Chain.RUNNING
-        is_followed = newest.status not in ENDED
-        if is_followed and record.temporal_cluster_id == self._cluster_id:
+        is_newer_running = newest.status not in ENDED
+        if is_newer_running and record.temporal_cluster_id == self._cluster_id:
             return Chain.SUCCEEDED_BY
         # A newer chain has the workflow id. If this Temporal knows the record's run, it is the record's Temporal.
         own = await self._describe(record, run_id=record.run_id)
         if own.first_run_id != record.first_run_id or own.status not in ENDED:
             return Chain.UNKNOWN
-        return Chain.SUCCEEDED_BY if is_followed and not _is_calling_run(newest) else Chain.CLOSED
+        return Chain.SUCCEEDED_BY if is_newer_running and not _is_calling_run(newest) else Chain.CLOSED
 
     async def _describe(self, record: Record, run_id: str) -> WorkflowExecutionInfo:
         execution = WorkflowExecution(workflow_id=record.workflow_id, run_id=run_id)

@@ -139,7 +139,7 @@ def decrypt(message: Message, encryption: Encryption) -> None:
 
 
 def _parts(value: Any) -> Iterable[Message]:
-    """The messages of a field: one, a list, or the values of a map."""
+    """Return the messages in a protobuf field, which is a message, a list or a map."""
     if isinstance(value, Message):
         return [value]
     parts = value.values() if hasattr(value, "values") else value

@@ -1,6 +1,6 @@
 """The file of keys that encrypt what Temporal stores.
 
-It has one line for each key, the newest last: an id, and 32 random bytes in base64.
+Each line is `ID KEY`, where the key is 32 random bytes in base64. The newest key comes last.
 """
 
 import base64

@@ -69,9 +69,9 @@ OF_WORKFLOWS = any_id.of_kinds(kinds.OF_ONE_ETCD)
 Request = ReplacementRequest | RecoveryRequest
 Handle = WorkflowHandle[Any, ReplacementResult]
 
-# The server ends a worker's poll after at most a minute, so a worker that polled longer ago has gone.
 WORKER_START_SECONDS = 3.0
 WORKER_POLL_SECONDS = 0.25
+# The server ends a worker's poll after at most a minute, so a worker that polled longer ago has gone.
 LONGEST_POLL = timedelta(seconds=75)
 QUERY_TIMEOUT = timedelta(seconds=5)
 SHORT_TIMEOUT = timedelta(seconds=2)  # for optional information
@@ -88,7 +88,7 @@ class Ending:
     result: ReplacementResult | None = None
     bad_input: bool = False
     situation: Situation | None = None
-    """Of a cancelled run, which has no result."""
+    """Set only for a cancelled run, which has no result."""
 
 
 @dataclass(frozen=True)
@@ -132,7 +132,7 @@ class AnswerRejected(Exception):
 
 
 def workflow_id(request: kinds.Request, admin_cluster: str = "") -> str:
-    """The workflow id for a request: fixed, so that Temporal refuses a second run, except for a plan."""
+    """Return the workflow id for a request. Except for a plan it is fixed, so that Temporal refuses a second run."""
     prefix, name = kinds.of_request(request).id_parts(request)
     return prefix_of(prefix, admin_cluster) + name
 
@@ -164,9 +164,9 @@ async def of_user_cluster(
     task_queue: str | None,
     wanted: Sequence[RunKind] = kinds.OF_ONE_ETCD,
 ) -> WorkflowExecutionDescription | None:
-    """The user cluster's run of one of these kinds; with the admin cluster's task queue, whatever its workflow id.
+    """Return the user cluster's run of one of these kinds. With `task_queue`, unusual workflow ids are found, too.
 
-    A running one comes before an ended one, a recovery before a held replacement, and otherwise the newer one.
+    A running run comes before an ended run, a recovery before a held replacement, and otherwise the newer run.
     """
     runs = [await any_id.describe(client, usual_id(each, user_cluster, admin_cluster)) for each in wanted]
     if task_queue:
@@ -208,8 +208,8 @@ async def start(
 ) -> Handle:
     """Start a run of any kind.
 
-    Raises `ReplacementAlreadyRunning` if a run with that workflow id is running, or one of the same kind and user
-    cluster with another id. Of two runs with different ids that start at the same moment, the record admits one.
+    Raises `ReplacementAlreadyRunning` if a run with that workflow id is running, or a run of the same kind and user
+    cluster with another id. If two runs with different ids start at the same moment, only one gets the record.
     """
     start_run = _STARTERS[kinds.of_request(request)]
     return await start_run(client, request, task_queue, wanted_id or workflow_id(request), memo)
@@ -318,13 +318,13 @@ async def _is_polled(client: Client, task_queue: str, kind: TaskQueueType.ValueT
 
 
 def no_worker(task_queue: str) -> Failure:
-    """What is wrong when `has_worker` is false."""
+    """Return the failure to report when `has_worker` is false."""
     start = Remedy.of("start a worker", ours("worker"))
     return Failure(cause=f"no worker polls the task queue {task_queue}", remedies=[start])
 
 
 def no_answer(task_queue: str) -> Failure:
-    """What is wrong when a query gets no answer. Temporal lists a worker for over a minute after its end."""
+    """Return the failure for a query without an answer. Temporal lists a worker for over a minute after its end."""
     why = "the run then continues by itself"
     start = Remedy.of("start the worker again if it has stopped", ours("worker"), why=why)
     return Failure(cause=f"no worker of the task queue {task_queue} answers for this run", remedies=[start])
@@ -339,7 +339,7 @@ def no_worker_for_waits(task_queue: str) -> str:
 
 
 def outcome_of(run: WorkflowExecution) -> str | None:
-    """The outcome of a listed run. A terminated run could not set it, and a run with invalid input has none."""
+    """Return the outcome of a listed run. A terminated run could set no outcome, and counts as interrupted."""
     is_terminated = run.status in (WorkflowExecutionStatus.TERMINATED, WorkflowExecutionStatus.TIMED_OUT)
     return Outcome.INTERRUPTED.value if is_terminated else run.typed_search_attributes.get(OUTCOME)
 
@@ -421,7 +421,7 @@ async def _attempt_of(described: WorkflowExecutionDescription, pending: PendingA
 async def _heartbeat(
     described: WorkflowExecutionDescription, details: Payloads
 ) -> tuple[str, dict[str, bytes]]:
-    """The text of a heartbeat, and the metadata with its value. The text is empty if the details are not text."""
+    """Return a heartbeat's text, and its metadata, which has the structured value; both empty if it has no text."""
     if len(details.payloads) != 1:
         return "", {}
     converter = described.data_converter

@@ -41,7 +41,7 @@ FEATURE_FLAGS = {
     "UpdateWorkflowExecution operation is disabled": "frontend.enableUpdateWorkflowExecution",
     "Schedules are disabled": "frontend.enableSchedules",
 }
-"""By the beginning of the server's error, the key of the dynamic configuration that turns the feature on."""
+"""Maps the beginning of a server's error to the key of the dynamic configuration that turns the feature on."""
 UNUSED_ID = "replace-etcd-requirements"
 RETENTION = "30d"
 TIMEOUT = timedelta(seconds=10)
@@ -82,7 +82,7 @@ def is_too_old(version: str) -> bool:
 
 
 async def check_server(client: Client) -> Check:
-    """An old server is only a warning, because its workers can still finish their runs."""
+    """Check the server's release. An old release is only a warning, because workers can still finish their runs."""
     name = "Temporal"
     try:
         info = await client.workflow_service.get_system_info(GetSystemInfoRequest(), timeout=TIMEOUT)
@@ -132,7 +132,7 @@ async def _refuse_missing(client: Client, missing: Sequence[str], *, keywords: i
 
 
 async def _has_sql_visibility(client: Client) -> bool:
-    """False if that is not known, as for a token that is limited to one namespace."""
+    """Return false if the store is not known, as with a token that is limited to one namespace."""
     try:
         info = await client.workflow_service.get_cluster_info(GetClusterInfoRequest(), timeout=TIMEOUT)
     except RPCError:
@@ -180,7 +180,7 @@ async def _check_queries(client: Client) -> list[Check]:
 
 
 def remedy_to_enable(error: RPCError) -> Remedy | None:
-    """Return the remedy if the error says that a feature is off. Its status is that of a missing permission."""
+    """Return the remedy if the error says that a feature is off. Only the text tells that from a missing permission."""
     for beginning, key in FEATURE_FLAGS.items():
         if error.message.startswith(beginning):
             return Remedy.of(f"let an operator set {key} to true in Temporal's dynamic configuration")
@@ -205,7 +205,7 @@ def remedy_to_create(client: Client) -> Remedy:
 
 
 def remedy_to_move(client: Client) -> Remedy:
-    """Return the remedy for a namespace that cannot serve. Removing an attribute could break its other users."""
+    """Return the advice to use a new namespace. Removing an attribute from this namespace could break other users."""
     own = "replace-etcd" if client.namespace != "replace-etcd" else "replace-etcd-2"
     return Remedy.of(
         "let an operator create a namespace for replace-etcd alone",

@@ -1,6 +1,6 @@
-"""Reads the histories that a workflow reset has left behind.
+"""Reads the histories from before a workflow reset, so that the reset does not undo a request to stop.
 
-A reset may leave out the updates and signals after its point, and always leaves out a cancellation.
+A reset may drop the updates and signals after its reset point, and always drops a cancellation.
 """
 
 from collections.abc import Sequence
@@ -24,13 +24,13 @@ async def read_reset(client: Client, workflow_id: str, run_id: str) -> ResetExam
     failed_tasks = [event.workflow_task_failed_event_attributes for event in own]
     resets = [task for task in failed_tasks if task.base_run_id]
     note = "; ".join(f"run {reset.base_run_id} was reset: {reset.failure.message}" for reset in resets)
-    # One run can be reset twice, and only the list has the result of the first reset. That list may lag.
+    # If one run was reset twice, only a listing finds the run that the first reset made. The listing may lag.
     since = own[0].event_time.ToDatetime(UTC) - timedelta(seconds=1)
     query = f"WorkflowId = {literal(workflow_id)} AND StartTime >= '{since.isoformat()}'"
     listed = [run.run_id async for run in client.list_workflows(query)]
     earlier: list[HistoryEvent] = []
-    for other in {*listed, *(reset.base_run_id for reset in resets)} - {run_id}:
-        events = await _events_of(client, workflow_id, other)
+    for other_run_id in {*listed, *(reset.base_run_id for reset in resets)} - {run_id}:
+        events = await _events_of(client, workflow_id, other_run_id)
         if _first_run_of(events) == _first_run_of(own):
             earlier += events
     earlier.sort(key=_time_of)

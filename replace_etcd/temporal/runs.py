@@ -51,16 +51,16 @@ class ReplacementRuns(Protocol):
         """Whether a run is the newest of its workflow id, which a reset changes; None if that is unknown."""
 
     async def unrecorded_end(self, workflow_id: str, run_id: str) -> UnrecordedEnd | None:
-        """The end of a run that did not record it; None if it did, if it is running, or if that is unknown."""
+        """Return the end of a run that did not record its end; None if it did, is running, or that is unknown."""
 
     async def requested_by(self, workflow_id: str, run_id: str) -> str:
         """Who requested a run: the name in its request, else the client's identity; empty if that is unknown."""
 
     async def origin_of(self, workflow_id: str, run_id: str) -> RunOrigin:
-        """Where a run comes from; raises if Temporal does not answer."""
+        """Return the first run IDs of a run's chain and of its parent's; raises if Temporal does not answer."""
 
     async def reset_of(self, workflow_id: str, run_id: str) -> ResetExamined:
-        """What the runs before a reset have received; raises if Temporal does not answer."""
+        """Return the stop and the answers from before a run's reset; raises if Temporal does not answer."""
 
     async def is_being_replaced(self, task_queue: str, user_cluster: str) -> bool:
         """Whether a replacement of the user cluster is running on this task queue; false if that is unknown."""

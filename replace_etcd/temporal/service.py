@@ -86,7 +86,7 @@ async def connect(
 
 
 def _configured() -> ClientConnectConfig:
-    """The SDK reads the config file, and the TLS files that it names, without a size limit."""
+    """Load the configuration after checking the size of its files, which the SDK would read without a limit."""
     if named := os.environ.get("TEMPORAL_CONFIG_FILE"):
         check_size(Path(named))
     profile = ClientConfigProfile.load()
@@ -128,17 +128,17 @@ async def cluster_id(client: Client) -> str:
 
 
 async def prepare_namespace(client: Client) -> list[Check]:
-    """Register the search attributes, and return what Temporal still lacks.
+    """Register the search attributes, and return the checks of Temporal that do not pass.
 
-    Raises `NotReady` only if no worker could advance a run. With any other lack, a run in flight needs its worker.
+    Raises `NotReady` only if no worker could advance a run. Otherwise the worker starts, because open runs need it.
     """
-    of_namespace = await requirements.check_namespace(client)
-    for check in of_namespace:
+    namespace_checks = await requirements.check_namespace(client)
+    for check in namespace_checks:
         if check.verdict is Verdict.REFUSE:
             raise NotReady(f"{check.evidence}; {check.remedy}")
     await register_search_attributes(client)
-    of_features = await requirements.check_features(client)
-    return [check for check in (*of_namespace, *of_features) if check.verdict is not Verdict.OK]
+    feature_checks = await requirements.check_features(client)
+    return [check for check in (*namespace_checks, *feature_checks) if check.verdict is not Verdict.OK]
 
 
 async def register_search_attributes(client: Client) -> None:

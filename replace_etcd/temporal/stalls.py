@@ -50,7 +50,7 @@ async def _why_stalled(client: Client, run: WorkflowExecutionDescription) -> Fai
     has_unstarted_step = any(step.state == scheduled for step in described.pending_activities)
     if has_unstarted_step and not await replacements.waits_have_worker(client, queue):
         return replacements.no_worker(waits_of(queue))
-    # A child that cannot continue becomes the oldest child, because the others end.
+    # Only the oldest child of a fleet is checked: a stalled child becomes the oldest, because the others end.
     oldest = min(described.pending_children, key=lambda child: child.initiated_id, default=None)
     child = await any_id.describe(client, oldest.workflow_id, oldest.run_id or None) if oldest else None
     return await why_stalled(client, child) if child else None

@@ -1,4 +1,4 @@
-"""Finds out from Temporal whether a worker fails to write to the audit. Another process cannot try that write."""
+"""Finds out from Temporal whether a worker fails to write to the audit, which no other process can test."""
 
 from temporalio.client import Client
 

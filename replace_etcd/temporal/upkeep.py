@@ -53,8 +53,8 @@ class Upkeep:
             if not found_id or found_id != known_id:
                 return
             if number % CHECKS_PER_RESTORE == 0:
-                of_attributes = await self._restore_search_attributes()
-                self._report(of_attributes, await self._restore_schedule() if has_schedule else None)
+                attribute_problem = await self._restore_search_attributes()
+                self._report(attribute_problem, await self._restore_schedule() if has_schedule else None)
 
     async def until_prepared(self) -> None:
         """Wait until the namespace exists and has the search attributes. An operator may have to create both."""

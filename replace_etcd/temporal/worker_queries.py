@@ -38,21 +38,21 @@ async def ask_worker(
 ) -> M:
     """Run the workflow that gives this type of result; raises `NoAnswer` if it fails or times out.
 
-    Callers that send the same request with the same `shared_prefix` of its id while the workflow runs share its result,
-    so many readers cost no more than one.
+    With `shared_prefix`, the workflow id is that prefix and a digest of the request. Callers that send the same request
+    at the same time then share one run and its result.
     """
     workflow_type, id_prefix = WORKFLOWS[result]
-    asked = request.model_dump(mode="json", exclude_none=True)
+    payload = request.model_dump(mode="json", exclude_none=True)
     moment = f"{datetime.now(UTC):%Y%m%d-%H%M%S}-{secrets.token_hex(2)}"
-    same = hashlib.sha256(json.dumps(asked, sort_keys=True).encode()).hexdigest()[:16]
-    workflow_id = f"{shared_prefix}{same}" if shared_prefix else f"{id_prefix}{moment}"
+    digest = hashlib.sha256(json.dumps(payload, sort_keys=True).encode()).hexdigest()[:16]
+    workflow_id = f"{shared_prefix}{digest}" if shared_prefix else f"{id_prefix}{moment}"
     try:
         with waiting_for(
             f"the result ({summary})", lambda: current_step(client.get_workflow_handle(workflow_id))
         ):
             answer: M = await client.execute_workflow(
                 workflow_type,
-                asked,
+                payload,
                 id=workflow_id,
                 id_conflict_policy=WorkflowIDConflictPolicy.USE_EXISTING,
                 task_queue=task_queue,
