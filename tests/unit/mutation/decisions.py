@@ -83,6 +83,7 @@ DECISIONS = {
             "[confirm_recovery_plan:",
             "[restore: ",
             "[add_members: the",
+            "[set_password: as usual",
             "during that wait",
         ),
     ),

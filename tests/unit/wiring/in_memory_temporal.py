@@ -6,6 +6,7 @@ Only the public functions of `temporalio.workflow` are replaced. Each step and e
 import asyncio
 import inspect
 import logging
+import sys
 from collections import Counter
 from dataclasses import dataclass
 from datetime import timedelta
@@ -22,6 +23,8 @@ from tests.support.scripted.declared import REPORTING
 from tests.unit.wiring.clock import Stuck, run_skipping_waits
 from tests.unit.wiring.memory_cluster import NOW
 from tests.unit.wiring.transcript import Named, brief, stored_fields
+from workflows.engine.errors import StepFailed
+from workflows.engine.steps import StepRunner
 
 ENDLESS = object()
 """The result of a step that runs until it is cancelled."""
@@ -58,6 +61,8 @@ class Run:
         self.disturbances = {}
         """By the number of a step or the name of a step's first call, what happens while that step runs."""
         self.parent = None
+        self.lacking_markers = set()
+        """The patch markers that the history lacks, because an earlier release has written it."""
         self.lines, self.steps, self.done = [], [], []
         self.record = None
         """The furthest phase in the record, if there is a record."""
@@ -72,9 +77,20 @@ class Run:
         with (
             patch.multiple(workflow, **self._functions()),
             patch.object(workflow.unsafe, "is_replaying", lambda: False),
+            patch.object(StepFailed, "__init__", self._failure_spy(StepFailed.__init__)),
         ):
             run_skipping_waits(self._run(), when_idle=self._check_conditions)
         return self
+
+    def _failure_spy(self, real):
+        """A failure that the workflow raises by itself decides between a rollback and a hold by its kind."""
+
+        def spy(error, name, kind, why):
+            real(error, name, kind, why)
+            if sys._getframe(1).f_globals["__name__"] != StepRunner.__module__:
+                self._note(f"fails {name} with {kind}")
+
+        return spy
 
     def _functions(self):
         ignored = (
@@ -92,7 +108,7 @@ class Run:
             "logger": logging.getLogger(__name__),
             "memo_value": lambda _key, default, **_: default,
             "now": lambda: NOW + timedelta(seconds=asyncio.get_running_loop().time()),
-            "patched": lambda _: True,
+            "patched": lambda marker: marker not in self.lacking_markers,
             "random_seed": lambda: self._seed,
             "start_activity_method": self._start_activity,
             "start_child_workflow": self._start_child,
@@ -327,6 +343,10 @@ def planned(**fields):
 
 def person(*answers):
     return lambda run: run.person.extend(answers)
+
+
+def without_markers(*markers):
+    return lambda run: run.lacking_markers.update(markers)
 
 
 def meanwhile(**by_step):

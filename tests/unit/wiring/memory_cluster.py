@@ -9,7 +9,7 @@ from datetime import UTC, datetime
 import jsonpatch
 
 from replace_etcd.kubernetes.cluster import CLAIM, EVENT, NODE, POD, STATEFUL_SET, Eviction
-from replace_etcd.models.errors import Conflict, Invalid, NotYet
+from replace_etcd.models.errors import ClusterError, Conflict, Invalid, NotYet
 
 NOW = datetime(2026, 7, 1, 12, tzinfo=UTC)
 STAMP = "2026-07-01T12:00:00Z"
@@ -159,6 +159,7 @@ class MemoryCluster:
         manifest = merged(getattr(manifest, "json", manifest), {"metadata": {"namespace": namespace}})
         if dry_run or kind is EVENT:
             return kind.view(manifest)
+        assert bool(namespace) == kind.namespaced
         if self._read(kind, manifest["metadata"]["name"]):
             raise Conflict(409, "AlreadyExists", "the name is taken")
         self._report("create", kind, None, manifest)
@@ -175,6 +176,8 @@ class MemoryCluster:
 
     async def replace(self, kind, manifest):
         before = self._read(kind, manifest["metadata"]["name"])
+        if before is None:
+            raise ClusterError(404, "NotFound", "the object is gone")
         if before.resource_version != manifest["metadata"]["resourceVersion"]:
             raise Conflict(409, "Conflict", "the object has been modified")
         return self._update(kind, before.json, getattr(manifest, "json", manifest))

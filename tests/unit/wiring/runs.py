@@ -3,12 +3,18 @@
 from dataclasses import dataclass
 
 from replace_etcd.models.reset import ResetExamined
-from replace_etcd.models.steps import SnapshotToCopy
-from tests.unit.wiring.in_memory_temporal import Fails, Run
-from tests.unit.wiring.situations.cluster import NAMESPACE, SNAPSHOT
+from tests.unit.wiring.in_memory_temporal import Fails, Run, without_markers
 from workflows.recover_etcd import RecoverEtcd
 
 SWEEPS = {"fails": Fails(), "is aborted": "abort", "loses the record": Fails("LockLost"), "is reset": "reset"}
+
+release_0_7 = without_markers(
+    "a-reset-restarts-the-run",
+    "the-first-task-is-reset",
+    "the-approval-follows-a-reset",
+    "an-approval-covers-effects",
+    "the-copy-yields-to-the-learner",
+)
 
 
 @dataclass(frozen=True)
@@ -53,11 +59,16 @@ def cases(subject, *usual, also=None, sweeps=("fails", "is aborted")):
     ]
 
 
+def reset_during(result):
+    """Return a step's result, after which somebody has reset the workflow."""
+
+    async def reset(run, input):
+        await run.happen("reset")
+        return result(run, input)
+
+    return reset
+
+
 def examine_reset(run, _):
     kind = "recovery" if run.workflow is RecoverEtcd else "replacement"
     return ResetExamined(furthest=run.record, **({kind: run.target} if run.record else {}))
-
-
-TO_COPY = SnapshotToCopy(
-    user_cluster=NAMESPACE, pod="ours", pod_uid="1", containers=[], path_in_pod="/a.db", snapshot=SNAPSHOT
-)

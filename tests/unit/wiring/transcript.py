@@ -15,7 +15,7 @@ from replace_etcd.etcd.etcdctl import MemberStatus
 from replace_etcd.kubernetes.cluster import Kind
 from replace_etcd.kubernetes.objects import Container, Resource
 from replace_etcd.models.failure import Failure
-from replace_etcd.models.plan import Check, Member
+from replace_etcd.models.plan import Check, Member, Verdict
 from replace_etcd.models.record import Record
 from replace_etcd.models.recovery import Candidate, RecoveryMember
 from replace_etcd.models.remedy import Remedy
@@ -70,6 +70,8 @@ def brief(value, known=None, fields=()):  # noqa: PLR0911, PLR0912 - one case fo
             return "a time"
         case Resource():
             return value.name or type(value).__name__
+        case Check() if value.verdict is Verdict.REFUSE:
+            return f"refuse {value.name}: {brief(value.evidence)}"
         case Check():
             return f"{value.verdict.value} {value.name}"
         case Member():

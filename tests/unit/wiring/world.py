@@ -21,8 +21,10 @@ from temporalio.testing import ActivityEnvironment
 
 from replace_etcd.etcd.joining import NewMember
 from replace_etcd.etcd.survivors import Survivors
+from replace_etcd.etcd.template import StatefulSetTemplate
 from replace_etcd.kubernetes.cluster import CONFIG_MAP, POD
 from replace_etcd.kubernetes.objects import Resource
+from replace_etcd.membership.refusals import Refusals
 from replace_etcd.models.errors import ReplacementError
 from replace_etcd.models.record import TAKEN_BY_HAND, Record
 from replace_etcd.models.recovery import RecoveryTarget
@@ -49,6 +51,7 @@ CLASSES = {
     "Survivors": Survivors,
     "MemberVolume": MemberVolume,
     "NewMember": NewMember,
+    "Refusals": Refusals,
     "cluster": MemoryCluster,
 }
 ROUTINE = {
@@ -275,6 +278,9 @@ class World:
                 is_guard = GUARD.fullmatch(name) and inspect.isfunction(value) and not name.startswith("_")
                 if is_guard and prefix + name not in answers:
                     yield owner, name, self._spy(prefix + name, value)
+        if hasattr(module, "fenced"):
+            yield module, "fenced", self._options_spy("fenced", module.fenced)
+        yield StatefulSetTemplate, "edit", self._options_spy("edit", StatefulSetTemplate.edit)
         yield Attempt, "check_before_change", self._fence_spy("fence", Attempt.check_before_change)
         yield Attempt, "settled", self._fence_spy("settled", Attempt.settled)
 
@@ -285,6 +291,18 @@ class World:
             if sys._getframe(1).f_globals["__name__"].startswith("activities."):
                 self._note(line)
             return real(*arguments)
+
+        return spy
+
+    def _options_spy(self, name, real):
+        """A flag such as `defer` or `waits` matters only in a race, so the transcript has the flag itself."""
+
+        def spy(*arguments, **keywords):
+            defaults = inspect.unwrap(real).__kwdefaults__
+            flags = {key: value for key, value in keywords.items() if isinstance(defaults[key], bool)}
+            if unusual := {key: bool(value) for key, value in flags.items() if bool(value) != defaults[key]}:
+                self._note(f"{name}({self._shown((), unusual)})")
+            return real(*arguments, **keywords)
 
         return spy
 

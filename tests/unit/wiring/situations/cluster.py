@@ -10,6 +10,7 @@ from replace_etcd.kubernetes.held_back_pods import Creation
 from replace_etcd.models.errors import NoProgress
 from replace_etcd.models.plan import Member
 from replace_etcd.models.result import EtcdNow, Snapshot
+from replace_etcd.models.steps import SnapshotToCopy
 from tests.support.scripted.script import TARGET
 from tests.unit.wiring.memory_cluster import STAMP, merged, pod_of, revision_of
 from tests.unit.wiring.transcript import Named
@@ -24,6 +25,9 @@ DONE = CommandResult("", "", 0)
 FAILED = CommandResult("", "it went wrong", 1)
 DENIED = CommandResult("", "Error: etcdserver: permission denied", 1)
 SNAPSHOT = Snapshot(host="worker", path="/snapshots/a.db", size=2**20, sha256="0", revision=9)
+TO_COPY = SnapshotToCopy(
+    user_cluster=NAMESPACE, pod="ours", pod_uid="1", containers=[], path_in_pod="/a.db", snapshot=SNAPSHOT
+)
 HEALTHY = EtcdNow(voters=3, healthy=3)
 ONE_DOWN = EtcdNow(voters=3, healthy=2, failed={LAST: "down"})
 ALL_DOWN = EtcdNow(voters=3, healthy=0, failed=dict.fromkeys(PODS, "down"))

@@ -5,6 +5,7 @@ from contextlib import nullcontext
 from replace_etcd.kubernetes.cluster import NODE, POD, CommandResult
 from replace_etcd.kubernetes.objects import Pod
 from replace_etcd.kubernetes.pods.wipe import NOT_FOUND, REFUSALS
+from replace_etcd.models import changed
 from replace_etcd.models.phase import Phase
 from tests.support.scripted.scripted_recovery import KEPT
 from tests.unit.wiring.situations.cluster import (
@@ -16,6 +17,7 @@ from tests.unit.wiring.situations.cluster import (
     ROLLING,
     SURVIVORS,
     UNSTARTED,
+    block,
     held,
     new_pod,
     stateful_set,
@@ -62,7 +64,11 @@ CASES = [
             "the history is kept": [
                 inputs(keeps_history=True),
                 target(data_path="etcd"),
-                answers(parse_listing=Named("listing"), with_data=[KEPT]),
+                answers(
+                    parse_listing=Named("listing"),
+                    with_data=[KEPT, changed(KEPT, path="older")],
+                    reporting=block,
+                ),
             ],
             "somebody's member has no data yet": [
                 members(*SURVIVORS, UNSTARTED),

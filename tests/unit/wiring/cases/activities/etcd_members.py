@@ -2,7 +2,7 @@
 
 from replace_etcd.etcd.etcdctl import Alarm
 from replace_etcd.etcd.removal import SentRemoval
-from replace_etcd.kubernetes.cluster import NODE
+from replace_etcd.kubernetes.cluster import CONFIG_MAP, NODE
 from replace_etcd.models.errors import (
     NotSent,
     NotStarted,
@@ -13,12 +13,14 @@ from replace_etcd.models.errors import (
 )
 from replace_etcd.models.phase import Phase
 from replace_etcd.models.steps import MemberAdded
+from replace_etcd.settings import Settings
 from tests.unit.wiring.situations.cluster import (
     FAILED,
     NEW,
     OLD,
     SNAPSHOT,
     SURVIVORS,
+    TO_COPY,
     new_pod,
     stateful_set,
     template,
@@ -44,6 +46,8 @@ from tests.unit.wiring.world import (
     answers,
     attempt,
     cases,
+    fence,
+    gone,
     inputs,
     members,
     no_record,
@@ -112,10 +116,17 @@ CASES = [
                 record(phase=Phase.REMOVING, furthest=Phase.REMOVING),
                 answers({"Survivors.run_in_any": NotStarted("no exec")}),
             ],
-            "the command gives no answer": [answers({"Survivors.run_in_any": OutcomeUnknown("no answer")})],
+            "the command gives no answer": [
+                answers({"Survivors.run_in_any": OutcomeUnknown("no answer")}, report_progress=None)
+            ],
             "a retaken snapshot is on another worker": [
                 inputs(is_snapshot_retaken=True),
                 answers(absence_on_worker=("", "it may be gone")),
+            ],
+            "a run that is past the removal finds its command": [
+                fence(phase=Phase.REMOVING),
+                record(phase=Phase.REMOVING, furthest=Phase.REMOVING),
+                answers(absence_on_worker=("it is gone", "")),
             ],
         },
         refused={
@@ -129,7 +140,10 @@ CASES = [
             "an earlier removal may be applied": [resumed, record(phase=Phase.HELD, furthest=Phase.REMOVING)],
             "the snapshot is gone": [answers(absence_on_worker=("it is gone", ""))],
             "the snapshot may be gone": [answers(absence_on_worker=("", "it may be gone"))],
-            "the snapshot has left the Pod": [answers(why_not_in_pod="the Pod is gone")],
+            "the snapshot has left the Pod": [
+                inputs(snapshot_in_pod=TO_COPY),
+                answers(why_not_in_pod="the Pod is gone"),
+            ],
             "it has a successor": [attempt(2), rejoined],
             "the image has replaced it": [attempt(2), rejoined, by_image],
             "the image has replaced it after the command": [
@@ -141,6 +155,11 @@ CASES = [
             "the record is gone": [no_record],
             "the record is gone at a retry": [no_record, attempt(2)],
             "the record is gone in a resumed run": [no_record, resumed],
+            "the record goes during the checks of a second command": [
+                attempt(2),
+                record(phase=Phase.REMOVING, furthest=Phase.REMOVING),
+                answers(must_be_wipeable=lambda world, *_: gone(CONFIG_MAP, Settings().record)(world)),
+            ],
         },
     ),
     *cases(

@@ -1,12 +1,13 @@
 """The cases of the steps in `activities/pod_disruption_budget.py`."""
 
 from replace_etcd.kubernetes.cluster import PDB
+from replace_etcd.kubernetes.edits.disruption_budget import INSTEAD_OF, TEMPORARY
 from replace_etcd.models.errors import ClusterError, NotYet
 from replace_etcd.models.phase import Phase
 from replace_etcd.models.plan import Backup
 from tests.support.scripted.script import TARGET
 from tests.unit.wiring.memory_cluster import merged
-from tests.unit.wiring.situations.cluster import LEARNER, SURVIVORS, annotated
+from tests.unit.wiring.situations.cluster import BUDGET, LEARNER, SURVIVORS, annotated
 from tests.unit.wiring.situations.replacement import BACKUP, during, reached, rejoined, seen_long_ago, strict
 from tests.unit.wiring.world import (
     answers,
@@ -110,6 +111,25 @@ CASES = [
             "the namespace is gone": [
                 no_record,
                 answers({"cluster.create": ClusterError(404, "NotFound", "no namespace")}),
+            ],
+            "in a run that nothing has disturbed": [fence(phase=Phase.RESTORING), gone(PDB, TARGET.pdb)],
+            "there was none, and ours is made strict again meanwhile": [
+                inputs(backup=Backup()),
+                record(backup=Backup()),
+                answers(has_our_limit=False),
+            ],
+            "a voter is missing, and only the record has the backup": [
+                fence(phase=Phase.HELD),
+                reached(Phase.REJOINING),
+                members(*SURVIVORS, LEARNER),
+                inputs(backup=Backup()),
+                record(backup=BACKUP),
+                put(
+                    PDB,
+                    TARGET.pdb,
+                    metadata={"annotations": {TEMPORARY: None, INSTEAD_OF: None}},
+                    spec=BUDGET | {"maxUnavailable": None},
+                ),
             ],
         },
     ),

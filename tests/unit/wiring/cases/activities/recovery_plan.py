@@ -2,6 +2,7 @@
 
 from replace_etcd.kubernetes.cluster import STATEFUL_SET
 from replace_etcd.kubernetes.objects import StatefulSet
+from replace_etcd.models import changed
 from replace_etcd.models.etcd_diagnosis import Cure
 from replace_etcd.models.phase import Phase
 from replace_etcd.models.plan import Impact, Judged, Resume
@@ -14,6 +15,7 @@ from tests.unit.wiring.situations.cluster import ETCD, LAST, ONE_DOWN, REPLICA, 
 from tests.unit.wiring.situations.recovery import (
     ADDITION,
     DIAGNOSIS,
+    IMAGE,
     MIB,
     REFUSED,
     REPAIR,
@@ -154,6 +156,18 @@ CASES = [
             "another run has continued that run": [
                 inputs(resume=Resume(step=Phase.SWITCHING, why="")),
                 unfinished_at(Phase.STARTING),
+            ],
+            "an edit beside a rejected password": [
+                target(procedure=Procedure.CHANGE_TEMPLATE, repair=Repair(sentence="mend", edits=[IMAGE])),
+                inputs(unexamined=changed(TARGET, procedure=Procedure.SET_PASSWORD)),
+            ],
+            "a restore with edits": [target(repair=REPAIR)],
+            "no StatefulSet is found": [
+                answers({"RecoveryPlanActivities.plan_from_objects": Judged(None, [REFUSED])})
+            ],
+            "the template has a pending change": [
+                planned(template=Named("template", pending=[7])),
+                answers(is_as_planned=False, CHANGED="it has changed"),
             ],
         },
     ),

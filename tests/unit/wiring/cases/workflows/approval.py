@@ -9,7 +9,7 @@ from replace_etcd.models.steps import ApprovalChecked, NodeTaken
 from replace_etcd.runs.replacement_effects import digest_of_effects
 from tests.support.scripted.script import TARGET
 from tests.unit.wiring.in_memory_temporal import Fails, meanwhile, person, planned, request, results
-from tests.unit.wiring.runs import cases
+from tests.unit.wiring.runs import cases, release_0_7, reset_during
 from tests.unit.wiring.situations.replacement_runs import (
     REFUSES,
     dead,
@@ -40,6 +40,16 @@ def child_of(approved_target=None, **fields):
 
 MORE_EVICTIONS = {"drained": [DrainedPod(namespace="web", name="other", uid="3", evict=True)]}
 approval = request(require_approval=True)
+
+MOVED = {
+    "pod_uid": "uid-moved",
+    "node": "node-4",
+    "node_uid": "4",
+    "node_hostname": "host-4",
+    "node_ready": True,
+    "node_lease": "now",
+    "volume_can_move": False,
+}
 
 CASES = cases(
     "approval",
@@ -155,6 +165,79 @@ CASES = cases(
             child_of(node_down=NodeDown(by="ann"), lost_lease="then"),
             planned(needs_verified_approval=True),
             results(check_approval=InTurn(ApprovalChecked(is_verified=True), ApprovalChecked())),
+        ],
+        "the pod has moved when its node is confirmed to be off": [
+            dead,
+            person("approve", "off"),
+            results(preflight=InTurn(preflight, preflight, plan_with(**MOVED))),
+        ],
+        "the member is another when its node is confirmed to be off": [
+            dead,
+            person("approve", "off"),
+            results(preflight=InTurn(preflight, preflight, plan_with(member_id="b9"))),
+        ],
+        "a survivor has a new pod when the node is confirmed to be off": [
+            dead,
+            person("approve", "off"),
+            results(
+                preflight=InTurn(
+                    preflight,
+                    preflight,
+                    plan_with(survivors=[changed(each, pod_uid="new") for each in TARGET.survivors]),
+                )
+            ),
+        ],
+        "a survivor has a new pod after the approval": [
+            results(
+                preflight=InTurn(
+                    preflight,
+                    plan_with(survivors=[changed(each, pod_uid="new") for each in TARGET.survivors]),
+                )
+            )
+        ],
+        "the plan refuses when the node is confirmed to be off": [
+            dead,
+            person("approve", "off"),
+            results(preflight=InTurn(preflight, preflight, REFUSES)),
+        ],
+        "the plan refuses after a wait": [
+            results(take_node=NodeTaken(waited=True), preflight=InTurn(preflight, preflight, REFUSES))
+        ],
+        "the plan has another node after the removal of another member": [
+            target(follows_earlier_removal=True),
+            meanwhile(cordon_node=Fails()),
+            person("approve", "retry"),
+            results(preflight=InTurn(preflight, preflight, plan_with(node="node-4"))),
+        ],
+        "a member fails after the removal": [
+            meanwhile(add_member=Fails()),
+            person("approve", "retry"),
+            results(
+                preflight=InTurn(
+                    preflight, preflight, plan_with(member_id="b9", follows_earlier_removal=True)
+                )
+            ),
+        ],
+        "a reset comes before the question": [meanwhile(preflight="reset")],
+        "a reset comes during the question": [person("reset", "approve")],
+        "a reset comes before the record": [
+            results(preflight=InTurn(preflight, reset_during(preflight), preflight))
+        ],
+        "a parent has it, and the worker asks as well": [child_of()],
+        "release 0.7.0 finds the same plan after a wait": [
+            release_0_7,
+            results(take_node=NodeTaken(waited=True)),
+        ],
+        "release 0.7.0 finds another member": [
+            release_0_7,
+            results(preflight=InTurn(preflight, plan_with(member_id="b9"))),
+        ],
+        "release 0.7.0 finds another member after a wait": [
+            release_0_7,
+            results(
+                take_node=NodeTaken(waited=True),
+                preflight=InTurn(preflight, preflight, plan_with(member_id="b9")),
+            ),
         ],
     },
 )

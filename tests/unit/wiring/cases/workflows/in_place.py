@@ -5,8 +5,8 @@ import asyncio
 from replace_etcd.models.phase import Phase
 from replace_etcd.models.steps import Deletion, SnapshotTaken
 from tests.unit.wiring.in_memory_temporal import Fails, meanwhile, results
-from tests.unit.wiring.runs import SWEEPS, TO_COPY, cases
-from tests.unit.wiring.situations.cluster import SNAPSHOT
+from tests.unit.wiring.runs import SWEEPS, cases
+from tests.unit.wiring.situations.cluster import SNAPSHOT, TO_COPY
 from tests.unit.wiring.situations.replacement import OTHER
 from tests.unit.wiring.situations.replacement_runs import RESUMED, in_place, replacement, resumes
 from tests.unit.wiring.world import target

@@ -1,6 +1,7 @@
 """The cases of the recovery that sets root's password."""
 
 from replace_etcd.models.recovery import PasswordChange, Procedure
+from replace_etcd.models.recovery_steps import PlanConfirmed
 from tests.unit.wiring.in_memory_temporal import Fails, meanwhile, person, results
 from tests.unit.wiring.runs import cases
 from tests.unit.wiring.situations.cluster import FIRST, LAST, PODS
@@ -37,5 +38,6 @@ CASES = cases(
         ],
         "a check refuses by now": [results(examine_password=InTurn(updated(), updated([REFUSED])))],
         "the verification fails": [meanwhile(verify_password=Fails())],
+        "the approval no longer applies": [results(confirm_recovery_plan=PlanConfirmed(refusals=[REFUSED]))],
     },
 )

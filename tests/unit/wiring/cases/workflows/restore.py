@@ -12,9 +12,10 @@ from replace_etcd.models.recovery_steps import (
     Verified,
 )
 from replace_etcd.models.repair import Repair
+from replace_etcd.models.reset import ResetExamined
 from tests.unit.wiring.in_memory_temporal import Fails, meanwhile, person, planned, request, results
-from tests.unit.wiring.runs import SWEEPS, TO_COPY, cases
-from tests.unit.wiring.situations.cluster import FIRST, LAST
+from tests.unit.wiring.runs import SWEEPS, cases, release_0_7
+from tests.unit.wiring.situations.cluster import FIRST, LAST, TO_COPY
 from tests.unit.wiring.situations.recovery import HELD_BACK, IMAGE, OPTION, PROBE, REFUSED, member_is
 from tests.unit.wiring.situations.recovery_runs import LOST, continues, lost_node, recovery, updated
 from tests.unit.wiring.world import InTurn, both, target
@@ -129,6 +130,26 @@ CASES = [
             ],
             "the verification is denied": [
                 results(verify_recovery=Verified.of("no write was tried", members=[]))
+            ],
+            "the plan has no diagnosis": [planned(diagnosis=None)],
+            "a reset comes during the question": [person("reset", "approve")],
+            "a reset comes after the switch": [meanwhile(start_members="reset")],
+            "release 0.7.0 is reset before the switch": [release_0_7, meanwhile(stop_clients="reset")],
+            "release 0.7.0 is reset to before a switch": [
+                release_0_7,
+                meanwhile(stop_clients="reset"),
+                results(examine_reset=ResetExamined(furthest=Phase.SWITCHING)),
+            ],
+            "release 0.7.0 is reset during the switch": [release_0_7, meanwhile(switch_data="reset")],
+            "release 0.7.0 is reset after its end": [
+                release_0_7,
+                meanwhile(switch_data="reset"),
+                results(examine_reset=ResetExamined()),
+            ],
+            "release 0.7.0 is reset after its end, to the start of the members": [
+                release_0_7,
+                meanwhile(start_members="reset"),
+                results(examine_reset=ResetExamined()),
             ],
         },
     ),
