@@ -25,7 +25,7 @@ UNKNOWN = "NAME"
 def tracked_by(found: Resource) -> str:
     """Return the Application that has applied an object, as `name` or `namespace/name`; empty if none has.
 
-    Before 3.0, Argo CD marks an object only with a label that Helm charts set, too.
+    Before 3.0, Argo CD marks an object only with a label that Helm charts set too, so the field manager is checked.
     """
     marks = found.labels | found.annotations
     name = marks.get("argocd.argoproj.io/tracking-id") or marks.get("argocd.argoproj.io/instance", "")
@@ -43,7 +43,7 @@ def applies(application: ArgoApplication, kind: Kind[Resource], found: Resource)
 
 
 def state_of(found: ArgoApplication) -> Application:
-    """Even without `selfHeal`, an automated Application applies everything after any commit."""
+    """Read an Application's sync state. Any automated sync counts: even without `selfHeal`, a commit triggers it."""
     automated = found.automated_sync
     is_automated = automated is not None and automated.get("enabled") is not False
     return Application(

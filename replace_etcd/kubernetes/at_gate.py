@@ -6,5 +6,5 @@ GATE_VARIABLE = "REPLACE_ETCD_NEW_MEMBER"
 
 
 def is_at_gate(status: ContainerStatus) -> bool:
-    """Whether the kubelet says "missing value for" the gate's variable."""
+    """Whether the container waits with the kubelet's error "missing value for" the gate's variable."""
     return GATE_VARIABLE in status.waiting.message

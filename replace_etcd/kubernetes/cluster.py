@@ -134,7 +134,7 @@ class AdminCluster(Protocol):
     """The operations that the activities perform on the admin cluster.
 
     They raise `ClusterError` or a subclass if the API server rejects a request, and `Unreachable` if it does not
-    respond. A read is repeated a few times after a server error or a broken connection, and ends only after a silence.
+    respond. A read is repeated a few times after a server error or a broken connection; only a silence times it out.
     """
 
     async def get(self, kind: Kind[R], name: str, namespace: str | None = None) -> R | None:

@@ -21,7 +21,7 @@ async def identify(cluster: AdminCluster, admin_cluster: str = "") -> ClusterIde
 
 
 async def identify_for_plan(cluster: AdminCluster, admin_cluster: str) -> ClusterIdentity:
-    """Return the cluster's name and address; the UID only for an unnamed Pod, whose address many clusters share."""
+    """Return the cluster's name and address. Add the UID if it has no name: many clusters share an in-Pod address."""
     named = name_of(cluster, admin_cluster)
     if named.server and not named.name:
         with suppress(ReplacementError):  # the checks report an API server that does not answer

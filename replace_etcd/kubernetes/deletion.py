@@ -1,4 +1,4 @@
-"""Recognises that somebody deletes an etcd: its namespace, or its StatefulSet together with the pods.
+"""Detects that an etcd is being deleted: its namespace, or its StatefulSet together with the pods.
 
 `kubectl delete statefulset --cascade=orphan` is no such deletion. It is the usual way to change an immutable field, and
 the members keep running until the next StatefulSet adopts them.
@@ -33,7 +33,7 @@ def pods_named_after(stateful_set: str, pods: list[Pod]) -> list[Pod]:
 
 
 def _are_deleted(pods: list[Pod], successor: StatefulSet | None) -> bool:
-    """Whether the pods went with their StatefulSet. A stopped pod then keeps the reference to its former owner."""
+    """Whether the pods are deleted with their StatefulSet. Unlike orphaned pods, they still name it as owner."""
     if successor is None:
         return all(_owners_of(pod) or pod.is_terminating for pod in pods)
     return any(_owners_of(pod) - {successor.uid} for pod in filter(has_finalizer, pods))
@@ -44,9 +44,9 @@ def _owners_of(pod: Pod) -> set[str]:
 
 
 async def _is_terminating(tools: Toolbox, namespace: str) -> bool:
-    """Read the namespace. Without that permission try a dry run, since a terminating namespace admits no new object.
+    """Whether the namespace is terminating. If it may not be read, a dry run shows that: it admits no new object.
 
-    "Not found" proves nothing: a proxy may hide the namespace, and one that is gone has no StatefulSet either.
+    "Not found" gives False: a proxy may hide the namespace, and a deleted namespace also lacks the StatefulSet.
     """
     try:
         found = await tools.cluster.get(NAMESPACE, namespace)

@@ -1,8 +1,8 @@
-"""Says how to pause a Kustomization or a HelmRelease of Flux, and how to wait until the pause is in effect. No I/O.
+"""Builds the commands that pause a Flux Kustomization or HelmRelease, and wait until the pause is in effect. No I/O.
 
 A controller reads `spec.suspend` only when a reconcile begins, so a running upgrade goes on, and so does its rollback.
-The condition `Reconciling` does not show the end: after a failure, it stays true while the object is suspended. But
-the reconciles of one object never overlap, and a suspended reconcile still acknowledges a request for a reconcile.
+The condition `Reconciling` does not show the end: after a failure, it stays true while the object is suspended. So the
+commands request another reconcile and wait for its acknowledgement: the reconciles of one object never overlap.
 """
 
 KUSTOMIZATION = "kustomizations.kustomize.toolkit.fluxcd.io"
@@ -10,7 +10,7 @@ HELM_RELEASE = "helmreleases.helm.toolkit.fluxcd.io"
 REQUEST = "reconcile.fluxcd.io/requestedAt"
 ACKNOWLEDGED = "'{{.status.lastHandledReconcileAt}}'"
 MANAGER = "flux-client-side-apply"
-"""A parent Kustomization would remove an annotation of kubectl's own field manager."""
+"""The field manager for the request, because a parent Kustomization removes annotations of kubectl's own manager."""
 
 
 def how_to_pause(kind: str, resource: str) -> str:

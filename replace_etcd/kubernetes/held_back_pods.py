@@ -62,7 +62,7 @@ async def create_held_back_pods(
     revisions: Mapping[str, str],
     overlooked: Collection[str] = (),
 ) -> Creation:
-    """Create those of the pods `among` that are held back. Idempotent: a name exists only once.
+    """Create each pod named in `among` that is held back. Idempotent: a name exists only once.
 
     `revisions` has the revision that each pod ran, so that a changed template reaches no member while another member
     is down. A pod without an entry gets the revision that the controller would choose.
@@ -113,7 +113,7 @@ async def next_pod(tools: Toolbox, stateful_set: StatefulSet, name: str, revisio
 
 
 async def must_have_claims(tools: Toolbox, pod: Pod) -> None:
-    """Raise `PreconditionFailed` unless the pod's claims last. None is created: a voter must not start without data."""
+    """Raise `PreconditionFailed` if a claim is missing or terminating. None is created: a voter needs its data."""
     for name in pod.claim_names:
         claim = await tools.cluster.get(CLAIM, name, pod.namespace)
         if claim is None:
@@ -128,7 +128,7 @@ def _needs_successor(pod: Pod) -> bool:
 
 
 def _revision_by_controller(stateful_set: StatefulSet, name: str) -> str:
-    """`newVersionedStatefulSetPod` in kubernetes/pkg/controller/statefulset."""
+    """Return the revision that the controller would choose, as its `newVersionedStatefulSetPod` does."""
     strategy = stateful_set.update_strategy
     if strategy.has_rolling_update:
         is_current = is_below_partition(name, stateful_set, strategy)
@@ -150,7 +150,7 @@ async def _pod_of_revision(tools: Toolbox, stateful_set: StatefulSet, name: str,
 
 
 def _with_scc_of_members(pod: Pod, stateful_set: StatefulSet, pods: Mapping[str, Pod]) -> Pod:
-    """OpenShift also tries the security context constraints of a pod's creator, which may give it another user."""
+    """Require the members' OpenShift SCC. OpenShift would also try the creator's SCCs, which may set another user."""
     members = [pods[name] for name in stateful_set.pod_names if name in pods]
     admitted = next(filter(None, (member.annotations.get(ADMITTED_SCC) for member in members)), None)
     if admitted is None:
@@ -159,7 +159,7 @@ def _with_scc_of_members(pod: Pod, stateful_set: StatefulSet, pods: Mapping[str,
 
 
 async def _create(tools: Toolbox, permit: ChangePermit, pod: Pod, *, ended: Pod | None) -> bool:
-    """Create the pod in place of one that has `ended`; False if the name is taken, as by the controller."""
+    """Delete the `ended` pod, if any, and create the pod; False if the name is taken, such as by the controller."""
     if ended:
         with suppress(Conflict):  # the name belongs to another pod by now
             await guarded_delete(tools, permit, POD, ended)

@@ -1,7 +1,7 @@
 """Reads the pods and nodes that matter to one etcd, so that its cost does not grow with the cluster.
 
-Kubernetes cannot select the pods that mount a claim. So a small namespace is read completely. Of a large one, the pods
-on the member's node are read, and those on other nodes only if they could mount the member's volume.
+Kubernetes cannot select the pods that mount a claim. So a small namespace is read completely. In a large namespace, the
+pods on the member's node are read, and those on other nodes only if they could mount the member's volume.
 """
 
 from collections.abc import Collection, Iterable
@@ -21,11 +21,11 @@ from replace_etcd.models.errors import Forbidden
 from replace_etcd.runtime.gather import gather
 
 FEW = 20
-"""So many objects are cheap to read, by their names or as the first page of a list."""
+"""A number of objects that is cheap to read, by their names or as the first page of a list."""
 OF_STATEFUL_SETS = "statefulset.kubernetes.io/pod-name"
 """Selects the pods of all StatefulSets, also a pod that has outlived its StatefulSet."""
 ON_ONE_NODE = ("ext3", "ext4", "xfs", "btrfs")
-"""Only one node mounts such a file system. A network file system ignores the access mode `ReadWriteOnce`."""
+"""The file systems that only one node can mount. A network file system ignores the access mode `ReadWriteOnce`."""
 _SYNTAX = {"In": "{} in ({})", "NotIn": "{} notin ({})", "Exists": "{}", "DoesNotExist": "!{}"}
 
 
@@ -36,7 +36,7 @@ def selector_text(selector: LabelSelector) -> str:
 
 
 def _as_text(rules: Iterable[Requirement]) -> list[str]:
-    """A comparison of numbers is left out, so the request may select more than the rules."""
+    """Format the rules for a request. `Gt` and `Lt` have no such syntax, so the request may select more."""
     known = [rule for rule in rules if rule.operator in _SYNTAX]
     return [_SYNTAX[rule.operator].format(rule.key, ",".join(rule.operands)) for rule in known]
 
@@ -81,13 +81,13 @@ async def pods_around(
     selectors: Collection[str] = (),
     everywhere: bool = False,
 ) -> list[Pod]:
-    """Return pods of the namespace, among them all that matter.
+    """Return at least the pods of the namespace that matter to one member.
 
     Those are the pods on the node, the pods with these `names` or label `selectors`, and the scheduled pods that can
     use one of the `claims`, with the first few that wait for a node. With `everywhere`, or without a node, they include
     every scheduled pod.
     """
-    # In this order, a pod that is scheduled between the requests is in the last list.
+    # The first list shows whether the namespace is large. A pod that is scheduled meanwhile is in the last list.
     if node:
         first = await cluster.find(POD, namespace, fields=f"spec.nodeName!={node}", at_most=FEW)
     else:
@@ -126,7 +126,7 @@ async def nodes_around(
 ) -> list[Node]:
     """Return the named nodes that exist, and for each volume a Ready node that can use it, if there is such a node.
 
-    For a volume without a named node, two of its nodes are returned if it has several.
+    If no named node can use a volume, at least two of the volume's nodes are added, if it has several.
     """
     wanted = sorted(set(names) - {""})
     if len(wanted) > FEW:
@@ -168,7 +168,7 @@ async def nodes_to_place(
         found = await nodes_around(cluster, names, volumes)
         if keys := sorted({rule.topology_key for rule in pod.hard_spread_constraints}):
             return merged(found, await cluster.find(NODE, labels=",".join(keys)))
-        return found or await cluster.find(NODE, at_most=1)  # only a request shows the permission
+        return found or await cluster.find(NODE, at_most=1)  # a request, to learn whether nodes may be read
     except Forbidden:
         return None
 

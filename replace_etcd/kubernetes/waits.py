@@ -17,7 +17,7 @@ async def wait_for(
     *,
     after: R | None = None,
 ) -> R | None:
-    """`AdminCluster.wait_for` for the kind, name and namespace in `place`. `until` completes "waiting until"."""
+    """Wait as `AdminCluster.wait_for` does, and report "waiting until `until`". `place` is kind, name and namespace."""
     why = ""
 
     def is_met(found: R | None) -> bool:

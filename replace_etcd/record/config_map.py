@@ -1,4 +1,4 @@
-"""The record as a ConfigMap, with its instructions for a person."""
+"""Builds the ConfigMap that stores the record and its manual instructions."""
 
 from typing import Any
 

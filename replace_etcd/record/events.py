@@ -31,7 +31,7 @@ _sending: set[asyncio.Task[None]] = set()
 def deserves_event(before: Record, now: Record) -> bool:
     """Whether a change of the record deserves an Event: a new phase, or a new reason for a hold.
 
-    Entering and leaving `WAITING_FOR_NODE` does not, because the node is usually free. The step that finds the node
+    Entering and leaving `WAITING_FOR_NODE` gets no Event, because the node is usually free. A step that finds the node
     locked sends that Event itself.
     """
     if now.phase is Phase.HELD:  # the reason of a hold is written after its phase
@@ -47,8 +47,8 @@ def send_event(tools: Toolbox, record: Record, ended: Outcome | None = None) -> 
         return
     stage = ended or record.phase
     action = record.action or ""
-    of_procedure = WITHOUT_RESTORE.get(record.recovery.procedure) if record.recovery else None
-    meaning = (of_procedure or phases_of(action, record.phase)).meanings.get(stage)
+    procedure_phases = WITHOUT_RESTORE.get(record.recovery.procedure) if record.recovery else None
+    meaning = (procedure_phases or phases_of(action, record.phase)).meanings.get(stage)
     doing = (meaning and meaning.doing) or stage.value
     text = (f"ended: {event_in_words(ended, action)}" if ended else doing).format(
         replica=record.replica,

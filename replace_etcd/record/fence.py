@@ -174,7 +174,8 @@ class Attempt:
         config_map, record = self._cached_record() or await self._read_or_create()
         await self._must_not_be_stale(record)
         has_ended = self._input.fence.has_seen_the_end_of(record.run_id, record.generation)
-        if not has_ended and record.attempt != self.token:  # own token: only the write's response was lost
+        # If the record has this attempt's token, the attempt's own write has succeeded and only its response was lost.
+        if not has_ended and record.attempt != self.token:
             await wait_for_lease_end(record)
         return config_map, record
 
@@ -309,9 +310,9 @@ class Attempt:
     async def _read_or_create(self) -> tuple[ConfigMap, Record]:
         """Read the record, and re-create it if somebody deleted it.
 
-        A missing record raises `RecordGone` instead in two cases. In a phase before the removal, the step fails and the
-        run rolls back. A deferred attempt has read the cluster already, and only the record could prove that no later
-        step has changed the cluster since; so the next attempt re-creates the record.
+        In two cases a missing record raises `RecordGone` instead. Before the removal, the step is to fail, so that the
+        run rolls back. And a deferred attempt has read the cluster already, and without the record it cannot know that
+        no later step has changed the cluster since; so the next attempt re-creates the record.
         """
         try:
             return await self.read()

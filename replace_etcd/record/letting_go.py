@@ -27,7 +27,7 @@ class DeletedEtcd:
     why: str
     stopped: list[str]
     target: ReplacementTarget | None
-    """From the record of a replacement in place, if that record exists."""
+    """The target of a replacement in place of this etcd, if its record exists."""
 
 
 async def find_deleted(tools: Toolbox, namespace: str) -> list[DeletedEtcd]:

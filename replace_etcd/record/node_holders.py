@@ -1,4 +1,4 @@
-"""Finds out what has become of a node's holders, and releases the node from those that are provably gone.
+"""Examines the runs that hold a node, and releases the node from each run that is provably gone.
 
 A *holder* is a replacement with annotations on the node: for the node's lock, or for its share of the cordon or of the
 out-of-service taint. Nothing in Kubernetes removes them if the run is terminated, or if its namespace is deleted
@@ -86,7 +86,7 @@ def holder_names(node: Node) -> list[str]:
 
 
 async def read_record(tools: Toolbox, user_cluster: str, name: str = "") -> Record | None:
-    """Read a user cluster's record, by default that of the tools, without taking it; None if there is none."""
+    """Read the record `name`, by default `tools.settings.record`, without taking it; None if there is none."""
     config_map = await tools.cluster.get(CONFIG_MAP, name or tools.settings.record, user_cluster)
     return Record.from_data(config_map.data) if config_map else None
 
@@ -145,13 +145,13 @@ async def _state_of(tools: Toolbox, node: Node, user_cluster: str) -> tuple[Hold
 async def _state_by_annotation(
     tools: Toolbox, node: Node, user_cluster: str, *, has_cordon: bool
 ) -> tuple[HolderState, str]:
-    """A missing record alone proves nothing: a run that has removed its member writes the record again."""
+    """Ask Temporal about the run that the node names. A run may outlive its record, and write the record again."""
     annotation = node.annotations.get(cordon.RUN_PREFIX + user_cluster)
     if annotation is None:
         return HolderState.UNKNOWN, "it has no record, and the node does not name its run"
     run = LockingRun.model_validate_json(annotation)
-    if is_open := _unless_closed(await tools.runs.state_of(run.as_record()), run.workflow_id):
-        return is_open
+    if open_state := _unless_closed(await tools.runs.state_of(run.as_record()), run.workflow_id):
+        return open_state
     why = f"{run.workflow_id} has ended, and its record was deleted"
     pods = await unscheduled_pods(tools.cluster, user_cluster) if has_cordon else []
     if waiting := [pod.name for pod in pods if not pod.node_name]:
@@ -164,8 +164,8 @@ async def _state_by_record(tools: Toolbox, stored: ConfigMap, *, has_cordon: boo
     if record.taken_by_hand:
         return HolderState.ACTIVE, f"{record.taken_by_hand} continues {record.workflow_id} by hand"
     chain = Chain.CLOSED if record.outcome else await tools.runs.state_of(record)
-    if is_open := _unless_closed(chain, f"{record.workflow_id} (phase {record.phase.value})"):
-        return is_open
+    if open_state := _unless_closed(chain, f"{record.workflow_id} (phase {record.phase.value})"):
+        return open_state
     why = f"{record.workflow_id} has ended in phase {record.phase.value}"
     if _is_leased(stored, record, now_of(tools.cluster)):  # its last attempt may still send a change
         return HolderState.INTERRUPTED, why
@@ -177,7 +177,7 @@ async def _state_by_record(tools: Toolbox, stored: ConfigMap, *, has_cordon: boo
 
 
 def _is_leased(stored: ConfigMap, record: Record, now: datetime) -> bool:
-    """The lease counts from the API server's own time of the last write, which has whole seconds."""
+    """Whether the lease still lasts, counted from the API server's time of the last write, rounded up to seconds."""
     times = [write.written_at for write in stored.managed_fields if write.written_at]
     written = max(times) + timedelta(seconds=1) if times else record.updated_at
     return bool(record.lease) and now < written + record.lease

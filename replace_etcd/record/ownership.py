@@ -30,7 +30,7 @@ def must_not_be_taken_by_hand(record: Record) -> None:
 async def wait_for_lease_end(record: Record) -> None:
     """Sleep for the whole lease of a record that was read before, so that its holder can no longer change anything.
 
-    The lease began before the record was read. How long before is not known without comparing two machines' clocks.
+    The lease began before the record was read. To subtract the elapsed part, two machines' clocks would have to agree.
     """
     end = time.monotonic() + min(record.lease, LONGEST_LEASE).total_seconds()
     while (left := end - time.monotonic()) > 0:

@@ -39,7 +39,7 @@ async def pods_of_this_run(tools: Toolbox, target: ReplacementTarget, pods: list
 
 
 class RunbookTraces:
-    """The edit of the StatefulSet, the flag in its pods, the utility Pod and the cordon."""
+    """The runbook's changes: the edit of the StatefulSet, the flag in its pods, the utility Pod and the cordon."""
 
     async def is_undone(self, tools: Toolbox, target: ReplacementTarget) -> bool:
         """Whether our edit is gone. It lasts from before the removal until the new member is a voter."""
@@ -53,8 +53,8 @@ class RunbookTraces:
         flag = flag_of(stateful_set, target)
         if flag != target.flag.original:
             problems.append(f"the flag of the template is {flag!r}")
-        # A pod keeps `existing` where a restart could cost its data, or would give it somebody else's template.
-        # A pod that was not restarted beside a failed survivor is labelled with the template's revision.
+        # A pod may keep `existing` if a restart could cost its data, or would give it somebody else's template. So may
+        # a pod with the template's revision as its label: it was not restarted because a survivor had failed.
         is_planned = template_digest(stateful_set, target.flag) == target.template_digest
         is_restarted = target.data_volume.follows_replica and is_planned
         outdated = [
@@ -74,10 +74,10 @@ class RunbookTraces:
 
 
 class InPlaceTraces:
-    """The finalizer on the failed pod, the utility Pod and the learner Pod."""
+    """The changes of a replacement in place: the finalizer on the failed pod, the utility Pod and the learner Pod."""
 
     async def is_undone(self, tools: Toolbox, target: ReplacementTarget) -> bool:
-        """Whether the failed pod has lost our finalizer. A pod that leaves its volume never gets that finalizer."""
+        """Whether the failed pod has lost our finalizer. False if it gets a new volume: it never had the finalizer."""
         if target.volume_to_leave:
             return False
         return not has_finalizer(await tools.cluster.get(POD, target.replica, target.user_cluster))

@@ -1,6 +1,6 @@
 """Says how far an unfinished recovery has come, and how to continue it: for the survey, the preflight and the janitor.
 
-Its etcd may look merely scaled to 0. Scaled up with only some volumes switched, it would run as two clusters.
+The etcd may look merely scaled to 0. But if it is scaled up with only some volumes switched, it runs as two clusters.
 """
 
 from dataclasses import dataclass
@@ -55,8 +55,8 @@ async def unfinished_recovery(tools: Toolbox, stateful_set: StatefulSet) -> Unfi
         run = f"{record.interrupted_workflow_id or record.workflow_id}{holder}"
         when = f"{record.updated_at:%Y-%m-%d %H:%M:%S} UTC"
         how_far = f"{run} has reached the phase {record.furthest.value}, and last wrote its record at {when}"
-        own = WITHOUT_RESTORE.get(record.recovery.procedure)
-        state = own.meanings[record.furthest].unfinished if own else STATES[record.furthest]
+        phases = WITHOUT_RESTORE.get(record.recovery.procedure)
+        state = phases.meanings[record.furthest].unfinished if phases else STATES[record.furthest]
         evidence = f"a recovery holds {namespace}/{name}: {how_far}; {state}"
         return UnfinishedRecovery(evidence, how_to_continue(namespace, name, record))
     if not is_stopped_by_recovery(stateful_set):
@@ -69,7 +69,7 @@ async def unfinished_recovery(tools: Toolbox, stateful_set: StatefulSet) -> Unfi
 
 
 def how_to_continue(namespace: str, name: str, record: Record | None) -> Remedy:
-    """Return the command that finishes the switch; before the switch, it rolls back and plans again."""
+    """Return the remedy: start the recovery again, which finishes a begun switch or else rolls back and replans."""
     is_undo = record is not None and record.action is Action.UNDO
     command = ours("recover", user_cluster=namespace, stateful_set=name, undo=is_undo)
     has_ended = record is None or record.outcome is not None

@@ -17,7 +17,7 @@ from replace_etcd.steps.toolbox import Toolbox
 
 
 async def readable_record(tools: Toolbox, namespace: str) -> Record | None:
-    """Return the record of a replacement; None also if it cannot be read, which a plan reports."""
+    """Return the record of a replacement; None if it is missing or unreadable. A plan reports an unreadable record."""
     with suppress(Forbidden, KeyError, ValueError):
         name = tools.settings.record.removesuffix(RECORD_SUFFIX)
         found = await tools.cluster.get(CONFIG_MAP, name, namespace)
@@ -26,7 +26,7 @@ async def readable_record(tools: Toolbox, namespace: str) -> Record | None:
 
 
 async def with_unfinished_replacement(tools: Toolbox, observed: Observation) -> Observation:
-    """Return the observation with the record of a replacement of one of its replicas."""
+    """Add to the observation the record of a replacement of one of its replicas, and whether etcd is being deleted."""
     record = await readable_record(tools, observed.namespace)
     if record and record.replica in observed.stateful_set.pod_names:
         observed = replace(observed, unfinished_replacement=record)
@@ -43,8 +43,8 @@ async def bring_back_survivors(
 ) -> Creation:
     """Create the survivors' pods that the StatefulSet holds back during a replacement in place.
 
-    That needs no fence: the StatefulSet wants these pods, whichever attempt creates them. `revisions` are newer than
-    those of the target.
+    That needs no fence: the StatefulSet wants these pods, whichever attempt creates them. `revisions` override the
+    pods' revisions in the target.
     """
     if not target.procedure.keeps_pod_stopped:
         return Creation()

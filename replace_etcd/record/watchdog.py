@@ -45,9 +45,8 @@ MISSING_A_VOTER = tuple(phase for phase in PAST_THE_REMOVAL if phase not in REJO
 WATCH_SECONDS = 300.0
 RETRY_SECONDS = 0.5
 BUDGET_SECONDS = 1.0
-NEIGHBOURS_SECONDS = (
-    5.0  # Services and ConfigMaps are polled, so the worker needs no permission to watch them
-)
+# Services and ConfigMaps are polled, so the worker needs no permission to watch them.
+NEIGHBOURS_SECONDS = 5.0
 
 
 @asynccontextmanager
@@ -113,12 +112,12 @@ async def delete_pod_without_existing(tools: Toolbox, attempt: Attempt, target: 
 
 
 def _has_not_failed(watchdog: asyncio.Task[None]) -> bool:
-    """Whether the watchdog is still running, was cancelled, or has lost the record to another attempt."""
+    """Whether the watchdog still runs, was cancelled, or has ended without an error, as it does after `LockLost`."""
     return not watchdog.done() or watchdog.cancelled() or watchdog.exception() is None
 
 
 async def _watch(tools: Toolbox, attempt: Attempt, target: ReplacementTarget, flag: bool) -> None:
-    """Watch the StatefulSet, the Service and the ConfigMap copy concurrently. When one watchdog ends, all end."""
+    """Run a watchdog each for the StatefulSet, the budget, the Service and the ConfigMap copy, until one ends."""
     if not target.procedure.uses_template:
         return
     restoring = partial(_restoring_patch, target=target, flag=flag)
@@ -155,7 +154,7 @@ async def _watch(tools: Toolbox, attempt: Attempt, target: ReplacementTarget, fl
 async def _restore_periodically(
     error_prefix: str, restore: Callable[[], Awaitable[None]], seconds: float | None = None
 ) -> None:
-    """Call `restore` periodically, to restore a Service or ConfigMap that the new member needs.
+    """Call `restore` periodically, to restore the budget, or a Service or ConfigMap that the new member needs.
 
     An operator may revert the Service later than the StatefulSet. A failure is reported with the prefix `error_prefix`,
     and does not end the other watchdogs.

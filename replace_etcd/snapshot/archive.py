@@ -1,4 +1,4 @@
-"""Unpacks a snapshot as backup tools write it: gzip or zstd, a tar archive, or both. The name does not matter."""
+"""Unpacks a snapshot in gzip or zstd, a tar archive, or both. The format is detected from the content, not the name."""
 
 import asyncio
 import gzip
@@ -32,7 +32,7 @@ _NOT_READ = {b"PK\x03\x04": "zip", b"\xfd7zXZ": "xz", b"BZh": "bzip2"}
 
 @asynccontextmanager
 async def unpacked(path: Path, settings: Settings) -> AsyncIterator[Path]:
-    """Yield the file itself, or a temporary file with its snapshot; `SnapshotDamaged` with the reason."""
+    """Yield the path of the plain snapshot, a temporary file if it was packed; `SnapshotDamaged` if unpacking fails."""
     if not await asyncio.to_thread(_is_packed, path):
         yield path
         return
@@ -76,7 +76,7 @@ def _peek(source: IO[bytes]) -> bytes:
 
 
 def _copy_from_archive(archive: tarfile.TarFile, target: IO[bytes]) -> None:
-    """No name in the archive is used as a path."""
+    """Copy the archive's only snapshot to `target`. No name in the archive is used as a path."""
     names = list[str]()
     for member in archive:
         _must_fit(member.offset_data + member.size)

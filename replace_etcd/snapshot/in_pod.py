@@ -40,10 +40,10 @@ from replace_etcd.steps.toolbox import Toolbox
 PREPARE_SECONDS = 30
 PROBE_SECONDS = 3
 SILENCE_SECONDS = 65.0
-"""For a command that reads a file. A shorter limit would end it during a stall that its connection survives."""
+"""The longest silence of a command that reads a file. A shorter limit would end it during a harmless stall."""
 NOT_THE_POD = 21
-# $1 directory of the files, $2 uid of the Pod. A .pid file has the pid of an attempt's command. Pids are reused, so the
-# command line must also contain the attempt's token.
+# Kills earlier attempts, removes their files, and prints `df`. $1 the directory, $2 the Pod's uid. TOKEN.pid has the
+# pid of an attempt's command. Pids are reused, so the command line must also contain the token.
 PREPARE = r"""
 set -u
 [ "${POD_UID:-}" = "$2" ] || exit 21
@@ -57,7 +57,7 @@ done
 find "$1" -mindepth 1 -maxdepth 1 -type f -exec rm -f '{}' +
 df -Pk "$1"
 """
-# $1 .pid file, $2 seconds, then the command; `exec` keeps the pid.
+# Runs a command with a time limit. $1 the .pid file, $2 seconds, then the command; `exec` keeps the pid.
 LIMITED = r"""
 mark=$1 limit=$2
 shift 2
@@ -66,9 +66,14 @@ if timeout 1 sh -c : 2>/dev/null; then exec timeout "$limit" "$@"; fi
 exec "$@"
 """
 PAUSE = "pause() { sleep 0.1 2>/dev/null || sleep 1; }"
-# $1 the file, $2 `verify` or nothing, then the command that writes the file. The file is hashed while it grows, so its
-# bytes are still in the page cache. `$1.sums` gets the SHA-256 of the database, which has whole pages, and the one that
-# etcd has appended. etcdctl renames the file at its end.
+# Runs a command in the background, and hashes its file while it grows and is still in the page cache.
+# $1 the file, $2 `verify` or nothing, then the command that writes the file. The files beside $1 are:
+#   .part     the snapshot, until etcdctl renames it to $1
+#   .writing  exists while the command runs
+#   .said     the command's output; once `PREPARE` has removed it, no .hashed or .code is written
+#   .hashed   the number of bytes hashed so far
+#   .sums     the SHA-256 of the database (the file's whole pages), and then the checksum that etcd has appended
+#   .code     the command's exit code, written last
 BEGIN = rf"""
 {PAUSE}
 file=$1 verify=$2
@@ -105,7 +110,7 @@ for part in writing said sums; do true >"$file.$part" || exit; done
   [ ! -e "$file.said" ] || echo $code >"$file.code"
 }} </dev/null >/dev/null 2>&1 &
 """
-# $1 the file. Ends as the command of `BEGIN` has, and prints the size and the checksums.
+# Waits for `BEGIN` on the file $1, and exits with its command's code. On success, prints the size and the checksums.
 FINISH = rf"""
 {PAUSE}
 until [ -s "$1.code" ] || [ ! -e "$1.said" ]; do pause; done
@@ -118,19 +123,19 @@ exec 2>/dev/null
 if read -r bytes <"$1.hashed"; then echo "$bytes"; else stat -c %s "$1.part" || echo 0; fi
 """
 SIZE = 'stat -c %s "$1" 2>/dev/null || echo 0'
-# $1 the file, $2 the first block, $3 the number of blocks. BusyBox's `tail` reads all that it skips.
+# Prints $3 blocks of the file $1, from block $2 on. It prefers `dd`, because BusyBox's `tail` reads all that it skips.
 BLOCKS = r"""
 if command -v dd >/dev/null; then exec dd if="$1" bs=4096 skip="$2" count="$3"; fi
 tail -c "+$(($2 * 4096 + 1))" "$1" | head -c $(($3 * 4096))
 """
-# $1 directory of the files. Prints nothing if an attempt has left a file there.
+# Prints `df` for the directory $1, or nothing if an attempt has left a file there.
 ROOM_IF_UNUSED = '[ -n "$(find "$1" -mindepth 1 -maxdepth 1 -type f)" ] || df -Pk "$1"'
-# $1 the offer. Only one attempt gets it, and only for five minutes, because the snapshot lacks every later write.
+# Prints and removes the offer $1, so one attempt gets it. After five minutes its snapshot lacks too many writes.
 TAKE_OFFER = '[ -z "$(find "$1" -mmin -5 2>/dev/null)" ] || { cat "$1" && rm "$1"; }'
 
 
 class SnapshotOffer(Message):
-    """A snapshot that an earlier step has begun."""
+    """A snapshot that `begin_early` has started, described in a file in the Pod for `take_snapshot` to take over."""
 
     token: str
     survivor: Survivor
@@ -148,10 +153,10 @@ class SnapshotInPod:
         self.path = f"{SCRATCH}/{token}.db"
 
     async def begin_early(self) -> None:
-        """Begin the snapshot, and offer it to `take_snapshot`. That step reports whatever is in the way.
+        """Begin the snapshot, and offer it to the step `take_snapshot`. Ignore an obstacle: that step will report it.
 
-        Nothing is killed or removed, so a stale attempt cannot harm the snapshot of a later step. The runbook begins
-        its snapshot only after the drain, which may take long.
+        Nothing is killed or removed, so a stale attempt cannot harm the snapshot of a later step. The runbook does not
+        begin early, because its drain comes first and may take long.
         """
         with suppress(CommandFailed, SnapshotRefused, ValueError):
             namespace, name, _ = self._container()
@@ -219,7 +224,7 @@ class SnapshotInPod:
         )
 
     async def begin(self, endpoint: str) -> None:
-        """Start `etcdctl snapshot save` against a survivor's client URL. The file is verified if its copy may wait."""
+        """Start `etcdctl snapshot save`. The Pod verifies the file only if the worker's copy may follow the removal."""
         access = access_in_utility_pod(self._input.target, self._tools.settings)
         save = etcdctl(["snapshot", "save", self.path], access, endpoint=endpoint, seconds=UNLIMITED_SECONDS)
         limited = ["/bin/sh", "-c", LIMITED, "sh", f"{SCRATCH}/{self._token}.pid", f"{UNLIMITED_SECONDS:.0f}"]
@@ -283,7 +288,7 @@ class SnapshotInPod:
 
 
 async def send(tools: Toolbox, source: SnapshotToCopy, sink: Sink, meter: Meter) -> None:
-    """Pass the rest of a verified snapshot to the sink, while the Pod's containers end and start."""
+    """Pass the rest of a verified snapshot to the sink, from whichever container of the Pod is running."""
 
     async def stream(command: list[str], sink: Sink) -> CommandResult:
         pod = await tools.cluster.get(POD, source.pod, source.user_cluster)

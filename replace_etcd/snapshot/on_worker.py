@@ -29,10 +29,10 @@ WAITING_SECONDS = 600.0
 
 
 class SnapshotOnWorker:
-    """A snapshot file being received, deleted after the `with` block unless kept. All but `receive` block."""
+    """A file being received, deleted after the `with` block unless kept. Every method but `receive` blocks on disk."""
 
     def __init__(self, path: Path, *, resumes: bool = False) -> None:
-        """If the file `resumes`, it takes over the part that an earlier attempt has left, and leaves its own part."""
+        """With `resumes`, continue an earlier attempt's incomplete file, and leave it for the next attempt."""
         self.path = path
         self.checksum = TrailingChecksum()
         self._part = path.with_name(path.name + PART)
@@ -79,7 +79,7 @@ class SnapshotOnWorker:
         _flush(self._file)
         self._file.close()
         self._part.rename(self.path)
-        self.path.with_suffix(".json").unlink(missing_ok=True)  # of an attempt whose result was lost
+        self.path.with_suffix(".json").unlink(missing_ok=True)  # left by an attempt whose result was lost
         with _create(self.path.with_suffix(".json")) as file:
             file.write(description.encode())
             _flush(file)
@@ -170,7 +170,7 @@ def directory_problem(settings: Settings, db_size: int, others: int = 0) -> Fail
 
 
 def space_problem(place: str, free: int, db_size: int) -> Failure | None:
-    """Return the numbers and the remedy if `free` is too small for the snapshot."""
+    """Return a failure with the sizes and a remedy if `free` is too small for the snapshot; otherwise None."""
     needed = space_needed(db_size)
     if free >= needed:
         return None

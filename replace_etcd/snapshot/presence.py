@@ -15,15 +15,15 @@ from replace_etcd.steps.toolbox import Toolbox
 
 
 class Absence(NamedTuple):
-    """Why a worker cannot confirm a snapshot's file. Both are empty if it can, or if there is no snapshot."""
+    """Why a worker cannot confirm a snapshot's file. Both fields are empty if the file exists or none is expected."""
 
     loss: str = ""
     doubt: str = ""
-    """A file on the local disk of another worker looks the same as a file that was lost with that worker."""
+    """Set if another worker wrote the file: it may be on that worker's local disk, or lost with that worker."""
 
 
 async def absence_on_worker(snapshot: Snapshot | None) -> Absence:
-    """Look for the file on this worker."""
+    """Check that this worker sees the snapshot's file with its full size."""
     if snapshot is None or await asyncio.to_thread(_size_of, Path(snapshot.path)) == snapshot.size:
         return Absence()
     if snapshot.host == host():

@@ -1,4 +1,4 @@
-"""Says how much a Pod of ours may write beside the volume. `df` shows the node's disk, and none of the Pod's limits.
+"""Reads how much a Pod of ours may write to its scratch directory. `df` shows the node's disk, not the Pod's limits.
 
 Admission may add such a limit, and the kubelet evicts a Pod that exceeds it.
 """

@@ -25,17 +25,17 @@ Progress = Callable[[], Awaitable[int]]
 """Returns how many bytes have arrived."""
 
 PAUSES = (0.0, 1.0, 2.0, 4.0, 8.0, 15.0, 15.0, 15.0)
-"""Seconds before each further connection in a row that follows a connection without progress."""
+"""The seconds to wait before each reconnection while no bytes arrive. After the last pause, the transfer fails."""
 LOOK_SECONDS = 5.0
 LOOKS_WITHOUT_GROWTH = 36
-"""etcdctl flushes a snapshot at its end, which can take minutes on a busy disk."""
+"""Three minutes: etcdctl flushes a snapshot at its end, which can take that long on a busy disk."""
 UNLIMITED_SECONDS = 24 * 3600.0
-"""For a command that is watched instead. This limit ends only a command whose worker is gone."""
+"""The limit for a command whose progress is watched. It ends only a command whose worker is gone."""
 RATE_SECONDS = 10.0
 PIECE_BYTES = 2**20
 BY_SIGNAL = 128
-# $1 the file, $2 the number of bytes to skip. The output is for `Unpacker`. etcd may need the same CPU. `dd` only
-# seeks. BusyBox's `tail` reads all that it skips, and fails beyond 2 GiB.
+# Prints the file $1 without its first $2 bytes, for `Unpacker`. gzip runs under `nice`, as etcd may need the same CPU.
+# `dd` is used only to seek, because BusyBox's `tail` reads all that it skips, and fails beyond 2 GiB.
 SEND = r"""
 rest() {
   command -v dd >/dev/null || exec tail -c "+$(($2 + 1))" "$1"
@@ -72,14 +72,14 @@ class Meter:
 
 
 class Unpacker:
-    """Restores an output that begins with `z` if gzip has compressed the rest, and otherwise with `-`."""
+    """Decodes the output of `SEND`: its first byte is `z` if gzip has compressed the rest, and otherwise `-`."""
 
     def __init__(self) -> None:
         self._is_packed: bool | None = None
         self._gzip = zlib.decompressobj(wbits=31)
 
     def pieces_of(self, chunk: bytes) -> Iterator[bytes]:
-        """Yield the bytes of the next chunk in pieces, because zeros grow a thousandfold."""
+        """Yield a chunk's content in bounded pieces, because compressed zeros expand a thousandfold."""
         if self._is_packed is None:
             self._is_packed = chunk.startswith(b"z")
             chunk = chunk[1:]
@@ -95,7 +95,7 @@ class Unpacker:
 
 
 async def download(stream: Stream, path: str, sink: Sink, meter: Meter) -> None:
-    """Pass the bytes of a Pod's file that the meter still lacks to the sink, compressed on the way if the image can."""
+    """Pass a Pod's file to the sink, from byte `meter.done` on. The transfer is compressed if the image has gzip."""
 
     async def continue_from(offset: int) -> None:
         unpacker = Unpacker()
@@ -148,7 +148,7 @@ async def while_it_grows(command: Coroutine[Any, Any, T], size: Progress, meter:
         while looks < LOOKS_WITHOUT_GROWTH:
             await asyncio.sleep(LOOK_SECONDS)
             looks += 1
-            with suppress(ReplacementError):  # counts as no growth, and the command reports a lost Pod
+            with suppress(ReplacementError):  # counts as no growth; the command itself reports a lost Pod
                 if (reached := await size()) > meter.done:
                     meter.done = reached
                     looks = 0

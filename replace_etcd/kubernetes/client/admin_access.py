@@ -13,13 +13,15 @@ from replace_etcd.runtime.sessions import SCHEMES
 
 def from_kubeconfig(paths: str, context: str | None, overrides: Overrides) -> Connection:
     """Return the connection for a context. It keeps that context's user even if the current context changes later."""
-    found = read_kubeconfig(paths, overrides)
-    chosen = found.context(context)
-    cluster = found.cluster_of(chosen)
+    kubeconfig = read_kubeconfig(paths, overrides)
+    chosen = kubeconfig.context(context)
+    cluster = kubeconfig.cluster_of(chosen)
     configuration = _configuration(cluster)
     configuration.context, configuration.read_seconds = chosen.name, overrides.get("request-timeout", 0)
     if not configuration.host.startswith("https:"):
-        return Connection(configuration, Credentials(without_credentials(found.user_of(chosen), cluster)))
+        return Connection(
+            configuration, Credentials(without_credentials(kubeconfig.user_of(chosen), cluster))
+        )
     return Connection(configuration, Credentials(user_of(paths, chosen, cluster, overrides)))
 
 

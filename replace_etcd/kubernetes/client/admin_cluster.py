@@ -202,7 +202,7 @@ class KubernetesCluster:
         since = known.resource_version if known else "" if exists else None
 
         async def watch() -> list[R | None]:
-            """Return the object that meets the condition; nothing if the server has closed the watch."""
+            """Return a list of the object that meets the condition; an empty list if the server closes the watch."""
             nonlocal since
             start, since = since, None
             async for change in self._server.watch(kind, name, namespace, start):

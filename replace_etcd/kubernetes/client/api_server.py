@@ -76,7 +76,7 @@ class ApiServer:
         """
         clock, request = asyncio.get_running_loop().time, f"{method} {path}"
         is_read = method == "GET" or path.startswith(REVIEWS) or "dryRun" in (query or {})
-        # A change keeps its limit: if a person could shorten it, more outcomes would be unknown.
+        # Only a GET takes `--request-timeout`: a shorter limit would leave more changes with an unknown outcome.
         chosen = self._connection.configuration.read_seconds if method == "GET" else 0
         seconds = chosen or silence or REQUEST_SECONDS
         end = clock() + seconds
@@ -112,7 +112,7 @@ class ApiServer:
             return await repeated(send, only_if=lambda: may_be_repeated and end - clock() > ANSWER_SECONDS)
 
     def _set_clock(self, date: str, sent: datetime) -> None:
-        """Move the clock offset into the range that `Date` allows: it has whole seconds, and dates from the request."""
+        """Clamp the clock offset to what `Date` allows: it is truncated to seconds, and was written after `sent`."""
         with suppress(TypeError, ValueError):
             written = parsedate_to_datetime(date)
             least, most = written - datetime.now(UTC), written + timedelta(seconds=1) - sent
@@ -192,7 +192,6 @@ class ApiServer:
 
 @asynccontextmanager
 async def _as_unreachable(request: str) -> AsyncIterator[None]:
-    """Convert connection errors and timeouts to `Unreachable`."""
     try:
         yield
     except (aiohttp.ClientError, TimeoutError, OSError) as error:

@@ -1,4 +1,4 @@
-"""Where the API server is and how it is verified, and the error for a configuration that cannot be used.
+"""Defines the API server's address and TLS settings, and the error for a configuration that cannot be used.
 
 The official client has classes of these names, but importing that client would delay every command.
 """
@@ -8,7 +8,7 @@ from dataclasses import dataclass
 from typing import Any
 
 Overrides = Mapping[str, Any]
-"""The values of kubectl's flags, which take precedence over the kubeconfig, by the kubeconfig's name for each."""
+"""The values of kubectl's flags, keyed by the name of the kubeconfig field that each flag overrides."""
 
 
 class ConfigException(Exception):

@@ -58,7 +58,7 @@ class Connection:
 
     @property
     def configuration(self) -> Configuration:
-        """Where the API server is. A Pod has the official client's class, which lacks some fields."""
+        """The API server's settings. In a Pod they have the official client's class, so only the host is taken over."""
         own = self._configuration
         return own if isinstance(own, Configuration) else Configuration(host=self._server)
 
@@ -133,7 +133,7 @@ class Connection:
         return self._sessions[purpose]
 
     def _tls_for(self, credential: Credential) -> ssl.SSLContext | bool:
-        """Return a new TLS context for each client certificate, so that aiohttp does not reuse old connections."""
+        """Return the TLS context. A new client certificate gets a new context, so that no old connection is reused."""
         if not self._server.startswith("https:"):
             return True
         if self._tls is None or self._tls[0] != credential.certificate:
@@ -148,7 +148,7 @@ class ExecRefused(aiohttp.ClientError):
         message = " ".join(cluster_error(status, body).message.split())
         super().__init__(f"exec was refused with {status}{': ' if message else ''}{message}")
         self.status = status
-        # Kubernetes answers a request that it understands, and rejects, with a Status.
+        # Kubernetes rejects a request that it understands with a JSON Status, so another 400 may be about the protocol.
         self.may_be_of_protocol = status == HTTPStatus.BAD_REQUEST and not body.startswith(b"{")
 
 

@@ -1,4 +1,4 @@
-"""Keeps the commands in pods within the streams that GKE's Connect gateway allows: ten for a whole fleet.
+"""Limits the concurrent commands in pods behind GKE's Connect gateway, which allows ten streams for a whole fleet.
 
 https://cloud.google.com/kubernetes-engine/enterprise/multicluster-management/gateway/quotas
 """
@@ -11,7 +11,7 @@ from urllib.parse import urlsplit
 from replace_etcd.models.errors import NotSent
 
 HOST = "connectgateway.googleapis.com"
-"""A regional gateway has its region in front."""
+"""The end of the gateway's host name. A regional gateway has its region in front."""
 STREAMS = 8
 """Two streams remain for other people."""
 WAIT_SECONDS = 30.0
@@ -31,7 +31,7 @@ class Streams:
 
     @asynccontextmanager
     async def one(self, *, only_reads: bool) -> AsyncIterator[None]:
-        """Wait for a free stream, and keep it during the block. `NotSent` says nothing about the pod."""
+        """Wait for a free stream, and keep it during the block; `NotSent` if no stream becomes free in time."""
         if not self._is_gateway:
             yield
             return
@@ -48,5 +48,5 @@ class Streams:
             self._free.release()
 
     def explaining(self, refusal: str, status: int) -> str:
-        """Return the refusal of a command, with the permission that RBAC does not show."""
+        """Return the refusal's text; after a 403 from the gateway, add the IAM permission that may be missing."""
         return f"{refusal}; {PERMISSION}" if self._is_gateway and status == 403 else refusal

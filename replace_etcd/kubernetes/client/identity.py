@@ -23,17 +23,17 @@ from replace_etcd.runtime.text_file import read_text
 def user_of(paths: str, context: KubeconfigEntry, cluster: KubeconfigEntry, overrides: Overrides) -> Source:
     """Return the source of a kubeconfig user's credentials; it is anonymous if the user is not defined."""
     oidc = OidcTokens()
-    known = False
+    had_credentials = False
 
     async def source() -> Credential:
-        nonlocal known
+        nonlocal had_credentials
         user = read_kubeconfig(paths, overrides).user_of(context)
         credential = await _identify(user, cluster, oidc)
-        found = "Authorization" in dict(credential.headers) or bool(credential.certificate)
+        has_credentials = "Authorization" in dict(credential.headers) or bool(credential.certificate)
         # The file may be half written, and an anonymous request could get a 403, which is not retried.
-        if known and not found:
+        if had_credentials and not has_credentials:
             raise ConfigException(f"user {user.name} has no credentials in {paths} any more")
-        known = found
+        had_credentials = has_credentials
         return replace(credential, source="in --token") if "token" in overrides else credential
 
     return source
@@ -42,7 +42,7 @@ def user_of(paths: str, context: KubeconfigEntry, cluster: KubeconfigEntry, over
 def without_credentials(user: KubeconfigEntry, cluster: KubeconfigEntry) -> Source:
     """Return the source for a server without TLS. Like kubectl, it reads no credential and runs no plugin.
 
-    Impersonation is no secret, and applies: `kubectl proxy` adds the credentials.
+    Impersonation headers are no secret and are still sent, because `kubectl proxy` may add the credentials.
     """
     why = (
         f"no credentials are sent over plain HTTP; in {cluster.file}, let the server of cluster {cluster.name}"
@@ -129,7 +129,6 @@ def _certificate(user: KubeconfigEntry) -> str:
 
 
 def _impersonation(user: Mapping[str, Any]) -> Headers:
-    """Return the headers with which a user impersonates another user (`kubectl --as`)."""
     single = {"Impersonate-User": user.get("as"), "Impersonate-Uid": user.get("as-uid")}
     groups = [("Impersonate-Group", str(group)) for group in user.get("as-groups") or []]
     extra = [

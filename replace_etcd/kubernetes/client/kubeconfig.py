@@ -24,7 +24,7 @@ from replace_etcd.runtime.text_file import KUBECONFIG_LIMIT, read_text, why_unre
 CHOOSE = "set --context or REPLACE_ETCD_CONTEXT to one of these"
 SECTIONS = {"clusters": "cluster", "users": "user", "contexts": "context"}
 DISPLACED = {"token": "tokenFile", "server": "tls-server-name"}
-"""As in kubectl, a flag also discards the entry that belongs to the value which it overrides."""
+"""As in kubectl, overriding the field on the left also discards the field on the right."""
 
 
 @dataclass(frozen=True)

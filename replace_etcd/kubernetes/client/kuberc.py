@@ -1,6 +1,6 @@
-"""Applies the policy by which kubectl's preferences forbid credential plugins.
+"""Applies the policy in kubectl's preferences file (kuberc), which may forbid credential plugins.
 
-A kubeconfig from somebody else may name any program, so a person who has restricted kubectl has restricted us, too:
+A kubeconfig from somebody else may name any program, so a restriction of kubectl applies to replace-etcd too:
 https://kubernetes.io/docs/reference/kubectl/kuberc/
 """
 
@@ -39,14 +39,14 @@ def must_be_allowed(command: str, name: str) -> None:
 
 
 def _preference_in(file: Path) -> dict[str, Any]:
-    """A file that cannot be read may forbid the plugin, so that is an error."""
+    """Return the file's `Preference`. An unreadable file is an error, because it might forbid the plugin."""
     try:
         documents = [each for each in yaml.safe_load_all(read_bytes(file)) if isinstance(each, dict)]
     except (OSError, yaml.YAMLError) as error:
         said = " ".join(why_unreadable(error).split())
         raise ConfigException(f"{file} cannot be read ({said}): correct it, or set KUBERC=off") from error
-    ours = (each for each in documents if str(each.get("apiVersion")).startswith(GROUP))
-    return next((each for each in ours if each.get("kind") == "Preference"), {})
+    kubectl_documents = (each for each in documents if str(each.get("apiVersion")).startswith(GROUP))
+    return next((each for each in kubectl_documents if each.get("kind") == "Preference"), {})
 
 
 def _names(entry: object, command: str) -> bool:

@@ -1,4 +1,4 @@
-"""Finds out which user the API server takes this client for, as `kubectl auth whoami` does."""
+"""Finds out under which user name the API server knows this client, as `kubectl auth whoami` does."""
 
 import asyncio
 from contextlib import suppress
@@ -11,7 +11,7 @@ from replace_etcd.models.errors import ClusterError, ReplacementError
 from replace_etcd.runtime.certificates import common_name
 
 VERSIONS = ("v1", "v1beta1")
-"""Of SelfSubjectReview, since Kubernetes 1.28 and 1.27."""
+"""The API versions of SelfSubjectReview: v1 since Kubernetes 1.28, and v1beta1 since 1.27."""
 SECONDS = 3.0
 LONGEST = 253
 NOT_OFFERED = (403, 404)
@@ -19,7 +19,7 @@ UNKNOWN = "not known, because the API server does not say"
 
 
 class OwnUser:
-    """Asks once for each credential. No failure is raised, because no step may fail for the sake of the audit."""
+    """The client's user name, asked once for each credential. It never raises: no step may fail for the audit."""
 
     def __init__(self, connection: Connection, server: ApiServer) -> None:
         self._connection = connection
@@ -53,7 +53,7 @@ class OwnUser:
 
 
 def _name_in(credential: Credential) -> str:
-    """The API server may add a prefix to such a name, or use another claim of the token."""
+    """Guess the name from the credential. The API server may add a prefix, or use another claim of the token."""
     headers = dict(credential.headers)
     if impersonated := headers.get("Impersonate-User"):
         return impersonated

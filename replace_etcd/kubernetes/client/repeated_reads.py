@@ -46,7 +46,7 @@ async def repeated(read: Callable[[], Awaitable[T]], *, only_if: Callable[[], bo
 
 @contextmanager
 def keeping_last_error() -> Iterator[Callable[[ReplacementError], None]]:
-    """Surround the tries of a request. If the last try gets no answer in time, quote the error of the try before."""
+    """Collect the errors of a request's tries. If the last try times out, add the previous error to its message."""
     errors = list[ReplacementError]()
     with retrying() as note:
 
@@ -64,7 +64,7 @@ def keeping_last_error() -> Iterator[Callable[[ReplacementError], None]]:
 
 
 def may_pass(error: ReplacementError) -> bool:
-    """Whether a server or a proxy was too busy, or the connection broke."""
+    """Whether the error is transient: a server or a proxy was too busy, or the connection broke."""
     if ABOUT_THE_POD.search(str(error)) or isinstance(error, Invalid):
         return False
     if isinstance(error, ClusterError):

@@ -90,7 +90,7 @@ def refusal_text(error: ClusterError) -> str:
 
 
 def _is_missing(command: str, errors: str) -> bool:
-    """CRI-O returns the exit code of a runtime that has not found the program; containerd returns no exit code."""
+    """Whether the program is missing. Only CRI-O gives an exit code for that, which is the runtime's own."""
     name = re.escape(command)
     by_crun = rf"executable file [`']{name}[`'] not found"
     by_runc = rf'exec: \\?"{name}\\?": (executable file not found|stat {name}: no such file)'

@@ -18,7 +18,7 @@ from replace_etcd.runtime.token_bucket import TokenBucket
 
 HANDSHAKE_SECONDS = 10.0
 CLOSE_SECONDS = 0.5
-"""A WebSocket closes only after all output that is under way, which may be what the caller does not want."""
+"""The wait for a clean close. That comes only after all pending output, which the caller may no longer want."""
 PING_SECONDS = 5.0
 """As often as kubectl, so that no proxy closes the connection of a silent command as idle."""
 ENDS = (aiohttp.WSMsgType.CLOSE, aiohttp.WSMsgType.CLOSING, aiohttp.WSMsgType.CLOSED)
@@ -46,9 +46,8 @@ class WebSockets:
 
         Errors are converted here and not around the caller's sink, whose own errors (a full disk) are also OSErrors.
         """
-        async with self._streams.one(
-            only_reads=only_reads
-        ):  # the wait for a stream is not the command's time
+        # The wait for a free stream does not count against `seconds`.
+        async with self._streams.one(only_reads=only_reads):
             end = asyncio.get_running_loop().time() + seconds
             try:
                 async with (
@@ -126,7 +125,7 @@ async def _next_message(
 
 
 async def _receive_with_pings(socket: aiohttp.ClientWebSocketResponse) -> aiohttp.WSMessage:
-    """aiohttp's heartbeat cannot ping often and also wait long: it waits only half of its interval for the pong."""
+    """Ping while waiting. aiohttp's heartbeat cannot both ping often and wait long: it waits half its interval."""
     while True:
         with suppress(TimeoutError):
             return await socket.receive(timeout=PING_SECONDS)

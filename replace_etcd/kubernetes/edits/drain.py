@@ -44,7 +44,7 @@ IS_UNMANAGED = Failure(
 def verdict(
     pod: Pod, *, delete_emptydir_data: bool, force: bool, etcd_name: str
 ) -> tuple[bool, str, Failure | None]:
-    """Return whether to evict a pod, the reason if not, and why the pod blocks the whole drain, if it does."""
+    """Return (whether to evict the pod, why it stays, why it blocks the whole drain or None)."""
     owner = pod.controller
     finished = pod.has_ended
     if MIRROR in pod.annotations:
@@ -214,7 +214,7 @@ async def evict_until_decided(
 
 
 async def workers_among(tools: Toolbox, pods: list[Pod]) -> set[str]:
-    """Return the UIDs of the pods that run this worker, or another. Any worker must get the same answer."""
+    """Return the UIDs of the pods that run a worker of replace-etcd. Every worker must get the same answer."""
     name = tools.settings.own_pod
     named = await tools.cluster.find(POD, fields=f"metadata.name={name}")
     own = {trait for pod in named if pod.name == name for trait in _traits(pod)}
@@ -222,7 +222,7 @@ async def workers_among(tools: Toolbox, pods: list[Pod]) -> set[str]:
 
 
 def _traits(pod: Pod) -> set[tuple[str, str, str]]:
-    """Return what makes two pods the same program: the name, the workload, or a service account of their own."""
+    """Return the traits that identify a pod's program: its name, its workload, and a non-default service account."""
     traits = {("Pod", pod.name)}
     if pod.service_account not in ("", "default"):
         traits.add(("ServiceAccount", pod.service_account))
@@ -232,13 +232,13 @@ def _traits(pod: Pod) -> set[tuple[str, str, str]]:
 
 
 def _workload_of(pod: Pod) -> str:
-    """Each pod of a StatefulSet has its own name and data, so another ordinal counts as another workload."""
+    """Return `Kind/name` of the pod's workload; empty for a StatefulSet, whose pods are not interchangeable."""
     controller = _controller_of(pod)
     return "/".join(controller) if controller and controller[0] != "StatefulSet" else ""
 
 
 def _controller_of(pod: Pod) -> tuple[str, str] | None:
-    """Return its kind and name. Some controllers give their pods a new owner for each revision or each run."""
+    """Return the kind and name of the lasting controller: a Deployment, not its ReplicaSet; a CronJob, not its Job."""
     owner = pod.controller
     if owner is None:
         return None
@@ -256,7 +256,7 @@ def _controller_of(pod: Pod) -> tuple[str, str] | None:
 
 
 def _is_scheduled_minute(suffix: str, pod: Pod) -> bool:
-    """A CronJob appends the minutes since 1970 to the name of a Job. A date in the name of another Job is far off."""
+    """Whether the suffix is a recent minute since 1970, as a CronJob appends to a Job's name. A date is far off."""
     if not (suffix.isdecimal() and pod.created_at):
         return False
     return abs(pod.created_at.timestamp() / 60 - int(suffix)) < JOB_MINUTES

@@ -99,9 +99,10 @@ def _owns(fields: Any, path: list[str]) -> bool:
 
 
 def controlling_owners(found: Resource) -> list[OwnerReference]:
-    """Operators do not always mark their reference as the controller, so every custom resource counts.
+    """Return the owners that may revert an edit: the controller, and any owner outside the core API group.
 
-    The vendor's own runbook edits the StatefulSet of a user cluster.
+    Operators do not always mark their reference as the controller. An OnPremUserCluster does not count, because the
+    vendor's own runbook edits its StatefulSet.
     """
     return [
         owner
@@ -112,7 +113,7 @@ def controlling_owners(found: Resource) -> list[OwnerReference]:
 
 
 def healers_of(found: Resource) -> list[Healer]:
-    """Return what is known to revert an edit of this object, as far as the object itself shows."""
+    """Return the controllers and tools that would revert an edit, judging only by the object's own metadata."""
     controllers = [
         Healer(
             name=f"the controller of {owner.kind} {owner.name}",
@@ -124,7 +125,7 @@ def healers_of(found: Resource) -> list[Healer]:
 
 
 def appliers(stateful_set: Resource) -> Iterator[tuple[str, str, str]]:
-    """Yield each tool that would undo an edit, its sign, and how to pause it.
+    """Yield each tool that would undo an edit, the label, annotation or manager that shows it, and how to pause it.
 
     With client-side apply such a tool owns no field, but it marks the object.
     """
@@ -132,6 +133,8 @@ def appliers(stateful_set: Resource) -> Iterator[tuple[str, str, str]]:
     signs = [*marks, *(entry.manager for entry in stateful_set.managed_fields)]
     for tool, (prefixes, pause) in APPLIERS.items():
         if found := [sign for sign in signs if sign.startswith(prefixes)]:
-            own = {key.rpartition("/")[2]: value for key, value in marks.items() if key.startswith(prefixes)}
-            name = (tracked_by(stateful_set) if tool == ARGO_CD else own.get("name")) or UNKNOWN
-            yield tool, found[0], pause.format(name=name, namespace=own.get("namespace", "NAMESPACE"))
+            values = {
+                key.rpartition("/")[2]: value for key, value in marks.items() if key.startswith(prefixes)
+            }
+            name = (tracked_by(stateful_set) if tool == ARGO_CD else values.get("name")) or UNKNOWN
+            yield tool, found[0], pause.format(name=name, namespace=values.get("namespace", "NAMESPACE"))

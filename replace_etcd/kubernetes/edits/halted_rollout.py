@@ -1,4 +1,4 @@
-"""Notes on a StatefulSet the original update strategy, and the template's fields that a run has suspended. No I/O.
+"""Halts and resumes a StatefulSet's rollouts, and notes the original strategy and suspensions in annotations. No I/O.
 
 Each note is written in the same patch as its edit. So whoever diagnoses the etcd later, on any machine, can restore the
 original. The commands that release 0.5.0 printed have left the same annotation for the strategy.
@@ -28,7 +28,7 @@ MAY_BE_SUSPENDED = ("livenessProbe", "readinessProbe", "startupProbe", "lifecycl
 
 
 def former_strategy(stateful_set: StatefulSet) -> UpdateStrategy:
-    """Return the strategy that rolls pods out, now or before a run; empty if the owner has chosen `OnDelete`."""
+    """Return the `RollingUpdate` strategy, current or noted by a run; empty if the owner has chosen `OnDelete`."""
     noted = _noted(stateful_set, FORMER)
     strategies = (stateful_set.update_strategy, UpdateStrategy(noted if isinstance(noted, dict) else {}))
     return next((strategy for strategy in strategies if strategy.type == ROLLING), UpdateStrategy())
@@ -104,9 +104,10 @@ def noting(stateful_set: StatefulSet, notes: Object) -> Patch:
 
 
 def disowning(found: Resource | None) -> Patch:
-    """Return the patch after which we own no field, so that a server-side apply, as by Helm 4, has no conflict."""
+    """Return the patch that drops our field ownership, so that a server-side apply, as by Helm 4, has no conflict."""
     entries = found.managed_fields if found else []
     others = [entry.json for entry in entries if entry.manager != FIELD_MANAGER]
+    # The API server ignores an empty list of managers; `[{}]` clears it.
     return [] if len(others) == len(entries) else [replaced("/metadata/managedFields", others or [{}])]
 
 

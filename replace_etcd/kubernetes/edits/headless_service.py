@@ -46,8 +46,8 @@ async def restore_headless_service(tools: Toolbox, permit: ChangePermit, target:
 async def must_publish_all_pods(tools: Toolbox, target: ReplacementTarget) -> None:
     """Raise if `publishNotReadyAddresses` was reverted: the survivors could not resolve the new member's name.
 
-    After the member's removal this is no reason to stop: the step that waits for the new member sets the field again.
-    In place, the field is set when the pod stops, and a member that moves to a new volume is removed before that.
+    The check is skipped if a later step sets the field. After the member's removal, the step that waits for the new
+    member does. In place, the field is set when the pod stops, which for a new volume comes only after the removal.
     """
     is_set_later = target.is_removed or (target.procedure.keeps_pod_stopped and target.volume_to_leave)
     if (name := target.service_to_widen) and not is_set_later:
@@ -91,6 +91,6 @@ def _restored(found: Service | None) -> Patch:
     if not is_ours_to_restore(found):
         return [touch(found)]
     annotation = OURS.replace("/", "~1")
-    of_spec = [f"/spec/{ALL_PODS}"] if found.publishes_all_pods else []
-    paths = [f"/metadata/annotations/{annotation}", *of_spec]
+    in_spec = [f"/spec/{ALL_PODS}"] if found.publishes_all_pods else []
+    paths = [f"/metadata/annotations/{annotation}", *in_spec]
     return [{"op": "remove", "path": path} for path in paths]

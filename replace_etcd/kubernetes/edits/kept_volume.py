@@ -1,4 +1,4 @@
-"""Keeps the PersistentVolume that a member leaves when its claim is deleted."""
+"""Retains a member's old PersistentVolume, so that it outlives the deletion of its claim."""
 
 from replace_etcd.kubernetes.cluster import VOLUME, Patch
 from replace_etcd.kubernetes.edits.patches import ChangePermit, added, guarded_patch, replaced, tested

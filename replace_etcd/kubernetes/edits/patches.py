@@ -21,7 +21,7 @@ Change = Callable[[R | None], Patch]
 
 
 class ChangePermit(Protocol):
-    """The permission to change the cluster, checked before each change. The attempt that has the record has it."""
+    """The permission to change the cluster, checked before each change. `record.fence.Attempt` implements it."""
 
     async def check_before_change(self) -> None:
         """Raise if another attempt has the record now; otherwise count one change as in flight."""
@@ -43,7 +43,7 @@ class _Unfenced:
 
     @property
     def nothing_under_way(self) -> bool:
-        return False
+        return False  # no change is counted, so none is known to have ended
 
 
 UNFENCED: ChangePermit = _Unfenced()

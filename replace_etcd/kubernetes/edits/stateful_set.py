@@ -1,9 +1,7 @@
 """Reads the etcd StatefulSet and its pods, and builds the patches that set and restore its flag and update strategy.
 
-"The flag" is etcd's `--initial-cluster-state`, which a replacement sets to `existing` in the pod template.
-
-PreStop hooks leave the pod template together with the edit of the flag, and return with the original flag.
-The new member's pod is restarted once, to get the original flag, and a hook that removes the member would undo the
+The edit of the flag also removes the preStop hooks from the pod template, and they return with the original flag. The
+new member's pod is restarted once, to get the original flag, and a hook that removes the member would undo the
 replacement at that moment. A pod runs the hook of its own spec, so the pod that is created during the edit has none.
 """
 
@@ -137,7 +135,7 @@ def left_by_rollout(found: StatefulSet, pods: list[Pod], target: ReplacementTarg
 
 
 def left_by_rollback(found: StatefulSet, serving: list[str], target: ReplacementTarget) -> list[Failure]:
-    """Return each thing that a rollback has not restored; `serving` are the pods that a rollout would restart."""
+    """Return what a rollback has not restored. `serving` names the serving pods that a rollout would restart."""
     left = []
     if (flag := flag_of(found, target)) != target.flag.original:
         left.append(Failure(cause=f"somebody else has changed the flag, and it stays {flag}"))
@@ -147,7 +145,7 @@ def left_by_rollback(found: StatefulSet, serving: list[str], target: Replacement
 
 
 def noting_strategy(found: StatefulSet, target: ReplacementTarget) -> Patch:
-    """Return the patch that notes the strategy which a replacement cannot restore, so that a repair does."""
+    """Return the patch that notes the original strategy in an annotation, so that a later repair can restore it."""
     return noting(found, {FORMER: target.update_strategy}) if strategy_restoring_patch(found, target) else []
 
 
@@ -170,6 +168,7 @@ async def must_be_edited(tools: Toolbox, target: ReplacementTarget) -> None:
     """Read the StatefulSet, and check it with `must_have_edit`. In place, a rollout must still be halted."""
     found = await read_stateful_set(tools, target)
     must_have_edit(found, target)
+    # Stand-ins for the survivors' pods with their planned revisions, which is all that `would_restart` reads.
     survivors = [
         Pod({"metadata": {"name": name, "labels": {"controller-revision-hash": revision}}})
         for name, revision in target.revisions.items()
@@ -180,10 +179,7 @@ async def must_be_edited(tools: Toolbox, target: ReplacementTarget) -> None:
 
 
 def must_have_edit(found: StatefulSet, target: ReplacementTarget) -> None:
-    """Raise `PreconditionFailed` if our edit of the StatefulSet was reverted, or somebody changed the pod template.
-
-    Before the member is removed, that error rolls the replacement back.
-    """
+    """Raise `PreconditionFailed` if our edit of the StatefulSet was reverted, or somebody changed the pod template."""
     strategy = found.update_strategy.json
     # Without a claim, the flag and the hooks are edited only after the removal.
     has_flag = flag_of(found, target) == target.flag.existing or not target.data_volume.follows_replica

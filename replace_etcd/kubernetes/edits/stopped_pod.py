@@ -50,7 +50,7 @@ async def keep_stopped(tools: Toolbox, permit: ChangePermit, pod: Pod, why: str 
 
 
 async def release(tools: Toolbox, permit: ChangePermit, name: str, namespace: str) -> None:
-    """Remove the finalizer, so that the StatefulSet creates the next one. Any other pod is not changed."""
+    """Remove our finalizer, if the pod has it, so that the StatefulSet creates the next pod."""
 
     def without_finalizer(found: Pod | None) -> Patch:
         if found is None or not has_finalizer(found):
@@ -70,5 +70,5 @@ def has_finalizer(pod: Pod | None) -> bool:
 
 
 def is_kept_stopped(pod: Pod | None) -> bool:
-    """Whether only the finalizer keeps the pod. The kubelet sets the grace period to 0 when the containers are gone."""
+    """Whether only the finalizer keeps the pod: its containers are gone, which the kubelet shows by grace period 0."""
     return pod is not None and has_finalizer(pod) and pod.deletion_grace_seconds == 0

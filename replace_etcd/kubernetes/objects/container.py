@@ -58,7 +58,7 @@ class EnvSource(View):
 
 
 class VolumeMount(View):
-    """`name` is the name of the pod's volume."""
+    """An entry of `volumeMounts`. `name` is the name of the pod's volume."""
 
     name = text("name")
     path = text("mountPath")

@@ -23,7 +23,7 @@ class Termination(View):
 
 
 class ContainerStatus(View):
-    """The pod's phase says nothing about a container: that phase is `Running` in a crash loop too."""
+    """A container's status. Use it instead of the pod's phase, which is `Running` in a crash loop too."""
 
     name = text("name")
     image = text("image")

@@ -25,7 +25,7 @@ class Service(Resource):
 
 
 class Event(Resource):
-    """Older components set `last_timestamp`; newer components set `event_time`, and count repetitions in a series."""
+    """An Event. Older components set `last_timestamp`; newer ones set `event_time`, and count repeats in a series."""
 
     type = text("type")
     reason = text("reason")

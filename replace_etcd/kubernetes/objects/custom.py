@@ -13,7 +13,7 @@ class UserCluster(Resource):
 
 
 class ArgoApplication(Resource):
-    """An Application of Argo CD. An empty `automated_sync` turns automated sync on."""
+    """An Application of Argo CD. Automated sync is off if `automated_sync` is None, and on if it is `{}`."""
 
     automated_sync = optional(dict[str, bool], "spec.syncPolicy.automated")
     is_syncing = flag("operation")

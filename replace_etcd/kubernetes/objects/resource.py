@@ -26,7 +26,7 @@ class Reference(View):
     name = text("name")
     uid = text("uid")
     field_path = text("fieldPath")
-    """Of an Event about one container, as `spec.containers{etcd}`."""
+    """In an Event about one container, that container, such as `spec.containers{etcd}`."""
 
 
 class OwnerReference(View):

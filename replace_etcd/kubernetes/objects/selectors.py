@@ -58,7 +58,7 @@ class SpreadConstraint(PodSelection):
 
 
 class Affinity(View):
-    """Only the required rules are interpreted, as by the scheduler's filters."""
+    """A pod's affinity. Only the required rules are interpreted, as by the scheduler's filters."""
 
     node_affinity = raw("nodeAffinity")
     required_nodes = optional(NodeSelector, "nodeAffinity.requiredDuringSchedulingIgnoredDuringExecution")

@@ -33,7 +33,7 @@ class Claim(Storage):
 
 
 class PersistentVolume(Storage):
-    """`claim` still names the deleted claim of a Released volume."""
+    """A PersistentVolume. After its release, `claim` still names the deleted claim."""
 
     capacity = text("spec.capacity.storage")
     claim = one(Reference, "spec.claimRef")

@@ -19,7 +19,7 @@ class MountedKeys(View):
 
 
 class MountedSecret(MountedKeys):
-    """A Secret that is a volume by itself has another field for its name."""
+    """A `secret` volume, which names its Secret in `secretName` instead of `name`."""
 
     name = text("secretName")
 

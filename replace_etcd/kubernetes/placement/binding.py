@@ -27,7 +27,7 @@ NAMES_SHOWN = 5
 
 @dataclass(frozen=True)
 class Binding:
-    """What a new claim gets: one of the free `volumes`, or a provisioned volume if there is no `problem` either."""
+    """The `volumes` that a new claim may get. With neither `volumes` nor a `problem`, a volume is provisioned."""
 
     volumes: list[str] = field(default_factory=list)
     problem: str = ""
@@ -102,7 +102,7 @@ def _satisfies(volume: PersistentVolume, claim: Claim) -> bool:
 
 
 def _is_reserved_for(volume: PersistentVolume, claim: Claim) -> bool:
-    """Whether the volume waits for a claim of this name, or is on trial for it. A UID means an earlier claim."""
+    """Whether the volume is reserved for this claim or its trial claim. A reference with a UID is an older claim's."""
     reference = volume.claim
     waits = reference.name == claim.name and not reference.uid
     is_on_trial = reference.name == trial_claim_name(claim.name)

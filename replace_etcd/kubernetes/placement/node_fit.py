@@ -221,7 +221,6 @@ def _spread(pod: PodTemplate, node: Node, others: list[Pod], nodes: list[Node]) 
 
 
 def _is_eligible(constraint: SpreadConstraint, pod: PodTemplate, node: Node) -> bool:
-    """Whether the node's topology domain is eligible for a spread constraint."""
     by_affinity = constraint.node_affinity_policy == "Ignore" or not unmet_selectors(pod, node)
     return by_affinity and (constraint.node_taints_policy != "Honor" or not untolerated_taints(pod, node))
 

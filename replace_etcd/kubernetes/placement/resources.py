@@ -24,8 +24,8 @@ def demands(pod: PodTemplate, field: str = "requests") -> Amounts:
         if container.is_sidecar:
             sidecars = peaks[-1]
     highest = {name: max(peak.get(name, Decimal()) for peak in peaks) for name in total(peaks)}
-    of_pod = _amounts(pod.resources.quantities(field))
-    return total([highest | of_pod, _amounts(pod.overhead)])
+    pod_level = _amounts(pod.resources.quantities(field))
+    return total([highest | pod_level, _amounts(pod.overhead)])
 
 
 def limit_of_empty_dir(pod: PodTemplate, name: str) -> int:
@@ -34,8 +34,8 @@ def limit_of_empty_dir(pod: PodTemplate, name: str) -> int:
     On disk, the volume also counts against the pod's limit of ephemeral storage.
     """
     volume = pod.volume(name)
-    of_pod = 0 if volume.medium == "Memory" else demands(pod, "limits").get("ephemeral-storage", 0)
-    return min(filter(None, [int(quantity(volume.size_limit or 0)), int(of_pod)]), default=0)
+    pod_limit = 0 if volume.medium == "Memory" else demands(pod, "limits").get("ephemeral-storage", 0)
+    return min(filter(None, [int(quantity(volume.size_limit or 0)), int(pod_limit)]), default=0)
 
 
 def total(parts: Iterable[Amounts]) -> Amounts:
@@ -48,7 +48,7 @@ def total(parts: Iterable[Amounts]) -> Amounts:
 
 
 def growth(pod: PodTemplate, former: PodTemplate) -> Amounts:
-    """Return what the pod requests beyond the requests of the former pod."""
+    """Return by how much the pod's requests exceed those of the `former` pod."""
     room = demands(former)
     more = {name: amount - room.get(name, 0) for name, amount in demands(pod).items()}
     return {name: amount for name, amount in more.items() if amount > 0}
@@ -62,7 +62,7 @@ def exceeds_quota(refusal: str) -> bool:
 def exceeded_in(quota: ResourceQuota, coming: Iterable[Pod], leaving: Iterable[Pod]) -> list[str]:
     """Return the limits of a ResourceQuota that the `coming` pods exceed once the `leaving` pods are gone.
 
-    Only the API server judges a quota with scopes.
+    A quota with scopes gives an empty list, because only the API server can judge it.
     """
     if quota.scopes or quota.scope_selector:
         return []
@@ -102,10 +102,7 @@ def _charged(pod: Pod) -> Amounts:
 
 
 def _stated(container: Container, field: str) -> Amounts:
-    """Return a container's requests or limits.
-
-    A missing request defaults to the limit. The API server applies that default to pods, but not to templates.
-    """
+    """Default a missing request to the limit, as the API server does for a pod but not for a template."""
     return _amounts(container.resources.limits) | _amounts(container.resources.quantities(field))
 
 

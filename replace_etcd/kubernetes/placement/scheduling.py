@@ -81,9 +81,8 @@ def selects(term: PodSelection, owner: PodTemplate, other: PodTemplate) -> bool:
 
     Only the name of a namespace is known, so a namespace selector that uses other labels selects nothing.
     """
-    rule = AffinityTerm(
-        term
-    )  # a spread constraint selects like a term without namespaces and mismatching keys
+    # A spread constraint selects like a term without namespaces and mismatching keys.
+    rule = AffinityTerm(term)
     namespace, by_labels = other.namespace, rule.namespace_selector
     if by_labels is None:
         in_scope = namespace in (rule.namespaces or [owner.namespace])
@@ -113,7 +112,6 @@ def soft_anti_affinity(pod: PodTemplate) -> bool:
 
 
 def _matches_node(selector: NodeSelector | None, node: Node) -> bool:
-    """Whether all requirements of at least one term match the node."""
     if selector is None:
         return True
     name = {"metadata.name": node.name}

@@ -7,7 +7,7 @@ KEPT_FOR = "replace-etcd/kept-for"  # on a volume that a member has left: its fo
 
 
 def trial_claim_name(claim: str) -> str:
-    """Return the name of the claim with which the successor of this claim's volume is tried."""
+    """Return the name of the trial claim, which tries out the volume that this claim's successor will get."""
     return f"{claim}-next"
 
 

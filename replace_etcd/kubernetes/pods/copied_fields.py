@@ -1,4 +1,4 @@
-"""Copies the member's pod for a Pod of ours, without what that Pod must not have; no I/O.
+"""Copies the fields of the member's pod that a Pod of ours may have; no I/O.
 
 Admission and the kubelet may need any field, such as `hostUsers`, and each release of Kubernetes adds fields. So the
 lists here name what is left out.
@@ -53,7 +53,7 @@ def spec_of_trial(pod: PodTemplate) -> Object:
 
 
 def spec_of_utility(template: PodTemplate) -> Object:
-    """Return the spec for a Pod that runs our scripts. Those end processes by their IDs, so the Pod shares none."""
+    """Return the spec for a Pod that runs our scripts. They kill by process ID, so it shares no process namespace."""
     spec = _without(template.spec, *_OF_MEMBER, *_OF_SCHEDULING, *_SET_BY_MANIFESTS, *_SHARED_PROCESSES)
     return {name: value for name, value in spec.items() if value not in (None, "")}
 

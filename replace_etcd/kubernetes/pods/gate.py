@@ -26,7 +26,7 @@ GATE = {"name": SCRATCH_VOLUME, "mountPath": "/replace-etcd-gate", "subPathExpr"
 
 
 def behind_gate(container: Container) -> Object:
-    """Return the fields that put the container behind the gate. The kubelet tries every other mount first."""
+    """Return the fields that put the container behind the gate. The gate's mount is last, so the others are tried."""
     passed = [_from_annotation(GATE_VARIABLE, NEW_MEMBER), _from_annotation(MEMBERS_VARIABLE, MEMBERS)]
     return {
         "env": [*passed, *(variable.json for variable in container.env)],
@@ -59,16 +59,16 @@ def is_unused(pod: Pod) -> bool:
 
 
 def awaited_containers(pod: Pod, own: Pod) -> list[str]:
-    """Return the containers that have yet to start, or to reach the gate; `own` has the template."""
+    """Return the containers that have yet to start, or to reach the gate. `own` is the member's own next pod."""
     is_init_container = CONTAINER not in pod.container_names
     containers = [] if is_init_container else pod.containers
-    of_template = own.container_names
+    own_names = own.container_names
     awaited = [] if pod.container(CONTAINER).is_running else [CONTAINER]
     for container in containers:
         status = pod.container(container.name)
         if _is_gated(container):
             has_arrived = is_at_gate(status)
-        elif container.name in of_template:  # such a sidecar may need etcd, to be ready or even to run
+        elif container.name in own_names:  # it may need etcd to become ready, so a start is enough
             has_arrived = _has_run(status)
         else:
             has_arrived = container.name == CONTAINER or status.is_ready

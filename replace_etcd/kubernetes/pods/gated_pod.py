@@ -34,14 +34,14 @@ from replace_etcd.settings import Settings
 PREFIX = "replace-etcd-"
 STORAGE = "ephemeral-storage"
 _STATE = posixpath.dirname(STOPPED)
-# The kubelet would turn `$$` into `$`.
+# Writes the shell's pid and sleeps. `${$}` stands for `$$`, which the kubelet would turn into `$`.
 _RUN = (
     f"trap 'exit 0' TERM; mkdir -p {_STATE}; echo ${{$}} >{_STATE}/pid; while :; do sleep 5 & wait $!; done"
 )
 _RUN_ONCE = f"[ ! -e {STOPPED} ] || exit 0; {_RUN}"
 _VACATED = "VACATED_DIRECTORY"
 _OLD_ID, _PARENT = "REMOVED_MEMBER_ID", "PARENT_DIRECTORY"
-# A directory of another user stays, because a script that changes the user may be unable to create it.
+# `-O`: a directory of another user stays, because a start script that changes the user may be unable to create it.
 FORBID_WIPES = f"""
 : >{STOPPED} || exit
 [ ! -O "${{{_VACATED}:-}}" ] || rmdir "${_VACATED}" 2>/dev/null || :
@@ -49,12 +49,11 @@ FORBID_WIPES = f"""
   [ -f "$file" ] && [ "$(head -c 64 "$file")" = "${_OLD_ID}" ] && rm -f "$file" || :
 done
 """
-"""Also removes, where permitted, the emptied data directory and a file beside it that has only the removed member's ID.
-
-With either of them, a start script would take the first start for a restart.
+"""Creates `STOPPED`, after which no wipe begins. It also removes, where permitted, the emptied data directory and a
+file beside it that has only the removed member's ID: with either, a start script would take the start for a restart.
 """
 END_UTILITY_CONTAINER = f'kill "$(cat {_STATE}/pid)"'
-"""Every command in a container ends with the container, and so does a wipe that has passed its guards."""
+"""Ends the utility container, and with it every command in it, such as a wipe that has passed its guards."""
 
 
 def pod_with_utility_container(target: ReplacementTarget, settings: Settings) -> str:
@@ -65,7 +64,7 @@ def pod_with_utility_container(target: ReplacementTarget, settings: Settings) ->
 
 
 def containers_with_snapshot(pod: Pod) -> list[str]:
-    """Return the containers that can send the snapshot in turn; none unless one of them still runs beside etcd."""
+    """Return the containers that can send the snapshot in turn; empty if none can still do so once etcd runs."""
     lasting = [
         container.name
         for container in pod.containers
@@ -91,9 +90,9 @@ class GatedPod:
     def manifests(self) -> list[Pod]:
         """Return the manifests to try until one is admitted.
 
-        The utility container runs beside the gated containers if that needs no more room on the node. As an init
-        container it never needs more room or quota, and precedes the init containers that prepare the data directory.
-        But a proxy that a mesh has injected does not run yet, so a mesh prefers the first arrangement in any case.
+        The utility container is a sidecar if that needs no more room on the node. Otherwise, or if an init container
+        prepares the data directory, it is an init container, which needs no more room or quota and can run first. With
+        a service mesh the sidecar is always tried first, because the mesh's proxy does not run during init containers.
         """
         as_init_container = self._with_init_container()
         requests = Resources(self.target.resources).requests
@@ -125,7 +124,7 @@ class GatedPod:
         return pod.with_spec({"initContainers": init_containers})
 
     def _template(self) -> Pod:
-        """An init container of an image that adds the member might do so at once; this Pod never runs that member."""
+        """Return `own`. If the image adds members, drop the init containers with the data, which might add one now."""
         if self.target.joining.workflow_adds_member:
             return self.own
         harmless = [
@@ -151,7 +150,7 @@ class GatedPod:
         return pod.with_metadata({"labels": labels}).with_volume({"name": SCRATCH_VOLUME, "emptyDir": {}})
 
     def _utility_container(self, pod: Pod, script: str, resources: Resources) -> tuple[Pod, Object]:
-        """Return the Pod with the volumes that the template lacks, and the container with the files that etcd gets."""
+        """Return the Pod with the volumes that it lacked, and the utility container, which mounts etcd's files too."""
         target = self.target
         etcd = pod.container_spec(target.container)
         data = self._data_volume()
@@ -194,13 +193,13 @@ class GatedPod:
         }
 
     def _vacated_directory(self, etcd: Container) -> list[Object]:
-        """A directory that is itself mounted stays: the kubelet would create it anew, for another owner."""
-        own = [mount for mount in etcd.mounts if mount.name == self._data_volume()]
-        mounted = {posixpath.normpath(mount.sub_path or ".") for mount in own}
+        """Tell `FORBID_WIPES` the directory to remove. Skip a mounted one: the kubelet would give it another owner."""
+        data_mounts = [mount for mount in etcd.mounts if mount.name == self._data_volume()]
+        mounted = {posixpath.normpath(mount.sub_path or ".") for mount in data_mounts}
         if (
             not self.wrapper
             or self.target.data_path in mounted
-            or any(mount.sub_path_expression for mount in own)
+            or any(mount.sub_path_expression for mount in data_mounts)
         ):
             return []
         return [{"name": _VACATED, "value": utility_pod.data_directory(self.target)}]
@@ -213,7 +212,7 @@ class GatedPod:
         return [{"name": _OLD_ID, "value": target.member_id}, {"name": _PARENT, "value": parent}]
 
     def _image_trial(self) -> Object:
-        """Behind an init container, the kubelet would pull etcd's image and resolve its variables after the removal."""
+        """Return an init container that tries etcd's image and variables; etcd's own would do so after the removal."""
         etcd = self.own.container_spec(self.target.container)
         fields = copy.deepcopy(container_of_trial(etcd))
         return {**fields, "name": f"{PREFIX}image", "command": version_command(etcd)}
@@ -229,7 +228,7 @@ class GatedPod:
 
 
 def _has_inner_mount(mount: VolumeMount, etcd: Container) -> bool:
-    """The runtime cannot create a mount point on a volume that it has mounted read-only."""
+    """Whether another mount lies inside this mount, which then stays writable so that the runtime can create it."""
     return any(other.path != mount.path and not is_outside(other.path, mount.path) for other in etcd.mounts)
 
 
@@ -250,7 +249,7 @@ def _as_user_of(pod: Pod, etcd: Container, context: SecurityContext) -> Object:
 
 
 def _with_room_for_snapshot(resources: Resources, etcd: Container, database_bytes: int) -> Object:
-    """If etcd has a limit of ephemeral storage, the kubelet applies the sum of such limits to the whole Pod."""
+    """Add room for the snapshot if etcd limits ephemeral storage: the kubelet applies the limits' sum to the Pod."""
     limit = etcd.resources.limits.get(STORAGE)
     if limit is None:
         return resources.json

@@ -69,12 +69,12 @@ def exports_options(container: Container) -> bool:
 
 
 def lacks_inputs(trial: Container, own: Container) -> bool:
-    """Whether the trial lacks what the member's etcd gets: variables of a script or a file, or an option's volume.
+    """Whether the trial lacks an input of the member's etcd: variables of a script or a file, or an option's volume.
 
     An init container, a sidecar or a CSI driver may put a key on such a volume. etcd's error need not name the file.
     """
-    of_etcd = [value or "" for name, value in trial.env_values.items() if name.startswith("ETCD_")]
-    options = expand(" ".join([*trial.command_line, *of_etcd]), trial, pod="", namespace="")
+    etcd_values = [value or "" for name, value in trial.env_values.items() if name.startswith("ETCD_")]
+    options = expand(" ".join([*trial.command_line, *etcd_values]), trial, pod="", namespace="")
     mounted = {mount.path for mount in trial.mounts}
     missing = [mount.path.rstrip("/") for mount in own.mounts if mount.path not in mounted]
     lacks_variables = exports_options(own) or any(map(is_from_file, own.env))
@@ -82,7 +82,7 @@ def lacks_inputs(trial: Container, own: Container) -> bool:
 
 
 def _isolating_options(container: Container, name: str) -> dict[str, str]:
-    """The URLs keep their scheme, so that etcd loads its certificates. etcd ignores an empty variable."""
+    """Return the options that isolate etcd; "" unsets one. URLs keep their scheme, so etcd loads its certificates."""
 
     def on_loopback(urls: str, port: int) -> str:
         scheme = "https" if "https:" in etcd_options(container).stated(urls) else "http"
@@ -105,12 +105,12 @@ def _isolating_options(container: Container, name: str) -> dict[str, str]:
 
 
 def _variables(container: Container, name: str, options: dict[str, str]) -> list[EnvVar]:
-    """Options are set as variables, because only those override `envFrom`. etcd would log root's password."""
-    ours = {f"ETCD_{key.upper().replace('-', '_')}": value for key, value in options.items()}
-    ours |= {"HOSTNAME": name} | dict.fromkeys(ROOT_PASSWORD, "")
-    variables = [EnvVar({"name": key, "value": value}) for key, value in ours.items()]
+    """Return `env` with the `options`, which override `envFrom`, and without root's password, which etcd would log."""
+    overrides = {f"ETCD_{key.upper().replace('-', '_')}": value for key, value in options.items()}
+    overrides |= {"HOSTNAME": name} | dict.fromkeys(ROOT_PASSWORD, "")
+    variables = [EnvVar({"name": key, "value": value}) for key, value in overrides.items()]
     for variable in container.env:
-        if variable.name in ours or is_from_file(variable):
+        if variable.name in overrides or is_from_file(variable):
             continue
         if variable.field_path == "metadata.name":
             variables.append(EnvVar({"name": variable.name, "value": name}))
@@ -147,7 +147,7 @@ def _last_start_in(script: str) -> list[str]:
 
 
 def _without(options: dict[str, str], flags: list[str]) -> list[str]:
-    """etcd refuses an option that is both a flag and a variable."""
+    """Drop the flags that are among `options`: etcd refuses an option that is both a flag and a variable."""
     kept, may_be_value = [], False
     for word in flags:
         name, has_value, _ = word.lstrip("-").partition("=")
@@ -159,7 +159,7 @@ def _without(options: dict[str, str], flags: list[str]) -> list[str]:
 
 
 def _must_be_known(flags: list[str], variables: set[str]) -> None:
-    """A variable in the place of a flag could name a config file, with the real peers."""
+    """Raise `NotFound` for an unknown variable, or a variable as a flag: it could name a config with the real peers."""
     for word in flags:
         resolved = _OF_KUBELET.sub(lambda found: "" if found[1] in variables else "$", word)
         if "$" in resolved or "$" in word.partition("=")[0]:

@@ -1,8 +1,8 @@
-"""Lets the learner Pod's etcd join if it has a config file, with which it ignores all flags and variables; no I/O.
+"""Lets the learner Pod's etcd join if it has a config file, which makes etcd ignore all flags and variables; no I/O.
 
-etcd gets a second file, which merges the pod's own file with the state `existing` and the present members. That file
-is written last of all, so it does not matter what has rendered the first. Behind a start script, `wrapper.py` writes
-it. Without a script, etcd's image may have no shell, and an init container writes it.
+etcd gets a second file, which merges the pod's own file with the state `existing` and the present members. The second
+file is written last, so it does not matter what has rendered the first. Behind a start script, `wrapper.py` writes it.
+Without a script, etcd's image may have no shell, so an init container writes it.
 """
 
 import copy
@@ -15,7 +15,7 @@ from replace_etcd.models.recovery import Target
 from replace_etcd.settings import Settings
 
 NAME = "replace-etcd-config"
-"""Of the volume, and of the init container."""
+"""The name of the volume, and of the init container."""
 MOUNT = {"name": NAME, "mountPath": f"/{NAME}"}
 MERGED_FILE = f"/{NAME}/etcd.yaml"
 MEMBERS = "REPLACE_ETCD_INITIAL_CLUSTER"
@@ -28,7 +28,7 @@ MERGE = (
 
 
 def join_with_config_file(pod: Pod, members: str, target: Target, settings: Settings) -> Pod:
-    """Return the learner Pod, whose etcd reads a config file and has no start script, with the second file."""
+    """Return the learner Pod with the second file, for an etcd that reads a config file and has no start script."""
     etcd = pod.container_spec(target.container)
     variables = [*(variable.json for variable in etcd.env), {"name": MEMBERS, "value": members}]
     path = config_file_in(etcd)

@@ -1,4 +1,4 @@
-"""What replacements and recoveries keep on a member's volume: its names in every release, and how to list it. No I/O.
+"""Names, lists and deletes the data that replacements and recoveries keep on a member's volume. No I/O.
 
     .replace-etcd-old-MEMBER_ID               a replacement's, until the new member is verified
     .replace-etcd-old-MEMBER_ID-history       a replacement's, until a person deletes it
@@ -23,10 +23,10 @@ ANY_KEPT = f"{_PREFIX}*"
 OLD_DATA = f"{_PREFIX}old-"
 HISTORY = "-history"
 LAST_HISTORY = f"{OLD_DATA}last{HISTORY}"
-"""A link to the newest kept history, which has a directory with its own name. Without a shell, nothing lists names."""
+"""A link to the newest kept history, for images without a shell. A directory inside the history has its real name."""
 DEFAULT_LOG = "member/wal"
 
-# $1 a kept directory, $2 where a log inside the data directory lies. etcd's own image may lack `du` and `stat`.
+# `describe DIRECTORY LOG_PATH` prints `DIRECTORY data|empty|link KIB MTIME LOG`. etcd's image may lack `du` and `stat`.
 DESCRIBE = rf"""
 describe() {{
 kind=data
@@ -82,12 +82,12 @@ def recoveries_of(pod: str) -> str:
 
 
 def list_arguments(place: str, pod: str, volume: DataVolume, log: str = DEFAULT_LOG) -> list[str]:
-    """Return the arguments of `LIST`. A claim may have had a pod of another name, but pods may share a hostPath."""
+    """Return the arguments of `LIST`: any pod's recoveries on a claim, but only this pod's on a shareable hostPath."""
     return [place, recoveries_of(pod if isinstance(volume, HostPath) else "*"), log]
 
 
 def parse_listing(output: str, pod: str) -> list[Listed]:
-    """Return the listed directories. A name with other characters than ours is no run's, and is left out."""
+    """Parse the output of `LIST`. A name with characters that no run uses is left out."""
     listed = []
     for line in filter(None, map(_LINE.fullmatch, output.splitlines())):
         path, kind, kibibytes, seconds, log = line.groups()

@@ -35,7 +35,7 @@ _LEAVE_ID = (
 )
 _RUN_ETCD = "unset ETCD_ROOT_PASSWORD; exec etcd"
 WITHOUT_SCRIPTS = f"{_LEAVE_ID}; [ ! -x {RUN_ETCD} ] || exec {RUN_ETCD}; {_RUN_ETCD}"
-"""Replaces an image's start scripts, which would add, update or restart the member. They need its ID later."""
+"""Replaces an image's start scripts, which would add, update or restart the member. It leaves the files they need."""
 _POD_NAME = re.compile(r"\$\{POD_NAME\}|\$POD_NAME\b")
 """What cert-manager's CSI driver expands in a volume's attributes."""
 
@@ -60,7 +60,7 @@ def learner_pod(
     script_id: str = "",
     wrapper: Wrapper | None = None,
 ) -> Pod:
-    """Return the Pod for a member that is added already. A drain that has evicted its earlier Pod does not stop it."""
+    """Return the Pod for a member that is added already. It tolerates a cordon, so a drain cannot keep it out."""
     pod = copy_of_member(
         own, stopped, target, settings, members=initial_cluster(members), script_id=script_id, wrapper=wrapper
     )
@@ -81,8 +81,8 @@ def copy_of_member(
     """Return the Pod for the pod `own` that the StatefulSet would create, which no webhook has changed yet.
 
     The `stopped` pod is the owner, so the Pod cannot outlive it. `members` is the value of `--initial-cluster`. A
-    `script_id` is the new member's ID, if the image has start scripts that the Pod skips. Every script needs a
-    `wrapper`.
+    `script_id` is the new member's ID, if the image has start scripts that the Pod skips. An etcd that any script
+    starts needs a `wrapper`.
     """
     name = stopped.name
     spec = _with_name_of_member(own.spec, name)
@@ -134,10 +134,7 @@ def _joining(etcd: Container, members: str) -> Container:
 
 
 def _with_name_of_member(own: Object, name: str) -> Object:
-    """Return a copy of the spec in which whatever derives from the pod's name derives from the member's name.
-
-    The member thus keeps its name and its certificate.
-    """
+    """Replace the spec's references to the Pod's name, so that the member keeps its own name and certificate."""
     spec: Object = json.loads(json.dumps(own).replace(OWN_NAME, MEMBERS_NAME))
     for volume in spec.get("volumes") or []:
         attributes = (volume.get("csi") or {}).get("volumeAttributes") or {}
@@ -150,7 +147,7 @@ def _containers_to_edit(spec: Object) -> list[Object]:
 
 
 def _disarm_probes_and_hooks(spec: Object, index_of_etcd: int) -> None:
-    """A hook may remove the member, and a probe may kill a learner that is still receiving its snapshot.
+    """Remove the hooks, which may remove the member, and delay the probes, which may kill a learner that still syncs.
 
     The probes are delayed instead of removed, because some policies demand that probes are present.
     """
@@ -166,8 +163,8 @@ def _disarm_probes_and_hooks(spec: Object, index_of_etcd: int) -> None:
 def _place_on_node(spec: Object, stopped: Pod) -> None:
     """Let the scheduler place the Pod on the stopped pod's node, so that the scheduler also preempts for the Pod.
 
-    Before Kubernetes 1.27 a stopped pod does not end. The scheduler then keeps its room for it, and lets it repel
-    the Pod. The volume was checked for that node.
+    Before Kubernetes 1.27 a stopped pod does not end, so the scheduler still counts its room and its anti-affinity. The
+    Pod then bypasses the scheduler with `nodeName`. It has to be that node, for which the volume was checked.
     """
     spec.pop("schedulingGates", None)
     node = stopped.node_name
@@ -178,13 +175,13 @@ def _place_on_node(spec: Object, stopped: Pod) -> None:
         return
     ((field, by_name),) = node_affinity(node)["nodeAffinity"].items()
     (wanted,) = by_name["nodeSelectorTerms"]
-    of_nodes = spec.setdefault("affinity", {}).setdefault("nodeAffinity", {})
-    for term in of_nodes.setdefault(field, {"nodeSelectorTerms": [{}]})["nodeSelectorTerms"]:
+    node_rules = spec.setdefault("affinity", {}).setdefault("nodeAffinity", {})
+    for term in node_rules.setdefault(field, {"nodeSelectorTerms": [{}]})["nodeSelectorTerms"]:
         term["matchFields"] = [*(term.get("matchFields") or []), *wanted["matchFields"]]
 
 
 def _copy_security_contexts(spec: Object, admitted: Pod) -> None:
-    """Admission may choose the user by who creates a pod, and the member's own pod has to read the learner's files."""
+    """Copy the admitted contexts. Admission may choose the user by a pod's creator, but both pods share the files."""
     if admitted.security_context:
         spec["securityContext"] = copy.deepcopy(admitted.security_context.json)
     contexts = {container.name: container.security_context for container in admitted.all_containers}

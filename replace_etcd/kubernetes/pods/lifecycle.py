@@ -62,7 +62,7 @@ async def _send(tools: Toolbox, permit: ChangePermit, manifest: Pod) -> Pod:
 
 
 async def until(tools: Toolbox, pod: Pod, condition: Condition[Pod], goal: str, seconds: float) -> Pod:
-    """Return the Pod once the condition holds; `NotYet` with the obstacle. `goal` follows the Pod's name."""
+    """Return the Pod once the condition holds; `NotYet` with the obstacle. `goal` is a phrase such as "has started"."""
     name, namespace = pod.name, pod.namespace
     is_gone = gone(pod.uid)
 
@@ -132,7 +132,7 @@ def _reason_of(state: Waiting | Pod | StatusCondition | Event) -> Failure:
 
 
 async def _explained(tools: Toolbox, pod: Pod | None) -> Failure:
-    """A failed mount and an unfinished pull show only in Events."""
+    """Return the Pod's obstacle, with the last Event if needed: only Events show a failed mount or a slow pull."""
     obstacle = obstacle_of(pod)
     if pod is None or obstacle.said:
         return obstacle

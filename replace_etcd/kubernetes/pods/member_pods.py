@@ -120,17 +120,14 @@ async def read_ready_nodes(tools: Toolbox, names: Collection[str] = ()) -> dict[
 async def read_nodes_of_members(
     tools: Toolbox, pods: MemberPods, claims: Mapping[PodName, list[str]]
 ) -> tuple[MemberPods, dict[str, bool] | None]:
-    """Return whether the members' nodes are Ready, and the pods with the lost node of each pod that has no node.
-
-    A lost node is deleted or not Ready; operators often force-delete the pods of such a node.
-    """
-    of_volumes = await _nodes_of_volumes(tools, pods, claims)
-    names = {pod.node for pod in pods.pods.values()}.union(*of_volumes.values()) - {""}
+    """Return the pods, and whether their nodes are Ready. A force-deleted pod gets its volume's lost node."""
+    volume_nodes = await _nodes_of_volumes(tools, pods, claims)
+    names = {pod.node for pod in pods.pods.values()}.union(*volume_nodes.values()) - {""}
     nodes = await read_ready_nodes(tools, names) if names else {}
     lost = {
         name: replace(pods.pods.get(name, MISSING), node=node)
-        for name, own in of_volumes.items()
-        for node in own
+        for name, node_names in volume_nodes.items()
+        for node in node_names
         if node and nodes is not None and not nodes.get(node)
     }
     return replace(pods, pods=pods.pods | lost), nodes
@@ -181,7 +178,6 @@ def _trimmed_pod(pod: Pod, container_status: Object) -> Pod:
 
 
 def _why_not_ready(pod: Pod, status: ContainerStatus) -> str:
-    """Return the most fundamental reason why the pod is not Ready, quoting Kubernetes."""
     if pod.is_terminating:
         return "its pod is being deleted"
     scheduled = pod.condition("PodScheduled")

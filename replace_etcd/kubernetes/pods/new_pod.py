@@ -21,7 +21,7 @@ from replace_etcd.models.flag import FlagPlace
 REMOVED_BY_KUBERNETES = ("foregroundDeletion", "orphan")
 ADMITTED_SCC = "openshift.io/scc"
 REQUIRED_SCC = "openshift.io/required-scc"
-"""OpenShift chooses a SecurityContextConstraint also by who creates the pod, unless the pod requires one."""
+"""The annotation that fixes a pod's SecurityContextConstraint. Without it, OpenShift also goes by the pod's creator."""
 NOT_ASKED = ("does not support dry run", 'cannot create resource "pods"')
 """Errors that concern the dry run or the worker's permissions, and so say nothing about the pod's admission."""
 

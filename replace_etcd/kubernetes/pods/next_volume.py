@@ -20,7 +20,7 @@ from replace_etcd.models.target import ReplacementTarget
 from replace_etcd.steps.toolbox import Toolbox
 
 WAS_RESERVED = "replace-etcd/reserved-for"
-"""On a volume that was reserved for the member's claim before the trial, and is so again after a rollback."""
+"""Marks a volume that was reserved for the member's claim before the trial. A rollback restores that reservation."""
 GONE_SECONDS = 60.0
 POLL_SECONDS = 0.1
 
@@ -57,7 +57,7 @@ class NextVolume:
         return found
 
     async def borrow_reserved(self) -> None:
-        """Reserve for the trial's claim the volumes that are reserved for the member's next claim."""
+        """Move the reservation of each volume that waits for the member's next claim to the trial's claim."""
         for volume in await self._referring_to(self.target.claim):
             if not volume.claim.uid:
                 noted = volume.annotations | {WAS_RESERVED: self.target.claim}
@@ -116,7 +116,7 @@ class NextVolume:
         return [volume for volume in volumes if (volume.claim.namespace, volume.claim.name) == wanted]
 
     async def _refer(self, volume: PersistentVolume, claim: str, annotations: dict[str, str]) -> None:
-        """Reserve the volume for the next claim of this name; without a name, for none."""
+        """Reserve the volume for the next claim of this name; with an empty name, remove the reservation."""
         reference = {"namespace": self.target.user_cluster, "name": claim}
         if volume.claim.json == reference:
             return

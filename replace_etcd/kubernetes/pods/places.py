@@ -12,7 +12,7 @@ def has_foreign_cordon(node: Node) -> bool:
 
 
 def places_for(pod: Pod, nodes: list[Node], pods: list[Pod]) -> list[Node]:
-    """Return the nodes that take the pod, once its predecessor and the volume's trial have left the `pods`."""
+    """Return the nodes that can run the pod, ignoring its predecessor and the volume's trial among the `pods`."""
     others = [other for other in pods if other.name != pod.name and not is_of_volume_trial(other)]
     return [
         node

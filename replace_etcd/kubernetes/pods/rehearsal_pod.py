@@ -1,4 +1,4 @@
-"""The manifest of the rehearsal's Pod; no I/O.
+"""The manifest of the Pod that rehearses a member's start script, without a real start; no I/O.
 
 It is the learner Pod with an emptyDir in the place of the member's volume. The wrapper lets the script change no member
 and no key, and writes down the options that the script gives to etcd.
@@ -44,7 +44,7 @@ class RehearsalPod:
         return pod.with_metadata({"labels": labels | self.labels_of_run})
 
     def beside_member(self, node: str, owner: Object) -> Pod:
-        """Return the Pod for a member whose pod may still serve, and so keeps its DNS name, its room and its claims."""
+        """Return the Pod for a member whose pod may still serve. It leaves that pod its DNS name, room and claims."""
         target, own = self.target, self.own
         pod = self._copy(
             own, [volume for volume in own.volumes if volume.claim_name or self._has_data(volume)]
@@ -68,7 +68,7 @@ class RehearsalPod:
         return pod.with_fields({"spec": spec}).with_metadata(metadata)
 
     def _copy(self, stopped: Pod, emptied: list[Volume]) -> Pod:
-        """A sidecar with the data is left out, because it might back up the empty directory."""
+        """Copy the member with emptyDirs for `emptied`. Drop a sidecar with the data: it might back up an emptyDir."""
         target, names = self.target, {volume.name for volume in emptied}
         containers = [
             container

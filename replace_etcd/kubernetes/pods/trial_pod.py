@@ -42,7 +42,7 @@ START_FAILURES = (
     "SignatureValidationFailed",
 )
 _WITHOUT_DATA = {"secret", "configMap", "projected", "downwardAPI"}
-"""A kind of volume that we do not know may have the member's data."""
+"""The kinds of volume that a trial may mount. Any other kind may have the member's data."""
 
 
 def trial_pod_name(settings: Settings) -> str:
@@ -104,7 +104,7 @@ async def delete_left_over(tools: Toolbox, name: str, namespace: str) -> None:
 async def started(
     tools: Toolbox, manifest: Pod, ends: Condition[Pod] = lambda _: False
 ) -> AsyncIterator[Pod]:
-    """Create the Pod, yield it once it runs, has failed or `ends` the wait, and delete it; `NotYet` on a timeout."""
+    """Create the Pod, yield it once it runs, has failed or meets `ends`, and delete it; `NotYet` on a timeout."""
 
     def is_decided(found: Pod | None) -> bool:
         return lifecycle.has_started_or_failed(found) or ends(found)
@@ -124,11 +124,11 @@ async def outcome_of(
 
 def unproved_images(pod: Pod, old: Pod, node: str) -> dict[str, str]:
     """Return the containers that need a trial, each with the reason why the old pod does not prove that it starts."""
-    had = {container.name: container.image for container in old.all_containers}
+    old_images = {container.name: container.image for container in old.all_containers}
     found = {}
     for container in pod.all_containers:
         name, image = container.name, container.image
-        if old.node_name != node or had.get(name) != image or not _has_run(old.container(name)):
+        if old.node_name != node or old_images.get(name) != image or not _has_run(old.container(name)):
             found[name] = f"the old pod does not show that {image} runs on {node}"
         elif container.image_pull_policy == "Always":
             found[name] = f"{image} is pulled for each start"
@@ -216,6 +216,6 @@ def _own_containers(trial: Pod) -> list[Container]:
 
 
 def _result(trial: Pod, container: str) -> Termination:
-    """A container that cannot start has a result without an exit code."""
+    """Return how the container has ended. If it cannot start, return its waiting state, which has no exit code."""
     status = trial.container(container)
     return Termination(status.waiting) if status.waiting.reason in START_FAILURES else status.terminated

@@ -40,10 +40,10 @@ NOT_ADMITTED = Remedy.of(
 
 
 def pod_labels(stateful_set: StatefulSet, policies: Iterable[Resource]) -> dict[str, str]:
-    """Return the keys of etcd's labels, which admission policies may require.
+    """Return the labels for our Pods: all keys of etcd's labels, because admission policies may require them.
 
-    A label that selects etcd's pods gets another value, unless one of these NetworkPolicies needs etcd's value. It
-    always gets another value if etcd's value could keep a member from being scheduled.
+    A label in the StatefulSet's selector gets another value, unless one of the NetworkPolicies selects by it. A label
+    in etcd's anti-affinity always gets another value, because our Pod could otherwise keep a member from its node.
     """
     template = stateful_set.template
     own = template.labels
@@ -121,8 +121,8 @@ def utility_image_fields(
     `policies` are the NetworkPolicies of the namespace, and `has_tools` says that etcd's image has our tools.
     """
     template, product = stateful_set.template, recognise(stateful_set, container)[0].name
-    of_settings = stateful_set.name == settings.stateful_set
-    is_of_vendor = product == KUBECEPTION or (of_settings and not product)
+    has_usual_name = stateful_set.name == settings.stateful_set
+    is_of_vendor = product == KUBECEPTION or (has_usual_name and not product)
     # If the template sets no user, the vendor's etcd and utility images share one, and other etcd images run as root.
     is_set = "utility_image" in settings.model_fields_set
     is_own = has_tools and not is_set
@@ -142,7 +142,7 @@ def utility_image_fields(
 async def smallest_admitted(
     template: PodTemplate, container: Container, refusal_of: Callable[[Object], Awaitable[str]]
 ) -> tuple[Object, str]:
-    """Return the smallest `resources` that a dry run admits, and ""; or else the first choice and its refusal."""
+    """Return the smallest `resources` that a dry run admits, and ""; if none is, the first choice and its refusal."""
     tried, refusals = list[Object](), list[str]()
     for _ in range(MOST_DRY_RUNS):
         choices = resource_choices(template, container, " ".join(refusals))

@@ -1,7 +1,4 @@
-"""The manifest of the utility Pod; no I/O.
-
-The steps create the Pod, and so does an operator who follows the manual instructions in the record.
-"""
+"""The manifest of the utility Pod, for the steps and for the manual instructions in the record; no I/O."""
 
 import posixpath
 from collections.abc import Sequence
@@ -129,7 +126,7 @@ def utility_pod(
         **common_pod_fields(target),
     }
     labels = labels_of_run(run, generation)
-    if takes_place_of_member(target):  # past the scheduler, because the stopped pod may repel these labels
+    if takes_place_of_member(target):  # bypass the scheduler: the stopped pod may repel these labels
         spec["nodeName"], labels = target.node, target.member_labels | labels
     return pod_manifest(utility_pod_name(target, settings), target, settings, spec, labels=labels)
 
@@ -179,13 +176,13 @@ def has_started(pod: Pod | None) -> bool:
 
 
 def _has_started(container: Container, status: ContainerStatus) -> bool:
-    """A container of ours can be used before its first probe; an injected proxy has to be ready."""
+    """Whether our container, known by its unused probe, runs; or whether an injected container is ready."""
     is_ours = container.liveness_probe.initial_delay_seconds == NEVER
     return status.is_running if is_ours else status.is_ready
 
 
 def unused_probes() -> Object:
-    """Return probes that never run, for policies that want probes in every container, and no two alike."""
+    """Return probes that never run, for policies that require two different probes in every container."""
     return {
         "livenessProbe": {"exec": {"command": ["/bin/sh", "-c", "true"]}, "initialDelaySeconds": NEVER},
         "readinessProbe": SHELL_ANSWERS | {"initialDelaySeconds": NEVER},
@@ -212,7 +209,7 @@ def common_container_fields(target: Target, settings: Settings) -> Object:
         context = context | {"runAsUser": target.image_user}
     return {
         "image": target.utility_image or settings.utility_image,
-        "imagePullPolicy": "IfNotPresent",  # the default for the tag `latest` would need a registry that etcd does not
+        "imagePullPolicy": "IfNotPresent",  # with the tag `latest`, the default would always need the registry
         "command": ["/bin/sh", "-c", SLEEP_UNTIL_TERM],
         **unused_probes(),
         "readinessProbe": SHELL_ANSWERS,  # the script by hand and workers of 0.4.0 wait for ContainersReady

@@ -10,7 +10,8 @@ from replace_etcd.models.in_words import size_in_words
 
 LISTED_FILES = 10
 LONGEST_NAME = 80
-# $1 root of the volume, $2 data directory, $3 directory of the log ("" if it is in the data directory)
+# $1 root of the volume, $2 data directory, $3 directory of the log ("" if it is in the data directory). It prints
+# `space BLOCK_SIZE BLOCKS FREE INODES FREE_INODES`, `freed BYTES INODES`, `KIND KIB<tab>PATH` and `count KIND NUMBER`.
 CONTENTS = compact(
     rf"""
 export LC_ALL=C

@@ -82,9 +82,9 @@ def volume_trial_pod(
 
 
 def _affinity(own: Pod, target: ReplacementTarget, places: list[Node]) -> Object:
-    """Return the member's affinity, which ignores the old pod, and prefers any node to the old one.
+    """Return the member's affinity, changed to ignore the old pod and to prefer any node to the old node.
 
-    `places` stands for the rules that select the member's labels: the topology spread, and other pods' anti-affinity.
+    `places` replaces the rules that need the member's labels: the topology spread, and other pods' anti-affinity.
     """
     affinity = copy.deepcopy(own.affinity.json)
     not_the_old_pod = {"key": POD_NAME, "operator": "NotIn", "values": [target.replica]}
@@ -100,11 +100,11 @@ def _affinity(own: Pod, target: ReplacementTarget, places: list[Node]) -> Object
         | {"matchExpressions": [*(expression.json for expression in term.expressions), *among_places]}
         for term in own.affinity.node_terms or [NodeSelectorTerm()]
     ]
-    of_nodes = affinity.setdefault("nodeAffinity", {})
+    node_rules = affinity.setdefault("nodeAffinity", {})
     if among_places or own.affinity.node_terms:
-        of_nodes[REQUIRED] = {"nodeSelectorTerms": terms}
+        node_rules[REQUIRED] = {"nodeSelectorTerms": terms}
     elsewhere = {"matchFields": [{"key": "metadata.name", "operator": "NotIn", "values": [target.node]}]}
-    preferred = of_nodes.setdefault("preferredDuringSchedulingIgnoredDuringExecution", [])
+    preferred = node_rules.setdefault("preferredDuringSchedulingIgnoredDuringExecution", [])
     preferred.append({"weight": 100, "preference": elsewhere})
     return affinity
 

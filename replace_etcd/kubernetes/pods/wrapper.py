@@ -1,10 +1,10 @@
-"""The wrapper, by which a new member joins whatever its start script passes to etcd; no I/O.
+"""The wrapper, which makes a new member join regardless of what its start script passes to etcd; no I/O.
 
 No script is read or edited. An init container copies etcd's programs to an emptyDir, and a `subPath` mount puts the
 wrapper in the place of each program, so a script that names an absolute path reaches the wrapper too. As `etcd`, the
 wrapper adds the options with which the member joins. As `etcdctl`, it keeps the script from changing the members,
 because the run does that. In a rehearsal it starts no etcd, writes down the options instead, and lets nothing write.
-Only then do the other containers with etcd's image have the wrapper too, and it notes their changes of the members.
+The other containers with etcd's image then get the wrapper too, which logs their attempts to change the members.
 """
 
 import shlex
@@ -17,7 +17,7 @@ from replace_etcd.kubernetes.shapes.etcd_options import KEPT, variable_of
 from replace_etcd.kubernetes.shapes.pod_template import mount_of_file
 
 NAME = "replace-etcd-wrapper"
-"""Of the volume, and of the init container."""
+"""The name of the volume, and of the init container."""
 DIRECTORY = f"/{NAME}"
 MEMBER_ID = "REPLACE_ETCD_MEMBER_ID"
 OTHER_CONTAINER = "REPLACE_ETCD_OTHER_CONTAINER"
@@ -27,7 +27,7 @@ SEPARATOR = "\x1f"
 OVERRIDDEN = ("name", "initial-advertise-peer-urls", "initial-cluster", "initial-cluster-state")
 _DISCOVERY = ("discovery", "discovery-srv", "discovery-srv-name", "discovery-endpoints", "discovery-token")
 _UNSET = "rehearses='' name='' urls=''"
-"""The line of the wrapper in which each Pod has its own values."""
+"""The placeholder in `WRAPPER` that `_installer` replaces with each Pod's own values."""
 
 WRAPPER = rf"""
 {_UNSET}
@@ -193,13 +193,13 @@ class Wrapper:
     member_id: str
     rehearses: bool = False
     leaves_id: bool = True
-    """Whether the image's skipped scripts get the member's ID in a file. With that file they take another branch."""
+    """Whether to write the member's ID to the file that the image's scripts expect. They then take another branch."""
 
     def around_etcd(self, pod: Pod, container: str, members: str) -> Pod:
         """Return the Pod in which this container's etcd starts with `members` as its `--initial-cluster`."""
         programs, etcd = self.programs, pod.container_spec(container)
         installer, paths = self._installer(etcd), (programs.etcd, *programs.others)
-        ours = {
+        variables = {
             MEMBERS: members,
             MEMBER_ID: self.member_id,
             "PATH": _unexpanded(f"{DIRECTORY}/bin:{programs.search_path}"),
@@ -210,22 +210,22 @@ class Wrapper:
                 return other
             own_path = {"PATH": path} if (path := other.env_values.get("PATH")) else {}
             free = [path for path in programs.others if not mount_of_file(other, path)]
-            return _wrapped(other, ours | own_path | {OTHER_CONTAINER: other.name}, free)
+            return _wrapped(other, variables | own_path | {OTHER_CONTAINER: other.name}, free)
 
-        # The installer is otherwise last, because another init container may provide the programs.
+        # The installer comes first only in a rehearsal, and not if another init container may provide the programs.
         if self.rehearses and not any(mount_of_file(etcd, path) for path in paths):
             init_containers = [installer, *(guarded(other).json for other in pod.init_containers)]
             pod = pod.with_containers(map(guarded, pod.containers))
         else:
             init_containers = [*(other.json for other in pod.init_containers), installer]
         return (
-            pod.with_container(_wrapped(etcd, ours, paths))
+            pod.with_container(_wrapped(etcd, variables, paths))
             .with_spec({"initContainers": init_containers})
             .with_volume({"name": NAME, "emptyDir": {}})
         )
 
     def _installer(self, etcd: Container) -> Object:
-        """The init container needs no more room than etcd. It needs no `mkdir`: the kubelet creates each `subPath`."""
+        """Return the init container, with etcd's resources. It needs no `mkdir`: the kubelet creates each `subPath`."""
         paths = (self.programs.etcd, *self.programs.others)
         settings = {
             "rehearses": "yes" if self.rehearses else "no",
@@ -268,5 +268,5 @@ def _wrapped(container: Container, ours: dict[str, str], paths: Sequence[str]) -
 
 
 def _unexpanded(text: str) -> str:
-    """The kubelet expands `$(NAME)`, and turns `$$` into `$`."""
+    """Escape the text for the kubelet, which expands `$(NAME)`, and turns `$$` into `$`."""
     return text.replace("$", "$$")

@@ -1,7 +1,7 @@
-"""Separates a pod into its revision, and what admission has added. No I/O.
+"""Separates what a pod's template states from what admission has added. No I/O.
 
-Istio, Linkerd and Vault add containers, some with a preStop hook. Istio also points every probe but a command at its
-own agent. Policy engines add variables, volumes, limits and security contexts, and move images to a mirror. None of
+Istio, Linkerd and Vault add containers, some with a preStop hook. Istio also redirects all probes except exec probes to
+its agent. Policy engines add variables, volumes, limits and security contexts, and move images to a mirror. None of
 that says what etcd's owner has asked for. What runs, such as a limit or a variable, is still read from the pod itself.
 """
 
@@ -34,7 +34,7 @@ def as_stated(pod: Pod, template: PodTemplate | None, etcd: str) -> Pod:
     """Return the pod with the containers, images, hooks and probes of the template from which it was created.
 
     A hook or a probe that admission has added to the container `etcd` stays, because it runs as etcd does. If the
-    template is not known, only the containers that the pod's creator has not sent are left out.
+    template is not known, only the containers that admission has added are left out.
     """
     if template is None:
         names = _containers_sent(pod)
@@ -56,7 +56,7 @@ def as_stated(pod: Pod, template: PodTemplate | None, etcd: str) -> Pod:
 
 
 def is_same_image(own: str, stated: str) -> bool:
-    """Whether a pod's image is what admission has made of the stated image. A mirror keeps the tag, or has a digest."""
+    """Whether a pod's image may be the stated image, perhaps from a mirror: it has the same tag, or only a digest."""
     return Image.of(own).tag in ("", Image.of(stated).tag)
 
 
@@ -80,7 +80,7 @@ def without_additions(own: Any, stated: Any) -> Any:
 
 
 def _container_as_stated(own: Container, stated: Container, *, is_etcd: bool) -> Container:
-    """A probe keeps the pod's periods and thresholds, which are those that the kubelet applies."""
+    """Undo admission's changes to a container. A probe keeps the pod's timing, which the kubelet applies."""
     fields = own.json
     for name in _PROBES:
         if own.probe(name) and stated.probe(name):
@@ -94,7 +94,8 @@ def _container_as_stated(own: Container, stated: Container, *, is_etcd: bool) ->
 
 
 def _containers_sent(pod: Pod) -> set[str]:
-    """The API server records a new pod's managed fields before admission. A later patch owns no whole container."""
+    """Return the containers that the pod's creator has sent, from the managed fields, which predate admission."""
+    # A later patch does not count, because it never owns a container's `name`.
     specs = [entry.fields.get("f:spec", {}) for entry in pod.managed_fields]
     entries = [entry for spec in specs for field in _LISTS for entry in spec.get(f"f:{field}", {}).items()]
     return {json.loads(key.removeprefix("k:"))["name"] for key, fields in entries if "f:name" in fields}

@@ -45,7 +45,7 @@ def projected_secrets_of(volumes: list[Object]) -> list[str]:
 
 
 def are_same_for_all_pods(volumes: list[Object]) -> bool:
-    """Whether there are volumes, and no pod gets files of its own from them."""
+    """Whether there is at least one volume, and every pod gets the same files from them."""
     projections = [projection for source in _sources(volumes) for projection in source.projections]
     return bool(volumes) and all(projection.is_same_for_all_pods for projection in projections)
 

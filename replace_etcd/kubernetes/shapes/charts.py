@@ -49,7 +49,7 @@ class Image(NamedTuple):
 
 
 def successor_of(image: str, pull_error: str, on_node: Sequence[str] = ()) -> str:
-    """Return the new place of an image; empty if it has not moved. Another registry needs evidence for that."""
+    """Return a moved image's new name, or "". For a mirror, the node must have it, or the pull must say "not found"."""
     registry, repository, _ = Image.of(image)
     folder, _, name = repository.rpartition("/")
     if folder.rpartition("/")[2] != "bitnami":
@@ -78,7 +78,7 @@ def _of_bitnami(template: PodTemplate, container: Container, edit: Edit) -> Obje
 
 
 def _extra_variables(variables: Sequence[EnvVar], name: str) -> Object:
-    """A variable that stands among the chart's own has come from somewhere else, so no value is known for it."""
+    """Return the value `extraEnvVars`; nothing if the variable stands among the chart's own, and so is not from it."""
     extra = [*takewhile(lambda variable: not _OF_BITNAMI_CHART.fullmatch(variable.name), variables[::-1])]
     is_among_own = any(variable.name == name and variable not in extra for variable in variables)
     return {} if is_among_own else {"extraEnvVars": [variable.json for variable in reversed(extra)]}
@@ -90,9 +90,8 @@ def _of_kamaji(template: PodTemplate, container: Container, edit: Edit) -> Objec
             registry, repository, tag = Image.of(edit.after)
             return {"image.repository": f"{registry}/{repository}".lstrip("/"), "image.tag": tag}
         case ["containers", _, "command" | "args", word] if word.startswith("--quota-backend-bytes="):
-            return {
-                "quotaBackendBytes": etcd_options(container).stated("quota-backend-bytes")
-            }  # Helm reads a number as a float
+            # A string, because Helm reads a number as a float.
+            return {"quotaBackendBytes": etcd_options(container).stated("quota-backend-bytes")}
         case ["containers", _, "livenessProbe", *_]:
             return {"livenessProbe": container.liveness_probe.json or None}
     return _of_every_chart(template, container, edit)
@@ -131,7 +130,7 @@ def values_for(
 
 
 def notes_on_values(stateful_set: StatefulSet, container: Container, edits: Sequence[Edit]) -> list[str]:
-    """The objects show neither whether another chart includes this chart, nor which value has set the registry."""
+    """Return hints on what the objects do not show: a parent chart, and which value has set the registry."""
     if recognise(stateful_set, container)[0].name != BITNAMI:
         return []
     images = [edit for edit in edits if edit.path[-1] == "image" and not edit.config_map]

@@ -72,7 +72,7 @@ class ConfigMaps:
     first_pod: str = ""
     namespace: str = ""
     starts: list[Start] = field(default_factory=list)
-    """What the members were seen to start with. They are asked only if the manifest does not show that."""
+    """The options that the members were seen to start with; read only if the manifest does not show the options."""
 
     def data(self, name: str) -> Mapping[str, str] | None:
         """Return the data of a ConfigMap; None if the ConfigMap was not read."""
@@ -146,7 +146,7 @@ def _with_observed(container: Container, config_maps: ConfigMaps, pod: str) -> C
 
 
 def with_visible_config_file(pod: Pod, name: str, config_maps: ConfigMaps) -> Pod:
-    """Return an equivalent pod, whose spec alone shows whether and how etcd gets a config file."""
+    """Return an equivalent pod whose own spec names etcd's config file, even if only a ConfigMap named it before."""
     etcd = pod.container_spec(name)
     resolved = with_variables(etcd, pod.container_index(name), config_maps)
     if not (config_file_in(resolved) or _config_file(pod, resolved, config_maps, pod.name)):
@@ -159,7 +159,7 @@ def with_visible_config_file(pod: Pod, name: str, config_maps: ConfigMaps) -> Po
 
 
 def spec_as_started(owner: P, name: str, config_maps: ConfigMaps, pod: str = "") -> P:
-    """Like `as_started`, and variables from the labels and annotations of the template or pod are resolved too."""
+    """Return the result of `as_started`, with the variables from labels and annotations resolved too."""
     containers = [
         container.with_env(_from_metadata(variable, owner) for variable in container.env)
         for container in owner.containers
@@ -199,13 +199,13 @@ def with_variables(container: Container, index: int, config_maps: ConfigMaps) ->
             variables[variable] = {"name": variable, "value": value, ORIGIN: origin}
     for position, entry in enumerate(container.env):
         reference = entry.config_map_key
-        of_key = (config_maps.data(reference.name) or {}).get(reference.key)
+        referenced = (config_maps.data(reference.name) or {}).get(reference.key)
         variables.pop(entry.name, None)  # keep the order: a variable can refer only to earlier variables
         variables[entry.name] = entry.json
-        if of_key is not None:
+        if referenced is not None:
             pointer = f"{base}/env/{position}/valueFrom/configMapKeyRef/name"
             origin = Origin(pointer, reference.name, reference.key)
-            variables[entry.name] = {"name": entry.name, "value": of_key, ORIGIN: origin}
+            variables[entry.name] = {"name": entry.name, "value": referenced, ORIGIN: origin}
     return container.with_fields({"envFrom": unread, "env": list(variables.values())})
 
 
@@ -213,8 +213,8 @@ def _with_config_file(
     template: PodTemplate, container: Container, config_maps: ConfigMaps, pod: str
 ) -> Container:
     """Replace all options with those of the config file, unless there is none, or its text is not known."""
-    of_pod = pod or config_maps.first_pod or _ANY_POD
-    found = _config_file(template, container, config_maps, of_pod)
+    pod_name = pod or config_maps.first_pod or _ANY_POD
+    found = _config_file(template, container, config_maps, pod_name)
     if found is None:
         return container
     origin, in_file = found
@@ -228,7 +228,7 @@ def _with_config_file(
         # Each pod's file is assumed to equal the first pod's, except for the pod's name.
         {
             "name": name,
-            "value": value if pod or name == _NAMES_OF_ALL else value.replace(of_pod, "$(HOSTNAME)"),
+            "value": value if pod or name == _NAMES_OF_ALL else value.replace(pod_name, "$(HOSTNAME)"),
             ORIGIN: origin,
         }
         for name, value in in_file.items()
@@ -241,7 +241,7 @@ def _with_config_file(
 
 
 def config_file_in(container: Container) -> str:
-    """Return the path of a config file that the command line or a variable mentions, for an edit; empty if none."""
+    """Return the config file's path as the command line or a variable spells it, for editing; empty if none does."""
     mention = _MENTION.search(" ".join(container.command_line))
     return mention[1] if mention else container.env_values.get(CONFIG_FILE_VARIABLE) or ""
 

@@ -1,7 +1,7 @@
-"""Gives the options of the etcd in a container: those that were observed, or else those of its manifest. No I/O.
+"""Returns the options of the etcd in a container: those that were observed, or else those of its manifest. No I/O.
 
-A manifest shows them only if no script is in between, because a script can add, change or drop any option. A value of
-a manifest or of several members may have a reference such as `$(POD_NAME)`, which `expand` resolves for one pod.
+A manifest shows the options only if no script starts etcd, because a script can add, change or drop any option. A value
+may have a reference such as `$(POD_NAME)`, which `expand` resolves for one pod.
 """
 
 import posixpath
@@ -65,7 +65,7 @@ def has_etcd_image(container: Container) -> bool:
 
 
 def must_be_asked(container: Container) -> bool:
-    """Whether only etcd can tell its options. An image's own entrypoint may add those that the manifest lacks."""
+    """Whether the options must be read from etcd's process or log: the manifest may not show them all."""
     options = in_manifest(container)
     if has_start_scripts(container):
         return not options.stated("data-dir") or bool(mount_of_file(container, CONFIG_FILE_OF_SCRIPTS))
@@ -84,7 +84,7 @@ def data_directory(container: Container) -> str | None:
 
 
 def _arguments(container: Container) -> list[str] | None:
-    """Return etcd's arguments; None behind a script, unless that is known to pass its variables on."""
+    """Return etcd's arguments; None behind a script, but [] behind the known scripts, which pass on the variables."""
     words = [_as_flag(word, container) for word in container.command_line]
     if not container.command and (not words or words[0][:1] in ("", "-")):
         return words

@@ -17,7 +17,7 @@ class LogElsewhere(NotFound):
 
 
 class DirectoryUnknown(NotFound):
-    """Only etcd could tell its data directory, and has not."""
+    """The manifest does not show the data directory, and neither a running etcd nor its log has shown it."""
 
 
 @dataclass(frozen=True)
@@ -32,7 +32,7 @@ class DataLocation:
     log_path: str
     """`--wal-dir` as a path below the root of the volume; empty if the WAL is in the data directory."""
     inner_log_path: str = ""
-    """That path if the WAL is in the data directory, but not at its default place."""
+    """`--wal-dir` as a path below the root of the volume, if it is in the data directory but not `member/wal`."""
 
 
 def locate_data(pod: PodTemplate, container_name: str) -> DataLocation:
@@ -59,13 +59,13 @@ def locate_data(pod: PodTemplate, container_name: str) -> DataLocation:
 
 
 def locate_volume(pod: PodTemplate, container_name: str) -> DataLocation:
-    """Like `locate_data`, for a run that changes no data: an unknown directory is the whole of the only claim."""
+    """Locate the data for a run that changes none. If the directory is unknown, assume the root of the only claim."""
     try:
         return locate_data(pod, container_name)
     except DirectoryUnknown:
         mounts = [(mount, pod.volume(mount.name)) for mount in pod.container_spec(container_name).mounts]
         writable = [
-            each for each in mounts if each[1].source_type not in _WITHOUT_DATA and not each[0].is_read_only
+            pair for pair in mounts if pair[1].source_type not in _WITHOUT_DATA and not pair[0].is_read_only
         ]
         if len(writable) != 1 or not writable[0][1].claim_name:
             raise
@@ -93,7 +93,7 @@ def data_ends_with_pod(pod: PodTemplate | None, container_name: str) -> bool:
         return False
     try:
         return not locate_data(pod, container_name).volume.outlives_pod
-    except DirectoryUnknown:  # no directory of the container would outlive the pod
+    except DirectoryUnknown:  # the data ends with the pod if none of the container's volumes outlives it
         volumes = [pod.volume(mount.name) for mount in pod.container_spec(container_name).mounts]
         may_last = any(
             volume.claim_name or volume.is_host_path or not volume.source_type for volume in volumes
@@ -129,20 +129,21 @@ def data_directory_in_container(pod: PodTemplate, container_name: str) -> str:
 def reaches_data(
     pod: PodTemplate, volume: DataVolume, paths: list[str], *, node: str, if_unknown: bool = False
 ) -> bool:
-    """Whether the pod may use one of these directories of the volume, which is mounted on `node`.
+    """Whether the pod may use one of the `paths` on the volume, which is mounted on `node`.
 
-    A pod that mounts a parent directory of the node counts only if the data directory of its own etcd overlaps: members
-    may share a hostPath with a directory each, and monitoring agents mount the node's root. With `if_unknown`, an
-    etcd whose directory is not known counts, too.
+    For a claim, any mount counts. For a hostPath, a mount at or below one of the paths counts. A mount above them does
+    not, because members may share a hostPath with a directory each, and monitoring agents mount the node's root. But
+    the data directory of the pod's own etcd counts wherever it overlaps a path. With `if_unknown`, each hostPath that
+    an etcd image mounts is taken for its data directory if that is not known.
     """
     if isinstance(volume, ClaimedVolume):
         return volume.name in pod.claim_names
     if not isinstance(volume, HostPath) or pod.node_name != node:
         return False
-    ours = [posixpath.normpath(posixpath.join(volume.path, path)) for path in paths if path]
-    mounted, of_etcd = _directories_of_node(pod, if_unknown=if_unknown)
-    return any(not is_outside(each, own) for own in ours for each in (*mounted, *of_etcd)) or any(
-        not is_outside(own, each) for own in ours for each in of_etcd
+    wanted = [posixpath.normpath(posixpath.join(volume.path, path)) for path in paths if path]
+    mounted, etcd_data = _directories_of_node(pod, if_unknown=if_unknown)
+    return any(not is_outside(used, own) for own in wanted for used in (*mounted, *etcd_data)) or any(
+        not is_outside(own, used) for own in wanted for used in etcd_data
     )
 
 
@@ -152,27 +153,27 @@ def _directories_of_node(pod: PodTemplate, *, if_unknown: bool) -> tuple[list[st
     A path with an unknown variable is cut off before that variable, so that it covers every possible value.
     """
     roots = {volume.name: volume.host_path for volume in pod.volumes if volume.is_host_path}
-    mounted, of_etcd = [], []
+    mounted, etcd_data = [], []
     for container in pod.all_containers if roots else ():
         named = filter(None, (data_directory(container), _wal_directory(container)))
         directories = [posixpath.normpath(_expanded(pod, container, each)) for each in named]
-        own = [
+        own_mounts = [
             _on_node(pod, container, each, roots[each.name], each.path)
             for each in container.mounts
             if each.name in roots
         ]
-        mounted += own
+        mounted += own_mounts
         if (
             if_unknown
             and not directories
             and container.name in pod.container_names
             and has_etcd_image(container)
         ):
-            of_etcd += own
+            etcd_data += own_mounts
         for directory in (each for each in directories if each.startswith("/")):
             if (inner := _mount_of(container, directory)) and inner.name in roots:
-                of_etcd.append(_on_node(pod, container, inner, roots[inner.name], directory))
-    return mounted, of_etcd
+                etcd_data.append(_on_node(pod, container, inner, roots[inner.name], directory))
+    return mounted, etcd_data
 
 
 def _on_node(pod: PodTemplate, container: Container, mount: VolumeMount, root: str, directory: str) -> str:

@@ -1,4 +1,4 @@
-"""The option that a chart sets for `disasterRecovery.enabled`, together with periodic snapshots. No I/O.
+"""Detects and turns off ETCD_DISASTER_RECOVERY, which a chart sets for `disasterRecovery.enabled`. No I/O.
 
 With this option, the start scripts ask the peers for `endpoint health`, which also fails during an alarm. If too few
 peers pass, the scripts delete the data directory, and restore the newest snapshot with a command that etcd 3.6 lacks.
@@ -32,7 +32,7 @@ def without_option(container: Container) -> Container:
 
 
 def turned_off(pod: Pod) -> Pod:
-    """Return a member's pod that a step may create while etcd has no quorum."""
+    """Return the pod with the option off, so that a step may create the pod while etcd has no quorum."""
     return pod.with_containers(
         container.with_env([*without_option(container).env, _OFF]) if may_be_on(container) else container
         for container in pod.containers

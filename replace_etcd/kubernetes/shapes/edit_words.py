@@ -35,7 +35,7 @@ def changes_in_words(edits: Iterable[Edit]) -> list[str]:
 
 
 def _single_resources(edit: Edit) -> Iterator[Edit]:
-    """A new or a removed `resources` counts as an edit of each limit and each request."""
+    """Split the addition or the removal of a whole `resources` into one edit for each limit and each request."""
     values = edit.after if edit.before is None else edit.before if edit.after is None else None
     if "resources" not in edit.path[-2:] or not (values and isinstance(values, Mapping)):
         yield edit
@@ -116,22 +116,22 @@ def _verb(old: str, new: str) -> str:
 
 
 def _of_items(subject: str, removed: Sequence[str], added: Sequence[str]) -> Iterator[str]:
-    """An option that is removed and added has got another value."""
+    """Yield the clauses for a list. An option that is both removed and added is reported as one changed value."""
     old, new = _options(removed), _options(added)
     paired = [name for name in old if name in new]
     for name in paired:
         (_, before), (_, after) = old[name], new[name]
         yield f"{_verb(before, after)} {name} in {subject} from {before} to {after}"
     gone = ", ".join(f"`{each}`" for each in removed if each not in (old[name][0] for name in paired))
-    come = ", ".join(f"`{each}`" for each in added if each not in (new[name][0] for name in paired))
-    if gone and come:
-        yield f"replace {gone} with {come} in {subject}"
-    elif gone or come:
-        yield f"remove {gone} from {subject}" if gone else f"add {come} to {subject}"
+    arrived = ", ".join(f"`{each}`" for each in added if each not in (new[name][0] for name in paired))
+    if gone and arrived:
+        yield f"replace {gone} with {arrived} in {subject}"
+    elif gone or arrived:
+        yield f"remove {gone} from {subject}" if gone else f"add {arrived} to {subject}"
 
 
 def _options(items: Sequence[str]) -> dict[str, tuple[str, str]]:
-    """By the name of each option, its item and its value."""
+    """Map the name of each option among the items to its whole item and its value."""
     found = filter(None, (_OPTION.fullmatch(each.removesuffix("\\").rstrip()) for each in items))
     whole = {each.removesuffix("\\").rstrip(): each for each in items}
     return {each[1] or each[3]: (whole[each[0]], each[2] or each[4]) for each in found}

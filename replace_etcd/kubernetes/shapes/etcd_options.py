@@ -54,7 +54,7 @@ class Unknown(Enum):
 
 
 UNKNOWN: Final = Unknown.UNKNOWN
-"""The source does not say whether the option is set. That is never a cause, and justifies no step."""
+"""The source does not say whether the option is set. No diagnosis and no step may rest on such an option."""
 
 
 @dataclass(frozen=True)
@@ -63,7 +63,7 @@ class EtcdOptions:
 
     source: Source = Source.NONE
     values: Mapping[str, str] = field(default_factory=dict)
-    """By its flag's name without dashes, each known option; "" if it is not set. A missing option is unknown."""
+    """The known options, keyed by the flag's name without `--`; "" if it is not set. A missing key means unknown."""
     working_directory: str = ""
     """Empty if it is not known."""
 
@@ -76,7 +76,7 @@ class EtcdOptions:
         config_text: str | None = None,
         source: Source = Source.PROCESS,
     ) -> Self:
-        """Return what etcd makes of its arguments, without the program's name, and of its environment.
+        """Return the options that etcd derives from its arguments, without the program's name, and its environment.
 
         With a config file etcd ignores every other flag and variable. Without `config_text`, only the file's path is
         known then.
@@ -155,7 +155,7 @@ def without_credentials(value: str) -> str:
 def flags_in(arguments: Sequence[str]) -> dict[str, str]:
     """Return the options in `KEPT` that the arguments set. Of a repeated flag, the last counts.
 
-    etcd exits if a word follows a boolean flag. So any other flag has a value exactly if such a word follows.
+    etcd exits if a plain word follows a boolean flag. So a flag outside `KEPT` takes such a word as its value.
     """
     found: dict[str, str] = {}
     words = list(arguments)
@@ -190,7 +190,7 @@ def _entries(found: Mapping[str, Any], prefix: str) -> Iterator[tuple[str, str]]
 
 
 def as_text(value: object) -> str:
-    """Return a value of a config file or of a log as a flag would have it."""
+    """Format a value from a config file or a log as it would be written in a flag."""
     if isinstance(value, list):
         return ",".join(map(as_text, value))
     return str(value).lower() if isinstance(value, bool) else str(value)

@@ -80,7 +80,7 @@ def accesses(container: Container, settings: Settings, namespace: str) -> list[E
 
 
 def without_env(access: EtcdctlAccess, container: Container, seen: Collection[str] = ()) -> EtcdctlAccess:
-    """Adapt the access to an image without the `env` program: each variable that exists takes the place of our option.
+    """Adapt the access to an image without `env`, which cannot unset variables: use them instead of our options.
 
     `seen` has the variables that `etcdctl` has named in its errors; they may come from a Secret or from the image. The
     variables that remain in `clear` cannot be used.
@@ -125,12 +125,12 @@ def option_in_any_pod(container: Container, name: str, namespace: str) -> str:
 
 
 def _files_of_peers(container: Container, own: dict[str, str], namespace: str) -> list[dict[str, str]]:
-    """Return the peer certificate as a second candidate, if etcd's server certificate is the first and has its CA."""
-    of_etcd = {name: option_in_any_pod(container, flag, namespace) for name, flag in OF_ETCD.items()}
-    of_peers = {name: option_in_any_pod(container, flag, namespace) for name, flag in OF_PEERS.items()}
-    is_other = own.get("cert") == of_etcd["cert"] != of_peers["cert"]
-    usable = all(value and "$" not in value for value in of_peers.values())
-    return [own | of_peers] if is_other and usable and of_peers["cacert"] == of_etcd["cacert"] else []
+    """Return the peer certificate as a second candidate, if the first is the server certificate and both share a CA."""
+    server = {name: option_in_any_pod(container, flag, namespace) for name, flag in OF_ETCD.items()}
+    peer = {name: option_in_any_pod(container, flag, namespace) for name, flag in OF_PEERS.items()}
+    is_other = own.get("cert") == server["cert"] != peer["cert"]
+    usable = all(value and "$" not in value for value in peer.values())
+    return [own | peer] if is_other and usable and peer["cacert"] == server["cacert"] else []
 
 
 def _files(container: Container, settings: Settings, namespace: str) -> dict[str, str]:

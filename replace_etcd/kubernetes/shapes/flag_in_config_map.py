@@ -119,5 +119,4 @@ def with_existing(data: dict[str, str], flag: FlagPlace) -> dict[str, str]:
 
 
 def _file_with_existing(text: str) -> str:
-    """Change `initial-cluster-state` in the text of a config file from `new` to `existing`."""
     return _IN_FILE.sub(r"\1existing", text)

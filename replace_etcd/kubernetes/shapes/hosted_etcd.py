@@ -1,7 +1,4 @@
-"""Derives a description of the etcd in a StatefulSet (`HostedEtcd`) from its manifest. No I/O.
-
-No name of a StatefulSet, container or path is assumed.
-"""
+"""Describes the etcd in a StatefulSet (`HostedEtcd`) from its manifest, whatever its names and paths. No I/O."""
 
 import posixpath
 import re
@@ -152,7 +149,7 @@ def _etcd_container(containers: list[Container]) -> Container | None:
 
 
 def _evident_container(containers: list[Container]) -> Container | None:
-    """The name is the last resort, for a script or a launcher that starts etcd."""
+    """Return the container with the strongest sign of etcd. Its name is the last resort, for a script or a launcher."""
     signs: list[Callable[[Container], bool]] = [
         lambda container: any(map(in_manifest(container).stated, ONLY_ETCD_HAS)),
         lambda container: posixpath.basename((container.command_line or [""])[0]) == "etcd",
@@ -170,7 +167,7 @@ def _may_start_etcd(container: Container) -> bool:
 
 
 def is_evident(stateful_set: StatefulSet) -> bool:
-    """Whether the manifest alone shows that the StatefulSet runs etcd. Of any other, only its pods can tell."""
+    """Whether the manifest alone shows that the StatefulSet runs etcd. Otherwise only its pods can show that."""
     return _evident_container(stateful_set.template.containers) is not None
 
 
@@ -206,7 +203,6 @@ def is_etcd_pod(pod: Pod, name: str) -> bool:
 
 
 def _flags_from(container: Container) -> list[str]:
-    """Return every source of etcd's flags that the template names."""
     found = []
     for field in ("command", "args"):
         words = [word for word in container.words(field) if _FLAG.search(word)]
@@ -245,7 +241,7 @@ def _host(url: str) -> str:
 
 
 def _data(stateful_set: StatefulSet, container: Container) -> tuple[DataDirectory | None, str]:
-    """Return etcd's data directory, or else the reason why no member can be replaced on its volume, if any is known."""
+    """Return (the data directory, ""), (None, why its volume rules out a replacement), or (None, "") if unknown."""
     templates = [template.name for template in stateful_set.claim_templates]
     try:
         found = locate_data(_pod(stateful_set, templates), container.name)

@@ -42,21 +42,21 @@ ENTRYPOINT = (
 DIRECTORY_OF_SCRIPTS = (
     f'data=$([ ! -f {SCRIPTS}/etcd-env.sh ] || . {SCRIPTS}/etcd-env.sh >/dev/null; echo "$ETCD_DATA_DIR")'
 )
-"""In bash, sets `data` to the data directory of those scripts, which a template need not name."""
+"""A bash command that sets `data` to the data directory of Bitnami's scripts, which a template need not name."""
 CONFIG_FILE_OF_SCRIPTS = "/opt/bitnami/etcd/conf/etcd.yaml"
 """The scripts start etcd with this file if it exists."""
 VARIABLES_OF_SCRIPTS = ("ETCD_ON_K8S", "ETCD_DISASTER_RECOVERY", "ETCD_START_FROM_SNAPSHOT")
 REMOVAL_MARKER = "member_removal.log"
 """The preStop hook writes this file next to the data directory. The next start with data then deletes that data."""
 MEMBER_ID_FILE = "/member_id"
-"""Follows the data directory: the scripts that go with the hook keep the member ID in this file."""
+"""The file in the data directory in which Bitnami's scripts before 2025 keep the member ID."""
 FILES_OF_SCRIPTS = ("member_id", "new_member_envs")
 """The files in which the scripts describe the member, in its data directory. The next member gets its own."""
 RECOVERY_MARKER = "/snapshots/.disaster_recovery"
 ACCEPTS_LISTED_MEMBER = "Node already in cluster with member_id"
 """A log line of Milvus' build of the bitnami scripts, the only build that starts a member added by somebody else."""
 BEFORE_HIDDEN_START = "==> Cluster is healthy"
-"""After this log line the scripts of 2025 try etcd with its log in a file, and wait for ever if etcd crashes."""
+"""After this log line the scripts of 2025 run etcd with its log in a file, and wait for ever if etcd crashes."""
 FINAL_START = "** Starting etcd **"
 """After this log line the scripts start the etcd that stays."""
 HIDDEN_LOGS = "/tmp/tmp.*"  # noqa: S108 - in etcd's container, as `mktemp` names that file
@@ -91,7 +91,7 @@ class KnownShape:
     client_secret: str = ""
     """The Secret with root's certificate, which no etcd pod mounts; `{stateful_set}` is the StatefulSet's name."""
     issued_client_secret: str = ""
-    """That Secret if cert-manager issues the certificates. The pods then mount theirs through a projected volume."""
+    """The name of `client_secret` if cert-manager issues the certificates, which a projected volume shows."""
     clients: tuple[str, ...] = ()
     """The workloads in etcd's namespace that use etcd, whether or not their manifests show that."""
 
@@ -185,9 +185,8 @@ def client_secret(stateful_set: StatefulSet, container: Container) -> str:
     shape, _ = recognise(stateful_set, container)
     name = stateful_set.name
     if any(source.secret for volume in stateful_set.template.volumes for source in volume.projections):
-        return shape.issued_client_secret.format(stateful_set=name)[:63].removesuffix(
-            "-"
-        )  # as the chart does
+        # The chart truncates the name in the same way.
+        return shape.issued_client_secret.format(stateful_set=name)[:63].removesuffix("-")
     return shape.client_secret.format(stateful_set=name)
 
 
@@ -215,7 +214,7 @@ def expects_entrypoint(stateful_set: StatefulSet, container: Container) -> bool:
 
 
 def has_start_scripts(container: Container) -> bool:
-    """Whether the container alone shows that it is written for the scripts in `ENTRYPOINT`, and lets them run."""
+    """Whether the container is written for Bitnami's scripts and runs them, judging without the StatefulSet."""
     return "ETCD_ON_K8S" in container.env_values and _keeps_entrypoint(container)
 
 
@@ -225,7 +224,7 @@ def usual_start(container: Container) -> list[str]:
 
 
 def is_on(container: Container, name: str) -> bool:
-    """Whether the scripts take one of their options for true; `start-from-snapshot` is ETCD_START_FROM_SNAPSHOT."""
+    """Whether an option of Bitnami's scripts is on; the name `start-from-snapshot` means ETCD_START_FROM_SNAPSHOT."""
     return (container.env_values.get(variable_of(name)) or "").lower() in ("yes", "true", "1")
 
 

@@ -1,4 +1,4 @@
-"""Finds the flag `--initial-cluster-state` in a pod template, so that the runbook can edit its value; no I/O.
+"""Helpers that read a pod template; above all, they find `--initial-cluster-state` for the runbook's edit. No I/O.
 
 The flag may be in `args` or `command`, as one token or two, inside a shell script, in the variable
 `ETCD_INITIAL_CLUSTER_STATE` of the container or the script, or in a variable that the command line refers to. etcd does
@@ -157,7 +157,6 @@ def _mentions(token: str) -> list[re.Match[str]]:
 
 
 def _in_named_variable(container: Container, base: str, text: str) -> list[FlagPlace]:
-    """Find the variable that the command line names as the flag's value."""
     shown = text.split("\n", maxsplit=1)[0][:80]
     named = _BY_NAME.match(text)
     places = _in_variable(container, base, named["name"]) if named else []

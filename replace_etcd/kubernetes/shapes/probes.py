@@ -55,13 +55,13 @@ def seconds_until_killed(container: Container) -> float:
 
 
 def seconds_of_failures(container: Container, name: str) -> int:
-    """Return for how long a probe may fail at once, as during an alarm, before it ends the container."""
+    """Return for how long a probe that fails without delay, as during an alarm, may fail before the container ends."""
     probe = container.probe(name)
     return (probe.failure_threshold - 1) * probe.period_seconds
 
 
 def that_wait_for_quorum(container: Container) -> list[str]:
-    """Return the probes because of which a pod that has started is not Ready without a quorum."""
+    """Return the names of the probes that keep a started pod from becoming Ready while etcd has no quorum."""
     return [name for name in BLOCKING if needs_quorum(container, name)]
 
 
@@ -86,7 +86,7 @@ def passes_after_start(container: Container, name: str) -> bool:
 
 
 def asks_open_port(container: Container, probe: Probe, log: str) -> bool:
-    """Whether a probe may reach a member that has started. etcd logs the URLs of its other listeners at its start."""
+    """Whether the probe may reach a port on which etcd listens. The `log` of etcd's start has the metrics URLs."""
     if probe.runs_command:
         return True
     port = _port_of(container, probe.http_port or probe.grpc_port or probe.tcp_port)
@@ -104,7 +104,7 @@ def metrics_urls_in(log: str) -> str:
 
 
 def can_pass(proved: Container, container: Container, name: str) -> bool:
-    """Whether the probe only connects, or sends the request of the `proved` container's probe, apart from a query."""
+    """Whether the probe only connects, or sends the same request as in the `proved` container, apart from a query."""
 
     def request_of(probe: Probe) -> list[object]:
         without_query = probe.http_request | {"path": probe.http_path.partition("?")[0]}

@@ -66,7 +66,7 @@ def secret_with_password(template: PodTemplate, container: Container) -> str:
 
 
 def password_source(template: PodTemplate, container: Container) -> str:
-    """Name what has the container's password, such as "Secret etcd"."""
+    """Return the source of the container's password for a message, such as "Secret etcd"."""
     references = [variable.secret_key for variable in login_variables(container) if variable.secret_key]
     named = [reference.name for reference in references if not reference.is_optional]
     if (file := password_file(container)) and (mounted := secret_key_of(template, container, file)):

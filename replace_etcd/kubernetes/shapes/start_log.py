@@ -1,7 +1,10 @@
-"""Reads the options that etcd logs at its start, which is all that a crashed member shows of them. No I/O.
+"""Reads the options that etcd logs at its start, which is the only source for a crashed member. No I/O.
 
 Every release logs its variables, at any log level. From 3.5 on it also logs its arguments. The options of 3.4, and
-those of a config file, are known only from the summary that follows.
+those of a config file, are known only from the summary that follows. For example:
+
+    {"msg":"recognized and used environment variable","variable-name":"ETCD_NAME","variable-value":"etcd-0"}
+    {"msg":"Running: ","args":["etcd","--data-dir=/data"]}
 """
 
 import json
@@ -47,7 +50,7 @@ _IN_SUMMARY = (
     "advertise-client-urls",
 )
 _IF_STATED = ("initial-cluster", "initial-cluster-state", "initial-cluster-token", "quota-backend-bytes")
-"""A member with data logs an empty `initial-cluster` and token, whatever it was given."""
+"""Used only if not empty: a member with data logs an empty `initial-cluster` and token, whatever it was given."""
 _PEER_URLS = "initial-advertise-peer-urls"
 _DEFAULT_PEER_URL = re.compile(r"http://(localhost|[\d.]+):2380")
 """Without the option, etcd logs localhost or the address that it has detected."""

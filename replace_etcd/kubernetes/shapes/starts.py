@@ -17,7 +17,7 @@ OF_CLIENTS = (
     *("listen-client-urls", "advertise-client-urls", "auto-tls", "client-cert-auth"),
     *("cert-file", "key-file", "trusted-ca-file"),
 )
-"""The options with which members are reached. They count even for a changed template, because each use tests them."""
+"""The options for reaching a member. They are taken over even for a changed template, because each use tests them."""
 _IDENTITY = ("name", "initial-advertise-peer-urls")
 _DIRECTORIES = ("data-dir", "wal-dir", CONFIG_FILE)
 _POD = "$(HOSTNAME)"
@@ -36,7 +36,7 @@ class Start:
 
 
 def options_from(starts: Sequence[Start], container: Container, pod: str) -> EtcdOptions | None:
-    """Return the options of a pod's container, or of a template's without `pod`; None if no start tells any."""
+    """Return the options of a pod's container, or of a template's if `pod` is empty; None if no start shows any."""
     alike = [found for start in starts if (found := _as_start_of(container, start))]
     written = in_manifest(container)
     if not alike:
@@ -51,18 +51,18 @@ def options_from(starts: Sequence[Start], container: Container, pod: str) -> Etc
 
 
 def _as_start_of(container: Container, start: Start) -> Start | None:
-    """Apply an observed start to a container; None if a difference could change what its script does.
+    """Return the start as it applies to this container; None if their specs differ in an input of the script.
 
-    The runbook's edit of the state and a variable of etcd's own each change only their option.
+    A changed initial cluster state, or a changed `ETCD_*` variable, only makes its own option unknown.
     """
     for other in start.containers:
         own, theirs = _inputs(container), _inputs(other)
         changed = {
             name for name in own.keys() | theirs.keys() if _differ(own.get(name, ""), theirs.get(name, ""))
         }
-        of_state = {name for name in changed if _as_new(own.get(name)) == _as_new(theirs.get(name))}
-        if all(name.startswith("ETCD_") and name != "ETCD_CONFIG_FILE" for name in changed - of_state):
-            unknown = {_OPTION_OF.get(name) for name in changed} | ({STATE} if of_state else set())
+        state_edits = {name for name in changed if _as_new(own.get(name)) == _as_new(theirs.get(name))}
+        if all(name.startswith("ETCD_") and name != "ETCD_CONFIG_FILE" for name in changed - state_edits):
+            unknown = {_OPTION_OF.get(name) for name in changed} | ({STATE} if state_edits else set())
             values = {name: value for name, value in start.options.values.items() if name not in unknown}
             return replace(start, options=replace(start.options, values=values))
     return None
@@ -88,7 +88,7 @@ def _as_new(text: str | None) -> str:
 
 
 def _shared(starts: Sequence[Start], container: Container) -> EtcdOptions:
-    """Return the options on which the starts agree. A process counts before a log, which also shows defaults."""
+    """Return the options on which the starts agree. A process takes precedence over a log, which shows defaults too."""
     running = [start for start in starts if start.options.source is Source.PROCESS]
     values = {}
     for name in KEPT:
@@ -104,6 +104,7 @@ def _knowing(starts: Sequence[Start], name: str) -> list[Start]:
 
 
 def _common(starts: Sequence[Start], name: str, container: Container) -> str | None:
+    """Return the option's value for any pod: the same in all starts, perhaps with a placeholder for name or address."""
     literal = _only(start.options.values[name] for start in starts)
     if name == "initial-cluster" or (len(starts) > 1 and literal is not None):
         return literal

@@ -28,7 +28,7 @@ def differences(before: Any, after: Any, path: Path = ()) -> list[Edit]:
 
 
 def _are_ordered_alike(before: Any, after: Any) -> bool:
-    """The order of `env` matters, and is a part of a revision's identity."""
+    """Whether two lists have unique names, and their common items one order. The order matters, as in `env`."""
     if not (isinstance(before, list) and isinstance(after, list)):
         return False
     old, new = _names(before), _names(after)
@@ -104,7 +104,7 @@ def is_applied(document: Object, edit: Edit) -> bool:
 
 
 def orphaned_words(document: Object, edits: Sequence[Edit]) -> list[Edit]:
-    """Return the additions of words whose predecessors somebody else has replaced.
+    """Return the added words of a command whose old word is gone already, because somebody else has replaced it.
 
     A word is replaced by a removal and an addition. The addition alone would repeat a flag.
     """

@@ -22,8 +22,6 @@ from replace_etcd.settings import Settings
 
 
 class _Script(Protocol):
-    """The part of the instructions that depends on the procedure."""
-
     def state(self, record: Record, furthest: Phase, /) -> str: ...
     def steps(
         self, record: Record, target: ReplacementTarget, settings: Settings, furthest: Phase
@@ -68,7 +66,6 @@ def _opening(record: Record, settings: Settings) -> str:
 
 
 def _state(record: Record) -> str:
-    """Describe the state of the replacement, and what must not be done in that state."""
     why = f"Why it stopped: {one_line(record.reason)}" if record.reason else ""
     script = _SCRIPTS[record.target.procedure.name if record.target else Procedure.RUNBOOK]
     return remark(f"{script.state(record, _furthest(record))} {why}")
@@ -106,7 +103,7 @@ def _furthest(record: Record) -> Phase:
 
 
 def _is_listed_again(record: Record) -> bool:
-    """Whether a second member has to be removed after an earlier removal, and no new member replaces it yet."""
+    """Whether the run has to remove a second member after an earlier removal, and has not added a new member since."""
     target = record.target
     if target is None or not target.follows_earlier_removal:
         return False

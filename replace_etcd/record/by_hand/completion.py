@@ -81,7 +81,7 @@ class Completion(Steps):
         return [*self.make_copy(), f'[ "$(flag)" = {as_printed(flag.existing)} ] ||\n  {edit}']
 
     def _widen_service(self) -> list[str]:
-        """Return the command without which the survivors cannot resolve the new member, if there is one."""
+        """Return the command, if any, that widens the Service so that the survivors can resolve the new member."""
         service = self.target.service_to_widen
         names_all = f"field service {quote(service)} '{{.spec.{ALL_PODS}}}'"
         return [f'[ "$({names_all})" = true ] ||\n  {widen_by_kubectl(self.target)}'] if service else []
@@ -103,9 +103,9 @@ class Completion(Steps):
             number = int(self.target.member_id, 16)
         except ValueError:
             return []
-        own = f"""alarms=$(etcdctl_in {self.survivor} alarm list) && [ -n "$alarms" ] &&"""
-        other = f"""! printf '%s\\n' "$alarms" | grep -qv '^memberID:{number} '"""
-        disarm = f"if {own} {other}; then etcdctl_in {self.survivor} alarm disarm; fi"
+        has_alarms = f"""alarms=$(etcdctl_in {self.survivor} alarm list) && [ -n "$alarms" ] &&"""
+        has_no_other_alarm = f"""! printf '%s\\n' "$alarms" | grep -qv '^memberID:{number} '"""
+        disarm = f"if {has_alarms} {has_no_other_alarm}; then etcdctl_in {self.survivor} alarm disarm; fi"
         return [
             Step("Disarm an alarm of the old member.", [disarm], explanation="Usually no alarm is active.")
         ]

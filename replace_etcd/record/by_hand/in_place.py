@@ -1,4 +1,4 @@
-"""The manual steps for a replacement in place. kubectl can roll back or hand over, but not make the learner Pod."""
+"""The manual steps for a replacement in place. kubectl can roll back or hand over, but not create the learner Pod."""
 
 from replace_etcd.kubernetes.edits.stopped_pod import FINALIZER
 from replace_etcd.kubernetes.pods.learner_pod import learner_pod_name
@@ -28,14 +28,14 @@ def steps(record: Record, target: ReplacementTarget, settings: Settings, furthes
 
 
 class InPlaceSteps(Steps):
-    """The steps read the state from the cluster, so they are the same in every phase."""
+    """The manual steps that release the stopped pods, before the removal or once the new member is a voter."""
 
     def inspect_node(self) -> list[str]:
         """Return no command: the node was not changed, and the person may not be allowed to read nodes."""
         return []
 
     def all(self, *, is_removed: bool) -> list[Step]:
-        """Return the steps. They stop before the first change if the old member is gone and no new one votes."""
+        """Return the steps. They stop before any change if the old member is removed and no new member votes yet."""
         target = self.target
         names, take_over, *others = self.begin()
         resume = command_line(

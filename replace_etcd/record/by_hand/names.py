@@ -32,6 +32,7 @@ def basics(record: Record, namespace: str, settings: Settings) -> list[str]:
         f'field() {{ kubectl -n {quote(namespace)} get "$1" "$2" --ignore-not-found -o "jsonpath=$3"; }}',
         f"record() {{ field configmap {name} '{{.data.record\\.json}}'; }}",
         f'record_is_unchanged() {{ [ "$(record | grep -c {patterns})" = 3 ]; }}',
+        # `second RECORD FIELD` prints a timestamp's seconds after a 1, because the shell would read "09" as octal.
         """second() { printf '%s\\n' "$1" | sed -n "s/^ \\"$2\\": .*T..:..:\\(..\\).*/1\\1/p" | grep .; }""",
         # The lease is shorter than a minute. Its length is known, but not how much is left by this machine's clock.
         'lease() ( r=$(record) && a=$(second "$r" updated_at) && b=$(second "$r" until) &&'

@@ -1,4 +1,4 @@
-"""The manual counterpart of `kubernetes/pods/next_volume.py`: reserve the tried volume for the member, or free it."""
+"""The manual counterpart of `kubernetes/pods/next_volume.py`: give the trial's volume to the member, or free it."""
 
 from replace_etcd.kubernetes.pods.next_volume import WAS_RESERVED
 from replace_etcd.kubernetes.pods.volume_trial import volume_trial_name
@@ -23,6 +23,7 @@ def discard(steps: Steps) -> list[Step]:
     delete_with_claim = _patch({"spec": {"persistentVolumeReclaimPolicy": "Delete"}})
     keep = _patch(_reserved_for(target.trial_claim) | {"metadata": {}})
     uid = """$(field pv "$volume" '{.spec.claimRef.uid}')"""
+    # A volume whose name contains the claim's UID was provisioned for the trial, and is deleted with the claim.
     prepare = f'uid={uid}\ncase $volume in\n*"${{uid:-/}}"*) {delete_with_claim} ;;\n*) {keep} ;;\nesac'
     was_reserved = f"""field pv "$volume" '{{.metadata.annotations.{WAS_RESERVED}}}'"""
     free = (
@@ -43,12 +44,11 @@ def discard(steps: Steps) -> list[Step]:
 
 
 def _for_each_volume(steps: Steps, command: str) -> str:
-    """Return a loop over the PersistentVolumes that refer to the trial's claim."""
     target = steps.target
-    each = '{.spec.claimRef.namespace}/{.spec.claimRef.name} {.metadata.name}{"\\n"}'
-    listed = f"kubectl get pv -o {quote(f'jsonpath={{range .items[*]}}{each}{{end}}')}"
-    own = quote(f"s,^{target.user_cluster}/{target.trial_claim} ,,p")
-    return f"for volume in $({listed} | sed -n {own}); do\n{command}\ndone"
+    fields = '{.spec.claimRef.namespace}/{.spec.claimRef.name} {.metadata.name}{"\\n"}'
+    listed = f"kubectl get pv -o {quote(f'jsonpath={{range .items[*]}}{fields}{{end}}')}"
+    select_trial_claim = quote(f"s,^{target.user_cluster}/{target.trial_claim} ,,p")
+    return f"for volume in $({listed} | sed -n {select_trial_claim}); do\n{command}\ndone"
 
 
 def _reserved_for(claim: str) -> dict[str, object]:

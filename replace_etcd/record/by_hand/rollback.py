@@ -31,7 +31,7 @@ class Rollback(Steps):
             f'for pod in {survivors}; do [ "$(flag_in "$pod")" != {as_printed(flag.existing)} ]'
             f" || stop {quote(why)}; done"
         )
-        # Without a claim, a survivor may have kept `existing` from its own replacement.
+        # Only with a claim: without one, a survivor may have kept `existing` from its own earlier replacement.
         guards = [guard] if target.data_volume.follows_replica else []
         if not self.has_flag:
             return Step("Restore the update strategy.", self._restore_strategy(), needs_editable_objects=True)
@@ -60,7 +60,7 @@ class Rollback(Steps):
         return ["wait_until observed", restore, "wait_until observed"]
 
     def is_spared(self, pod: str) -> str:
-        """Return the condition that a rollout leaves the pod running. A partition counts from `ordinals.start`."""
+        """Return a shell test of whether a rollout leaves the pod running. A partition counts from `ordinals.start`."""
         revision = "'{.metadata.labels.controller-revision-hash}'"
         is_current = f'[ "$(field pod {quote(pod)} {revision})" = "$(revision)" ]'
         if not (partition := UpdateStrategy(self.target.update_strategy).partition):

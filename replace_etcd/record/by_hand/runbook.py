@@ -61,10 +61,10 @@ def state(record: Record, furthest: Phase) -> str:
 def steps(record: Record, target: ReplacementTarget, settings: Settings, furthest: Phase) -> list[Step]:
     """Return the steps that roll back, or after the removal the steps that finish the replacement."""
     if furthest in PAST_THE_REMOVAL:
-        found = _complete(_completion(target)(record, target, settings), furthest)
+        all_steps = _complete(_completion(target)(record, target, settings), furthest)
     else:
-        found = _roll_back(Rollback(record, target, settings))
-    return [step for step in found if target.edit_policy.allows_edits or not step.needs_editable_objects]
+        all_steps = _roll_back(Rollback(record, target, settings))
+    return [step for step in all_steps if target.edit_policy.allows_edits or not step.needs_editable_objects]
 
 
 def _completion(target: ReplacementTarget | None) -> type[Completion]:
@@ -77,7 +77,6 @@ def _completion(target: ReplacementTarget | None) -> type[Completion]:
 
 
 def _roll_back(steps: Rollback) -> list[Step]:
-    """Return the steps of a rollback, in the order of docs/contributors/safety.md#stop-and-resume, rule 2."""
     may_have_existing = steps.target.joining.edits_flag and steps.target.data_volume.follows_replica
     if steps.target.leaves_ready_node and steps.target.flag.original == steps.target.flag.existing:
         may_have_existing = False  # the pod has always had that flag, and its member may be healthy
@@ -96,7 +95,6 @@ def _roll_back(steps: Rollback) -> list[Step]:
 
 
 def _complete(steps: Completion, furthest: Phase) -> list[Step]:
-    """Return the steps that finish a replacement whose member is, or may be, removed."""
     if furthest in REJOINED:
         join = [steps.free_node()]
     else:

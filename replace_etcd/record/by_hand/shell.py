@@ -64,7 +64,7 @@ def as_json(value: Any) -> str:
 
 
 def fed(command: str, manifest: Any, *, into: str = "") -> str:
-    """Format a command that reads the manifest from a here-document; with `into`, its output is piped to `into`."""
+    """Format a command that reads the manifest from a here-document; `into` is a command to pipe its output to."""
     reads = f"{command} <<'{END}' | {into}" if into else f"{command} -f - <<'{END}'"
     return f"{reads}\n{json.dumps(manifest, indent=1)}\n{END}"
 

@@ -105,28 +105,30 @@ class Steps:
         """Return the step that removes this replacement's node annotations, and uncordons if no holder is left."""
         target = self.target
         node = quote(target.node)
-        ours = f"{HOLDER_PREFIX}{target.user_cluster}"
+        our_holder = f"{HOLDER_PREFIX}{target.user_cluster}"
         holders = f"field node {node} '{{.metadata.annotations}}' | grep -o '{HOLDER_PREFIX}[^\":]*'"
-        others = f"{holders} | grep -qvxF {quote(ours)}"
-        has_other_holder = f"""[ "$(field node {node} '{{.metadata.annotations.{NODE_LOCK}}}')" !="""
-        off, run = (quote(f"{prefix}{target.user_cluster}") for prefix in (TAINT_PREFIX, RUN_PREFIX))
-        tainted = holders.replace(HOLDER_PREFIX, TAINT_PREFIX)
+        has_other_cordon = f"{holders} | grep -qvxF {quote(our_holder)}"
+        lock_differs_from = f"""[ "$(field node {node} '{{.metadata.annotations.{NODE_LOCK}}}')" !="""
+        taint_key, run_key = (
+            quote(f"{prefix}{target.user_cluster}") for prefix in (TAINT_PREFIX, RUN_PREFIX)
+        )
+        taint_holders = holders.replace(HOLDER_PREFIX, TAINT_PREFIX)
         has_our_taint = f"field node {node} '{{.spec.taints[*].value}}' | grep -qw {OUR_TAINT.value}"
         return Step(
             f"Uncordon {target.node}, unless another replacement has it cordoned, too.",
             [
-                f"if {holders} | grep -qxF {quote(ours)}; then",
-                f"  {others} || kubectl uncordon {node}",
-                f"  kubectl annotate node {node} {quote(f'{ours}-')}",
+                f"if {holders} | grep -qxF {quote(our_holder)}; then",
+                f"  {has_other_cordon} || kubectl uncordon {node}",
+                f"  kubectl annotate node {node} {quote(f'{our_holder}-')}",
                 "fi",
-                f"if {tainted} | grep -qxF {off}; then",
-                f"  {tainted} | grep -qvxF {off} || ! {has_our_taint} ||",
+                f"if {taint_holders} | grep -qxF {taint_key}; then",
+                f"  {taint_holders} | grep -qvxF {taint_key} || ! {has_our_taint} ||",
                 f"    kubectl taint node {node} {OUR_TAINT.key}:NoSchedule-",
-                f"  kubectl annotate node {node} {off}-",
+                f"  kubectl annotate node {node} {taint_key}-",
                 "fi",
-                f"! field node {node} '{{.metadata.annotations}}' | grep -qF {run} ||",
-                f"  kubectl annotate node {node} {run}-",
-                f"{has_other_holder} {quote(target.user_cluster)} ] || kubectl annotate node {node} {NODE_LOCK}-",
+                f"! field node {node} '{{.metadata.annotations}}' | grep -qF {run_key} ||",
+                f"  kubectl annotate node {node} {run_key}-",
+                f"{lock_differs_from} {quote(target.user_cluster)} ] || kubectl annotate node {node} {NODE_LOCK}-",
             ],
             explanation="A cordon or a taint that somebody else made stays.",
         )

@@ -19,12 +19,12 @@ class CompletionWithoutClaim(Completion):
     """The steps after the removal if the data does not follow the replica to its next pod."""
 
     def check_edit(self) -> Step:
-        """Return the step that sets `OnDelete` again. The member may still be listed, so flag and pod stay."""
+        """Return the step that sets `OnDelete` again. The member may still be listed, so the flag and the pod stay."""
         commands = [self.patch_template([replaced("/spec/updateStrategy", ON_DELETE)]), "wait_until observed"]
         return Step("Make sure that updateStrategy is OnDelete.", [*commands, *self._widen_service()])
 
     def empty_directory(self) -> list[Step]:
-        """Return the steps that leave a new pod, which waits for its node, and an empty data directory."""
+        """Return the steps that empty the data directory, and re-create the pod, which waits for the cordoned node."""
         target = self.target
         if target.data_volume.outlives_pod:
             return super().empty_directory()
@@ -40,14 +40,14 @@ class CompletionWithoutClaim(Completion):
         return [*self._set_existing(), *self._recreate_on_node("--grace-period=3 ")]
 
     def restore_flag(self) -> list[Step]:
-        """Return the steps that restore the template, and keep the original update strategy away from the new pod."""
+        """Return the steps that restore the template, and label the new pod so that no rollout restarts it."""
         target = self.target
-        has_template = f"""[ "$(field pod "$pod" '{{.metadata.labels.{REVISION}}}')" != "$(revision)" ]"""
+        is_outdated = f"""[ "$(field pod "$pod" '{{.metadata.labels.{REVISION}}}')" != "$(revision)" ]"""
         label = f'{self.kubectl} label pod {self.replica} --overwrite "{REVISION}=$(revision)"'
         survivors = command_line([survivor.pod for survivor in target.survivors])
         adopt = Step(
             f"Label {target.replica} with the template's revision, so that no rollout restarts that pod.",
-            [*self._unpin(), f"for pod in {survivors}; do {has_template} ||\n  {label}; done"],
+            [*self._unpin(), f"for pod in {survivors}; do {is_outdated} ||\n  {label}; done"],
             explanation=f"Do not delete the pod: the next pod may start without the data in {target.data_volume}.",
         )
         return [*super().restore_flag(), adopt]
@@ -99,4 +99,4 @@ class CompletionWithoutClaim(Completion):
 
 
 class CompletionByImageWithoutClaim(CompletionWithoutClaim, CompletionByImage):
-    """The same if the etcd image adds the new member."""
+    """The steps after the removal if the data does not follow the replica, and the etcd image adds the new member."""
