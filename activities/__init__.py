@@ -2,7 +2,7 @@
 
 Every step that changes the cluster observes, acts if needed, and observes again, so it is safe to retry. It makes its
 changes inside `fenced`, so that a stale attempt changes nothing (replace_etcd/record/fence.py). With `defer=True`, an
-attempt may take the record only at its first change.
+attempt may postpone its write to the record until its first change.
 
 A replacement (workflows/replacement/), by either procedure. The numbers are the steps of the vendor's runbook.
     preflight               the checks and the plan

@@ -50,7 +50,6 @@ class AuditActivities(Activities):
         return ApprovalChecked(is_verified=bool(proved.data.get(VERIFIED)))
 
     async def _with_starter(self, event: AuditEvent) -> AuditEvent:
-        """Add the Temporal client's identity to a `started` event whose request names no requester."""
         if event.kind is not EventKind.STARTED or event.data.get("request", {}).get("requested_by"):
             return event
         by = await self._tools.runs.requested_by(event.workflow_id, event.run_id)

@@ -102,8 +102,8 @@ class DataDirectoryActivities(Activities):
             watchdog_of_edit(self._tools, attempt, target),
         ):
             if input.fence.run_id != input.fence.first_run_id:
-                # A reset run may not know that the new member exists. The utility Pod is gone in that case, and
-                # `UtilityPodGone` makes the workflow plan again.
+                # After a workflow reset, the new member may already exist without this run knowing. The utility Pod
+                # is then gone, so this call raises `UtilityPodGone`, and the workflow plans again.
                 await self._volume_must_be_free(input)
             # An uncordon would let the pod start on the data that is about to be deleted.
             await keep_cordoned(self._tools, attempt, target)
@@ -134,10 +134,11 @@ class DataDirectoryActivities(Activities):
         return LeftInPlace(note=f"{directory} on {target.data_volume} is empty{where}", kept=kept)
 
     async def _must_be_removed(self, input: UtilityPodInput) -> None:
-        """Fail if the member is still listed. A member that somebody added is allowed until it starts or has data."""
+        """Raise if the member is still listed. A member that somebody else has added may stay until it has data."""
         members = await self._survivors.members(input.target)
         added = input.target.added_member_id
-        if input.target.has_one_pod:  # that Pod outlives the addition, which a reset run may have forgotten
+        # The learner Pod still exists after the addition of the new member, which a reset run may have forgotten.
+        if input.target.has_one_pod:
             volume_must_have_no_member(members, input.target)
         must_leave_no_member(members, input.target)
         if is_listed(members, added) and belongs_to_member(await self._beginning_of_log(input), added):
@@ -261,7 +262,7 @@ class OldDataActivities(Activities):
             return await self._execute(second, CONTAINER, old_data_directory(target))
 
     async def _delete_in_member(self, target: ReplacementTarget, pod: Pod) -> CommandResult | None:
-        """Return None if the container has no shell, or if the pod's spec does not name the data directory."""
+        """Delete the data from etcd's container; None if it has no shell, or its data directory is not known."""
         try:
             directory = old_data_directory(target, data_directory_in_container(pod, target.container))
             return await self._execute(pod, target.container, directory)

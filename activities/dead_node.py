@@ -3,11 +3,11 @@
 Force-deletion removes the Pod object at once, and the out-of-service taint detaches its volume at once, even if the old
 process still writes to the volume. That is why the confirmation is required (docs/contributors/safety.md#a-dead-node).
 
-A *holder* of the taint is an etcd cluster whose replacement needs it; the last holder removes the taint. If the volume
-cannot follow the pod, `release_volume_claim` gives the replica a new volume after its member is removed.
+Several replacements can share the taint; each is a *holder*, and the last holder removes it. If the volume cannot
+follow the pod, `release_volume_claim` gives the replica a new volume after its member is removed.
 
-The target's `node_lease` is the time at which the node last renewed its Lease, so another time proves that the machine
-runs. Its `volume_to_leave` is the old PersistentVolume, and is set only if the replica gets a new volume.
+The target's `node_lease` is the node's last renewal of its Lease, so a later renewal proves that the machine runs.
+`volume_to_leave` is the old PersistentVolume, and is set only if the replica gets a new volume.
 """
 
 import time
@@ -158,7 +158,7 @@ class DeadNodeActivities(Activities):
             return None
 
     async def _advise(self, attempt: Attempt, target: ReplacementTarget) -> list[Remedy]:
-        """Return what speeds up the wait. If the node has answered, remove our taint, and advise nothing."""
+        """Return the remedies that shorten the wait. If the node has answered, remove our taint instead."""
         node = await self._tools.cluster.get(NODE, target.node)
         if node is None:
             return [
@@ -172,7 +172,6 @@ class DeadNodeActivities(Activities):
         return [] if is_out_of_service(node) else [remedy_to_detach(target.node)]
 
     async def _untaint(self, attempt: Attempt, target: ReplacementTarget) -> bool:
-        """Give up this user cluster's share of the taint; return whether it had a share."""
         node = await self._tools.cluster.get(NODE, target.node)
         if node is None or target.user_cluster not in taint_holders(node):
             return False
@@ -184,16 +183,13 @@ class DeadNodeActivities(Activities):
         return True
 
     async def _delete(self, attempt: Attempt, target: ReplacementTarget) -> None:
-        """Delete the failed pod, unless it is gone already or was scheduled on another node since the plan."""
         pod = await self._tools.cluster.get(POD, target.replica, target.user_cluster)
         if pod is None or pod.uid != target.pod_uid:
             return
         if pod.node_name in ("", target.node):
             await guarded_delete(self._tools, attempt, POD, pod, grace=0)
-            if (
-                target.procedure.keeps_pod_stopped
-            ):  # the node has failed while our finalizer kept the pod stopped
-                # Delete the Pod in which the new member was to run, and remove that finalizer.
+            if target.procedure.keeps_pod_stopped:
+                # Our finalizer may have kept the pod stopped when the node failed. Remove it, and the learner Pod.
                 await Learner(self._tools, attempt, target, target.replica).delete_and_release(grace=0)
 
     async def _must_still_be_down(self, target: ReplacementTarget) -> None:
@@ -273,7 +269,8 @@ class VolumeClaimActivities(Activities):
             await release_node(self._tools, attempt, target)
             node = await self._wait_for_node(target)
             if target.trial_claim:
-                await trial.discard()  # waits until the trial is gone, and returns further reserved volumes
+                # Wait until the trial's objects are gone, and release any other volume that it has reserved.
+                await trial.discard()
         left = f"PersistentVolume {target.volume_to_leave} on {target.node} is kept, with the old data"
         return LeftInPlace.of(left, note=f"{target.replica} is on {node} now, with a new volume")
 

@@ -16,7 +16,8 @@ from replace_etcd.steps.step import FIRST, step
 from replace_etcd.survey.hosted_etcds import find_etcds
 from replace_etcd.survey.unfinished import find_unfinished
 
-MOST = 500  # results listed; Temporal limits a result to 2 MB
+# Temporal limits a result to 2 MB, so at most this many StatefulSets are listed.
+MOST = 500
 MOST_TO_COMPARE = 20
 
 

@@ -89,7 +89,11 @@ class DoctorActivities(Activities):
         }
         if user_cluster:
             examinations["user cluster"] = self._user_cluster(user_cluster)
-        checks = [check for name, each in examinations.items() async for check in _until_error(name, each)]
+        checks = [
+            check
+            for name, examination in examinations.items()
+            async for check in _until_error(name, examination)
+        ]
         return DoctorResult(checks=[*checks, closed] if closed else checks, host=host(), version=__version__)
 
     async def _admin_cluster(self) -> AsyncIterator[Check]:
@@ -98,7 +102,7 @@ class DoctorActivities(Activities):
         )
 
     async def _rights(self, user_cluster: str) -> AsyncIterator[Check]:
-        """Check the permissions of a replacement with the default options, which drain the node only for the vendor."""
+        """Check the permissions for a replacement with the default options, which drain a node only for the vendor."""
         settings = self._tools.settings
         is_vendors = await self._may_be_vendors(user_cluster)
         wanted = common_rights(settings, whole_node=is_vendors)
@@ -107,15 +111,15 @@ class DoctorActivities(Activities):
         if not user_cluster:
             return
         named = [await self._with_names(one) for one in await self._stateful_sets(user_cluster)] or [settings]
-        here = [
+        in_namespace = [
             right
-            for each in named
-            for right in rights(each, user_cluster, whole_node=is_vendors, is_vendors=is_vendors)
+            for named_settings in named
+            for right in rights(named_settings, user_cluster, whole_node=is_vendors, is_vendors=is_vendors)
             if right not in wanted
         ]
-        here = list(dict.fromkeys(here))
-        missing = await missing_rights(self._tools, here)
-        yield _check_of_replacement(f"permissions, {user_cluster}", missing, len(here))
+        in_namespace = list(dict.fromkeys(in_namespace))
+        missing = await missing_rights(self._tools, in_namespace)
+        yield _check_of_replacement(f"permissions, {user_cluster}", missing, len(in_namespace))
 
     async def _kinds_of_run(self, user_cluster: str) -> AsyncIterator[Check]:
         """Report which kinds of run the worker's permissions allow.
@@ -145,7 +149,7 @@ class DoctorActivities(Activities):
         return []
 
     async def _may_be_vendors(self, user_cluster: str) -> bool:
-        """Whether the vendor's runbook may apply: in the namespace, or else anywhere. True if that is not known."""
+        """Whether the namespace, or without one the cluster, has an etcd of the vendor. True if that is not known."""
         usual = self._tools.settings.stateful_set
         try:
             if user_cluster:
@@ -157,7 +161,7 @@ class DoctorActivities(Activities):
         return any(is_of_runbook(one, usual) for one in found)
 
     async def _janitor(self) -> AsyncIterator[Check]:
-        """Check the janitor's permissions: its Schedule runs without an error even if it may not list any record."""
+        """Check the janitor's permissions. Its Schedule would show no error even if it could not list any record."""
         wanted = janitor_rights(self._tools.settings)
         if not wanted:
             return
@@ -177,12 +181,10 @@ class DoctorActivities(Activities):
         )
 
     async def _node_lock(self) -> AsyncIterator[Check]:
-        """Report each replacement that has locked, cordoned or tainted a node."""
         for check in report_holders(await observe_holders(self._tools, await read_nodes(self._tools))):
             yield check
 
     async def _settings(self, user_cluster: str) -> AsyncIterator[Check]:
-        """Check the snapshot directory, and the image of the utility Pod."""
         settings = self._tools.settings
         if settings.utility_image != type(settings).model_fields["utility_image"].default:
             yield Check.ok("utility image", settings.utility_image)
@@ -216,7 +218,7 @@ class DoctorActivities(Activities):
             yield Check.ok("approvals", policy)
 
     async def _audit(self) -> AsyncIterator[Check]:
-        """Try a write. No run fails for want of its audit, so no other check would notice."""
+        """Try a write to the audit. A run does not fail without its audit, so nothing else would show the problem."""
         audit = self._tools.audit
         if isinstance(audit, TriedAuditLog):
             problem = await audit.why_unwritable()
@@ -233,12 +235,12 @@ class DoctorActivities(Activities):
         for stateful_set, checks in zip(
             stateful_sets, await gather(*map(self._etcd, stateful_sets)), strict=True
         ):
-            of = f", {stateful_set.name}" if found.several else ""
+            suffix = f", {stateful_set.name}" if found.several else ""
             for check in checks:
-                yield changed(check, name=check.name + of)
+                yield changed(check, name=check.name + suffix)
 
     async def _etcd(self, stateful_set: StatefulSet) -> list[Check]:
-        """Return the judgement that `discover` and `plan` have of the StatefulSet, its members' health, and its PDB."""
+        """Return the checks of one etcd: whether a member could be replaced, the members' health, and the PDB."""
         tools = self._tools
         if judged := await judge(tools, stateful_set, with_remedy=True):
             objects = judged.objects
@@ -262,7 +264,7 @@ def _check_of_replacement(name: str, missing: list[str], asked: int) -> Check:
 
 
 async def _until_error(name: str, checks: AsyncIterator[Check]) -> AsyncIterator[Check]:
-    """Yield the verdicts. An error ends them with a refusal under this name."""
+    """Yield the checks. If an error interrupts them, yield a refusal under this name instead of the rest."""
     try:
         async for check in checks:
             yield check
@@ -279,14 +281,14 @@ async def examine_health(tools: Toolbox, stateful_set: StatefulSet) -> list[Chec
     except OutOfTime as late:
         evidence = late.explaining(f"the etcd members did not answer within {MEMBERS_SECONDS:.0f} s")
         return [Check.warn("members", evidence, SEE_PLAN)]
-    of_version = warn_of_etcd_version(observed.statuses.values())
+    version_warnings = warn_of_etcd_version(observed.statuses.values())
     diagnosis = assess(observed)
     if diagnosis.is_healthy and why_uncompared(observed):
-        return [*of_version, Check.warn("members", diagnosis.summary, SEE_PLAN)]
+        return [*version_warnings, Check.warn("members", diagnosis.summary, SEE_PLAN)]
     if diagnosis.is_healthy or diagnosis.next is None:
-        return [*of_version, Check.ok("members", diagnosis.summary)]
+        return [*version_warnings, Check.ok("members", diagnosis.summary)]
     warning = Check.warn("members", diagnosis.summary, diagnosis.next.remedy)
-    return [*of_version, warning, *warn_of_unread_logs(observed.members)]
+    return [*version_warnings, warning, *warn_of_unread_logs(observed.members)]
 
 
 def _summary(objects: ExaminedObjects, etcd: HostedEtcd | None) -> Check:

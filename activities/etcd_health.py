@@ -1,8 +1,8 @@
 """Reports the health of every etcd cluster that the worker is permitted to read. Read-only.
 
-A *survey* of all namespaces takes Ready pods as a sign of health, because an exec in every member would be costly. But
-an etcd with Ready pods may still refuse every write, so the result counts such an etcd as `not_examined`. If the
-request names one user cluster, the members there are always asked.
+A survey of all namespaces does not ask the members of an etcd whose pods are all Ready, because an exec in every member
+would be costly. Such an etcd may still refuse every write, so the result counts it as `not_examined`. If the request
+names one user cluster, the members there are always asked.
 """
 
 from contextlib import suppress
@@ -39,8 +39,8 @@ class SurveyActivities(Activities):
             () if request.user_cluster else await tools.runs.recent_namespaces(tools.settings.task_queue)
         )
         found = await examine_all(tools, request.user_cluster, describe, suspects=suspects)
-        etcds, not_seen = [each.surveyed for each in found.etcds], [*found.not_seen, *found.not_read]
-        wanted = sorted((each for each in etcds if matches_filters(each, request)), key=urgency_key)
+        etcds, not_seen = [entry.surveyed for entry in found.etcds], [*found.not_seen, *found.not_read]
+        wanted = sorted((entry for entry in etcds if matches_filters(entry, request)), key=urgency_key)
         if request.node and not wanted:
             not_seen += await self._unknown_node(request.node, etcds)
         listed = truncate_to_payload(wanted)
@@ -57,7 +57,7 @@ class SurveyActivities(Activities):
         )
 
     async def _unknown_node(self, node: str, etcds: list[SurveyedEtcd]) -> list[str]:
-        """A mistyped node has no failed member, which must not read as good news."""
+        """Return a note if the node does not exist. Otherwise a mistyped name would look like a healthy node."""
         known = {member.node for etcd in etcds for member in etcd.members if member.node}
         with suppress(Forbidden):  # then it is not known whether the node exists
             if node not in known and await self._tools.cluster.get(NODE, node) is None:

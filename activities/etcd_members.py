@@ -107,7 +107,8 @@ class EtcdMemberActivities(Activities):
             raise _not_removed(error, may_be_sent=not _is_first_attempt(input)) from error
         is_sent = record is not None and record.furthest is Phase.REMOVING
         checked = None
-        if _is_first_attempt(input) and not is_sent:  # the checks read the member lists, too
+        # A first attempt can begin with the safety checks, because they read the member lists, too.
+        if _is_first_attempt(input) and not is_sent:
             # An error is kept as a value, because it does not matter if the member is removed already.
             checked = await answer_of(partial(self._must_be_safe, input, attempt))
         if checked is None or checked.error is not None:
@@ -193,7 +194,7 @@ class EtcdMemberActivities(Activities):
         """Raise `SnapshotGone` if the snapshot is no longer on the worker, or in our Pod.
 
         A `loss` is certain. A `doubt` means that another worker has saved the file, and this worker cannot see it. A
-        doubt counts only until the snapshot was taken again, or workers with local disks could take turns for ever.
+        doubt is ignored once the snapshot was retaken, or two workers with local disks could retake it for ever.
         """
         loss, doubt = await absence_on_worker(input.snapshot)
         on_worker = loss if input.is_snapshot_retaken else loss or doubt
@@ -217,8 +218,8 @@ class EtcdMemberActivities(Activities):
     async def _must_be_safe(self, input: RemovalInput, attempt: Attempt) -> bool:
         """Run every check that can forbid the removal, and return whether the member has raised an alarm.
 
-        If a ConfigMap sets the flag, the edited template refers to our copy with `existing`. That copy is ensured
-        first, so that nothing happens between the checks and the removal.
+        If a ConfigMap sets the flag, the edited template refers to our copy of it with `existing`. That copy is created
+        before the checks, so that no delay separates the checks from the removal.
         """
         target = input.target
         await ensure_flag_copy(self._tools, attempt, target)
@@ -226,8 +227,8 @@ class EtcdMemberActivities(Activities):
             alarms = await recheck_before_change(self._tools, self._survivors, target, moment=Moment.REMOVAL)
             await until_safe_to_stop(self._tools, target, target.replica, Stop.REMOVAL)
             return bool(alarms)
-        # The pod has been evicted, so a short probe is enough to detect a member that has recovered anyway.
-        # A pod without a claim still runs, and its member answers if it is replaced for wrong data.
+        # A stopped pod must not answer at all, so a short probe is enough. A pod without a claim is not stopped yet,
+        # and its member may answer if it is replaced for wrong data.
         is_evicted = target.is_stopped_before_removal
         probe = self._survivors.must_be_silent if is_evicted else self._survivors.must_not_have_recovered
         alarms, _, _ = await gather(
@@ -294,9 +295,9 @@ class EtcdMemberActivities(Activities):
     async def settle_removal(self, input: StepInput) -> RemovalSettled:
         """Find out whether a removal may have taken effect or still may, after all attempts to remove have ended.
 
-        The record shows this, because `removing` is written to it before the command is sent; this activity keeps the
-        record's phase. If the record is gone, the command may have been sent. If the target `follows_earlier_removal`,
-        no rollback is possible in any case, because the earlier removal was applied.
+        The record shows this, because `removing` is written to it before the command is sent. If the record is gone,
+        the command may have been sent. If the target `follows_earlier_removal`, no rollback is possible in any case,
+        because the earlier removal was applied.
         """
         attempt = Attempt(self._tools, input)
         record = await attempt.begin(keep_phase=True)
@@ -349,8 +350,8 @@ class EtcdMemberActivities(Activities):
     async def _removal_outcome(self, target: ReplacementTarget) -> SentRemoval:
         """Find out whether the member was removed, when the record cannot show it.
 
-        The template is edited, or the pod is kept stopped, from before the removal until the new member is a voter.
-        Otherwise no removal is pending.
+        From before the removal until the new member is a voter, the template is edited or the pod is kept stopped. So
+        if neither is the case, no removal is pending. Otherwise the survivors' member lists decide.
         """
         if await traces_of(target).is_undone(self._tools, target):
             return SentRemoval.LOST
@@ -488,7 +489,6 @@ class EtcdMemberActivities(Activities):
 
 
 def _is_first_attempt(input: StepInput) -> bool:
-    """Whether this is the first attempt to remove the member, in this run and in all earlier runs."""
     fence = input.fence
     return (
         not fence.continues_earlier_run and fence.phase in BEFORE_THE_REMOVAL and activity.info().attempt == 1
@@ -496,10 +496,10 @@ def _is_first_attempt(input: StepInput) -> bool:
 
 
 def _phase_before_removal(target: ReplacementTarget) -> Phase:
-    """Return the record's phase while this member is still listed, which is later if another member was removed."""
+    """Return the phase to which the record returns if no removal was applied; a later phase if an earlier one was."""
     return Phase.REJOINING if target.follows_earlier_removal else Phase.DRAINING
 
 
 def _not_removed(error: PreconditionFailed, *, may_be_sent: bool) -> ReplacementError:
-    """Return the error for a failed precondition: definite only if no earlier attempt can have sent the removal."""
+    """Return `RemovalDidNotStart`, which allows a rollback, or `OutcomeUnknown` if a removal may have been sent."""
     return (OutcomeUnknown if may_be_sent else RemovalDidNotStart)(error.failure)

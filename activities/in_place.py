@@ -65,8 +65,8 @@ class InPlaceActivities(Activities):
             await publish_all_pods(self._tools, attempt, target)
             if target.is_removed:
                 removal.volume_must_have_no_member(await self._survivors.members(target), target)
-                # `has_one_pod` says that the learner Pod is created early, and also wipes the volume.
-                if not target.has_one_pod:  # otherwise the Pod keeps its room on the node, if it is unused
+                # With `has_one_pod`, the learner Pod also does the wipe, so it stays and keeps its room on the node.
+                if not target.has_one_pod:
                     await self._learner(attempt, target).delete()
             else:
                 seconds = await seconds_to_watch(self._tools, input, began=began)
@@ -76,7 +76,7 @@ class InPlaceActivities(Activities):
                 )
             for other in target.each_replica[1:]:
                 await self._survivors.must_not_have_recovered(other, seconds=LAST_PROBE_SECONDS)
-            await gather(*(self._keep_stopped(attempt, each) for each in target.each_replica))
+            await gather(*(self._keep_stopped(attempt, failed) for failed in target.each_replica))
         return StepResult(note=f"the finalizer {stopped_pod.FINALIZER} keeps the pod")
 
     @step(
@@ -85,7 +85,7 @@ class InPlaceActivities(Activities):
         schedule_to_close_timeout=timedelta(minutes=15),
     )
     async def remove_other_members(self, input: StepInput) -> StepResult:
-        """etcd adds no member while another is disconnected. Idempotent: done if no survivor lists these IDs."""
+        """Remove the other failed members, because etcd adds no member while one is disconnected. Done if unlisted."""
         target = input.target
         async with fenced(self._tools, input) as attempt:
             for other in target.each_replica[1:]:
@@ -102,7 +102,7 @@ class InPlaceActivities(Activities):
                 await removal.wait_until_applied(self._survivors, other)
                 attempt.settled()  # the removal is no longer in flight
         return StepResult(
-            note=", ".join(f"{each.member_id} ({each.replica})" for each in target.other_members)
+            note=", ".join(f"{member.member_id} ({member.replica})" for member in target.other_members)
         )
 
     @step(
@@ -122,7 +122,8 @@ class InPlaceActivities(Activities):
             seconds = input.patience_seconds + self._survivors.seconds_to_read(target)
             own = Pod()
 
-            async def has_template(_: Progress) -> bool:  # Temporal would retry this step for a month
+            # Poll with a time limit of its own, because Temporal would retry a failure of this step for a month.
+            async def has_template(_: Progress) -> bool:
                 nonlocal own
                 own = await learner.own_pod(await read_stateful_set(self._tools, target))
                 return True
@@ -145,8 +146,8 @@ class InPlaceActivities(Activities):
     async def hand_over_member(self, input: HandOverInput) -> StepResult:
         """Delete the learner Pod, and release the member's own pod. Done if neither exists.
 
-        The hand-over restarts a voter, so it first checks that the quorum can spare that voter. Before a run waits for
-        a person, it passes `only_if_begun`, which only finishes a hand-over that has left the new voter without a pod.
+        The hand-over restarts a voter, so it first checks that the quorum can spare that voter. Before a hold, the run
+        passes `only_if_begun`. The step then only finishes a hand-over that has left the new voter without a pod.
         """
         target = input.target
         async with fenced(self._tools, input, defer=True) as attempt:
@@ -181,8 +182,8 @@ class InPlaceActivities(Activities):
         async with fenced(self._tools, input, defer=True) as attempt:
             if target.has_start_scripts:
                 await self._start_must_keep_data(target)
-            # The controller is not told when a pod that it does not own goes away, so such a pod is created here, like
-            # the pods that `OrderedReady` holds back.
+            # The controller does not notice when a pod that it does not own (an orphan) goes away. So this step creates
+            # the successors of orphans, as it creates the pods that `OrderedReady` holds back.
             orphans = await without_owner(self._tools, target.user_cluster, target.replicas)
             for replica in target.replicas:
                 await stopped_pod.release(self._tools, attempt, replica, target.user_cluster)
@@ -199,10 +200,8 @@ class InPlaceActivities(Activities):
         return StepResult(note=str(creation))
 
     async def _start_must_keep_data(self, target: ReplacementTarget) -> None:
-        """Keep the pod stopped while its successor would delete its data, for lack of healthy peers.
-
-        A chart's start scripts do that if `ETCD_DISASTER_RECOVERY` is on, which `may_be_on` tests.
-        """
+        """Raise `NotYet` while the pod's successor would delete its data: ETCD_DISASTER_RECOVERY is on, and the peers
+        are not healthy."""
         found = await self._tools.cluster.get(STATEFUL_SET, target.stateful_set, target.user_cluster)
         if found is None or not any(map(may_be_on, found.template.containers)):
             return
@@ -218,8 +217,8 @@ class InPlaceActivities(Activities):
 
     async def _has_new_voter(self, target: ReplacementTarget) -> bool:
         members = await self._survivors.members_by_any(target)
-        voters = [each for each in members if each.started and not each.learner]
-        return any(each.name == target.member_name and each.id != target.member_id for each in voters)
+        voters = [member for member in members if member.started and not member.learner]
+        return any(member.name == target.member_name and member.id != target.member_id for member in voters)
 
     async def _keep_stopped(self, attempt: Attempt, target: ReplacementTarget) -> None:
         pod = await self._tools.cluster.get(POD, target.replica, target.user_cluster)
@@ -233,7 +232,7 @@ class InPlaceActivities(Activities):
 
 
 def _why_stopped(target: ReplacementTarget) -> str:
-    """The text for `kubectl describe`. The pod looks stuck, and the usual advice for such a pod is harmful here."""
+    """Return the text for `kubectl describe`, because the pod looks stuck, and the usual cure would do harm here."""
     namespace = target.user_cluster
     return (
         f"replace-etcd replaces this etcd member, and keeps the pod stopped until the new member is a voter."

@@ -59,8 +59,8 @@ VERDICTS = {
     Chain.SUCCEEDED_BY: JanitorAction.SUCCEEDED,
     Chain.UNKNOWN: JanitorAction.UNKNOWN,
 }
-# In these phases a run waits for people or for other runs, and the PodDisruptionBudget exists. A request cannot set a
-# limit above LONGEST_WAIT (replace_etcd/models/request.py).
+# In these phases a run waits for people or for other runs, so it counts as stuck only after `LONGEST_WAIT`, the highest
+# limit that a request can set (replace_etcd/models/request.py).
 WAITING = (Phase.WAITING_FOR_APPROVAL, Phase.WAITING_FOR_NODE, Phase.HELD)
 LONGEST_WAIT = timedelta(days=30)
 BY_HAND = Remedy.of("follow the instructions in the ConfigMap").then("delete the ConfigMap")
@@ -81,8 +81,8 @@ class JanitorActivities(Activities):
     async def find_interrupted_replacements(self, search: Search) -> RecordsFound:
         """Read every record, and ask Temporal for the state of the record's run.
 
-        A sweep over all user clusters also completes the audit of interrupted runs, and releases nodes whose holder is
-        gone: no record may be left that leads to such a node.
+        A sweep also completes the audit of interrupted runs. And it releases the nodes that are still locked by runs
+        that are gone, because no record may be left that names such a node.
         """
         records = [await self._classify(found) for found in await self._records(search)]
         if search.with_recoveries:
@@ -146,7 +146,7 @@ class JanitorActivities(Activities):
         priority=FIRST,
     )
     async def take_over_recovery(self, input: TakeOverInput) -> RecoveryTakenOver:
-        """Like `take_over_record`, for the record of a recovery."""
+        """Take over the record of a recovery, by the same rules as `take_over_record`."""
         record = await self._of_recoveries._take(input)
         target = record.recovery
         state = None
@@ -195,13 +195,13 @@ class JanitorActivities(Activities):
         return JanitorActivities(for_recovery(self._tools))
 
     async def _recoveries(self, search: Search) -> list[Restored]:
-        """The permissions for a recovery are optional, and a worker without them has run no recovery."""
+        """Return the verdicts on the recoveries' records. A worker that may not read them has run no recovery."""
         namespaces = [] if search.user_cluster else self._tools.settings.namespaces
         found = []
-        for each in [Search(user_cluster=name) for name in namespaces] or [search]:
+        for entry in [Search(user_cluster=name) for name in namespaces] or [search]:
             with suppress(Forbidden):
-                found += await self._records(each)
-        return [await self._classify(each) for each in found]
+                found += await self._records(entry)
+        return [await self._classify(entry) for entry in found]
 
     async def _take(self, input: TakeOverInput) -> Record:
         while True:
@@ -218,7 +218,7 @@ class JanitorActivities(Activities):
                 return taken
 
     async def _release_nodes(self) -> None:
-        """An error is logged, and must not keep the sweep from restoring the records that it has found."""
+        """Release the nodes of runs that are gone. An error is only logged, so that the sweep still rolls back runs."""
         try:
             async for page in self._tools.cluster.pages(NODE):
                 for node in page:
@@ -250,7 +250,6 @@ class JanitorActivities(Activities):
             return None
 
     async def _classify(self, config_map: ConfigMap) -> Restored:
-        """Return the janitor's verdict on one record, such as running, interrupted or stuck. It changes nothing."""
         user_cluster = config_map.namespace
         try:
             record = Record.from_data(config_map.data)
@@ -270,15 +269,15 @@ class JanitorActivities(Activities):
         if record.outcome is not None:
             return _found(user_cluster, record, JanitorAction.CONCLUDED, record.quoted_reason)
         chain = await self._run_state(record)
-        held = f"held by {record.held_by} in local mode" if record.held_by else ""
+        owner = f"held by {record.held_by} in local mode" if record.held_by else ""
         idle = now_of(self._tools.cluster) - record.updated_at
         if chain is not Chain.CLOSED and record.kind.can_be_stuck and idle > self._longest_idle(record):
             why = (
                 f"{record.workflow_id} has made no progress in phase {record.phase.value}"
-                f" for {idle.total_seconds() / 60:.0f} minutes; its run is {chain.value}{held and f', and {held}'}"
+                f" for {idle.total_seconds() / 60:.0f} minutes; its run is {chain.value}{owner and f', and {owner}'}"
             )
             return _found(user_cluster, record, JanitorAction.STUCK, why)
-        return _found(user_cluster, record, VERDICTS[chain], held, record.quoted_reason)
+        return _found(user_cluster, record, VERDICTS[chain], owner, record.quoted_reason)
 
     async def _run_state(self, record: Record) -> Chain:
         """Return the state of the record's run. A run with this janitor's own workflow id counts as closed.

@@ -121,7 +121,7 @@ class LearnerPodActivities(Activities):
     async def _rehearse(
         self, attempt: Attempt, input: StepInput, stateful_set: StatefulSet, own: Pod, stopped: Pod
     ) -> Wrapper | None:
-        """Return the wrapper once the script has passed; also for each member that is removed with this one."""
+        """Rehearse the start script for this member and the other failed members; return this member's wrapper."""
         tools, target = self._tools, input.target
         rehearsal = Rehearsal(tools, attempt, input, target, own)
         if (wrapper := await rehearsal.wrapper()) is None:
@@ -137,10 +137,10 @@ class LearnerPodActivities(Activities):
             if other_stopped is None or not is_kept_stopped(other_stopped):
                 raise PreconditionFailed(f"somebody has let pod {other.replica} start again")
             other_own = await Learner(tools, attempt, other, other.replica).own_pod(stateful_set)
-            of_other = replace(
+            other_wrapper = replace(
                 wrapper, name=other.member_name, peer_urls=other.peer_urls, member_id=other.member_id
             )
-            await Rehearsal(tools, attempt, input, other, other_own).in_place_of(other_stopped, of_other)
+            await Rehearsal(tools, attempt, input, other, other_own).in_place_of(other_stopped, other_wrapper)
         return wrapper
 
     async def _reach_survivors(self, attempt: Attempt, input: StepInput, pod: Pod) -> None:
@@ -148,8 +148,8 @@ class LearnerPodActivities(Activities):
         target = input.target
         await must_reach_survivors(self._tools, target, pod)
         if self._tools.settings.snapshot_dir and not target.is_removed:
-            of_pod = SnapshotInput(target=target, fence=input.fence, utility_uid=pod.uid)
-            await SnapshotInPod(self._tools, of_pod, attempt.token).begin_early()
+            snapshot_input = SnapshotInput(target=target, fence=input.fence, utility_uid=pod.uid)
+            await SnapshotInPod(self._tools, snapshot_input, attempt.token).begin_early()
 
     async def _reusable_pod(self, attempt: Attempt, input: StepInput) -> Pod | None:
         """Return this run's unused Pod, and delete every other Pod that a run has left on the volume."""

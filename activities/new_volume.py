@@ -44,7 +44,7 @@ from replace_etcd.utility.rehearsal import Rehearsal
 
 MOUNTED_SECONDS = 90.0
 NO_ROOM = ("Insufficient ", "didn't have free ports")
-"""The scheduler's words if a node lacks what the old pod has on it."""
+"""Parts of the scheduler's message if a node lacks resources or ports, which the old pod may be using."""
 
 
 class NewVolumeActivities(Activities):
@@ -142,7 +142,7 @@ class NewVolumeActivities(Activities):
         return StepResult(note=f"the leader is {status.member_id}")
 
     async def _delete_broken(self, trial: NextVolume) -> None:
-        """Delete what an interrupted run has left of a trial, unless that trial still has its volume."""
+        """Delete the claim and the Pod that an interrupted run's trial has left, unless they can still be used."""
         claim = await trial.claim()
         bound = claim.volume_name if claim else None
         volume = await self._tools.cluster.get(VOLUME, bound) if bound else None
@@ -154,7 +154,11 @@ class NewVolumeActivities(Activities):
             await trial.delete_pod()
 
     async def _mount(self, trial: NextVolume, own: Pod, places: list[Node]) -> Pod:
-        """Return the trial's Pod once it runs. On the old node it takes no room, because the old pod has that room."""
+        """Return the trial's Pod once it runs.
+
+        The Pod requests the member's resources, to keep room for the member. On the old node it requests none, because
+        the old pod has that room. It falls back to the old node if no other node has room.
+        """
         target = trial.target
         settings = self._tools.settings
         old_node = [node for node in places if node.name == target.node]
@@ -196,7 +200,7 @@ class NewVolumeActivities(Activities):
 def _runbook_must_keep_pod_off(
     target: ReplacementTarget, volume: PersistentVolume, places: list[Node]
 ) -> None:
-    """The runbook cordons one node while it empties the new volume, so no other node may be able to mount it."""
+    """Raise if several nodes can mount the new volume: the runbook keeps the pod off it by cordoning only one node."""
     users = [node.name for node in places if volume_fits(volume, node)]
     if target.procedure.cordons_node and len(users) > 1 and not target.is_removed:
         raise PreconditionFailed(

@@ -94,10 +94,9 @@ class NodeActivities(Activities):
     async def take_node(self, input: StepInput) -> NodeTaken:
         """Lock the node by compare-and-swap, and wait while another replacement has the lock.
 
-        The lock is released together with the cordon. After `TURN_SECONDS` the attempt fails with `NotYet` to free its
-        activity slot: more replacements may wait for one node than the worker has slots, and the holder needs a slot
-        too. If the member is already removed, the edit of the StatefulSet has a watchdog during the wait. If the node
-        is deleted, the next plan decides how to continue. A holder that is provably gone is not waited for.
+        The lock is released together with the cordon. After `TURN_SECONDS` the attempt fails with `NotYet`, to free its
+        activity slot: otherwise the waiting replacements could use up the slots that the lock's owner needs. The step
+        does not wait for an owner that is provably gone. If the node is deleted, the next plan decides how to continue.
         """
         try:
             return await self._wait_for_lock(input)
@@ -146,7 +145,7 @@ class NodeActivities(Activities):
         async with fenced(self._tools, input, defer=True) as attempt:
             node, note = await self._patch(attempt, target, partial(cordon, adopt=target.cordon_is_ours))
         gone = await release_from_gone_holders(self._tools, node, but=target.user_cluster) if node else []
-        released = [f"released from {each.user_cluster}: {each.why}" for each in gone]
+        released = [f"released from {holder.user_cluster}: {holder.why}" for holder in gone]
         return StepResult(note=as_line(note, *released))
 
     @step(
@@ -208,7 +207,7 @@ class NodeActivities(Activities):
                         await cluster.patch(NODE, target.node, None, [added(UNSCHEDULABLE, False)])
                     await asyncio.sleep(WATCHDOG_SECONDS)
 
-        await gather(*(watch(each.pod) for each in target.survivors))
+        await gather(*(watch(member.pod) for member in target.survivors))
         return StepResult()
 
     @step(
@@ -221,8 +220,8 @@ class NodeActivities(Activities):
     async def watch_failed_member(self, input: WatchInput) -> StepResult:
         """Probe the failed member several times, while the PodDisruptionBudget still exists. Read-only.
 
-        `evict_failed_pod` makes the last probe, which is the only probe if Kubernetes has recorded the failure for long
-        enough. Raises `Recovered` if the member answers, and `PreconditionFailed` if a survivor fails.
+        `evict_failed_pod` makes the last probe. If Kubernetes has recorded the failure for long enough, no earlier
+        probe is needed. Raises `Recovered` if the member answers, and `PreconditionFailed` if a survivor fails.
         """
         target = input.target
         left = await seconds_to_watch(self._tools, input, began=time.monotonic()) - LEFT_TO_EVICTION_SECONDS
@@ -353,7 +352,7 @@ class NodeActivities(Activities):
     async def _try_to_lock(self, attempt: Attempt, input: StepInput) -> str:
         """Lock the node if it is free or its holder is gone; return the user cluster that then has the lock."""
         tools, target = self._tools, input.target
-        ours = {
+        lock = {
             NODE_LOCK: target.user_cluster,
             RUN_PREFIX + target.user_cluster: locking_run(tools, input.fence),
         }
@@ -362,11 +361,12 @@ class NodeActivities(Activities):
             if node is None or node.uid != target.node_uid:
                 raise NodeGone(f"node {target.node} was deleted or re-created since the plan was made")
             annotations = node.annotations
-            if lock_holder(node) not in ("", target.user_cluster) or ours.items() <= annotations.items():
+            if lock_holder(node) not in ("", target.user_cluster) or lock.items() <= annotations.items():
                 return []
-            return [added("/metadata/annotations", annotations | ours)]
+            return [added("/metadata/annotations", annotations | lock)]
 
-        async with tools.questions:  # all waiting replacements see the free node at the same time
+        # Limit the concurrent requests, because all waiting replacements see the free node at the same time.
+        async with tools.questions:
             node = await guarded_patch(tools, attempt, NODE, target.node, None, change=decide)
             has_lock = lock_holder(node) == target.user_cluster
             if (
@@ -378,7 +378,7 @@ class NodeActivities(Activities):
         return lock_holder(node)
 
     async def _release_others(self, attempt: Attempt, target: ReplacementTarget) -> list[str]:
-        """Release this user cluster's other nodes. That is safe: it has only one run at a time."""
+        """Release the other nodes that name this user cluster. No other run needs them: it has one run at a time."""
         notes = []
         for node in await self._tools.cluster.find(replace(NODE, is_only_metadata=True)):
             name = node.name

@@ -24,7 +24,7 @@ from replace_etcd.runs.answers import command, needing_token
 from replace_etcd.steps.step import Checkpoint, report_progress, step
 
 Done = dict[str, str]
-"""Each receiver that is not asked again, with its error if it was given up."""
+"""The receivers that are not asked again, each with "" if it has the notice, or else with its final error."""
 
 
 class NotificationActivities(Activities):
@@ -73,12 +73,12 @@ class NotificationActivities(Activities):
         show = str(ours("status", notice.run_id))
         admin_cluster = self._tools.settings.admin_cluster  # the workflow cannot read settings
         option = f" --admin-cluster {admin_cluster}" if admin_cluster else ""
-        starts = [each + option for each in notice.commands]
+        starts = [start + option for start in notice.commands]
         commands = answers or starts or [show]
         return changed(notice, link=link, commands=commands, needs_token=needs_token)
 
     async def _with_requester(self, notice: Notice) -> Notice:
-        """Fill in the requester from Temporal. It is missing if the request names nobody, and in a janitor's notice."""
+        """Fill in the requester from Temporal, if the request names nobody, or the janitor sends the notice."""
         if notice.requested_by:
             return notice
         by = await self._tools.runs.requested_by(notice.workflow_id, notice.run_id)
@@ -86,19 +86,19 @@ class NotificationActivities(Activities):
 
 
 def _checkpoint(done: Done) -> Checkpoint:
-    """The text has to stay as it is: the next attempt may run in a release up to 0.4.0, which reads only the text."""
+    """Return the heartbeat. Keep its text: the next attempt may run in a release up to 0.4.0, which parses it."""
     entries = (f"{name} gave up: {why}" if why else name for name, why in done.items())
     return Checkpoint(f"told: {', '.join(entries)}", [*done.items()])
 
 
 def _done_before() -> Done:
-    """Return the receivers that earlier attempts reached or gave up on, from the last heartbeat."""
     match activity.info().heartbeat_details:
         case [_, value]:
             return dict(value)
-        case [str(text)] if text.startswith("told: "):  # of a release up to 0.4.0
+        # A release up to 0.4.0 has written only the text.
+        case [str(text)] if text.startswith("told: "):
             entries = text.removeprefix("told: ").split(", ")
-            return dict(each.partition(" gave up: ")[::2] for each in entries if each)
+            return dict(entry.partition(" gave up: ")[::2] for entry in entries if entry)
     return {}
 
 

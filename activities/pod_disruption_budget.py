@@ -99,7 +99,7 @@ class PodDisruptionBudgetActivities(Activities):
         async with fenced(self._tools, input, defer=True) as attempt:
             seen = await self._watch_again(input)
             deleted = await self._delete(attempt, input, lambda budget: may_be_deleted(budget, input))
-            # End the lease now: while no PDB exists, neither another run nor an older worker may wait for it.
+            # End the lease now, so that no later attempt has to wait for it while the survivors have no PDB.
             await attempt.take_if_deferred()
             await attempt.end()
         return BudgetDeleted(
@@ -147,9 +147,8 @@ class PodDisruptionBudgetActivities(Activities):
     async def restore_pod_disruption_budget(self, input: BudgetInput) -> LeftInPlace:
         """Restore the PodDisruptionBudget from its backup. Whatever somebody else has changed in it stays.
 
-        The backup comes from the step input, or else from the record. If no PDB existed, the result says so, because a
-        person may have deleted it in step 2 of the runbook. If the replacement stops before the new member is a voter,
-        the PDB stays strict: the original would count a Ready learner as healthy, and allow the eviction of a survivor.
+        The backup comes from the step input, or else from the record. If there was no PDB to back up, the result says
+        so: a person may have deleted it by the runbook. If the new member may not be a voter yet, the PDB stays strict.
         """
         async with fenced(self._tools, input, defer=input.backup.manifest is not None) as attempt:
             if attempt.namespace_is_gone:
@@ -178,7 +177,7 @@ class PodDisruptionBudgetActivities(Activities):
 
     async def _may_lack_a_voter(self, target: ReplacementTarget, attempt: Attempt) -> bool:
         """Whether the PDB has to stay strict, because the new member may not be a voter yet."""
-        # A rollback does not set `furthest` back.
+        # Use `furthest`, not the phase, because a rollback does not set `furthest` back.
         if not depends_on_voters(target, attempt.furthest):
             return False
         try:
@@ -233,7 +232,6 @@ class PodDisruptionBudgetActivities(Activities):
         return patched
 
     async def _strict_budget(self, input: BudgetInput) -> DisruptionBudget:
-        """Return a PDB that allows no eviction, based on the backup or else on the StatefulSet's selector."""
         if input.backup.manifest is not None:
             base = DisruptionBudget(await with_existing_owners(self._tools.cluster, input.backup.manifest))
             selector = base.selector

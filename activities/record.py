@@ -86,7 +86,7 @@ class RecordActivities(Activities):
         if input.fence.phase is Phase.ROLLING_BACK:
             missing_in = partial(missing_after_rollback, pods_of_survivors(input.target))
             etcd = await observe_outcome(self._survivors, input.target, missing_in, ELECTION_SECONDS)
-        # `records` caches the records that this worker has written, which saves the read.
+        # Read the record only if it is not in `records`, the cache of the records that this worker has written.
         if input.target.user_cluster not in self._tools.records and await _get(self._tools, input) is None:
             await release_flag_copy(self._tools, input.target)
             return StepResult(note="there was no record", etcd=etcd)
@@ -141,7 +141,7 @@ class RecoveryRecordActivities(RecoveryActivities):
     async def _observe_outcome(self, input: RecoveryInput) -> EtcdNow:
         """Return etcd's health, after a limited wait for the members that have to serve by now.
 
-        A rollback may just have started the members, while a procedure has waited for them itself.
+        After a rollback the members may only just be starting, so the wait is longer than after a finished procedure.
         """
         target = input.target
         if input.fence.phase is Phase.ROLLING_BACK:
@@ -152,7 +152,6 @@ class RecoveryRecordActivities(RecoveryActivities):
 
 
 async def _claim(tools: Toolbox, input: FencedInput) -> str:
-    """Create the record, or take it over from a run that this run resumes; return which was done."""
     manifest = new_record(tools, input)
     namespace = input.target.user_cluster
     try:
@@ -166,7 +165,6 @@ async def _claim(tools: Toolbox, input: FencedInput) -> str:
 
 
 async def _close(tools: Toolbox, input: ClosingInput | ReasonInput, outcome: Outcome) -> None:
-    """Write the outcome and its reason into the record, and release the record for a run that resumes it."""
     async with fenced(tools, input) as attempt:
         await attempt.check_before_change()
         config_map, record = await _read(tools, input)
@@ -184,7 +182,6 @@ async def _close(tools: Toolbox, input: ClosingInput | ReasonInput, outcome: Out
 
 
 async def _find_or_take_over(tools: Toolbox, input: FencedInput, wanted: Record) -> str:
-    """Accept an existing record if it is this run's, or take it over if this run resumes the record's run."""
     config_map, record = await _read(tools, input)
     ownership.must_not_be_taken_by_hand(record)
     if record.belongs_to(*wanted.chain):

@@ -70,10 +70,7 @@ class RecoveryMemberActivities(RecoveryActivities):
         only_reads=True,
     )
     async def observe_members(self, input: RecoveryInput) -> MembersObserved:
-        """Find the members without their node or volume; after the switch, also those that do not serve.
-
-        Idempotent: it only reads.
-        """
+        """Find the members without their node or volume; after the switch, also those that do not serve."""
         target = changed(input.target, stateful_set_uid=await self._uid_of_etcd(input.target))
         moved = await gather(*(self._member_if_changed(target, member) for member in target.members))
         found = MembersObserved(stateful_set_uid=target.stateful_set_uid, members=[*filter(None, moved)])
@@ -86,7 +83,7 @@ class RecoveryMemberActivities(RecoveryActivities):
         return changed(found, note=f"lost volumes: {', '.join(found.lost) or 'none'}")
 
     async def _uid_of_etcd(self, target: RecoveryTarget) -> str:
-        """A StatefulSet that was created again is the same etcd if its pods have the same container and claims."""
+        """Return the StatefulSet's UID. A re-created StatefulSet is accepted with the same container and claims."""
         name = target.stateful_set
         found = await self._tools.cluster.get(STATEFUL_SET, name, target.user_cluster)
         if found is None:
@@ -107,7 +104,7 @@ class RecoveryMemberActivities(RecoveryActivities):
     async def _member_if_changed(
         self, target: RecoveryTarget, member: RecoveryMember
     ) -> RecoveryMember | None:
-        """Return the member as it is now; None if its volume can be used as the target says."""
+        """Return the member with what has changed about its node or its volume; None if nothing has changed."""
         cluster, namespace = self._tools.cluster, target.user_cluster
         pod = await cluster.get(POD, member.pod, namespace)
         mounting = await cluster.get(POD, recovery_pod_name(member, self._tools.settings), namespace)
@@ -127,7 +124,11 @@ class RecoveryMemberActivities(RecoveryActivities):
     async def _member_with_claim(
         self, namespace: str, member: RecoveryMember, lost: LostNode | None, ready: dict[str, Node] | None
     ) -> RecoveryMember | None:
-        """Return the member as its claim and its `lost` node leave it; None if neither changes the member."""
+        """Return a member with a claim as `_member_if_changed` does.
+
+        The member needs a new volume if its claim is missing or being deleted, or if its node is `lost` and no Ready
+        node can mount the volume. `ready` has the Ready nodes by name, and is None if nodes may not be read.
+        """
         cluster = self._tools.cluster
         claim = await cluster.get(CLAIM, str(member.volume), namespace)
         if claim is None:
@@ -168,7 +169,7 @@ class RecoveryVerificationActivities(RecoveryActivities):
             first, pods = target.members[0].pod, list(health.statuses)
             verdicts.must_be_the_new_cluster(target, health.statuses)
             members = await self._survivors.agreed_members(target, pods)
-            if {each.id for each in members} != {status.member_id for status in health.statuses.values()}:
+            if {member.id for member in members} != {status.member_id for status in health.statuses.values()}:
                 raise NoProgress(
                     f"the member list has other members than the pods: {', '.join(m.name or m.id for m in members)}"
                 )
@@ -189,7 +190,7 @@ class RecoveryVerificationActivities(RecoveryActivities):
     async def _until_all_follow_one_leader(
         self, target: RecoveryTarget
     ) -> tuple[RecoveryTarget, ClusterHealth]:
-        """Return the target with the `etcdctl` options that work, which no member could confirm before."""
+        """Wait for the members. Return their health, and the target with the `etcdctl` options that have worked."""
         # `refusals` ends the wait if Kubernetes keeps refusing to create a pod. `watch` says why members are down.
         refusals, watch = Refusals(), EtcdWatch(self._tools, target)
         deadline = time.monotonic() + START_SECONDS + self._tools.seconds_to_read(target.user_cluster)
@@ -218,7 +219,7 @@ class RecoveryVerificationActivities(RecoveryActivities):
             await asyncio.sleep(PAUSE_SECONDS)
 
     async def _verify_by_logs(self, target: RecoveryTarget, health: ClusterHealth) -> Verified:
-        """Verify what can be verified of members that deny even their status, as in an image without a shell."""
+        """Verify only the cluster ID in the logs, because the members deny even their status to the pods' `etcdctl`."""
         restored = identity.cluster_id(target)
         for member in target.members:
             read = self._tools.cluster.read_log(
@@ -235,7 +236,7 @@ class RecoveryVerificationActivities(RecoveryActivities):
         )
 
     async def _write(self, attempt: Attempt, target: RecoveryTarget, pod: str) -> str:
-        """Write a key and delete it; return etcd's words if it denies that."""
+        """Write a key and delete it. Return etcd's error if etcd denies that; otherwise ""."""
         for words in (["put", KEY, target.token], ["del", KEY]):
             await attempt.check_before_change()
             answer = await self._survivors.run(target, pod, words)

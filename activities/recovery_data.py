@@ -133,8 +133,8 @@ class RecoverySourceActivities(RecoveryActivities):
             examined = await self._result_of(examination, target)
             restore = verdicts.chosen_restore(target, request, examined, is_planning=is_planning)
             target = with_restore(target, restore)
-            # These pods do not count toward a majority with undamaged data, which would need no restore. `unsound` has
-            # the pods whose own log shows that they cannot run on their data.
+            # These pods do not count toward a majority with sound data. `input.unsound` has the pods whose own log
+            # shows that they cannot run on their data.
             without_vote = verdicts.pods_without_vote(target, input.unsound, statuses)
             wanted = request.named_source
             if is_planning and not wanted and (start := await self._start_instead(target, without_vote)):
@@ -149,8 +149,8 @@ class RecoverySourceActivities(RecoveryActivities):
                 checks += check_kept_source(target, wanted, await _kept_directories(volumes))
             checks += check_v2_keys([pod for pod, data in files.items() if data.log.has_v2_keys])
             if restore.source and not any_refusal(checks):
-                target, of_snapshots = await save_snapshots(target, request, examination, volumes)
-                checks += of_snapshots
+                target, snapshot_checks = await save_snapshots(target, request, examination, volumes)
+                checks += snapshot_checks
                 holder = examination.reader.copies[restore.source.name].volume
                 # If possible, the snapshot is copied to the worker only once etcd serves again.
                 postponed = await postponed_copy(tools.settings, target, request, holder)
@@ -183,14 +183,14 @@ class RecoverySourceActivities(RecoveryActivities):
         target = changed(target, renaming=renaming)
         statuses = without_outside_leader(target, statuses)
         wanted = request.named_source
-        # `overrides_quorum` says that the request has named a source although members serve.
         has_served = restore_in(target).overrides_quorum or wanted in with_quorum(statuses)
         examination = Examination(
             reader, target.member_pods, wanted, has_served=has_served, unsound=input.unsound
         )
         readable = [volume for volume in volumes if volume.has_data or volume.member.pod in statuses]
         await examination.read(readable, statuses)
-        for volume in volumes:  # stopped members report no size, and their start takes longer with it
+        # Later time limits grow with the database's size, which stopped members cannot report.
+        for volume in volumes:
             self._tools.note_database(target.user_cluster, volume.database_bytes)
         renaming = renaming_of_volumes(target, names, examination, input.unsound)
         if request.from_snapshot and volumes:
@@ -202,7 +202,7 @@ class RecoverySourceActivities(RecoveryActivities):
         return changed(target, renaming=renaming), examination
 
     async def _result_of(self, examination: Examination, target: RecoveryTarget) -> verdicts.ExaminedData:
-        """A running cluster is asked last: a member of that cluster can never be ahead of a later answer."""
+        """Collect the result. The serving members are asked again last, so that their revision is the newest."""
         source, serving = examination.source, {}
         if examination.reader.serving:
             serving = with_quorum(await ask_running_members(self._tools, target))
@@ -215,7 +215,7 @@ class RecoverySourceActivities(RecoveryActivities):
     ) -> RecoveryTarget | None:
         """Return the target that only starts the pods that `OrderedReady` holds back; None if that does not help.
 
-        Only that procedure undoes a scale-down, so a restore is refused until somebody has scaled etcd back.
+        Only that procedure undoes a scale-down. So if it does not help, a scaled-down etcd is refused.
         """
         stateful_set = await read_stateful_set(self._tools, target)
         pods = {pod.name: pod for pod in await pods_of(self._tools, stateful_set)}
@@ -248,10 +248,7 @@ class RecoverySourceActivities(RecoveryActivities):
         only_reads=True,
     )
     async def find_kept_data(self, input: PodsInput) -> TargetUpdated:
-        """List the kept data on each volume. The target gets that list, or for `undo` the last recovery's token.
-
-        Idempotent: it only reads.
-        """
+        """List the kept data on each volume. The target gets that list, or for `undo` the last recovery's token."""
         target = input.target
         async with fenced(self._tools, input) as attempt:
             volumes = await gather(*(mount(self._tools, attempt, target, pod) for pod in input.pods))
@@ -273,10 +270,7 @@ class RecoverySourceActivities(RecoveryActivities):
         only_reads=True,
     )
     async def search_for_earlier_data(self, input: RecoveryInput) -> TargetUpdated:
-        """Refuse a repair that could form an empty cluster, unless nothing shows that the members have had data.
-
-        Idempotent: it only reads.
-        """
+        """Refuse a repair that could form an empty cluster, unless nothing shows that the members have had data."""
         tools, target = self._tools, input.target
         cluster, namespace = tools.cluster, target.user_cluster
         async with with_few_attempts(), fenced(tools, input) as attempt:
@@ -292,11 +286,11 @@ class RecoverySourceActivities(RecoveryActivities):
         return TargetUpdated(target=target, checks=checks, note=checks[0].evidence)
 
     async def _search(self, attempt: Attempt, target: RecoveryTarget, seen: MemberEvidence) -> Searched:
-        """Search one member's volume for data outside the directories in use, or say why that is impossible."""
         member = target.member(seen.name)
         if seen.pod and not seen.pod.node_name:
             return Searched(why_not="no node takes its pod")
-        if not member.volume.outlives_pod:  # the volume is as old as the pod's options
+        # An `emptyDir` is created with its pod, so it has no data from an earlier pod template.
+        if not member.volume.outlives_pod:
             return Searched()
         if member.is_exclusive or member.needs_volume:
             return Searched(why_not="no second pod can mount it")
@@ -435,16 +429,16 @@ class RecoveryDataActivities(RecoveryActivities):
         schedule_to_close_timeout=timedelta(minutes=10),
     )
     async def find_switched_volumes(self, input: PodsInput) -> SwitchedVolumes:
-        """If there is none, set the record back to before the switch, so that every later run may roll back, too.
+        """Find the volumes whose switch has begun. Idempotent: each attempt reads the volumes again.
 
-        The record stays if the source has lost its volume. Idempotent: each attempt reads the volumes' markers again.
+        If there is none, and the source still has its volume, the record is set back to before the switch, so that a
+        later run may roll back, too.
         """
         async with fenced(self._tools, input) as attempt:
             volumes = await gather(*(mount(self._tools, attempt, input.target, pod) for pod in input.pods))
             pods = [volume.member.pod for volume in volumes if await volume.has_begun_to_switch()]
             unprepared = [volume.member.pod for volume in volumes if not await volume.is_prepared()]
             if verdicts.may_still_roll_back(restore_in(input.target), input.target.members, pods):
-                # A later run decides by `furthest` whether to roll back.
                 await attempt.write_down(phase=Phase.STOPPING, furthest=Phase.STOPPING)
         return SwitchedVolumes(
             pods=pods, unprepared=unprepared, note=", ".join(pods) or "there is none", is_idle=not pods
@@ -462,7 +456,6 @@ class RecoveryDataActivities(RecoveryActivities):
         """
         target = input.target
         is_undo = target.action is Action.UNDO
-        # Two directories on each volume: the present data moves to `aside`, and `following` takes its place.
         aside, following = ("undone", "old") if is_undo else ("old", "new")
         async with fenced(self._tools, input) as attempt:
             volumes = await gather(*(mount(self._tools, attempt, target, pod) for pod in input.pods))
@@ -526,7 +519,7 @@ class RecoveryDataActivities(RecoveryActivities):
     async def delete_kept_data(self, input: PodsInput) -> StepResult:
         """Delete the kept data that the plan lists. Idempotent: a missing directory counts as deleted.
 
-        The approval may be hours old, and the old data is needed again if a member has failed meanwhile.
+        Every member has to serve: the approval may be hours old, and a member that has failed since may need that data.
         """
         async with fenced(self._tools, input) as attempt:
             volumes = await gather(*(mount(self._tools, attempt, input.target, pod) for pod in input.pods))
@@ -536,11 +529,7 @@ class RecoveryDataActivities(RecoveryActivities):
         return StepResult()
 
     async def _must_be_stopped(self, target: RecoveryTarget) -> None:
-        """Raise `NoProgress` if etcd may run in any pod.
-
-        If the target `keeps_pods`, etcd was stopped inside its pods, by an image that cannot be pulled. Otherwise the
-        StatefulSet was scaled to 0.
-        """
+        """Raise `NoProgress` if etcd may run in any pod. Unless the target `keeps_pods`, no pod may exist at all."""
         if target.keeps_pods:
             if started := await in_place.not_stopped(self._tools, target):
                 raise NoProgress(f"somebody has started etcd again in {', '.join(started)}")

@@ -1,13 +1,10 @@
 """The activities that add members to an etcd which still has its quorum.
 
 The volume of a departed replica is compared with the data of the remaining voters, and its pod is kept stopped. Its old
-data is moved aside, and a learner starts on the volume in a learner Pod. After the promotion, the hand-over follows
-once the guard has found that the quorum can spare the voter for that time.
+data is moved aside, and a learner starts on the volume in a learner Pod. The promotion and the hand-over follow.
 
-A learner does not count for the quorum, so the voters keep theirs whatever happens to its pod. Every decision rests on
+A learner does not count for the quorum, so nothing that happens to its pod can cost the quorum. Every decision rests on
 the leader's member list, never on the answer to a change.
-
-A volume that `is_exclusive` can be mounted by a recovery Pod only once its own pod is stopped.
 """
 
 from contextlib import AsyncExitStack, suppress
@@ -124,7 +121,7 @@ class RecoveryDepartedActivities(RecoveryActivities):
             if refusals:
                 return TargetUpdated(target=target, checks=refusals)
             members = [*map(target.member, addition.to_add)]
-            pods = [each.pod for each in members if not (each.needs_volume or each.is_exclusive)]
+            pods = [member.pod for member in members if not (member.needs_volume or member.is_exclusive)]
             volumes = await gather(*(mount(tools, attempt, target, pod) for pod in pods))
             candidates = await gather(*(self._compare_with_voters(target, volume) for volume in volumes))
             revision = (await ask_voters(tools, target)).status.revision
@@ -156,12 +153,10 @@ class RecoveryDepartedActivities(RecoveryActivities):
         """
         tools, target = self._tools, input.target
         async with fenced(tools, input) as attempt:
-            # None means unknown. An empty value tells a rollback that this recovery has added no learner yet.
+            # Record an empty mapping, which tells a rollback that this recovery has added no learner yet.
             if recorded_learners(attempt) is None:
                 await attempt.write_down(learners={})
             await publish_all_pods(tools, attempt, target)
-            # Remove these pods' learners and unstarted members first: a learner that was promoted just now would be a
-            # voter, whose stop could end the quorum.
             pods = await remove_leftovers(tools, attempt, target, input.pods)
             await gather(*(keep_stopped(tools, attempt, target, pod) for pod in pods))
         return StepResult(note=", ".join(pods))
@@ -174,10 +169,7 @@ class RecoveryDepartedActivities(RecoveryActivities):
         only_reads=True,
     )
     async def confirm_departed_data(self, input: RecoveryInput) -> StepResult:
-        """Compare the data that has changed since the plan, or that could not be mounted beside its pod.
-
-        A fingerprint changes whenever a member writes to its log. The step writes to no volume.
-        """
+        """Compare the data that has changed since the plan, or could not be mounted before. It writes to no volume."""
         tools, target, addition = self._tools, input.target, addition_of(input.target)
         if addition.trusts_voters:
             return StepResult(note="the request has chosen the voters' data")
@@ -207,20 +199,21 @@ class RecoveryDepartedActivities(RecoveryActivities):
     async def release_departed_pods(self, input: RecoveryInput) -> LeftInPlace:
         """Hand over every member that has joined, release the other pods, and restore the Service.
 
-        A voter that the guard does not let stop stays in its learner Pod, which needs the Service as it is.
+        If the guard refuses a hand-over, that voter stays in its learner Pod, and the Service stays widened for it.
         Idempotent: only what still has our finalizer or our edit is changed.
         """
         tools = self._tools
         target = input.target
         left, staying = list[Failure](), list[Failure]()
         async with fenced(tools, input) as attempt:
-            with suppress(PreconditionFailed):  # the StatefulSet was deleted, and only its pods have our edit
-                # A run that release 0.3 has begun has edited etcd's command and the update strategy.
+            # Only a run that release 0.3 has begun has such edits. The error means that the StatefulSet was deleted.
+            with suppress(PreconditionFailed):
                 left = await undo_edits_of_release_0_3(tools, attempt, target)
             voters = (await read_serving(tools, target, seconds=ANSWER_SECONDS)).listed
             for pod in addition_of(target).departed:
-                try:  # a pod without a member is not hurried, because its start script may form a cluster
-                    votes = any(belongs_to(each, pod) for each in voters)
+                # A pod without a member is not created by us, because its start script may form a new cluster.
+                try:
+                    votes = any(belongs_to(voter, pod) for voter in voters)
                     await _hand_over(Learner(tools, attempt, target, pod), creates_pod=votes)
                 except NoProgress as error:
                     remedy = remedy_to_hand_over(target.user_cluster, target.stateful_set)
@@ -242,17 +235,16 @@ class RecoveryDepartedActivities(RecoveryActivities):
         return Judged(target, [refusal])
 
     async def _compare_with_voters(self, target: RecoveryTarget, volume: MemberVolume) -> Candidate:
-        """Open the data of a member that has left, and compare it with the voters' data."""
         await delete_copies(volume)
         async with AsyncExitStack() as stack:
             reader = Reader(target, self._tools.settings, stack)
             found = await reader.read_member(volume)
-            voters = await ask_voters(self._tools, target)  # asked last, so that no member is ahead
+            # The voters are asked last, so that the volume cannot seem ahead of an outdated answer.
+            voters = await ask_voters(self._tools, target)
             run = partial(self._survivors.run, target, voters.leader)
             quorum = await RunningMember.of(
                 voters.leader, voters.status, run, serves=True, members=voters.members
             )
-            # Each side answers questions about its writes: the volume from its files, the quorum from its leader.
             own = VolumeWitness(reader.files[found.name], volume)
             comparison = await compare(own, quorum)
         await delete_copies(volume)
@@ -271,7 +263,7 @@ class RecoveryLearnerActivities(RecoveryActivities):
     async def add_learner(self, input: LearnerInput) -> LeftInPlace:
         """Move the old data aside while the pod is kept stopped, and add the learner.
 
-        Idempotent: its own learner stays while the pod is kept stopped, and marker files show the move's progress.
+        Idempotent: a learner of an earlier attempt is reused, and files on the volume show the move's progress.
         """
         tools, target, name = self._tools, input.target, input.pod
         async with with_few_attempts(), fenced(tools, input) as attempt:
@@ -293,7 +285,7 @@ class RecoveryLearnerActivities(RecoveryActivities):
             kept = await volume.kept_in("old")
             mounting = recovery_pod_name(target.member(name), tools.settings)
             if found := await tools.cluster.get(POD, mounting, target.user_cluster):
-                # A ReadWriteOncePod claim has room for one Pod.
+                # Delete the recovery Pod, because the learner Pod needs the claim, which may be ReadWriteOncePod.
                 await lifecycle.delete(tools, attempt, found, grace=0)
         return LeftInPlace(note=f"learner {learner.id}", kept=kept)
 
@@ -399,10 +391,8 @@ class RecoveryLearnerActivities(RecoveryActivities):
         """Undo `add_learner` for a member that is no voter. Idempotent: marker files show each volume's state.
 
         A member that somebody else has added stays, and so do its pod and its data. The second of two voters is
-        removed, too: etcd would have no quorum while that voter moved into its own pod.
-
-        Voters that do not answer, and a volume that cannot be mounted, must not block the rollback: a restore may be
-        the next thing to do.
+        removed too, because etcd would have no quorum while that voter moved into its own pod. Silent voters, or a
+        volume that cannot be mounted, do not block the rollback, because a restore may be needed next.
         """
         tools, target, departed = self._tools, input.target, addition_of(input.target).departed
         place = kept_by(target, "POD", "old").path
@@ -449,7 +439,8 @@ class RecoveryLearnerActivities(RecoveryActivities):
 
         new = await new_member(self._tools, attempt, target, pod)
         try:
-            added = await new.add(read, note, as_learner=True)  # noted first, because the answer may be lost
+            # `note` runs before the command is sent, because the answer may be lost.
+            added = await new.add(read, note, as_learner=True)
         except OutcomeUnknown as error:
             if activity.info().attempt < ATTEMPTS:
                 raise
@@ -469,17 +460,14 @@ class RecoveryLearnerActivities(RecoveryActivities):
         if await volume.has_begun_to_switch():
             await keep_stopped(self._tools, attempt, target, pod)
             await attempt.check_before_change()
-            # `exchange(a, b)` moves the present data into directory `a`, and the data of `b` into its place.
-            await volume.exchange("old", "new")  # only a finished exchange can be reversed
+            # Finish the first exchange, because only a finished exchange can be reversed by the second.
+            await volume.exchange("old", "new")
             await volume.exchange("undone", "old")
             attempt.settled()
 
 
 async def _hand_over(learner: Learner, *, creates_pod: bool = True) -> None:
-    """Move the voter into its own pod, and raise `NoProgress` if the guard refuses.
-
-    A recovery must end, because a restore may be the next thing to do.
-    """
+    """Move the voter into its own pod. If the guard refuses, fail without retries: a restore may be needed next."""
     seconds = READY_SECONDS + learner.tools.seconds_to_read(learner.target.user_cluster)
     try:
         await hand_over(learner, seconds=seconds, creates_pod=creates_pod)

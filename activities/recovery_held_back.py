@@ -4,8 +4,8 @@ With that policy, the StatefulSet controller creates a pod only when the pods be
 only with a quorum. So the step creates the missing pods itself. Until the members are Ready, the headless Service
 publishes every pod, so that the members find each other.
 
-A *doubtful voter* runs without sound data, and so votes for anybody. While one exists, no member with an older log
-starts before the members with the newest log have had their chance to elect a leader.
+A *doubtful voter* runs without sound data, and so would vote for any candidate. While one exists, the members with the
+newest log get time to elect a leader before a member with an older log starts.
 """
 
 import asyncio
@@ -40,7 +40,7 @@ from replace_etcd.recovery.planned_template import must_be_as_planned
 from replace_etcd.steps.step import FIRST, MONTH, report_progress, step
 
 WITHOUT_WAITING = replace(BRIEFLY, slow_answer=0.0, election=0.0)
-"""An observation waits neither for a slow member nor for an election, because the steps observe repeatedly."""
+"""The limits of an observation that waits for no slow member and no election, because it is repeated anyway."""
 QUORUM_SECONDS = 300.0
 TURN_SECONDS = 90.0
 """How long the newest members get to elect a leader, before a member with an older log joins them."""
@@ -110,7 +110,7 @@ class RecoveryHeldBackActivities(RecoveryActivities):
             raise PreconditionFailed(Failure.of(*creation.failures))
 
     async def _until_newest_have_voted(self, target: RecoveryTarget) -> None:
-        """Return once there is a leader, or too few pods exist for one, or the doubtful voters give no vote in time."""
+        """Wait until the started members have a leader, for a limited time. Return at once if they are too few."""
         start_seconds = self._tools.seconds_to_read(target.user_cluster)
         deadline = time.monotonic() + QUORUM_SECONDS + start_seconds
         watch = EtcdWatch(self._tools, target)
@@ -132,7 +132,6 @@ class RecoveryHeldBackActivities(RecoveryActivities):
         planned = held_back_in(target)
         start_seconds = self._tools.seconds_to_read(target.user_cluster)
         deadline = time.monotonic() + QUORUM_SECONDS + start_seconds
-        # `refusals` has the pods that Kubernetes keeps refusing to create. `watch` says why members are down.
         refusals, watch = Refusals(), EtcdWatch(self._tools, target)
         while True:
             observed = await self._observe(target)

@@ -2,15 +2,11 @@
 
 etcd stores root's password in its data, and a container keeps the password with which it has started, so both can
 differ from the Secret. The examination tries the logins from a recovery Pod, which reads the Secret anew. The password
-is then set through a pod that can still log in. If there is no such pod, stopped members run in *maintenance Pods*, in
-which root logs in with a one-time certificate.
+is then set `through` a pod that can still log in. If there is none, etcd is stopped in the `stopped` pods, and the
+`maintained` members run in *maintenance Pods*, in which root logs in with a one-time certificate.
 
-A preStop hook of an image's start scripts leaves a *marker* on the volume that says that the member was removed. The
-scripts delete the data at the next start, so the marker is deleted before a stopped member starts again.
-
-`change_of` returns the target's part about the password. That part names the pod that can still log in (`through`), or
-else the pods in which etcd is `stopped`, of which the `maintained` run in maintenance Pods. etcd is stopped inside its
-pod by an image that cannot be pulled.
+A chart's preStop hook leaves a *marker* on the volume, which says that the member was removed. The start script would
+then delete the data, so the marker is deleted before a stopped member starts again.
 """
 
 import asyncio
@@ -155,10 +151,7 @@ class RecoveryPasswordPlanActivities(_PasswordActivities):
         return TargetUpdated(target=target, checks=checks, note=note)
 
     async def _mount(self, attempt: Attempt, target: RecoveryTarget, pods: list[str]) -> list[MemberVolume]:
-        """Return the volumes that can be mounted.
-
-        Any other volume counts toward no majority, and the examination for a restore reports it.
-        """
+        """Return the volumes that can be mounted. The examination for a restore reports any other volume."""
 
         async def mounted(pod: str) -> MemberVolume | None:
             try:
@@ -166,7 +159,7 @@ class RecoveryPasswordPlanActivities(_PasswordActivities):
             except CannotMount:
                 return None
 
-        return [each for each in await gather(*map(mounted, pods)) if each]
+        return [volume for volume in await gather(*map(mounted, pods)) if volume]
 
     async def _choose_procedure(
         self,
@@ -176,7 +169,6 @@ class RecoveryPasswordPlanActivities(_PasswordActivities):
         logins: Logins,
         volumes: list[MemberVolume],
     ) -> Judged[RecoveryTarget]:
-        """Return the target for a restart of pods, for a change of the password, or for another procedure."""
         change = change_of(target)
         # etcd has the Secret's password already, and these pods have started with an earlier one.
         if stale := pods_to_restart(logins, target.voters):
@@ -207,8 +199,7 @@ class RecoveryPasswordPlanActivities(_PasswordActivities):
         stopping, stop_checks = await with_admitted_stop(
             self._tools, objects, changed(target, keeps_pods=True)
         )
-        # With `ETCD_DISASTER_RECOVERY` on, a container that starts without healthy peers deletes its data.
-        # `pods_with_option` returns the pods that may have that variable at their next start.
+        # With `ETCD_DISASTER_RECOVERY` on ("the option"), a container that starts without healthy peers deletes data.
         can_stop_in_place = not (any_refusal(stop_checks) or pods_with_option(objects))
         change = choose_change(target, objects.container, logins, can_stop_in_place=can_stop_in_place)
         try:
@@ -223,10 +214,10 @@ class RecoveryPasswordPlanActivities(_PasswordActivities):
     async def _without_change(
         self, target: RecoveryTarget, request: RecoveryRequest, objects: Observation, found: list[Check]
     ) -> Judged[RecoveryTarget]:
-        """Make the checks that the plan has put off. A refusal keeps the change, so that no procedure follows.
+        """Continue the plan without a password change: as a restore, or as a repair that only root can derive.
 
-        Without its `password_change`, the target is that of a restore. `UNEXAMINED` stands for a repair that a later
-        step derives, once it has logged in as root.
+        This makes the checks that the plan has postponed. If one refuses, the target stays a password change, so that
+        no other procedure is examined.
         """
         observed = await observe(self._tools, objects)
         diagnosis = assess(await with_unfinished_replacement(self._tools, observed))
@@ -290,7 +281,8 @@ class RecoveryPasswordActivities(_PasswordActivities):
                     continue
                 try:
                     await stop_in_pod(self._tools, attempt, target, target.member(pod))
-                except NoProgress as error:  # if the quorum needs this member, it needs the next member too
+                # If the quorum cannot spare this member, it cannot spare the next either.
+                except NoProgress as error:
                     left.append(error.failure.prefixed(f"{pod} still has the old password"))
                     break
                 left.append(await self._start_again(attempt, target, pod))
@@ -309,10 +301,7 @@ class RecoveryPasswordActivities(_PasswordActivities):
         only_reads=True,
     )
     async def verify_password(self, input: RecoveryInput) -> LeftInPlace:
-        """Wait until the members that have rejected the password serve again, and try the password of each pod.
-
-        It changes nothing.
-        """
+        """Wait until the members that have rejected the password serve again, and try each pod's login. Read-only."""
         target = input.target
         async with fenced(self._tools, input):
             logins = await self._until_answered(target, change_of(target).rejected_by)
@@ -393,7 +382,7 @@ class RecoveryPasswordActivities(_PasswordActivities):
         return left
 
     async def _delete_marker(self, attempt: Attempt, target: RecoveryTarget, pod: str) -> Failure | None:
-        """Return why a marker may be left: a volume that cannot be mounted must not block a rollback."""
+        """Delete the pod's marker. Return a failure instead of raising it, so that a rollback is not blocked."""
         if not change_of(target).leaves_marker or target.member(pod).needs_volume:
             return None
         try:
@@ -410,14 +399,13 @@ class RecoveryPasswordActivities(_PasswordActivities):
         return None
 
     async def _until_answered(self, target: RecoveryTarget, pods: Collection[str]) -> dict[str, Login]:
-        """Return the answers to the pods' own logins, once waiting for the members no longer helps."""
-        # `refusals` has the pods that Kubernetes keeps refusing to create. `watch` says why members are down.
+        """Wait until each pod answers its own login, cannot be created, or the time is up. Return the answers."""
         refusals, watch = Refusals(), EtcdWatch(self._tools, target)
         deadline = time.monotonic() + START_SECONDS + self._tools.seconds_to_read(target.user_cluster)
         while True:
             objects = await self._read_objects(target)
             running = [pod for pod in pods if objects.member(pod).is_running]
-            # No member may have run when the plan chose the options of etcdctl.
+            # Find the options of etcdctl again, because the plan may have chosen them while no member was running.
             health = await read_statuses(
                 self._survivors, ReachedBy.of(objects), running, seconds=ANSWER_SECONDS
             )

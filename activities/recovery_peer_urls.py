@@ -1,10 +1,8 @@
 """The activities for members that are listed at other peer URLs than their pods have, as after a rename.
 
 If these pods have a quorum of their own, `update_peer_urls` is the whole procedure. Otherwise a restore changes the
-URLs. The original cluster may still run at the old URLs, so that restore first *blocks* etcd, to stop the members
-without a change to that cluster. The block is a directory `proxy` in the data directory, on which etcd fails to start.
-
-The target's *renaming* lists each member's old and new URLs.
+URLs. The original cluster may still run at the old URLs, and a preStop hook could remove a member there. So that
+restore first *blocks* etcd, by a directory `proxy` in the data directory, on which etcd fails to start.
 """
 
 import asyncio
@@ -34,7 +32,7 @@ from replace_etcd.steps.step import FIRST, report_progress, step
 
 END_SECONDS = 60.0
 PAUSE_SECONDS = 0.5
-# Prints the processes that it has signalled. A pod may share its process namespace, but never a container's mounts.
+# Kills this container's etcd processes, and prints their IDs. The mount namespace tells them from other containers'.
 END_ETCD = r"""
 for process in /proc/[0-9]*; do
   read -r name 2>/dev/null <"$process/comm" || continue
@@ -83,7 +81,7 @@ class RecoveryPeerUrlActivities(RecoveryActivities):
         async with fenced(self._tools, input) as attempt:
             volumes = await gather(*(mount(self._tools, attempt, target, pod) for pod in input.pods))
             await attempt.check_before_change()
-            await gather(*(each.block() for each in volumes))
+            await gather(*(volume.block() for volume in volumes))
             await gather(*(self._end_etcd(attempt, target, pod) for pod in input.pods))
         return StepResult(note=", ".join(input.pods))
 
@@ -115,7 +113,6 @@ class RecoveryPeerUrlActivities(RecoveryActivities):
         return LeftInPlace.of(*filter(None, left))
 
     async def _own_leader(self, target: RecoveryTarget) -> str:
-        """Return the leader's pod; raise unless one of these pods leads the cluster that the plan has seen."""
         following = with_quorum(await ask_running_members(self._tools, as_pods(target)))
         return own_leader(renaming_of(target), following, target.stateful_set)
 
@@ -132,7 +129,7 @@ class RecoveryPeerUrlActivities(RecoveryActivities):
         output_of("etcdctl member update", answer)
 
     async def _end_etcd(self, attempt: Attempt, target: RecoveryTarget, name: str) -> None:
-        """Signal etcd in a pod until it has ended. The exec ends with the container, so the pod is read again."""
+        """Kill etcd in a pod until it has ended. The exec may end with the container, so the pod's status decides."""
         cluster, namespace = self._tools.cluster, target.user_cluster
         deadline, said = time.monotonic() + END_SECONDS, ""
         while (pod := await cluster.get(POD, name, namespace)) and pod.container(target.container).is_running:

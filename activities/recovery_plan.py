@@ -3,8 +3,6 @@
 `plan_recovery` observes etcd, chooses a procedure, and returns the checks and the target. The plan reads no volume, so
 the examination may still choose another procedure. If the members deny their status, `examine_repair` asks them from a
 client Pod. `confirm_recovery_plan` plans again, and refuses if the approval does not cover the new plan.
-
-A replacement and a recovery each have their own record, which stays if the run is unfinished.
 """
 
 import asyncio
@@ -104,9 +102,9 @@ from replace_etcd.temporal.runs import Chain
 
 LIMITS = replace(BRIEFLY, slow_answer=0.0, election=4.0)
 SETTLE_SECONDS = 15.0
-"""A member in a crash loop shows its cause only between its starts, so a difference counts if it lasts this long."""
+"""How long a difference from the approved plan has to last. A crash loop shows its cause only between two starts."""
 RESTART_SECONDS = 60.0
-"""The same in the middle of a run, when a member that the run has stopped may still be starting."""
+"""Replaces `SETTLE_SECONDS` in the middle of a run, when a member that the run has stopped may still be starting."""
 PAUSE_SECONDS = 2.0
 REPAIRS = (Procedure.FREE_SPACE, Procedure.CHANGE_TEMPLATE)
 
@@ -220,7 +218,7 @@ class RecoveryPlanActivities:
         if target:
             target, of_trials = await with_planned_repair(self._tools, observed, target, repair)
             checks += of_trials
-        # etcd may give its status without a login, but neither a snapshot nor a compaction.
+        # etcd may give its status without a login, but a snapshot and a compaction need root.
         if target and repair.space and not (observed.etcdctl and observed.etcdctl.logs_in_as_root):
             target = with_login_of_root(target, observed, self._tools.settings)
         # The repair corrects the headless Service for good, so no temporary edit of the Service is planned.
@@ -238,7 +236,7 @@ class RecoveryPlanActivities:
         return len((await with_unused_volumes(self._tools.cluster, objects)).former)
 
     async def _state_of(self, record: Record) -> Chain:
-        """Temporal allows one open run for each workflow ID, so a record with this run's ID is of a closed run."""
+        """Return the state of the record's run. A run with our workflow ID is closed: only one can be open."""
         here, info = self._tools.temporal, activity.info()
         is_earlier_run = record.belongs_to(
             here.cluster_id, here.namespace, info.workflow_id or "", record.first_run_id
@@ -257,7 +255,7 @@ class RecoveryPlanActivities:
         )
 
     async def check_replacement(self, namespace: str) -> Judged[bool]:
-        """Return whether a replacement is unfinished. Unless it holds, it could wipe a volume, or change members."""
+        """Return whether a replacement is unfinished. Refuse while one is running and does not hold."""
         record = await read_record(self._tools, namespace, self._replacement_record)
         if record is None:
             return Judged(False, [other_runs.NO_REPLACEMENT])
@@ -267,7 +265,7 @@ class RecoveryPlanActivities:
         return Judged(True, [other_runs.refuse_running_replacement(record)])
 
     async def _warn_of_snapshot(self, namespace: str, replica: str) -> list[Check]:
-        """A restore deletes the learner Pod, whose snapshot may be all that is left of the survivors' data."""
+        """Warn if the replacement's learner Pod has a snapshot, which may be the only one, and a restore deletes."""
         name = learner_pod_name(replica)
         pod = await self._tools.cluster.get(POD, name, namespace)
         if pod is None or not (containers := containers_with_snapshot(pod)):
@@ -284,10 +282,7 @@ class RecoveryPlanActivities:
 
 
 def _is_refused(checks: list[Check]) -> bool:
-    """Whether a check refuses that applies to every procedure.
-
-    The workflow applies the other checks, because an examination may still select another procedure.
-    """
+    """Whether a refusal applies to every procedure. The workflow applies the others once the procedure is final."""
     return any_refusal(of_every_procedure(checks))
 
 
@@ -308,7 +303,7 @@ class RepairPlanActivities(RecoveryActivities):
     async def examine_repair(self, input: ExaminationInput) -> TargetUpdated:
         """Derive the repair from what the members tell a client Pod.
 
-        The Service may not be changed before the approval, so that Pod brings the addresses of the unready pods.
+        The Service may not be widened before the approval, so that Pod is given the addresses of the unready pods.
         """
         tools, target = self._tools, input.target
         async with fenced(tools, input, changes=False), AsyncExitStack() as until_the_end:
@@ -418,7 +413,7 @@ def _is_advised_repair(input: ConfirmationInput) -> bool:
 def _has_quorum_again(input: ConfirmationInput, plan: Plan) -> bool:
     """Whether a restore was approved for a lost quorum, and etcd now needs at most a replacement.
 
-    The objects alone refuse no restore while a member is failed, because the quorum may be that of wiped members.
+    A new plan would not refuse that restore itself: without the volumes, it cannot rule out a quorum of wiped members.
     """
     was_needed = (
         input.cure is Cure.RESTORE

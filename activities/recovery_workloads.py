@@ -53,7 +53,7 @@ from replace_etcd.runtime.gather import gather
 from replace_etcd.steps.step import FIRST, report_progress, step
 
 MEMBER_GRACE_SECONDS = 5
-"""Without a quorum a member has nothing to hand over, and neither etcd nor a preStop hook would end by itself."""
+"""A short grace period: without a quorum, neither etcd nor a preStop hook would end by itself."""
 OBSERVED_SECONDS = 5.0
 
 
@@ -76,11 +76,11 @@ class RecoveryWorkloadActivities(RecoveryActivities):
     async def stop_clients(self, input: RecoveryInput) -> StepResult:
         """Scale each client to 0, and wait for its pods. Idempotent: a stopped client keeps its noted size.
 
-        A pod that stays is only named: the restore raises etcd's revision, so that pod has to read everything again.
+        A pod that does not end is only reported. The restore raises the revision, so that pod has to read all again.
         """
         off = {node.name for node in input.target.lost_nodes}
         async with fenced(self._tools, input) as attempt:
-            # Fail before any client stops if the members could not start again, and so have to stay.
+            # Check first that the members can be stopped, so that no client is stopped in vain.
             await until_safe_to_stop_all(self._tools, input.target)
             if input.target.procedure is Procedure.RESTORE and input.fence.phase is Phase.STOPPING:
                 silent = await until_none_may_serve_unseen(self._tools, input.target)
@@ -97,9 +97,14 @@ class RecoveryWorkloadActivities(RecoveryActivities):
     async def start_clients(self, input: RecoveryInput) -> StepResult:
         """Scale each client back, and restore the Service. Idempotent: only an annotated workload is changed."""
         async with fenced(self._tools, input) as attempt:
-            for each in input.target.clients:
+            for client in input.target.clients:
                 await guarded_patch(
-                    self._tools, attempt, SCALABLE[each.kind], each.name, each.namespace, change=scaled_back
+                    self._tools,
+                    attempt,
+                    SCALABLE[client.kind],
+                    client.name,
+                    client.namespace,
+                    change=scaled_back,
                 )
             await restore_headless_service(self._tools, attempt, input.target)
         return StepResult(
@@ -122,45 +127,50 @@ class RecoveryWorkloadActivities(RecoveryActivities):
             await gather(*map(self._must_still_be_lost, target.lost_nodes))
             if target.members_to_stop == target.members or not target.keeps_pods:
                 await until_safe_to_stop_all(tools, target)
-                if input.fence.phase is Phase.STOPPING and not target.pods_to_block:  # else etcd has ended
+                # With `pods_to_block`, an earlier step has ended etcd already.
+                if input.fence.phase is Phase.STOPPING and not target.pods_to_block:
                     await until_none_may_serve_unseen(tools, target)
-            if target.keeps_pods:  # no pod is created or deleted while the run can roll back
+            # A member that needs a new volume gets its new pod only in the switch, when no rollback is possible.
+            if target.keeps_pods:
                 is_switching = input.fence.phase is Phase.SWITCHING
-                members = [each for each in target.members_to_stop if is_switching or not each.needs_volume]
+                members = [
+                    member for member in target.members_to_stop if is_switching or not member.needs_volume
+                ]
                 if target.members_to_stop != target.members:
                     await stop_in_pod(tools, attempt, target, *members)
                 else:
                     await in_place.stop(tools, attempt, target, members)
-                return StepResult(note=f"{', '.join(each.pod for each in members)}; the pods stay")
-            found = await read_stateful_set(tools, target)
-            if input.fence.phase is Phase.STOPPING and not is_stopped_by_recovery(found):
-                must_be_as_planned(found, target)
+                return StepResult(note=f"{', '.join(member.pod for member in members)}; the pods stay")
+            stateful_set = await read_stateful_set(tools, target)
+            if input.fence.phase is Phase.STOPPING and not is_stopped_by_recovery(stateful_set):
+                must_be_as_planned(stateful_set, target)
             await guarded_patch(
-                tools, attempt, STATEFUL_SET, *_name(target), change=scaled_to_zero, found=found
+                tools, attempt, STATEFUL_SET, *_name(target), change=scaled_to_zero, found=stateful_set
             )
             lost = {node.name for node in target.lost_nodes}
-            # Under OrderedReady the controller would wait for pods that are not Ready.
-            # A member's pod may also belong to the record, or to a StatefulSet that was deleted.
-            names = {each.pod for each in target.members}
+            # Delete the pods here, because under OrderedReady the controller would wait for pods that are not Ready.
+            # They are also matched by name, because the record or a deleted StatefulSet may own a member's pod.
+            names = {member.pod for member in target.members}
             pods = await tools.cluster.find(POD, target.user_cluster, labels=OF_STATEFUL_SETS)
             unlisted = names - {pod.name for pod in pods}
             pods += (await named_pods(tools.cluster, target.user_cluster, sorted(unlisted))).values()
-            pods = [pod for pod in pods if pod.name in names or owned_pods([pod], found)]
+            pods = [pod for pod in pods if pod.name in names or owned_pods([pod], stateful_set)]
 
             async def stop(pod: Pod) -> None:
                 grace = 0 if pod.node_name in lost else MEMBER_GRACE_SECONDS
-                if stopped_pod.has_finalizer(pod):  # by a replacement that cannot continue without a quorum
+                # A replacement that has lost its quorum may be keeping this pod stopped.
+                if stopped_pod.has_finalizer(pod):
                     await Learner(tools, attempt, target, pod.name).delete_and_release(grace)
                 await lifecycle.delete(tools, attempt, pod, grace=grace)
 
             await gather(*map(stop, pods))
-            found = await read_stateful_set(tools, target)
-            if found.replicas:
+            stateful_set = await read_stateful_set(tools, target)
+            if stateful_set.replicas:
                 raise PreconditionFailed(
                     f"somebody has scaled {target.stateful_set} up again",
                     remedies=[Remedy.of("pause the controller that scales the StatefulSet")],
                 )
-            if await pods_of(tools, found):
+            if await pods_of(tools, stateful_set):
                 raise NotYet(f"{target.stateful_set} has created another pod meanwhile")
         return StepResult(
             note=", ".join(pod.name for pod in pods),
@@ -191,25 +201,30 @@ class RecoveryWorkloadActivities(RecoveryActivities):
                 return LeftInPlace(note=", ".join(each.pod for each in members))
             # In a rollback the annotation decides, also on a StatefulSet that somebody has created again.
             if is_rollback:
-                found = await tools.cluster.get(STATEFUL_SET, *_name(target))
+                stateful_set = await tools.cluster.get(STATEFUL_SET, *_name(target))
             else:
-                found = await read_stateful_set(tools, target)
-            if found is None:
+                stateful_set = await read_stateful_set(tools, target)
+            if stateful_set is None:
                 return LeftInPlace.of(f"somebody has deleted StatefulSet {target.stateful_set}")
-            stopped = [] if is_rollback and not is_stopped_by_recovery(found) else members
-            planned, of_template = await for_stopped_members(tools, found, target) if stopped else (found, "")
+            stopped = [] if is_rollback and not is_stopped_by_recovery(stateful_set) else members
+            planned, template_note = (
+                await for_stopped_members(tools, stateful_set, target) if stopped else (stateful_set, "")
+            )
             problems = await gather(*(self._create_pod(attempt, planned, member) for member in stopped))
             # Return to the size in the annotation; after a recovery, to at least one replica for each member.
             resize = partial(scaled_back, at_least=0 if is_rollback else len(target.members))
-            scaled = await guarded_patch(tools, attempt, STATEFUL_SET, *_name(target), change=resize) or found
+            scaled = (
+                await guarded_patch(tools, attempt, STATEFUL_SET, *_name(target), change=resize)
+                or stateful_set
+            )
             # A controller that still sees 0 replicas would delete the pods that it is handed.
             with suppress(NotYet):  # an older controller writes no status while it cannot create its pods
                 await until_observed(tools, scaled, OBSERVED_SECONDS)
-            change = partial(self._handed_to, found)
+            change = partial(self._handed_to, stateful_set)
             for member in members:
                 await guarded_patch(tools, attempt, POD, member.pod, target.user_cluster, change=change)
         note = ", ".join(each.pod for each in stopped) or "none was stopped"
-        return LeftInPlace.of(*filter(None, problems), *filter(None, [of_template]), note=note)
+        return LeftInPlace.of(*filter(None, problems), *filter(None, [template_note]), note=note)
 
     @step(
         "create new claims, and keep the lost volumes",
@@ -253,7 +268,7 @@ class RecoveryWorkloadActivities(RecoveryActivities):
     async def delete_recovery_pods(self, input: RecoveryPodsInput) -> StepResult:
         """Delete the Pods, so that the members can mount their volumes. Idempotent: only existing Pods are deleted.
 
-        They are not waited for on their nodes: a node may have died, and no command of theirs is still needed.
+        The step does not wait for the kubelets: a node may have died, and no command in the Pods is still needed.
         """
         cluster, target = self._tools.cluster, input.target
         async with fenced(self._tools, input) as attempt:
@@ -264,7 +279,7 @@ class RecoveryWorkloadActivities(RecoveryActivities):
         return StepResult(note=", ".join(pod.name for pod in pods) or "there was none", is_idle=not pods)
 
     async def _stop_client(self, attempt: Attempt, client: Client, off: set[str]) -> list[str]:
-        """Return the pods that have not ended in time. No kubelet would report that for the nodes that are `off`."""
+        """Scale a client to 0, and return its pods that have not ended in time. Pods on `off` nodes are ignored."""
         cluster, kind = self._tools.cluster, SCALABLE[client.kind]
         found = await guarded_patch(
             self._tools, attempt, kind, client.name, client.namespace, change=scaled_to_zero
@@ -288,7 +303,6 @@ class RecoveryWorkloadActivities(RecoveryActivities):
         return staying
 
     async def _must_still_be_lost(self, lost: LostNode) -> None:
-        """Raise if the node is Ready, or has renewed its Lease since the plan."""
         if lost.volume:  # no node is known, only a PersistentVolume that no node can use
             return
         node = await self._tools.cluster.get(NODE, lost.name)
@@ -301,7 +315,7 @@ class RecoveryWorkloadActivities(RecoveryActivities):
     async def _create_pod(
         self, attempt: Attempt, stateful_set: StatefulSet, member: RecoveryMember
     ) -> Failure | None:
-        """Return why the pod is left to the controller, which may do no better; None if the pod exists."""
+        """Create the member's pod unless it exists. Return why that has failed; the controller then has to try."""
         cluster, namespace = self._tools.cluster, stateful_set.namespace
         pod = await cluster.get(POD, member.pod, namespace)
         # A StatefulSet with 0 replicas deletes its pods, so only a pod that the record owns would stay.
@@ -339,7 +353,10 @@ class RecoveryWorkloadActivities(RecoveryActivities):
         return [added("/metadata/ownerReferences", [owner_of(stateful_set), *others])]
 
     async def _release_volume(self, attempt: Attempt, target: RecoveryTarget, member: RecoveryMember) -> None:
-        """The volume is retained first: only the recovery Pod may still keep a claim that somebody has deleted."""
+        """Retain the old volume, and then delete the recovery Pod and the claim.
+
+        The order matters: if somebody has deleted the claim, only the recovery Pod still keeps it and its volume.
+        """
         tools, name, namespace = self._tools, str(member.volume), target.user_cluster
         claim = await tools.cluster.get(CLAIM, name, namespace) if member.claim_uid else None
         is_old = claim is not None and claim.uid == member.claim_uid
@@ -359,7 +376,7 @@ def _name(target: RecoveryTarget) -> tuple[str, str]:
 
 
 def _belongs_to(pod: Pod, client: Client) -> bool:
-    """Selectors may overlap. A Deployment's pods are owned by a ReplicaSet, whose name ends with a hash."""
+    """Whether the client owns the pod, as selectors may overlap. A Deployment owns it by a ReplicaSet `NAME-HASH`."""
     return any(
         client.name == (owner.name.rpartition("-")[0] if owner.kind == "ReplicaSet" else owner.name)
         for owner in pod.owners

@@ -4,7 +4,7 @@
 step has also listed the *stale* pods: by name, the UID of each pod that has to restart. The workflow then runs:
 
 1. `restart_stuck_members`, for the stale pods whose members do not serve.
-2. `restart_member`, for one serving member at a time, after a guard has checked that etcd can spare that member.
+2. `restart_member`, for one serving member at a time, after the guard has checked that etcd can spare that member.
 3. `plan_return_of_members`, after each restart in which a pod's preStop hook has removed its member from the cluster.
 4. `verify_repair`, at the end of the repair.
 
@@ -50,7 +50,7 @@ START_SECONDS = 420.0
 """Longer than the kubelet's longest back-off, and a start."""
 READY_SECONDS = 120.0
 TRIAL_WRITE = ["lease", "grant", "1"]
-"""A lease passes the same check of the quota as a write, but changes no key and no revision, and expires by itself."""
+"""Tries a write: a lease passes the same check of the quota, but changes no key, and expires by itself."""
 
 
 class RepairRestartActivities(RecoveryActivities):
@@ -76,7 +76,6 @@ class RepairRestartActivities(RecoveryActivities):
             stuck = verdicts.pods_to_restart_at_once(
                 repair, state, input.stale, input.failed, together=input.together
             )
-            # No pod is awaited if too many members are down for a quorum, for causes that the edit does not cure.
             awaited = verdicts.pods_to_await(repair, target.voters, [*input.failed, *stuck])
             async with restarts.watchdog(input.revision):  # sets `OnDelete` again if somebody reverts it
                 state = await restarts.restart(state, stuck, awaited, START_SECONDS, together=input.together)
@@ -156,7 +155,6 @@ class RepairRestartActivities(RecoveryActivities):
             await Restarts(tools, attempt, target).until_ready(READY_SECONDS)
             observed = await self._observe(target)
         diagnosis, repair = assess(observed), repair_in(target)
-        # `space` is set if the repair has freed the space of a full database.
         write_error = await self._why_writes_fail(target, observed) if repair.space else ""
         return QuorumReached(
             diagnosis=diagnosis,
@@ -176,13 +174,12 @@ class RepairRestartActivities(RecoveryActivities):
         found = await cluster.get(POD, pod, target.user_cluster)
         if found and found.uid == uid and not found.is_terminating:
             healers = await read_healers(self._tools, await read_stateful_set(self._tools, target))
-            # The edit was made, so a person has stated the pause of each healer that cannot be read.
+            # The edit was made, so a person has already confirmed the pause of each healer that cannot be read.
             must_be_paused(healers, is_stated=True)
 
     async def _must_have_helped(
         self, target: RecoveryTarget, state: EtcdState, uncured: Sequence[str], failed: Sequence[str]
     ) -> None:
-        """Diagnose etcd, and raise `NoProgress` unless the run may go on without the `uncured` pods."""
         observed = await self._observe(target)
         findings = incident_of(observed).findings.values()
         cures = {finding.cause.cure for finding in findings if finding.is_own_cause}
@@ -191,7 +188,7 @@ class RepairRestartActivities(RecoveryActivities):
             raise NoProgress(_with_diagnosis(cause, assess(observed)))
 
     async def _why_writes_fail(self, target: RecoveryTarget, observed: Observation) -> str:
-        """After the alarm is disarmed, only the next write shows that a member is still over its quota."""
+        """Try a write on each member, because only a write shows that a member is still over its quota."""
         trials = (self._survivors.run(target, pod, TRIAL_WRITE) for pod in observed.following)
         return verdicts.why_writes_fail(await gather(*trials))
 

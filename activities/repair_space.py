@@ -64,9 +64,9 @@ from replace_etcd.steps.step import MONTH, reporting, step
 
 COMPACTED = "required revision has been compacted"
 NAME_SECONDS = 120.0
-"""For a while, the DNS repeats the old address of a restarted pod, or that the pod had no name."""
+"""How long to wait for a restarted member. The DNS may still have its old address, or no address."""
 QUIET_SECONDS = 1.0
-"""A compaction commits a batch far more often than this."""
+"""A compaction commits far more often than this, so a size that stays the same for this long means it has ended."""
 SHORTEST_LEASE_SECONDS = 2
 """With its default timers, etcd grants no shorter lease."""
 
@@ -101,7 +101,7 @@ class RepairSpaceActivities(RecoveryActivities):
             await wait_until(all_serve, "every member", tools=tools, seconds=NAME_SECONDS)
             members = await self._leader_last(target)
             for pod, status in members.items():
-                # The alarm would stay unless this member is defragmented.
+                # If only a defragmentation can end this member's alarm, check now that one is possible.
                 if is_only_cure(status, space_in(target)):
                     await self._must_allow_defragmentation(attempt, target, pod, [*members.values()])
             if tools.settings.snapshot_dir is None:
@@ -124,7 +124,7 @@ class RepairSpaceActivities(RecoveryActivities):
         target = input.target
         async with fenced(self._tools, input) as attempt:
             members = await self._leader_last(target)
-            revision = min(each.revision for each in members.values())
+            revision = min(status.revision for status in members.values())
             # A member counts the freed pages as in use until its next commit, and the alarm allows no write.
             # `--physical` forces that commit on the member that gets the request, also for a compacted revision.
             # The leader gets the command first, and then every member gets it.
@@ -178,7 +178,6 @@ class RepairSpaceActivities(RecoveryActivities):
         return verdicts.members_to_defragment(repair_in(target), serving, target.member_pods)
 
     async def _once_compacted(self, target: RecoveryTarget, pod: str) -> MemberStatus:
-        """Return the status once the size in use has stopped falling: `--physical` waits only for one member."""
         status = await self._survivors.status(target, pod)
         with reporting(f"waiting until {pod} has compacted its database"):
             while True:
@@ -217,7 +216,7 @@ class RepairSpaceActivities(RecoveryActivities):
     async def _danger_on(self, target: RecoveryTarget, disk: ServingDisk, size: int) -> str:
         """Return why copying `size` bytes is dangerous, or nothing. The disk is measured only if its speed decides."""
         pod = disk.pod
-        # A mesh rewrites TCP and gRPC probes to HTTP.
+        # An HTTP probe may be a service mesh's rewrite of a TCP or gRPC probe, so judge the template's probe.
         if pod.container_spec(disk.container).liveness_probe.is_http:
             stateful_set = await read_stateful_set(self._tools, target)
             revisions = await revisions_of(self._tools.cluster, stateful_set, [pod])
@@ -229,7 +228,6 @@ class RepairSpaceActivities(RecoveryActivities):
         return danger_to(container, size, await disk.write_rate())
 
     async def _disk_of(self, attempt: Attempt, target: RecoveryTarget, pod: str) -> ServingDisk:
-        """Start the recovery Pod beside a running member, and return the access to that member's disk."""
         source = source_for_repair(target.member(pod), self._tools.settings)
         volume = await mount(self._tools, attempt, target, pod, before_stop=True, source=source)
         if (found := await self._tools.cluster.get(POD, pod, target.user_cluster)) is None:

@@ -4,12 +4,12 @@ A rollout respects neither etcd's quorum nor a PodDisruptionBudget. So the templ
 set in one patch, and other steps restart the pods. An annotation keeps the former strategy, which is restored only if
 the controller would then restart no pod.
 
-An *edit* changes one field of the template or of a ConfigMap. An annotation lists the suspensions. A person has to
-pause any healer first. A chart's variable `ETCD_DISASTER_RECOVERY` makes a pod delete its data if it starts without
-healthy peers. Such a pod also writes a *marker* file, which makes every later pod delete its data. So the marker is
-removed before that variable is turned on again.
+An *edit* changes one field of the template or of a ConfigMap. Another annotation lists the suspensions. A person has to
+pause any healer first. The patch `disowning` gives up our managed fields, so that a later server-side apply, as by
+Helm, has no conflict.
 
-The patch `disowning` gives up our managed fields, so that a later server-side apply, as by Helm, has no conflict.
+With a chart's `ETCD_DISASTER_RECOVERY` on, a pod that starts without healthy peers deletes its data. It also writes a
+*marker* file, for which every later pod does the same. So the marker is removed before the variable is turned on again.
 """
 
 from collections.abc import Sequence
@@ -63,7 +63,7 @@ from replace_etcd.recovery.repair.trials import why_not_admitted
 from replace_etcd.steps.step import FIRST, step
 
 HEALER_SECONDS = 12.0
-"""How long a trial edit is watched if only a person's word says that a healer is paused. That exposes most mistakes."""
+"""How long to watch a trial edit for a revert, if a healer's pause is only stated by a person."""
 RETURN_SECONDS = 120.0
 """How long a rollback waits for the members that it has restarted."""
 
@@ -88,14 +88,16 @@ class RepairTemplateActivities(RecoveryActivities):
             if input.only_if_healthy and verdicts.changes_disaster_recovery(input.edits):
                 await remove_marker(tools, attempt, target)
             await self._correct_service(attempt, target)
-            found = await self._edit(attempt, target, input.edits, input.suspended, is_strict=True)
-            must_be_as_planned(found, target)
+            stateful_set = await self._edit(attempt, target, input.edits, input.suspended, is_strict=True)
+            must_be_as_planned(stateful_set, target)
             await publish_all_pods(tools, attempt, target)
-            pods = {pod.name: pod for pod in await pods_of(tools, found)}
-        stale = verdicts.stale_pods(repair_in(target), found, pods, input.edits, input.restarted)
+            pods = {pod.name: pod for pod in await pods_of(tools, stateful_set)}
+        stale = verdicts.stale_pods(repair_in(target), stateful_set, pods, input.edits, input.restarted)
         note = ", ".join(changes_in_words(input.edits)) or "only updateStrategy"
-        assert found.update_revision is not None  # noqa: S101 - the controller has observed the edit
-        return TemplateChanged(edits=input.edits, revision=found.update_revision, stale=stale, note=note)
+        assert stateful_set.update_revision is not None  # noqa: S101 - the controller has observed the edit
+        return TemplateChanged(
+            edits=input.edits, revision=stateful_set.update_revision, stale=stale, note=note
+        )
 
     @step(
         "restore the update strategy",
@@ -130,9 +132,9 @@ class RepairTemplateActivities(RecoveryActivities):
             for change in (lambda found: [touch(found)] if found else [], untouch):
                 await guarded_patch(tools, attempt, *_address_of(target), change=change)
             staying, remarks = await self._edits_that_stay(state, target)
-            due = [each for each in (*repair.edits, *repair.suspended) if each not in staying]
+            due = [edit for edit in (*repair.edits, *repair.suspended) if edit not in staying]
             if unsafe := await self._unsafe_to_undo(state.stateful_set, due):
-                due = [each for each in due if each.config_map]
+                due = [edit for edit in due if edit.config_map]
                 remarks.append(
                     f"not taken back, because a sync could start a rollout: {', '.join(changes_in_words(unsafe))}"
                 )
@@ -141,8 +143,8 @@ class RepairTemplateActivities(RecoveryActivities):
                 due = verdicts.undoable_while_unhealthy(repair, due)
             elif verdicts.changes_disaster_recovery(due):
                 await remove_marker(tools, attempt, target)
-            undoing = [each.inverse for each in reversed(due)]
-            noted = [each for each in suspended_in(state.stateful_set) if each not in due]
+            undoing = [edit.inverse for edit in reversed(due)]
+            noted = [edit for edit in suspended_in(state.stateful_set) if edit not in due]
             await self._edit(attempt, target, undoing, noted, is_strict=False)
             if not repair.is_part_of_restore:
                 await self._renew_stuck_pods(attempt, target)
@@ -160,12 +162,13 @@ class RepairTemplateActivities(RecoveryActivities):
         """Return the lasting edits that a rollback leaves alone, and what its result says about them."""
         repair, found = repair_in(target), state.stateful_set
         if not is_as_planned(found, target) and found.update_strategy.json != ON_DELETE:
-            return repair.edits, []  # this template is its owner's, also where it has our values
+            # The owner has applied another template since, so our values in it are now the owner's.
+            return repair.edits, []
         # `is_final` says that the run has already seen the change help.
         if not (repair.edits and (repair.is_final or verdicts.has_change_helped(repair, state))):
             return [], []
-        of_template = [edit.inverse for edit in reversed(repair.edits) if not edit.config_map]
-        undoing = verdicts.edits_to_make(found.template.json, of_template, is_strict=False)
+        template_inverses = [edit.inverse for edit in reversed(repair.edits) if not edit.config_map]
+        undoing = verdicts.edits_to_make(found.template.json, template_inverses, is_strict=False)
         # A change that has helped is undone only if Kubernetes admits the pods without it, but not with it.
         refusal = await why_not_admitted(self._tools, target)
         if refusal and not await why_not_admitted(self._tools, target, undoing):
@@ -184,7 +187,7 @@ class RepairTemplateActivities(RecoveryActivities):
     ) -> StatefulSet:
         """Make the edits, list `suspended` in the annotation, and return the StatefulSet as its controller has seen it.
 
-        Rollouts stop before a ConfigMap changes. `is_strict` fails on another person's change; a rollback keeps that.
+        Rollouts stop before a ConfigMap changes. Somebody else's change to a field raises if `is_strict`, else stays.
         """
         tools = self._tools
 
@@ -193,7 +196,7 @@ class RepairTemplateActivities(RecoveryActivities):
                 must_be_as_planned(found, target)
             template = found.template.json if found else {}
             due = verdicts.edits_to_make(
-                template, [each for each in edits if not each.config_map], is_strict=is_strict
+                template, [wanted for wanted in edits if not wanted.config_map], is_strict=is_strict
             )
             if found is None or not (due or is_strict):
                 return []
@@ -211,7 +214,7 @@ class RepairTemplateActivities(RecoveryActivities):
             await guarded_patch(tools, attempt, *_address_of(target), change=of_stateful_set, found=found)
             or found
         )
-        for edit in (each for each in edits if each.config_map):
+        for edit in (wanted for wanted in edits if wanted.config_map):
             for change in (partial(of_config_map, edit), disowning):
                 await guarded_patch(
                     tools, attempt, CONFIG_MAP, edit.config_map, target.user_cluster, change=change
@@ -219,7 +222,6 @@ class RepairTemplateActivities(RecoveryActivities):
         return await until_observed(tools, found, OBSERVED_SECONDS) or found
 
     async def _correct_service(self, attempt: Attempt, target: RecoveryTarget) -> None:
-        """Give the headless Service the fields that the repair has planned, or create that Service."""
         tools, namespace = self._tools, target.user_cluster
         if not (spec := repair_in(target).service):
             return
@@ -245,7 +247,6 @@ class RepairTemplateActivities(RecoveryActivities):
         found = await read_stateful_set(self._tools, target)
         healers = await read_healers(self._tools, found)
         must_be_paused(healers, is_stated=is_stated)
-        # Every healer could be read, so no trial is needed.
         if all(healer.application for healer in healers):
             return
         edited = await self._edit(attempt, target, [], suspended_in(found), is_strict=True)
@@ -276,7 +277,6 @@ class RepairTemplateActivities(RecoveryActivities):
         await restarts.until_back(stuck, awaited, RETURN_SECONDS)
 
     async def _resume(self, attempt: Attempt, target: RecoveryTarget, *remarks: Failure | str) -> Resumed:
-        """Restore the update strategy unless that would restart a pod, and report what stays changed."""
         tools = self._tools
         found = await read_stateful_set(tools, target)
         found = await until_observed(tools, found, OBSERVED_SECONDS) or found

@@ -91,7 +91,7 @@ class ReplicaPodActivities(Activities):
         return StepResult(note=f"pod {target.replica}, uid {pod.uid}, waits for {target.node}")
 
     async def _must_have_no_member(self, target: ReplacementTarget, pod: Pod) -> None:
-        """A member that somebody added and that has never started is allowed, unless the pod may be joining as it."""
+        """Raise if the replica has a member. A never-started member is allowed, unless the pod may be joining as it."""
         members = await self._survivors.members(target)
         must_leave_no_member(members, target)
         may_join = (

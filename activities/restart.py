@@ -117,11 +117,12 @@ class RestartActivities(Activities):
     async def _restart_beside_survivors(
         self, attempt: Attempt, target: ReplacementTarget, pod: Pod, patience: float
     ) -> list[str]:
-        """Restart the pod behind the guard; or leave it running, and return the survivors that are down."""
+        """Restart the pod once the guard allows that. If survivors are down, leave it running, and return them."""
         began, seconds = time.monotonic(), ALL_VOTERS_SECONDS + self._survivors.seconds_to_read(target)
         voters = VotersOfQuorum(self._tools, target, [target.replica])
-        is_in_doubt = pod.name != target.replica  # the guard does not ask whether the pod itself is down
-        # Ask the guard until it allows the restart. After each objection, give up if a survivor is down.
+        # Check the voters after each objection of the guard. If the pod is a survivor, check them first, too, because
+        # the guard does not ask whether the pod itself is down.
+        is_in_doubt = pod.name != target.replica
         while not (is_in_doubt and (await voters.wait(patience)).failed):
             try:
                 await self._prepare_stop(attempt, target, pod, 0)
@@ -212,7 +213,6 @@ class RestartActivities(Activities):
         return LeftInPlace(note="re-created with the original flag")
 
     async def _restart_if_safe(self, attempt: Attempt, target: ReplacementTarget, pod: Pod) -> LeftInPlace:
-        """Release our cordon, then restart the pod if the guard allows that."""
         await release_node(self._tools, attempt, target)
         try:
             await self._prepare_stop(attempt, target, pod, SAFE_TO_RESTART_SECONDS)
@@ -234,11 +234,10 @@ class RestartActivities(Activities):
     async def _prepare_stop(
         self, attempt: Attempt, target: ReplacementTarget, pod: Pod, seconds: float
     ) -> None:
-        """Pass the guard within `seconds`, and move the leadership away from the pod's member."""
         await prepare_stop(self._tools, attempt, target, pod.name, Stop.NEW_POD, seconds=seconds)
 
     async def _claim_is_being_deleted(self, target: ReplacementTarget) -> bool:
-        """Whether the claim is being deleted. No pod can then be created until the utility Pod is deleted, later."""
+        """Whether the claim is being deleted, so that no pod can be created until a later step frees the claim."""
         claim = await self._tools.cluster.get(CLAIM, target.claim, target.user_cluster)
         return claim is not None and claim.is_terminating
 
@@ -264,6 +263,5 @@ def _keeps_data_in_restart(pod: Pod, target: ReplacementTarget) -> bool:
 
 
 def _would_recreate_pod(stateful_set: StatefulSet, target: ReplacementTarget) -> bool:
-    """Whether the StatefulSet is not scaled below the pod's ordinal."""
     first = stateful_set.first_ordinal
     return first <= target.ordinal < first + stateful_set.replicas

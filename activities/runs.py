@@ -1,8 +1,7 @@
 """The activities that ask Temporal about workflow runs, or cancel one. None changes a Kubernetes cluster or etcd.
 
-A run uses them to end as cancelled, and to learn after a workflow reset how far it had come. That progress is in the
-record. The workflow that replaces the members of many clusters uses them to find and await replacements that are not
-its children.
+A run uses them to end as cancelled, and to learn after a workflow reset how far it had come. The fleet uses them to
+find and await replacements that are not its children.
 """
 
 import asyncio
@@ -53,7 +52,7 @@ class RunActivities(Activities):
         only_reads=True,
     )
     async def examine_reset(self, question: ResetQuestion) -> ResetExamined:
-        """Find a request to stop that the reset has left out, and how far the run had come."""
+        """After a reset, find how far the run had come, and any request to stop that the reset has dropped."""
         info = activity.info()
         found = await self._tools.runs.reset_of(info.workflow_id or "", info.workflow_run_id or "")
         record = await self._own_record(question) if question.user_cluster else None
@@ -154,7 +153,6 @@ class ReplacementRunActivities:
             ) from None
         # An outcome that only a newer release knows counts as the worst outcome.
         outcome = ending.result.outcome_to_act_on if ending.result else ending.outcome
-        # The changes that the replacement has left in the cluster, as structured values.
         left = ending.result.leftovers if ending.result else []
         reason = ending.result.quoted_in(ending.reason) if ending.result else ending.reason
         return ReplacementEnded(outcome=outcome or Outcome.REFUSED, leftovers=left, **reason_fields(reason))

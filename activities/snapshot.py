@@ -119,7 +119,7 @@ class SnapshotActivities(Activities):
         only_reads=True,
     )
     async def copy_snapshot(self, input: SnapshotToCopy) -> SnapshotTaken:
-        """Copy a snapshot for which etcd does not wait. The step needs no fence, because it only reads.
+        """Copy the snapshot to this worker while the run continues. The step needs no fence, because it only reads.
 
         Idempotent: an attempt continues the part that an earlier attempt has received. The step waits for an API
         server that does not answer, as the other steps do, and gives up on a Pod that sends nothing.
@@ -154,7 +154,6 @@ class SnapshotActivities(Activities):
         return self._transfers.turn(directory, partial(_touch_record, attempt))
 
     async def _take(self, input: SnapshotInput, attempt: Attempt, transfer: Transfer) -> SnapshotTaken:
-        """Save the snapshot in the utility Pod. Copy it now, unless the copy can wait; `why_now` says why it cannot."""
         source, survivor = await self._begin(input, attempt, transfer)
         report_progress(f"snapshot of {survivor.pod}: being written to the utility Pod")
         size, is_verified = await source.finish(survivor.pod, transfer.size)
@@ -181,15 +180,15 @@ class SnapshotActivities(Activities):
     async def _examine(
         self, input: SnapshotInput, source: SnapshotInPod, survivor: Survivor, path: Path, size: int
     ) -> tuple[Snapshot, str]:
-        """Return what the file has, also in words. A few pages show the revision, and the survivor counts the keys."""
-        # A database file has two meta pages, and so up to two states. The newer state comes first.
+        """Describe the saved file, as a `Snapshot` and in words. The survivor counts the keys at its revision."""
         states, problem = await states_of(survivor.pod, File(source.path, size, in_blocks(source.read)))
         if problem:
             raise SnapshotDamaged(f"the snapshot of {survivor.pod} is damaged: {problem}")
         revision = states[0].revision
         count = [*COUNT_KEYS, f"--rev={revision}"]
         answer = await self._survivors.run(input.target, survivor.pod, count)
-        if answer.exit_code:  # the revision is compacted by now, or the last changes were compacted deletions
+        # The revision may be compacted by now. The present keys are then counted instead.
+        if answer.exit_code:
             answer = await self._survivors.run(input.target, survivor.pod, COUNT_KEYS)
         keys = 0 if answer.exit_code else parse_count(answer.stdout)
         snapshot = Snapshot(
@@ -213,10 +212,9 @@ class SnapshotActivities(Activities):
     async def _begin(
         self, input: SnapshotInput, attempt: Attempt, transfer: Transfer
     ) -> tuple[SnapshotInPod, Survivor]:
-        """Take over the snapshot that began with the Pod, or begin one; `SnapshotRefused` for lack of space."""
+        """Adopt a snapshot that an earlier step has begun, or begin one. Raise `SnapshotRefused` for lack of space."""
         source = SnapshotInPod(self._tools, input, attempt.token)
         try:
-            # If the Pod will also run the new member, the step that created it has begun a snapshot already.
             if input.target.has_one_pod and (offer := await source.take_offer()):
                 self._reserve(transfer, offer.db_size)
                 return SnapshotInPod(self._tools, input, offer.token), offer.survivor
@@ -239,7 +237,7 @@ class SnapshotActivities(Activities):
 
 
 async def _touch_record(attempt: Attempt) -> None:
-    """Raise if a later attempt has taken the record. `settled` follows at once, because no change is sent."""
+    """Renew this attempt's claim on the record, without a change. Raise if a later attempt has taken the record."""
     await attempt.check_before_change()
     attempt.settled()
 
@@ -289,7 +287,6 @@ def _description(input: SnapshotInput, survivor: Survivor) -> dict[str, str]:
 
 
 async def _keep(file: SnapshotOnWorker, expected: Snapshot, description: dict[str, str]) -> Snapshot:
-    """Keep a file that has arrived whole, with its description beside it."""
     _must_be_complete(file.checksum, expected.size)
     snapshot = changed(expected, host=host(), path=str(file.path), sha256=file.checksum.sha256)
     facts = snapshot.model_dump() | {"sha256_appended_by_etcd": file.checksum.appended} | description

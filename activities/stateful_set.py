@@ -5,7 +5,7 @@ flag and `updateStrategy: OnDelete` are set in one patch. The strategy is restor
 template, so the StatefulSet controller never restarts a pod (docs/contributors/safety.md#the-runbook, steps 3 and 8;
 https://kubernetes.io/docs/concepts/workloads/controllers/statefulset/#update-strategies).
 
-While a run holds after the member's removal, `stand_guard` makes the edit again whenever somebody reverts it.
+While a run holds after the member's removal, the watchdog `stand_guard` repeats the edit whenever somebody reverts it.
 """
 
 from datetime import timedelta
@@ -138,7 +138,7 @@ class StatefulSetActivities(Activities):
     async def _restore_template(self, attempt: Attempt, target: ReplacementTarget) -> list[Failure]:
         """Restore the flag, then the update strategy; return each thing that was not restored."""
         found = await read_stateful_set(self._tools, target)
-        # The edit of the flag sets `OnDelete`. A strategy that somebody else has set is restored afterwards.
+        # Restoring the flag sets `OnDelete` again. So remember a strategy that somebody else has set, to restore it.
         if found.update_strategy.json != ON_DELETE:
             target = changed(target, update_strategy=found.update_strategy.json)
         await self._template.edit(
@@ -160,7 +160,6 @@ class StatefulSetActivities(Activities):
             )
 
     async def _restore_service(self, attempt: Attempt, target: ReplacementTarget) -> list[Failure]:
-        """Restore the headless Service. If that is impossible, return the remedy instead of failing."""
         try:
             await headless_service.restore_headless_service(self._tools, attempt, target)
         except (ClusterError, Unreachable) as error:
@@ -172,7 +171,7 @@ class StatefulSetActivities(Activities):
 
 
 class HoldActivities(Activities):
-    """Steps of a replacement on hold. A reverted edit would restart survivors, and so lose the quorum."""
+    """The steps of a replacement that holds."""
 
     @step(
         "record the reason for the hold",
@@ -196,8 +195,8 @@ class HoldActivities(Activities):
 
         Idempotent: the StatefulSet is patched only while it differs from the edit.
 
-        There is nothing to watch before the member is removed. Once the new member is a voter, the replacement restores
-        the flag and then the update strategy, and the watchdog does not undo either.
+        A revert would restart survivors, and so lose the quorum. There is nothing to watch before the member is
+        removed. Once the new member is a voter, only `OnDelete` is kept, until the replacement restores the strategy.
         """
         async with fenced(self._tools, input) as attempt:
             if attempt.namespace_is_gone:
@@ -213,7 +212,6 @@ class HoldActivities(Activities):
                 return StepResult(
                     note="nothing to guard: the new member is a voter, and the strategy is restored"
                 )
-            # Once the new member is a voter, the watchdog keeps only `OnDelete`.
             async with watchdog_of_edit(self._tools, attempt, input.target, flag=not rejoined) as watchdog:
                 kept = "updateStrategy OnDelete" + ("" if rejoined else " and the flag existing")
                 report_progress(f"guarding {kept}; waiting for `resolve`")

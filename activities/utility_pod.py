@@ -2,11 +2,9 @@
 
 A replacement in place usually takes the snapshot and wipes the volume in the learner Pod instead.
 
-The Pod is created before the eviction, while a rollback is still possible. It keeps a movable volume on the node, and
-it reveals a bad image, a missing Secret or a volume that cannot attach early enough. It terminates within a second,
-unlike the Pod in the vendor's runbook, which ignores SIGTERM and takes 32 s.
-
-Only a first attempt in an undisturbed run `is_deferred`, so no earlier attempt can then have created the Pod.
+The Pod is created before the eviction, while a rollback is still possible. So a bad image, a missing Secret or a volume
+that cannot attach shows in time, and a movable volume stays on the node. The Pod terminates within a second, unlike the
+Pod in the vendor's runbook, which ignores SIGTERM and takes 32 s.
 """
 
 from datetime import timedelta
@@ -53,7 +51,7 @@ class UtilityPodActivities(Activities):
         target = input.target
         name = self.name(target)
         async with fenced(self._tools, input, defer=True) as attempt:
-            # If a Pod has appeared since the preflight, the creation conflicts, and the next attempt reads that Pod.
+            # A deferred attempt is the first, so it skips the read. If a Pod exists anyway, the creation conflicts.
             expects_none = attempt.is_deferred and not target.stray_utility_uid
             pod = None if expects_none else await self._tools.cluster.get(POD, name, target.user_cluster)
             # The Pod is from a run that this run resumes, or from a person who has followed the runbook.

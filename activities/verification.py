@@ -48,7 +48,7 @@ class VerificationActivities(Activities):
     async def verify_replacement(self, input: NewMemberInput) -> MembersSeen:
         """Verify that the new member is a healthy voter of a quorum, and that the temporary changes are undone.
 
-        A survivor that has gone down is no obstacle: the result has its cause, and the next step.
+        A survivor that has gone down does not fail the step: the result names its cause, and the next action.
 
         Raises `NotYet` with every unmet condition. Raises `NewMemberDiffers` if only the new member has different
         data: clients read from that member, so people must be notified at once.
@@ -69,7 +69,7 @@ class VerificationActivities(Activities):
                     input.patience_seconds
                 )
                 health = await self._health_with(target, [pod for pod in survivors if pod not in etcd.failed])
-        # A different sample of keys is certain, and the next sample could hide it. Different hashes are retried.
+        # A differing sample of keys fails at once, because the next sample could hide it. Differing hashes are retried.
         if health.has_different_sample or activity.info().attempt >= HASH_ATTEMPTS:
             must_have_data_of_survivors(self._survivors, target, health)
         if problems := [*health_problems(health, target, input.new_member_id, down=etcd.failed), *objects]:
@@ -95,8 +95,8 @@ def must_have_data_of_survivors(etcd: Survivors, target: ReplacementTarget, heal
 
     `readings` is empty unless the data differs. It then has a text for each pod, which is equal for members that agree.
     """
-    of_survivors = [reading for pod, reading in health.readings.items() if pod != target.replica]
-    if len(of_survivors) < 2 or len(set(of_survivors)) > 1:
+    survivor_readings = [reading for pod, reading in health.readings.items() if pod != target.replica]
+    if len(survivor_readings) < 2 or len(set(survivor_readings)) > 1:
         if health.has_different_sample:
             raise NoProgress(health.difference)
         return
@@ -136,7 +136,7 @@ def health_problems(
     if health.difference:
         problems.append(health.difference)
     if health.members is not None:
-        down_ids = {each.member_id for each in target.survivors if each.pod in down}
+        down_ids = {survivor.member_id for survivor in target.survivors if survivor.pod in down}
         members = [
             member
             for member in health.members

@@ -1,9 +1,9 @@
-"""Watches the whole etcd during a replacement in place, for two harms that the stopped pod of the failed member can do.
+"""Watches the whole etcd during a replacement in place, because the pod that is kept stopped can do harm in two ways.
 
-That pod is kept stopped, so it is never Ready. With `OrderedReady`, the StatefulSet then re-creates no later pod,
-and a lost pod of a survivor would cost the quorum. So `look_after_etcd`, the watchdog, runs beside the steps and
-creates such a pod. The finalizer would also block the deletion of the StatefulSet or its namespace. So the watchdog
-returns if it sees such a deletion, and `let_go_of_deleted_etcd` removes the finalizer.
+- That pod is never Ready, so with `OrderedReady` the StatefulSet re-creates no later pod. A survivor that lost its pod
+  would cost the quorum. So the watchdog `look_after_etcd` runs beside the steps, and creates such a pod.
+- Our finalizer would block the deletion of the StatefulSet or its namespace. So the watchdog returns if it sees such a
+  deletion, and `let_go_of_deleted_etcd` removes the finalizer.
 
 A survivor's pod is created from the StatefulSet revision that the pod last ran, so that a changed template reaches no
 member while another member is down.
@@ -31,7 +31,7 @@ from replace_etcd.runtime.gather import first_of
 from replace_etcd.steps.step import FIRST, MONTH, report_progress, step
 
 TURN_SECONDS = 300.0
-"""After this long the watchdog gives up its slot of the worker for a moment: a step of the same run may need a slot."""
+"""After this long the watchdog frees its activity slot for a moment, because a step of the same run may need it."""
 PAUSE_SECONDS = 0.5
 NEXT_TURN = timedelta(milliseconds=100)
 
@@ -69,17 +69,17 @@ class WholeEtcdActivities(Activities):
         priority=FIRST,
     )
     async def let_go_of_deleted_etcd(self, search: Search) -> Deletion:
-        """Release the pods that keep a deletion from ending. Idempotent, and changes nothing of an etcd that stays."""
+        """Release the stopped pods of an etcd that is being deleted. Idempotent; any other etcd is left alone."""
         namespace = search.user_cluster or ""
         found = await find_deleted(self._tools, namespace)
-        for each in found:
-            await let_go(self._tools, namespace, each)
-        stopped = ", ".join(pod for each in found for pod in each.stopped)
+        for deleted in found:
+            await let_go(self._tools, namespace, deleted)
+        stopped = ", ".join(pod for deleted in found for pod in deleted.stopped)
         note = f"released {stopped}, so the deletion can end" if stopped else "no pod is kept stopped"
         return Deletion(why=found[0].why if found else "", note=note)
 
     async def _until_deleted(self, target: ReplacementTarget) -> str:
-        """Only the pods are watched: every deletion of the etcd begins with them."""
+        """Bring back lost pods until the etcd is deleted, and return why. Any deletion shows first in the pods."""
         namespace = target.user_cluster
         watch = partial(self._tools.cluster.wait_for, POD, seconds=3600)
         revisions: dict[str, str] = {}

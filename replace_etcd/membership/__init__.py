@@ -1,1 +1,1 @@
-"""What all procedures share when they stop or add a member: the guard of a stop, and the life of a learner Pod."""
+"""The code with which all procedures stop or add a member: the guard before a stop, and the learner Pod's life."""

@@ -24,7 +24,7 @@ def becomes_voter(
 ) -> Reached:
     """Return the poll that keeps the learner Pod running, and promotes its member once that member serves.
 
-    `own` is the pod from which the learner Pod is made. `find` says anew for each poll which voters are asked.
+    `own` is the pod from which the learner Pod is made. Each poll calls `find` to learn which voters to ask.
     """
     tools, target = learner.tools, learner.target
     size = max(target.database_bytes, tools.database_bytes.get(target.user_cluster, 0))
@@ -61,9 +61,9 @@ def becomes_voter(
 async def hand_over(learner: Learner, *, seconds: float = 0, creates_pod: bool = True) -> Creation:
     """Delete the learner Pod once the guard allows that, and let the member's own pod start. Idempotent.
 
-    `seconds` is how long the other voters may take to serve. With `creates_pod`, the own pod is created if
-    `OrderedReady` holds it back. The hand-over stops a voter, so it does need the other voters: the error names those
-    that are down first, and is `CannotStart` if one of them does not come back without a person.
+    `seconds` is how long to wait for the other voters to serve. With `creates_pod`, the own pod is created if
+    `OrderedReady` holds it back. The hand-over stops a voter, so it needs the other voters. If some are down, the error
+    names them first, and is `CannotStart` if one of them will not come back without a person.
     """
     tools, target, replica = learner.tools, learner.target, learner.replica
     if await learner.runs():

@@ -59,13 +59,13 @@ async def check_successors(
 
 
 def check_untried_changes(observed: Observation, target: RecoveryTarget) -> list[Check]:
-    """Return the refusal to stop a quorum that would first meet somebody's change after the point of no return."""
+    """Refuse to stop a quorum if its members would restart with somebody's change that none of them has run with."""
     working = working_members(observed)
     if len(working) < quorum(target.voters) or not (target.procedure.switches_data or target.password_change):
         return []
     edits = target.repair.edits if target.repair else []
-    of_template = "" if target.keeps_pods else untried_change(observed, working, edits)
-    if why := of_template or untried_config_map(observed, working):
+    template_change = "" if target.keeps_pods else untried_change(observed, working, edits)
+    if why := template_change or untried_config_map(observed, working):
         return Impact.STOPS_ALL.concerns(Check.refuse(CHECK, why, remedy_to_undo(observed, working)))
     return []
 
@@ -73,7 +73,8 @@ def check_untried_changes(observed: Observation, target: RecoveryTarget) -> list
 async def check_memory(tools: Toolbox, observed: Observation, target: RecoveryTarget) -> list[Check]:
     """Return a verdict if the pods that the run creates would have less memory than the members need.
 
-    The diagnosis has judged the template of a repair, but only a dry run shows the default of a LimitRange.
+    The diagnosis has checked the limit in a repair's template. So a repair is checked here only if its template has no
+    limit, because only a dry run shows the default of a LimitRange.
     """
     repair = target.repair if target.repair and not target.repair.is_part_of_restore else None
     if not _creates_pods(target, repair):
@@ -90,7 +91,7 @@ async def check_memory(tools: Toolbox, observed: Observation, target: RecoveryTa
         verdict = memory.warning_about(shortfall)
     else:
         first = observed.stateful_set.first_pod
-        leaving = [each for name, each in observed.pods.items() if name == first]
+        leaving = [existing for name, existing in observed.pods.items() if name == first]
         tried = await try_admission(tools.cluster, memory.raised_pod(observed, shortfall, first), leaving)
         verdict = Check.refuse(
             memory.NAME, shortfall.evidence, memory.remedy_to_raise(observed, shortfall, tried)
@@ -100,7 +101,7 @@ async def check_memory(tools: Toolbox, observed: Observation, target: RecoveryTa
 
 
 def _creates_pods(target: RecoveryTarget, repair: Repair | None) -> bool:
-    """A voter in a learner Pod has shown that the template's limit suffices."""
+    """Whether the run creates pods whose memory limit needs a check. A voter in a learner Pod has passed that test."""
     if repair:
         return repair.begins_with_restarts or repair.rolls_out
     starts_none = target.procedure in (Procedure.DELETE_OLD_DATA, Procedure.UPDATE_PEER_URLS)
@@ -108,9 +109,9 @@ def _creates_pods(target: RecoveryTarget, repair: Repair | None) -> bool:
 
 
 def check_released_rollout(observed: Observation, target: RecoveryTarget) -> list[Check]:
-    """Return the verdict about a rollout that goes on once the pods that the run starts are Ready.
+    """Check a paused rollout that the StatefulSet would continue once the pods that the run starts are Ready.
 
-    A repair halts rollouts. A restore renews every pod, but may become the start of held-back pods.
+    A repair halts rollouts, so it needs no check. A restore needs it only in case it becomes a start of held-back pods.
     """
     incident = incident_of(observed)
     rollout = released_rollout.rollout_in(incident)
@@ -124,7 +125,8 @@ def check_released_rollout(observed: Observation, target: RecoveryTarget) -> lis
 async def why_not_all_can_stop(tools: Toolbox, target: RecoveryTarget, *, has_quorum: bool) -> Failure | None:
     """Return why a member that runs would not start again after the stop of all members.
 
-    Without a quorum, the outage is not prolonged by trial Pods: the recovery Pods start etcd's image on each node.
+    Trial Pods are started only while etcd has a quorum. Without one they would prolong the outage, and the recovery
+    Pods start etcd's image on each node anyway.
     """
     stateful_set = await read_stateful_set(tools, target)
     pods = await pods_of(tools, stateful_set)
@@ -153,7 +155,7 @@ def pods_to_restart(target: RecoveryTarget, repair: Repair, outdated: Sequence[s
 
 
 async def _why_repair_fails(tools: Toolbox, target: RecoveryTarget, repair: Repair) -> Failure | None:
-    """A member that the repair leaves alone still has to be able to get a pod from the changed template."""
+    """Return why a restarted member would not come back, or why any member could not get a pod with the edits."""
     stateful_set = await read_stateful_set(tools, target)
     pods = await pods_of(tools, stateful_set)
     outdated = [pod.name for pod in pods if has_other_revision(pod, stateful_set)]
@@ -173,7 +175,7 @@ async def _why_repair_fails(tools: Toolbox, target: RecoveryTarget, repair: Repa
 async def _why_hooks_remove(
     tools: Toolbox, target: RecoveryTarget, stateful_set: StatefulSet, pods: Sequence[Pod]
 ) -> Failure | None:
-    """A pod may have a hook that the template lacks: from its revision, or from admission."""
+    """Return why a pod's preStop hook would remove its member. A pod may have a hook that the template lacks."""
     for pod in pods:
         if failure := why_hook_removes(pod.name, await read_hooks(tools, target, stateful_set, pod)):
             return changed(failure, remedies=[WITHOUT_HOOK])
@@ -181,7 +183,7 @@ async def _why_hooks_remove(
 
 
 def _running(target: RecoveryTarget, pods: Sequence[Pod]) -> list[str]:
-    """The status of a pod on a lost node is stale."""
+    """Return the pods in which etcd runs, except those with a lost node or volume, whose status may be stale."""
     staying = [pod for pod in pods if not pod.is_terminating]
     running = [pod.name for pod in staying if pod.container(target.container).is_running]
     at_home = [member for member in target.members if not (member.lost_node or member.needs_volume)]

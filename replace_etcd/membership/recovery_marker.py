@@ -1,4 +1,4 @@
-"""The file in which a chart's start scripts list the members that have yet to restore the last snapshot.
+"""Finds and removes the *marker*: the file in which a chart lists the members that have yet to restore a snapshot.
 
 A pod that starts without enough healthy peers writes the file, on a volume that all pods share. While the file exists
 and `ETCD_DISASTER_RECOVERY` is on, every pod that starts deletes its data, however healthy its peers are.
@@ -18,13 +18,13 @@ from replace_etcd.steps.toolbox import Toolbox
 
 
 async def has_marker(tools: Toolbox, target: Target, pods: Collection[str]) -> bool:
-    """Look for the file in one of these pods."""
+    """Whether the marker exists, as seen from one of these pods."""
     answer = await _in_a_pod(tools, target, pods, ReadOnly(["sh", "-c", f"test ! -e {RECOVERY_MARKER}"]))
     return answer is not None and answer.exit_code != 0
 
 
 async def remove_marker(tools: Toolbox, attempt: Attempt, target: Target) -> None:
-    """Remove the file, as the last restored member would. Every member has to serve, so that none needs a restore."""
+    """Remove the marker, as the last restored member would. Call this only while every member serves."""
     await attempt.check_before_change()
     answer = await _in_a_pod(tools, target, target.member_pods, ["sh", "-c", f"rm -f {RECOVERY_MARKER}"])
     attempt.settled()
@@ -35,7 +35,7 @@ async def remove_marker(tools: Toolbox, attempt: Attempt, target: Target) -> Non
 async def _in_a_pod(
     tools: Toolbox, target: Target, pods: Collection[str], command: list[str]
 ) -> CommandResult | None:
-    """Return None if no running pod has start scripts and a volume for the file."""
+    """Run the command in the first running pod that mounts the marker's volume; None if there is no such pod."""
     for name in sorted(pods) if target.has_start_scripts else ():
         pod = await tools.cluster.get(POD, name, target.user_cluster)
         if not (pod and pod.container(target.container).is_running):

@@ -17,16 +17,16 @@ from replace_etcd.preflight.pods.own_pod import FIX, missing_references, why_not
 from replace_etcd.steps.toolbox import Toolbox
 
 LASTING_SECONDS = 10.0
-"""For this long a refusal may go away by itself, such as that of a webhook that restarts."""
+"""How long a refusal has to last before it counts. A webhook that restarts, for example, refuses only briefly."""
 NOT_STARTED = (*FINAL_REASONS, "CreateContainerConfigError")
 
 
 @dataclass
 class Refusals:
-    """The refusals during one wait. A dry run gets the controller's answer, and is never as old as an Event."""
+    """Tracks the refusals during one wait. A missing pod is tried in a dry run, because an Event may be outdated."""
 
     lasting: dict[str, Failure] = field(default_factory=dict)
-    """By pod."""
+    """The refusals that have lasted long enough to count, by pod."""
     _since: dict[str, float] = field(default_factory=dict)
 
     async def observe(
@@ -45,7 +45,7 @@ class Refusals:
                 self.lasting[name] = failure.prefixed(f"pod {name} cannot start")
 
     def raise_if_lasting(self) -> None:
-        """Raise `CannotStart` with Kubernetes' words."""
+        """Raise `CannotStart` if a refusal has lasted, and quote Kubernetes' message."""
         if self.lasting:
             raise CannotStart(Failure.of(*self.lasting.values()))
 

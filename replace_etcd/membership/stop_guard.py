@@ -1,8 +1,8 @@
-"""The one guard before a serving member stops, in a step or in a rollback.
+"""The guard that every step and every rollback passes before it stops a serving member.
 
 It has three rules: the other voters keep the quorum, the member can start again, and neither its preStop hook nor its
-start script harms data. A caller decides only what follows a refusal: a wait, a hold, or an end with the voter running.
-An approved stop of all members waives only the first rule. A defragmentation counts as a stop.
+start script harms data. An approved stop of all members waives only the first rule. A defragmentation counts as a stop.
+After a refusal, the caller may wait, hold the run, or end it with the voter still running.
 """
 
 import asyncio
@@ -37,9 +37,9 @@ from replace_etcd.steps.step import report_progress
 from replace_etcd.steps.toolbox import Toolbox
 
 OBSTACLE_SECONDS = 10.0
-"""For this long an obstacle may go away by itself, such as a webhook that restarts."""
+"""How long an obstacle has to last before it counts. A webhook that restarts, for example, refuses only briefly."""
 FRESH_SECONDS = 2.0
-"""If the trials take longer, the other voters are asked again."""
+"""How long the other voters' answers stay valid. If the trials take longer, the voters are asked again."""
 
 
 async def prepare_stop(
@@ -47,8 +47,8 @@ async def prepare_stop(
 ) -> str:
     """Pass `until_safe_to_stop`, and move the leadership away. Idempotent: a follower is left as it is.
 
-    Returns the error of a transfer after which the member still leads. A member that exits may stop regardless: that
-    costs an election, and a refusal would leave an etcd with a lost password without its repair.
+    Return the error if the transfer fails and the member still leads; otherwise "". The caller may stop the member
+    anyway, at the cost of an election. Without root's password no transfer works, and a refusal would block its repair.
     """
     serving = await until_safe_to_stop(tools, target, replica, stop, seconds=seconds)
     if not (leader := next_leader(replica, serving)):
@@ -57,7 +57,7 @@ async def prepare_stop(
     moved = await answer_of(partial(administer, etcd, permit, target, replica, ["move-leader", leader]))
     if moved.value and not moved.value.exit_code:
         return ""
-    # The transfer may have failed because the next leader has.
+    # The transfer may have failed because the next leader has just failed, so pass the guard again.
     serving = await until_safe_to_stop(tools, target, replica, stop, seconds=seconds)
     said = error_message(moved.value.stderr) if moved.value else moved.error
     return f"etcdctl move-leader failed: {said}" if next_leader(replica, serving) else ""
@@ -66,10 +66,10 @@ async def prepare_stop(
 async def until_safe_to_stop(
     tools: Toolbox, target: Target, replica: str, stop: Stop, *, seconds: float = 0
 ) -> Serving:
-    """Return who serves, once the member may stop.
+    """Wait until the member may stop, and return the members that serve.
 
-    Raises `NotYet` if the other voters still need the member after `seconds`, and `CannotStart` if an obstacle to its
-    next start lasts.
+    Raise `NotYet` if the other voters still need the member after `seconds`, `CannotStart` if an obstacle to its next
+    start lasts, and `PreconditionFailed` if a replacement's survivors are not the planned members.
     """
     began, obstructed_since, has_passed_trials = time.monotonic(), None, False
     watch = EtcdWatch(tools, target)
@@ -102,7 +102,7 @@ async def until_safe_to_stop(
 async def until_safe_to_restart_together(
     tools: Toolbox, target: RecoveryTarget, replicas: Collection[str], stop: Stop, serving: Serving
 ) -> None:
-    """Raise `CannotStart` if an obstacle to the restart of these pods lasts. The quorum is waived."""
+    """Raise `CannotStart` if an obstacle to the restart of these pods lasts. The rule about the quorum is waived."""
     voters = [replica for replica in replicas if replica in serving.pods]
     answering = {*serving.health.statuses, *serving.health.denied} & {*replicas}
 
@@ -119,9 +119,10 @@ async def until_safe_to_restart_together(
 
 
 async def until_safe_to_stop_all(tools: Toolbox, target: RecoveryTarget) -> None:
-    """Raise `CannotStart` if an obstacle to the members' next start lasts. The quorum is waived.
+    """Raise `CannotStart` if an obstacle to the members' next start lasts. The rule about the quorum is waived.
 
-    The procedure itself undoes what the hooks do, and starts each pod without the option that deletes data.
+    Hooks and start scripts are not checked: the procedure undoes what the hooks do, and starts each pod with
+    ETCD_DISASTER_RECOVERY off.
     """
     has_quorum = bool(target.serving_revision) or target.procedure is not Procedure.RESTORE
     await _until_unobstructed(partial(why_not_all_can_stop, tools, target, has_quorum=has_quorum))
@@ -166,7 +167,7 @@ async def _read_facts(
 
 
 async def _read_scripts(tools: Toolbox, facts: StopFacts) -> ScriptEffects:
-    """Each of these reads costs an exec, so only what a rule needs is read."""
+    """Read the marker and the preStop hooks. Each read costs an exec, so it is made only if a rule needs it."""
     target, pod = facts.target, facts.pods.get(facts.replica)
     peers = stop_rules.healthy_peers(facts) if stop_rules.script_may_delete(facts) else []
     hooks = ScriptEffects()

@@ -1,4 +1,4 @@
-"""Reads what the preStop hooks of a member's pod would do. A recovery's plan and the guard of a stop both ask here."""
+"""Reads what the preStop hooks of a member's pod would do, for a recovery's plan and for the guard before a stop."""
 
 from dataclasses import replace
 

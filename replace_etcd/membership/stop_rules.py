@@ -23,7 +23,7 @@ from replace_etcd.recovery.volumes.root_password import Login
 from replace_etcd.runs.situations import remedy_to_diagnose
 
 START_SCRIPT = timedelta(minutes=2)
-"""For this long after its start, a script whose log does not tell may still stop its etcd again."""
+"""For this long after its start, a start script may stop its etcd again, unless the log shows the final start."""
 CACHED_NAME = timedelta(seconds=35)
 """For this long the DNS may answer with the address of a pod's predecessor. CoreDNS caches for 30 s by default."""
 KEEP_RUNNING = Remedy.of("leave the pod running, and keep updateStrategy OnDelete")
@@ -37,11 +37,11 @@ class Stop(Enum):
     NEW_POD = auto()
     """The member's pod is deleted, and created again."""
     NEW_MEMBER = auto()
-    """The same, and the caller adds the member again if its preStop hook removes it."""
+    """The member's pod is deleted and created again. The caller adds the member again if a preStop hook removes it."""
     SAME_POD = auto()
     """etcd's container stops, and starts again in the same pod."""
     REMOVAL = auto()
-    """The member moves. The trial of its new volume has shown that its successor can start."""
+    """The member is removed, and moves to a new volume. The trial of that volume has shown that it can start there."""
     DEFRAGMENTATION = auto()
     """The member answers nobody for a while. The caller has judged that its container keeps running."""
 
@@ -80,7 +80,7 @@ class ScriptEffects:
 
 
 def why_not_as_planned(facts: StopFacts) -> Failure | None:
-    """Return the survivors of a replacement that have become other members. No wait changes that."""
+    """Return a failure if a replacement's survivors are no longer the planned members. Waiting cannot cure that."""
     if _is_learner(facts) or not isinstance(facts.target, ReplacementTarget):
         return None
     strangers = unplanned_members(facts.serving.health, facts.target)
@@ -99,7 +99,7 @@ def why_harmful(facts: StopFacts, scripts: ScriptEffects) -> Failure | None:
 
 
 def why_hook_removes(replica: str, scripts: ScriptEffects) -> Failure | None:
-    """Return the hook that may remove the member. Such a hook is harmless only while etcd denies that to the pod."""
+    """Return a failure if a preStop hook may remove the member. The hook is harmless if etcd denies the pod's login."""
     if scripts.login in (Login.REJECTED, Login.DENIED) or not scripts.removing_hooks:
         return None
     cause = f"the preStop hook of {replica} {scripts.removing_hooks[0]}"
@@ -107,7 +107,7 @@ def why_hook_removes(replica: str, scripts: ScriptEffects) -> Failure | None:
 
 
 def next_leader(replica: str, serving: Serving) -> str:
-    """Return the ID of the voter that has applied most; empty if the replica does not lead, or is the only voter."""
+    """Return the ID of the most advanced other voter; empty if the replica does not lead, or is the only voter."""
     others = serving.statuses
     own = others.pop(replica, None)
     if not (own and others and own.leader_id == own.member_id):
@@ -116,7 +116,7 @@ def next_leader(replica: str, serving: Serving) -> str:
 
 
 def pods_in_start_script(target: Target, serving: Serving, pods: Mapping[str, Pod]) -> list[str]:
-    """Return the pods whose voters a start script may run in the background. During an alarm, no pod becomes Ready."""
+    """Return the pods that serve but are not Ready: their start script may still be running etcd in the background."""
     if not target.has_start_scripts:
         return []
     running = [name for name, pod in pods.items() if pod.container(target.container).is_running]
@@ -124,7 +124,7 @@ def pods_in_start_script(target: Target, serving: Serving, pods: Mapping[str, Po
 
 
 def script_may_delete(facts: StopFacts) -> bool:
-    """Whether the member starts again with the option by which its start script deletes data."""
+    """Whether the member would start again with ETCD_DISASTER_RECOVERY on, with which its script may delete data."""
     if facts.stateful_set is None or facts.stop not in STARTS_AGAIN or facts.target.voters == 1:
         return False
     same_pod = facts.pods.get(facts.replica) if facts.stop is Stop.SAME_POD else None
@@ -133,7 +133,7 @@ def script_may_delete(facts: StopFacts) -> bool:
 
 
 def healthy_peers(facts: StopFacts) -> list[str]:
-    """Return the pods that would pass the start script's check, which fails in an alarm and with a wrong password."""
+    """Return the peers that the start script would count as healthy. An alarm or a wrong password fails its check."""
     if facts.is_together or facts.target.may_have_wrong_password:
         return []
     statuses = facts.serving.statuses
@@ -146,10 +146,11 @@ def must_stay_member(facts: StopFacts) -> bool:
 
 
 def _why_needed(facts: StopFacts) -> Failure | None:
-    """Every other voter has to serve, except those that the plan knew to be down; and those that serve are a quorum.
+    """Return a failure if the other voters need this member.
 
-    One or two members have no quorum without any of them. Their plan states the pause, as for a stop of all members.
-    So does the plan of a defragmentation beside a failed member, which cannot be replaced during the alarm.
+    Every other voter has to serve, except those that the plan knew to be down, and the serving voters have to be a
+    quorum. The quorum may pause in two cases, which the plan states: etcd has only one or two members, or a member is
+    defragmented beside a failed member, which cannot be replaced during the alarm.
     """
     if _is_learner(facts):
         return None
@@ -170,9 +171,9 @@ def _why_needed(facts: StopFacts) -> Failure | None:
 
 
 def _why_unproved(facts: StopFacts) -> Failure | None:
-    """As in a rolling update, a repair gives a Ready pod no template with which the others do not become Ready.
+    """Return a failure if a repair would delete a Ready pod, while no pod with the new template has become Ready.
 
-    A member may serve for many minutes before a probe that can never succeed ends its container.
+    Serving does not prove a template: a member may serve for many minutes before a broken probe ends its container.
     """
     target, pods = facts.target, facts.pods
     if facts.stop not in DELETES_OWN_POD or isinstance(target, ReplacementTarget) or not facts.stateful_set:
@@ -187,7 +188,7 @@ def _why_unproved(facts: StopFacts) -> Failure | None:
 
 
 def _why_too_early(facts: StopFacts) -> Failure | None:
-    """A start script asks the peers by their names. So for the script, a new pod is down although its member serves."""
+    """Return a failure while the DNS may have a restarted peer's old address. The start script would count it down."""
     if not (facts.stop in DELETES_OWN_POD and facts.target.has_start_scripts and script_may_delete(facts)):
         return None
     new = [pod for pod in facts.pods if pod != facts.replica and _has_started_within(CACHED_NAME, facts, pod)]
@@ -196,7 +197,7 @@ def _why_too_early(facts: StopFacts) -> Failure | None:
 
 
 def _why_script_deletes(facts: StopFacts, scripts: ScriptEffects) -> Failure | None:
-    """Return why the start script would delete the data. It counts its peers by replicas, not by members."""
+    """Return why the start script would delete the data: too few replicas are healthy, or the marker exists."""
     if not (facts.stateful_set and script_may_delete(facts)):
         return None
     if len(healthy_peers(facts)) < quorum(facts.target.voters):
@@ -224,7 +225,7 @@ def _settled(facts: StopFacts) -> set[str]:
 
 
 def _is_about_to_stop(facts: StopFacts, name: str) -> bool:
-    """A start script may run etcd in the background, and stop it again."""
+    """Whether the pod is terminating, or its start script may be running etcd only briefly, in the background."""
     pod = facts.pods.get(name)
     if not (pod and pod.container(facts.target.container).is_running):  # the member runs in a learner Pod
         return False
@@ -238,6 +239,6 @@ def _is_about_to_stop(facts: StopFacts, name: str) -> bool:
 
 
 def _has_started_within(period: timedelta, facts: StopFacts, name: str) -> bool:
-    """A running container without a start time may have just started."""
+    """Whether etcd's container has started within the period. An unknown start time counts as just now."""
     etcd = facts.pods[name].container(facts.target.container)
     return etcd.is_running and facts.now - (etcd.running_since or facts.now) < period

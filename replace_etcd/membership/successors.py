@@ -1,7 +1,8 @@
-"""Tries the pods in which members would start next. A plan and the guard of a stop make the same trial.
+"""Tries whether the members' next pods (*successors*) could start, for a plan and for the guard before a stop.
 
-A trial replaces each read that the worker is not permitted to make. `OrderedReady` is no obstacle: the step creates the
-pod then.
+The trials cover admission, quotas, scheduling, referenced Secrets and ConfigMaps, and the start of the containers. A
+`Succession` has what was read about one successor. A *passing* Pod is a Pod of the run that is deleted before the
+members start, so its room counts as free. `OrderedReady` is no obstacle, because a step can create a held-back pod.
 """
 
 from collections.abc import Collection, Iterable, Sequence
@@ -76,9 +77,9 @@ async def why_successors_are_refused(
 
 
 async def why_own_pod_cannot_start(tools: Toolbox, target: Target, replica: str) -> Failure | None:
-    """Try the successor of a pod that this run has started, which proves its own images and keys.
+    """Return why the successor of a pod that this run has started could not start; None if the member does not run.
 
-    Returns None if the replica's member does not run.
+    The containers are tried only if the running pod does not already prove the successor's images and keys.
     """
     current, learner = await read_present_pods(tools, target, replica)
     if not (learner or (current and current.container(target.container).is_running)):
@@ -99,15 +100,15 @@ async def why_own_pod_cannot_start(tools: Toolbox, target: Target, replica: str)
 async def _observe(
     tools: Toolbox, target: Target, replicas: Collection[str], edits: Sequence[Edit], start: Start
 ) -> list[Succession]:
-    found = await tools.cluster.get(STATEFUL_SET, target.stateful_set, target.user_cluster)
-    if found is None or found.is_terminating:
+    stateful_set = await tools.cluster.get(STATEFUL_SET, target.stateful_set, target.user_cluster)
+    if stateful_set is None or stateful_set.is_terminating:
         remedy = Remedy.of("create the StatefulSet again")
         raise PreconditionFailed(f"StatefulSet {target.stateful_set} is deleted", remedies=[remedy])
-    template = found.template
+    template = stateful_set.template
     for edit in edits:
         if not (edit.config_map or is_applied(template.json, edit)):
             template = edited_template(template, [edit])
-    changed = found.with_template(template)
+    changed = stateful_set.with_template(template)
     pods = await gather(*(_successor(tools, target, changed, replica, start) for replica in replicas))
     return await _observe_pods(tools, target, changed, pods)
 
@@ -123,7 +124,7 @@ async def _observe_pods(
 async def _successor(
     tools: Toolbox, target: Target, stateful_set: StatefulSet, replica: str, start: Start
 ) -> Pod:
-    """A recovery that stops members gives them the newest template, whatever a partition holds back."""
+    """Return the pod in which the member would start. A recovery uses the newest template, even below a partition."""
     pod = new_pod(stateful_set, replica)
     if start is not Start.SCHEDULED and (
         present := await tools.cluster.get(POD, replica, target.user_cluster)
@@ -163,7 +164,7 @@ async def _why_not_placed(
     *,
     without_passing: bool = False,
 ) -> Failure | None:
-    """Other nodes are read only if a pod does not fit on its member's node."""
+    """Return why a pod cannot be scheduled. Other nodes are read only if the pod does not fit on its member's node."""
     successions = _without_passing(successions) if without_passing else successions
     if all(seen.nodes is not None for seen in successions):
         if not any(own_pod.why_not_scheduled(successions, admitted)):
@@ -178,7 +179,10 @@ async def _why_not_placed(
 
 
 async def _why_containers_fail(tools: Toolbox, successions: Sequence[Succession]) -> Failure | None:
-    """A quota may have room for only one trial Pod at a time. Only a member that is down restarts untried."""
+    """Return why the containers do not start in trial Pods.
+
+    If a quota lacks room for all trial Pods at once, the running members are tried again one by one.
+    """
     results = await gather(*(try_containers(tools, seen) for seen in successions))
     if failure := _of_pods(successions, [own_pod.why_not_started(problems or []) for problems in results]):
         return failure
@@ -191,7 +195,6 @@ async def _why_containers_fail(tools: Toolbox, successions: Sequence[Succession]
 
 
 def _is_passing(pod: Pod, target: Target) -> bool:
-    """Whether a recovery deletes this Pod of its own before the members start."""
     is_ours = is_trial(pod) or pod.labels.get(LABEL) == target.stateful_set
     return is_ours and pod.namespace == target.user_cluster
 
