@@ -1,6 +1,6 @@
-"""The form of all advice: why, one action, the further steps in their order, and what to try otherwise.
+"""The structure of all advice: the reasons, one action, the further steps in their order, and the alternatives.
 
-Code combines these parts and never the sentences, so that every medium can give each part a line of its own.
+Code combines these parts, never rendered sentences, so that every output can put each part on its own line.
 """
 
 from collections.abc import Callable, Sequence
@@ -35,7 +35,7 @@ class Instruction(Message):
     caption: str = ""
     """What the commands show, if they only help with the action, such as "to see the pod's Events"."""
     while_held: Parts = []
-    """Other words for a run that holds, which is continued instead of started again."""
+    """The words to use instead while the run holds, such as "resolve retry" for "start again"."""
 
     @property
     def text(self) -> str:
@@ -43,7 +43,7 @@ class Instruction(Message):
         return text_of(self.words)
 
     def lines(self, opening: str) -> list[Line]:
-        """Return the sentence `opening`, which has this instruction's words, and then the commands."""
+        """Return the lines of this instruction: `opening`, which is its sentence with any label, and its commands."""
         if self.caption:
             return [f"{opening}.", f"{capitalized(self.caption)}:", *self.commands]
         return [f"{opening}:", *self.commands] if self.commands else [f"{opening.removesuffix('.')}."]
@@ -57,7 +57,7 @@ class Advice(Message):
     steps: list[Instruction]
     """The next action, and then the further steps."""
     otherwise: list[Instruction] = []
-    """Each begins with its condition, such as "if that does not help", and quotes its command."""
+    """The alternatives. Each begins with its condition, such as "if that does not help", and quotes its command."""
 
     @property
     def reason(self) -> str:
@@ -65,7 +65,7 @@ class Advice(Message):
         return " ".join(self.why)
 
     def lines(self, label: str = "") -> list[Line]:
-        """Return what follows the reason. The first line begins with the label, such as `Next: `."""
+        """Return the steps and the alternatives as lines. The first begins with the label, such as `Next: `."""
         action, *further = self.steps
         lines = action.lines(label + action.text if label else as_sentence(action.text).removesuffix("."))
         if len(further) == 1:

@@ -13,13 +13,13 @@ class AnswerCommand:
 
     meaning: str
     command: OurCommand
-    """Without the name of the run, which is its last argument."""
+    """The command without its last argument, which is the name of the run."""
     update: str
     argument: dict[str, str]
 
 
 LET_A_RUN_CONTINUE = ("approve", "resolve retry", "confirm_node_down")
-"""The answers that a worker with REPLACE_ETCD_ONLY_VERIFIED_APPROVALS accepts only with a token. The others stop."""
+"""The answers that need a token if the worker has REPLACE_ETCD_ONLY_VERIFIED_APPROVALS. Other answers stop a run."""
 ARGUMENTS: dict[str, type[Input]] = {
     "approve": Approval,
     "decline": Approval,
@@ -27,7 +27,7 @@ ARGUMENTS: dict[str, type[Input]] = {
     "abort": SignedReason,
     "confirm_node_down": NodeDown,
 }
-"""The argument of each update."""
+"""By the name of an update, the model of its argument."""
 _SIGNED = {"by": "YOU", "reason": "WHY"}
 ANSWERS = {
     "approve": AnswerCommand("carry out this plan", ours("approve"), "approve", {"approver": "YOU"}),

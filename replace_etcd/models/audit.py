@@ -48,11 +48,11 @@ KIND_OF_UPDATE = {
     "abort": EventKind.ABORTED,
 }
 SENT_AS = "sent_as"
-"""The field in which a workflow names the ID of an answer's update. The stored event has the next two instead."""
+"""The key in `data` for the ID of an answer's update. The stored event has `CHANNEL` and `VERIFIED` instead."""
 CHANNEL = "channel"
 VERIFIED = "verified"
 IN_PARENT = "in_parent"
-"""The field that names the run of many replicas, if that run has received the approval."""
+"""The key in `data` for the workflow ID of the fleet, if a child runs on the fleet's approval."""
 
 
 def data_of(answer: Input) -> dict[str, Any]:

@@ -12,7 +12,7 @@ from enum import StrEnum
 from replace_etcd.models.audit import CHANNEL, VERIFIED, AuditEvent
 
 AS_SIGNAL = "signal"
-"""Stands for the ID of the update, if an answer was sent as a signal."""
+"""Used in place of an update ID for an answer that was sent as a signal."""
 
 
 class Channel(StrEnum):
@@ -30,7 +30,7 @@ class Channel(StrEnum):
         return self in (Channel.WEB_PAGE, Channel.HTTP_API)
 
     def new_update_id(self) -> str:
-        """Return the ID for one answer."""
+        """Return a new update ID that names this channel, such as `http_api.` and 32 hexadecimal digits."""
         return f"{self.value}.{secrets.token_hex(16)}"
 
 
@@ -46,8 +46,8 @@ _OUR_ID = re.compile(r"(?:question/[\w.]{1,40}/)?(web_page|http_api|command_line
 
 def claimed_channel(sent_as: str) -> Channel:
     """Return the channel that the ID of an update names."""
-    if ours := _OUR_ID.fullmatch(sent_as):
-        return Channel(ours[1])
+    if match := _OUR_ID.fullmatch(sent_as):
+        return Channel(match[1])
     return Channel.SIGNAL if sent_as == AS_SIGNAL else Channel.UPDATE
 
 

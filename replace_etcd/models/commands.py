@@ -1,4 +1,4 @@
-"""The commands of a remedy, as values. A medium renders each as one line for a POSIX shell, in its own spelling."""
+"""The commands of a remedy, as values. Each renders itself as one line for a POSIX shell, in a given `Spelling`."""
 
 from __future__ import annotations
 
@@ -14,7 +14,7 @@ from replace_etcd.models import Message
 
 NAMESPACE = "--user-cluster"
 LISTING = ("list", "audit list", "survey", "discover", "diagnose")
-"""The commands that cover every namespace unless they name one. The plugin would take the context's namespace."""
+"""The commands that cover every namespace by default. The kubectl plugin needs `all_namespaces` for that."""
 TEMPORAL_PROFILE = ("--config-file", "--profile")
 
 
@@ -25,7 +25,7 @@ class Spelling:
     program: str = "replace-etcd"
     namespace_option: str = NAMESPACE
     selectors: Mapping[str, Sequence[str]] = field(default_factory=dict)
-    """By name, the options that select the cluster or the Temporal, with their values."""
+    """The options with which the person selected the cluster or the Temporal: `{"--context": ["--context", "a"]}`."""
     kubectl: Sequence[str] = ("kubectl",)
     all_namespaces: Sequence[str] = ()
 
@@ -52,10 +52,10 @@ class OurCommand(_Command):
     options: dict[str, str | None] = {}
     """In their order, each with its value; None for a flag."""
     repairs: bool = Field(default=False, exclude_if=lambda value: not value)
-    """Whether `recover` is advised for the repair that the same observation gives."""
+    """Whether this is the `recover` that carries out the diagnosis's repair, rather than a restore."""
 
     def line(self, spelling: Spelling) -> str:
-        """Repeat the person's selectors, unless the command sets them. `diagnose` never needs a Temporal."""
+        """Render the command with the person's selectors, except those that it sets. `diagnose` needs no `--local`."""
         left_out = [*self.options, *(["--local"] if self.name == "diagnose" else [])]
         words = [
             word for option, each in spelling.selectors.items() if option not in left_out for word in each
@@ -64,8 +64,8 @@ class OurCommand(_Command):
         for option, value in self.options.items():
             words.append(spelling.namespace_option if option == NAMESPACE else option)
             words += [] if value is None else [value]
-        is_of_all = self.name in LISTING and not self.arguments and NAMESPACE not in self.options
-        words += spelling.all_namespaces if is_of_all else []
+        covers_all_namespaces = self.name in LISTING and not self.arguments and NAMESPACE not in self.options
+        words += spelling.all_namespaces if covers_all_namespaces else []
         return f"{spelling.program} {shlex.join(words)}"
 
 

@@ -11,7 +11,7 @@ from pydantic import ConfigDict, model_validator
 from replace_etcd.models import Message
 
 KINDS = ("hostPath", "emptyDir")
-"""The values of `kind`, which a claim does not have."""
+"""The known values of the field `kind`. `ClaimedVolume` has no such field."""
 
 
 class ClaimedVolume(Message):
@@ -30,7 +30,7 @@ class ClaimedVolume(Message):
     @model_validator(mode="before")
     @classmethod
     def _has_no_kind(cls, data: Any) -> Any:
-        """Unknown fields are ignored, so a newer release's kind of volume would be taken for a claim."""
+        """Reject data with a `kind`. Otherwise a newer release's kind of volume would be read as a claim."""
         if isinstance(data, dict) and "kind" in data:
             raise ValueError(f"a volume of the kind {data['kind']} is no claim")
         return data
@@ -59,7 +59,7 @@ class HostPath(Message):
 
     @property
     def source(self) -> dict[str, Any]:
-        """The same directory of the node."""
+        """The volume source that mounts this directory of the node."""
         return {"hostPath": {"path": self.path, "type": self.type}}
 
 
@@ -79,7 +79,7 @@ class EmptyDir(Message):
 
     @property
     def source(self) -> dict[str, Any]:
-        """Another, empty directory."""
+        """The volume source of a new, empty directory: no Pod can mount the member's own."""
         return {"emptyDir": {}}
 
 

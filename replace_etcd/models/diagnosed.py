@@ -58,7 +58,7 @@ class DiagnosedEtcd(Message):
     cautions: IfSet[list[str]] = []
     """Why etcd would not come back after a restart of all its pods."""
     brief_cautions: Internal[list[str]] = Field(default=[], alias="typed_brief_cautions")
-    """What a person reads in place of `cautions` while etcd has a more urgent problem."""
+    """A short form of `cautions`, which is shown while etcd has a more urgent problem."""
     kept: IfSet[list[KeptData]] = []
     kept_not_listed: IfSet[dict[str, str]] = {}
     """By pod, why its volume may have kept data that is not in `kept`."""

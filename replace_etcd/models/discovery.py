@@ -74,13 +74,13 @@ class HostedEtcd(Message):
     own_remedy: str = Field(default="", alias="own_way")
     """The product's own procedure for replacing a member; empty if replace-etcd can be used."""
     own_detailed_remedy: Internal[Remedy | None] = Field(default=None, alias="typed_own_remedy")
-    """What `own_remedy` was rendered from."""
+    """The value from which `own_remedy` was rendered."""
     is_reconciled: bool = False
     """Whether a controller reverts every change of the StatefulSet and its PodDisruptionBudget."""
     why_not: str = ""
     """Why replace-etcd cannot replace a member of this etcd; empty if no obstacle was found."""
     provided_that: str = ""
-    """What a replacement depends on that the manifest cannot show; empty if there is nothing of that kind."""
+    """A condition of a replacement that the manifest cannot show; empty if there is none."""
 
     @property
     def joins_by_itself(self) -> bool:
@@ -103,7 +103,7 @@ class DiscoveryRequest(Input):
 
 
 class UnfinishedRun(Message):
-    """A replacement or a recovery as the cluster shows it, for somebody whose Temporal does not have the run."""
+    """An unfinished run as its record or its stopped pod shows it, for a person whose Temporal lacks the run."""
 
     recorded: dict[str, str | None] = {}
     """The fields of its record that `status` shows; empty if only a stopped pod is left."""

@@ -12,7 +12,7 @@ _PART = r"(\d{1,5}(?:\.\d{1,9})?) ?(ms|s|m|h|d|w) ?"
 
 
 def parse_duration(text: str) -> timedelta | None:
-    """Return the duration, or None if the text is not one. `M` is not read: it means months in ISO 8601."""
+    """Return the duration, or None for any other text. A capital `M` is rejected: it means months in ISO 8601."""
     if "M" in text or not re.fullmatch(f"(?:{_PART}){{1,6}}", text := text.strip().lower()):
         return None
     return timedelta(seconds=sum(float(number) * UNITS[unit] for number, unit in re.findall(_PART, text)))

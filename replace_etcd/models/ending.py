@@ -1,4 +1,8 @@
-"""The statements with which a run holds or ends, and the released `reason` that is rendered from them. No I/O."""
+"""The statements with which a run holds or ends, and the released `reason` that is rendered from them. No I/O.
+
+A reason is its statements joined by semicolons. A shortened reason must not show half a command, so each reason is
+stored with an `Excerpt`: the range of the text before its first command.
+"""
 
 from collections.abc import Sequence
 from dataclasses import dataclass
@@ -28,7 +32,7 @@ class Refusal(Failure):
 
 @dataclass(frozen=True)
 class _Refused:
-    """One check, as the released text of a refusal has it."""
+    """Renders a refusing check in the released form `NAME: EVIDENCE (REMEDY)`."""
 
     check: Check
 
@@ -36,6 +40,7 @@ class _Refused:
     def before_commands(self) -> str:
         check = self.check
         remedy = check.detailed_remedy or Remedy(sentence="" if check.commands else check.remedy)
+        # A remedy without a command is shown whole.
         if len(remedy.before_commands) == len(check.remedy):
             return str(self)
         return f"{check.name}: {check.evidence} ({remedy.before_commands}"
@@ -51,7 +56,7 @@ class Restoration:
     achieved: str
     left: Sequence[Failure] = ()
     is_partial: bool = False
-    """Whether `achieved` names a change that no compensation takes back."""
+    """Whether `achieved` names a change that cannot be rolled back."""
 
     @property
     def heading(self) -> str:
@@ -78,14 +83,14 @@ def _with_left(restoration: Restoration) -> Failure | str:
 
 @dataclass(frozen=True)
 class Quotation:
-    """A released text that was rendered elsewhere. The excerpt is None if a release up to 0.4.0 has written it."""
+    """A reason that is already rendered, with its excerpt. A text of a release up to 0.4.0 has no excerpt."""
 
     text: str
     excerpt: Excerpt | None
 
     @staticmethod
     def of(*statements: "Statement | Quotation") -> "Quotation":
-        """Return the reason that has these statements."""
+        """Render these statements as one reason."""
         return Quotation(reason_from(*statements), excerpt_of(*statements))
 
     def after(self, prose: str) -> "Quotation":
@@ -114,7 +119,7 @@ def reason_fields(*statements: Statement | Quotation) -> ReasonFields:
 
 
 def excerpt_of(*statements: Statement | Quotation) -> Excerpt | None:
-    """Return the part of the reason before its first command; None if it quotes a text whose commands are unknown."""
+    """Return the range of the reason before its first command; None if the reason quotes a text without an excerpt."""
     stated = [each for each in statements if str(each)]
     prose = []
     for each in stated:
@@ -146,7 +151,7 @@ def before_commands(statement: Statement | Remedy) -> str:
 
 
 def in_short(statement: Statement) -> str:
-    """Return a statement for a place that shortens or wraps it: an ellipsis stands for its commands."""
+    """Return a statement with an ellipsis in place of its commands, for an output that shortens or wraps text."""
     prose = before_commands(statement)
     return f"{prose}…" if len(prose) < len(str(statement)) else prose
 
@@ -165,7 +170,7 @@ def _step_of(statement: Statement | Quotation) -> str:
 
 
 def _length_of_heading(statement: Statement | Quotation) -> int:
-    """A list of refusals needs no words that say that they are refusals."""
+    """Return the length of a leading `refused by the preflight: `, which a list of refusals leaves out."""
     if isinstance(statement, Quotation):
         return statement.excerpt[0] if statement.excerpt else 0
     return len(f"{statement.cause}: ") if isinstance(statement, Refusal) and not statement.step else 0

@@ -31,7 +31,7 @@ class ReplacementError(Exception):
         findings: Sequence[str] = (),
         remedies: Sequence[Remedy] = (),
     ) -> None:
-        """`cause` is one sentence, or the failure of another error, whose parts are then kept."""
+        """`cause` is one sentence, or another error's `Failure`, whose findings and remedies are kept."""
         first = cause if isinstance(cause, Failure) else Failure(cause=str(cause), said=said)
         self.failure = Failure.of(first, *findings).with_remedies(*remedies)
         super().__init__(str(self.failure), *more)
@@ -137,7 +137,7 @@ class Recovered(PreconditionFailed):
 
 
 class Defect(ReplacementError):
-    """A step that only reads has met a defect of ours, which a retry would only repeat."""
+    """A read-only step has hit a bug in replace-etcd, which a retry would only repeat."""
 
 
 class LockLost(ReplacementError):

@@ -72,7 +72,7 @@ class Cause(StrEnum):
 
     @property
     def restarts(self) -> float:
-        """After how many restarts of its container another restart is not expected to help a new member."""
+        """The number of container restarts after which a new member with this cause is not expected to start."""
         return _KINDS[self].restarts
 
     def has(self, trait: "Trait") -> bool:
@@ -81,7 +81,7 @@ class Cause(StrEnum):
 
 
 class Trait(Flag):
-    """What the commands need to know about a `Cause`, of which a stored diagnosis has only the value."""
+    """Properties of a `Cause`. A stored diagnosis has only the cause, so `_KINDS` supplies them."""
 
     NONE = 0
     UNSOUND_DATA = auto()
@@ -89,19 +89,19 @@ class Trait(Flag):
     OWN_DATA = auto()
     """The member may answer, with other data than the majority."""
     NO_VOTE = auto()
-    """The member would not vote again, even if the cause of the whole etcd were cured."""
+    """The member would not vote again, even after a problem of the whole cluster is cured."""
     OF_PLACE = auto()
     """The cause lies in the member's volume, or in the node to which that volume binds the member."""
     OUTLASTS_RESTORE = auto()
     """The member would not start on restored data either."""
     OF_NO_QUORUM = auto()
-    """A sound member that waits for a quorum may look like this."""
+    """The cause may be only a symptom: a sound member that waits for a quorum looks the same."""
     OF_STALE_DNS = auto()
-    """A new member looks like this while its peers have its former address."""
+    """The cause may be only a symptom: a new member looks the same while its peers resolve its former address."""
     OF_REPLACEMENT = auto()
-    """An unfinished replacement causes this itself: by a cordon, an eviction, or a missing copy of a ConfigMap."""
+    """An unfinished replacement can cause this itself: by a cordon, an eviction, or a missing copy of a ConfigMap."""
     MAY_PASS = auto()
-    """Kubernetes retries, and a short outage, as of a registry, passes by itself."""
+    """Kubernetes retries, so the failure may end by itself, such as after a short outage of a registry."""
     MAY_SERVE = auto()
     """The member's health is not known."""
 
@@ -191,7 +191,7 @@ class MemberDiagnosis(Message):
     log: list[str] = []
     """The last lines of the container's log, where no known message explains the failure."""
     is_symptom: IfSet[bool] = False
-    """Whether the finding only describes the failure, so that `cause` is no more than its nearest kind."""
+    """Whether the finding only describes the failure without explaining it. `cause` is then the closest match."""
 
     def __str__(self) -> str:
         return f"{self.pod} {self.finding}"
@@ -257,17 +257,16 @@ class EtcdDiagnosis(Message):
     next: IfSet[NextAction | None] = None
     """None in a diagnosis of release 0.3.0 or older."""
     causes: IfSet[list[Statement]] = []
-    """The beginning of `summary` for people, with one statement for members that have the same finding."""
+    """The first part of `summary`, as statements for people. Members with the same finding share one statement."""
     state: IfSet[str] = ""
-    """The rest of `summary`. Without `causes`, only `summary` counts."""
+    """The rest of `summary`. If `causes` is empty, `summary` is shown instead of both."""
     changes: IfSet[list[str]] = []
     """What has changed, if the cause is not known or is a certificate."""
     clues: IfSet[Clues | None] = None
-    """Set if the cause is not known."""
     slow: IfSet[list[Doubt]] = []
     """The members that have answered slowly for a minute. No check and no outcome of a run depends on this."""
     postponed: IfSet[NextAction | None] = None
-    """The replacement or restore that remains, if `next` only asks for evidence and that shows no other cause."""
+    """If `next` only asks for more evidence: the replacement or restore to run unless that shows another cause."""
 
     @property
     def is_healthy(self) -> bool:
@@ -290,7 +289,7 @@ class EtcdDiagnosis(Message):
 
     @property
     def lines(self) -> list[str]:
-        """The same for a medium that does not indent."""
+        """`paragraphs` as plain lines, for an output that does not indent."""
         return [line for each in self.paragraphs for line in (each.text, *each.evidence)]
 
     def with_summary(self, summary: str, **fields: object) -> "EtcdDiagnosis":

@@ -45,7 +45,7 @@ AtLeastOne = Annotated[int, Field(ge=1, le=10_000)]
 
 
 class FailedReplicasRequest(WithPdbMode):
-    """The input of `ReplaceFailedReplicas`. Each replacement gets the fields that it has too, but `node`."""
+    """The input of `ReplaceFailedReplicas`. Each child gets the fields that its own request has, except `node`."""
 
     node: NodeName | None = Field(default=None, description="only replicas on this node")
     at_once: int = Field(default=5, ge=1, le=100, description="how many replacements run at the same time")
@@ -75,15 +75,15 @@ class FailedReplicasRequest(WithPdbMode):
 
     def replacement_of(self, replica: "FailedReplica") -> ReplacementRequest:
         """Return the request for the replacement of one failed replica."""
-        own = {"node", "at_once", "max_incomplete", "max_refused", "dry_run"}
-        which = {
+        fleet_only = {"node", "at_once", "max_incomplete", "max_refused", "dry_run"}
+        per_replica = {
             "user_cluster": replica.user_cluster,
             "stateful_set": replica.stateful_set,
             "failed_replica": replica.replica or None,
             "only_if_failed": self.new_volume,
         }
-        shared = self.model_dump(exclude=own, exclude_unset=True)
-        return ReplacementRequest.model_validate({"drain": self.drain, **shared, **which})
+        shared = self.model_dump(exclude=fleet_only, exclude_unset=True)
+        return ReplacementRequest.model_validate({"drain": self.drain, **shared, **per_replica})
 
 
 class Stage(StrEnum):
@@ -113,9 +113,9 @@ class FailedReplica(Message):
     outcome: Outcome | None = None
     reason: str = ""
     excerpt: Internal[Excerpt | None] = Field(default=None, alias="typed_excerpt")
-    """Of `reason`. A row has no room for the values."""
+    """The excerpt of `reason`. A row has no room for the statements themselves."""
     good_news: Internal[str] = Field(default="", alias="typed_news")
-    """What people are told if the member has recovered."""
+    """The message for people if the member has recovered."""
     workflow_id: str = ""
     run_id: str = ""
     started_at: datetime | None = None
@@ -293,13 +293,13 @@ def in_words(replicas: Iterable[FailedReplica]) -> str:
 
 
 def health_in_words(state: Continued) -> str:
-    """Return how the etcd clusters of a run are, as far as the ends of their replacements tell."""
-    whole = sum(each.state in (Outcome.REPLACED, Stage.RECOVERED) for each in state.replicas)
-    endangered = len(state.replicas) - whole - state.without_quorum
+    """Count a fleet's etcd clusters by their health. That is inferred from the outcomes, and not observed again."""
+    healthy = sum(each.state in (Outcome.REPLACED, Stage.RECOVERED) for each in state.replicas)
+    endangered = len(state.replicas) - healthy - state.without_quorum
     groups = {
         "without a quorum": state.without_quorum,
         "with a failed member, where one more failure may lose the quorum": endangered,
-        "healthy again": whole,
+        "healthy again": healthy,
     }
     return as_line(*(f"{counted(count, 'etcd cluster')} {how}" for how, count in groups.items() if count > 0))
 

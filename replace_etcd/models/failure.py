@@ -28,7 +28,7 @@ class Failure(Message):
 
     @staticmethod
     def of(*parts: Failure | str) -> Failure:
-        """Return the first part, with the statements and the remedies of the others. Empty parts are left out."""
+        """Merge the parts into the first: the others add their statements as findings, and their remedies."""
         failures = [Failure(cause=each) if isinstance(each, str) else each for each in parts if str(each)]
         first, *others = failures or [Failure(cause="")]
         findings = [*first.findings, *(statement for each in others for statement in each.statements)]
@@ -59,7 +59,7 @@ class Failure(Message):
         return as_line(*self.statements)
 
     def __str__(self) -> str:
-        """The released form: the message of an error."""
+        """Return the released form, which is also the message of an error."""
         return as_line(*self.statements, *self.remedies)
 
 
@@ -72,7 +72,7 @@ def as_one(remedies: Sequence[Remedy]) -> Remedy | None:
 
 
 def _as_shown(step: Instruction) -> Instruction:
-    """Two steps that read the same are one step, whatever each would say during a hold."""
+    """Drop the words for a hold, so that two steps that read the same compare as equal."""
     return step.model_copy(update={"while_held": []})
 
 

@@ -19,7 +19,7 @@ class FlagPlace(Message):
     original: str
     existing: str
     lifecycles: dict[str, dict[str, Any]] = Field(default={}, exclude_if=lambda value: not value)
-    """By JSON pointer, each `lifecycle` whose preStop hook is out of the template for as long as the flag is edited."""
+    """By JSON pointer, each original `lifecycle` whose preStop hook is removed while the flag is edited."""
 
     def without_hook(self, pointer: str) -> dict[str, Any]:
         """Return one of the `lifecycles` as the template has it during the replacement."""

@@ -1,6 +1,7 @@
 """Keeps the result, the progress and the state of `ReplaceFailedReplicas` below Temporal's limit of 2 MiB a payload.
 
-A run takes only as many replicas as fit with the shortest texts. Each payload then has the longest texts that fit.
+A fleet accepts only as many replicas as fit with their texts cut to the minimum (`room_for`). Each payload then cuts
+the texts only as far as it has to (`fitted`).
 """
 
 from collections.abc import Callable, Sequence
@@ -14,7 +15,7 @@ from replace_etcd.models.steps import LONG_AGO
 
 MOST_BYTES = 2_000_000
 ROOM_FOR_REPLICAS, ROOM_FOR_STEPS = 1_750_000, 190_000
-"""The rest is for the request, the answers, and the run's own reason."""
+"""The rest of `MOST_BYTES` is for the request, the answers, and the run's own reason."""
 SHORTEST_REASON, SHORTEST_NAME = 10, 63
 LONGEST_POD, LONGEST_NODE = 63, 253
 T = TypeVar("T")
@@ -26,13 +27,14 @@ def size_of(value: object) -> int:
 
 
 def room_for(row: FailedReplica, workflow_id: str, *, new_volume: bool) -> int:
-    """The most bytes that this replica may need later, with the shortest texts."""
+    """The most bytes that this replica's row may grow to, if its texts are cut to the minimum."""
     name, moment = "x" * SHORTEST_NAME + "…" if new_volume else "", LONG_AGO.replace(microsecond=1)
     grown = {
         "replica": row.replica or "x" * LONGEST_POD,
         "node": row.node or "x" * LONGEST_NODE,
         "stage": Stage.ALREADY_RUNNING,
         "outcome": Outcome.LEFT_INCOMPLETE,
+        # JSON needs six bytes for a NUL, and no character needs more.
         "reason": "\0" * SHORTEST_REASON + "…",
         "excerpt": None,
         "workflow_id": row.workflow_id or workflow_id,
@@ -59,8 +61,8 @@ def fitted(rows: Sequence[FailedReplica], build: Callable[[list[FailedReplica]],
 
 
 def _shortened(row: FailedReplica, length: int) -> FailedReplica:
-    of_name = max(length, SHORTEST_NAME)
-    lengths = {"reason": length, "claim_to_delete": of_name, "volume_to_keep": of_name}
+    name_length = max(length, SHORTEST_NAME)
+    lengths = {"reason": length, "claim_to_delete": name_length, "volume_to_keep": name_length}
     texts = {field: (getattr(row, field), most) for field, most in lengths.items()}
     cut = {field: f"{text[:most]}…" for field, (text, most) in texts.items() if len(text) > most}
     excerpt = row.excerpt if length > SHORTEST_REASON else None  # the shortest reason has no command

@@ -1,7 +1,7 @@
 """Decides whether the free PersistentVolumes are enough for several replicas that each need a new volume.
 
-Kubernetes chooses the volumes, in any order. So each replica needs a volume left over even if every replica that can
-take one of its volumes does so first.
+Kubernetes binds the claims in any order. So a replica is safe only if it has at least as many suitable volumes as
+there are replicas that can take one of them, itself included.
 """
 
 from collections.abc import Iterable

@@ -23,7 +23,7 @@ class Difference:
     """By pod, a text that is equal for the members that agree."""
     revision: int = 0
     reached: Mapping[str, int] = field(default_factory=dict, compare=False)
-    """If the measure is the revision: the readings as numbers."""
+    """If the members differ in their revisions: by pod, the revision as a number."""
 
     def __str__(self) -> str:
         when = f" at revision {self.revision}" if self.revision else ""
@@ -38,10 +38,10 @@ class DataComparison:
     pods: frozenset[str]
     difference: Difference | None = None
     agreement: str = ""
-    """Without a difference, a clause that says what was compared."""
+    """If there is no difference: a clause that says what was compared."""
     hashes: dict[str, HashKv] | None = None
-    """By pod; None for a sample, and if the revisions differ."""
+    """The hash of each pod's member; None if only a sample was compared, or if the revisions differ."""
     has_history: bool = True
     """False if the members are known to be compacted at their newest revision."""
     why_incomplete: str = ""
-    """If the revisions differ: the error that has kept the members of one revision from being compared."""
+    """If the revisions differ: the error that prevented a comparison of the members with equal revisions."""

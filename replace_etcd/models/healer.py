@@ -24,5 +24,5 @@ class Healer(Message):
 
     @property
     def is_active(self) -> bool:
-        """Whether the run sees that a sync may come."""
+        """Whether the Application is known to sync automatically, or to be syncing now."""
         return self.application is not None and (self.application.is_automated or self.application.is_syncing)

@@ -1,4 +1,4 @@
-"""The value behind a heartbeat that has a remedy with a command, or the progress of a transfer. No I/O.
+"""Attaches a `Failure` or the progress of a transfer to the text of an activity's heartbeat. No I/O.
 
 Released clients and workflows read a heartbeat only if it has exactly one detail, a string. So the value is sent in the
 metadata of that detail's payload, which they ignore, and which is encrypted with the payload.
@@ -22,7 +22,7 @@ def as_metadata(report: Failure | TransferProgress) -> dict[str, bytes]:
 
 
 def report_in(metadata: Mapping[str, bytes]) -> Failure | None:
-    """Return what a heartbeat's text was rendered from; None if the text is only prose."""
+    """Return the failure from which a heartbeat's text was rendered; None if there is none or it cannot be read."""
     if KEY in metadata:
         with suppress(ValidationError):  # a newer release may have further kinds of command
             return Failure.model_validate_json(metadata[KEY])

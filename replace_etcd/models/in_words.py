@@ -6,7 +6,7 @@ from collections.abc import Iterable, Iterator, Mapping
 from typing import Any
 
 _PLAIN_WORD = re.compile(r"(?!etcd)[a-z]+(?:'s)?[ ,]|[a-z]+$")
-"""A first word that is not the name of a program, a pod, a file, an option or a field."""
+"""Matches an ordinary first word, which may be capitalized, but no name of a program, pod, file, option or field."""
 
 
 def capitalized(text: str) -> str:

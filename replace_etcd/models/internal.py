@@ -12,12 +12,12 @@ from pydantic.json_schema import SkipJsonSchema
 
 T = TypeVar("T")
 Internal = Annotated[T, Field(exclude_if=lambda value: not value), SkipJsonSchema()]
-"""Such a field is stored under an alias, which has to be in `NAMES`."""
+"""The annotation of such a field. Its alias has to be listed in `NAMES`."""
 Excerpt = tuple[int, int]
-"""Where the prose of a released text begins, and where its first command begins or the text ends.
+"""Two offsets into a released text: the start of its prose, and the start of its first command or else its end.
 
-A place that shortens or wraps the text shows only this part. The two numbers stand in for the values where those have
-no room, as in the rows of thousands of replicas, or must not be, as in the record, which every release has to read."""
+An output that shortens or wraps the text shows only this range, so it never breaks a command. The offsets are stored
+where the structured values cannot be: a fleet's rows have no room, and every release has to read the record."""
 NAMES = frozenset(
     {
         "typed_advice",
@@ -53,7 +53,7 @@ NAMES = frozenset(
 
 
 def without_internal_fields(document: Any) -> Any:
-    """Return a JSON document as other programs get it."""
+    """Return a JSON document without its internal fields, at any depth."""
     if isinstance(document, dict):
         return {name: without_internal_fields(value) for name, value in document.items() if name not in NAMES}
     if isinstance(document, list):

@@ -36,7 +36,7 @@ _LIMITS = {
     "too_long": "must have at most {max_length} items",
     "too_short": "must have at least {min_length} items",
 }
-_PATTERNS = {  # by a part that only this pattern has
+_PATTERNS = {  # each key is a substring that identifies one of our regular expressions
     "-[0-9]+$": "must be the name of a StatefulSet's pod, such as etcd-1",
     "[-.a-z0-9]": "must consist of lower-case letters, digits, '-' and '.'",
     "[-a-z0-9]": "must consist of lower-case letters, digits and '-', and begin and end with a letter or digit",
@@ -67,7 +67,7 @@ def invalid_setting(error: ValidationError, prefix: str = "REPLACE_ETCD_") -> st
 
 
 def problem(found: Mapping[str, Any], known_fields: Iterable[str] = ()) -> str:
-    """What one of pydantic's errors requires of its field, and the value that was given."""
+    """Describe one of pydantic's errors: what the field requires, and the value that was given."""
     if found["type"] == "missing":
         return requirement(found)
     if found["type"] == "extra_forbidden":
@@ -78,7 +78,7 @@ def problem(found: Mapping[str, Any], known_fields: Iterable[str] = ()) -> str:
 
 
 def requirement(found: Mapping[str, Any]) -> str:
-    """What one of pydantic's errors requires of its field, without the value."""
+    """Describe one of pydantic's errors without the value, such as "must be at least 1"."""
     kind, context = found["type"], found.get("ctx") or {}
     if kind in ("enum", "literal_error"):
         return f"must be {context['expected']}".replace("'", "")

@@ -82,7 +82,6 @@ class Restored(Message):
     failure: Internal[Failure | None] = Field(default=None, alias="typed_failure")
     """The statements and the remedies of `reason`; None if the reason is only quoted from the record."""
     excerpt: Internal[Excerpt | None] = Field(default=None, alias="typed_excerpt")
-    """Of `reason`."""
     action: IfSet[Action | None] = None
     """Set only for the record of a recovery, whose `replica` is the name of the StatefulSet."""
 
@@ -104,7 +103,7 @@ class Search(Message):
 
     user_cluster: str | None = None
     with_recoveries: bool = False
-    """A workflow of an earlier release does not set this, and would take such a record for that of a replacement."""
+    """False from a workflow of an earlier release, which would mistake a recovery's record for a replacement's."""
 
 
 class RecordsFound(StepResult):
@@ -113,7 +112,7 @@ class RecordsFound(StepResult):
     records: list[Restored] = []
     admin_cluster: str = ""
     is_deleted: IfSet[bool] = False
-    """Whether an etcd of the one user cluster is being deleted, while a run holds its pods or has its record."""
+    """Whether an etcd of the namespace is being deleted while a run keeps its pods stopped or has a record."""
 
 
 class TakeOverInput(Message):
@@ -138,7 +137,7 @@ class TakenOver(StepResult, Successor):
 
 
 class RecoveryTakenOver(StepResult):
-    """The same for a recovery. After the switch, `note` has the state of the cluster and the command that continues."""
+    """The result of taking over a recovery. After the switch, `note` has etcd's state and the command to continue."""
 
     target: RecoveryTarget
     furthest: Phase

@@ -12,10 +12,10 @@ class KeptDirectory(Message):
 
     pod: str
     path: str
-    """The directory as it lies beside the data directory."""
+    """The path of the directory, which lies beside the data directory."""
     size_bytes: int | None = None
     kept_at: datetime | None = None
-    """Like the size, None if the container has no program that tells it."""
+    """This and `size_bytes` are None if the container has no program that can read them."""
 
     @property
     def source(self) -> str:

@@ -26,7 +26,7 @@ PLAN_PREFIX = "plan-etcd."
 
 
 class RunKind:
-    """What a kind of run is called, and how it behaves. The values here are those of one replacement.
+    """What a kind of run is called, and how it behaves. This class is the replacement; subclasses override it.
 
     A method's `request` is of the kind's `request_model`.
     """
@@ -35,7 +35,7 @@ class RunKind:
     workflow_type = "ReplaceEtcdReplica"
     id_prefix = "replace-etcd."
     record_suffix = ""
-    """Follows the name of the record's ConfigMap in the settings."""
+    """Appended to the configured name of the record's ConfigMap."""
     noun = "replacement"
     command = "start"
     """The command of `replace-etcd` that starts a run."""
@@ -50,7 +50,7 @@ class RunKind:
     phases: Mapping[str, Phases] = {"": phase_tables.REPLACEMENT}
     """By the request's action."""
     default_action = ""
-    """Empty if the request has no action. The audit, the notices and the janitor know a kind by the action."""
+    """Empty for a kind without actions. The audit, the notices and the janitor recognise a kind by its action."""
     point_of_no_return = "removal"
 
     # Answers
@@ -62,7 +62,7 @@ class RunKind:
     has_abort = True
     """Whether the update `abort` stops the run; otherwise the workflow is cancelled."""
     moves_volume = True
-    """Whether a volume leaves a node that is confirmed to be off, which a taint makes faster."""
+    """Whether the volume moves off a node that is confirmed to be off. An out-of-service taint speeds that up."""
 
     # Behaviour
     dry_run_locks_record = False
@@ -102,7 +102,7 @@ class RunKind:
         return self.dry_run_locks_record or not request.dry_run
 
     def id_parts(self, request: Any, /) -> tuple[str, str]:
-        """Return the prefix and the end of a workflow ID, which is fixed if Temporal has to refuse a second run."""
+        """Return the prefix and the end of a workflow ID. The end is fixed if Temporal has to refuse a second run."""
         if self.locks_record(request):
             return self.id_prefix, request.user_cluster
         return PLAN_PREFIX, f"{request.user_cluster}.{_unique_suffix()}"
@@ -124,7 +124,7 @@ class RunKind:
         return None
 
     def named_in(self, fields: Mapping[str, str], /) -> tuple[str | None, str | None]:
-        """Return where a run acts and on what, from the fields of a request that may be invalid."""
+        """Return the namespace and the replica for a message, from the fields of a request that may be invalid."""
         return fields.get("user_cluster"), fields.get("failed_replica")
 
     def subject(self, request: Any, plan: Plan | None, /) -> str:
@@ -172,7 +172,7 @@ class _Recovery(RunKind):
     dry_run_locks_record = True
     replaces_members = False
     yields_when_held = False
-    can_be_stuck = False  # it takes no budget away, and writes no phase while it waits for its approval
+    can_be_stuck = False  # a recovery deletes no budget, and writes no phase while it waits for approval
     actions_are_overview = True
 
     after_start = "it waits for approval once its plan is made"
@@ -252,7 +252,6 @@ OF_ONE_ETCD = (REPLACEMENT, RECOVERY)
 """The kinds that lock one etcd cluster, and have the same query, updates and result."""
 ALL = (*OF_ONE_ETCD, FLEET)
 BY_TYPE = {kind.workflow_type: kind for kind in ALL}
-"""The workflows that people follow and answer."""
 PREFIXES_OF_ONE_ETCD = (PLAN_PREFIX, *(kind.id_prefix for kind in OF_ONE_ETCD))
 """A workflow ID with one of these prefixes names its user cluster."""
 
@@ -278,12 +277,12 @@ def of_request(request: object) -> RunKind:
 
 
 def of_action(action: str | None) -> RunKind:
-    """Return the kind of a run that the audit, a notice or a record names; an action may be a newer release's."""
+    """Return the kind for an action in the audit, a notice or a record. Only a recovery has an action."""
     return RECOVERY if action else REPLACEMENT
 
 
 def of_audited(request: Mapping[str, Any], action: str) -> RunKind:
-    """Return the kind of a run of which only the audit's copy of the request is left."""
+    """Return the kind from the audit's copy of a request. Only a fleet's request has no `user_cluster`."""
     return FLEET if request and "user_cluster" not in request else of_action(action)
 
 

@@ -9,11 +9,11 @@ from replace_etcd.models.remedy import Remedy
 LARGE_DATABASE = 256 * 2**20
 """Above this many bytes, one pass over the database can take more than a few seconds."""
 LARGEST_QUOTA = 8 * 2**30
-"""etcd's suggested maximum. A full database exceeds its quota by its last writes."""
+"""etcd's suggested maximum. `check_size` allows a margin, because the last writes may exceed a quota."""
 USUAL_RATE = 50 * 10**6
-"""Bytes in a second, of a cloud's general-purpose disk that also serves etcd."""
+"""The bytes per second that a cloud's general-purpose disk delivers while it also serves etcd."""
 PASSES = 2
-"""A snapshot and the new member's copy; or a restore and the members' start."""
+"""How often a run copies the database: for a snapshot and the new member, or for a restore and the start."""
 OTHER_SECONDS = 30
 LONGEST_HASH_SECONDS = 2
 

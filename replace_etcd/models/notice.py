@@ -77,12 +77,12 @@ def recovery_in_words(action: str) -> str:
 
 
 def subject_in_words(action: str, replica: str | None) -> str:
-    """Name what a run is about: its action if it has one, else its replica; empty if neither is known."""
+    """Name what a run is about: the action of a recovery, else the replica; empty if neither is known."""
     return recovery_in_words(action) if action else replica or ""
 
 
 def unnamed_subject(event: WaitReason | Outcome | None) -> str:
-    """Name what a replacement without a known replica is about. If it is refused, perhaps no replica has failed."""
+    """Name the subject of a replacement whose replica is unknown. After a refusal, perhaps no replica has failed."""
     return "the etcd" if event is Outcome.REFUSED else "the failed replica"
 
 
@@ -94,13 +94,13 @@ def event_in_words(event: WaitReason | Outcome, action: str = "", told: Situatio
 
 
 def _statements(notice: Notice, state: Sequence[str]) -> list[str]:
-    """How etcd is, and what has happened. A notice of release 0.3.0 or older has only a reason."""
-    told = notice.situation or Situation(cause=notice.reason)
+    """Return the lines of etcd's `state`, then what has happened. A notice up to release 0.3.0 has only a reason."""
+    situation = notice.situation or Situation(cause=notice.reason)
     action = notice.procedure or notice.action
     what = subject_in_words(action, notice.replica) or unnamed_subject(notice.event)
-    event = PLAN_IN_WORDS[notice.event] if notice.dry_run else event_in_words(notice.event, action, told)
+    event = PLAN_IN_WORDS[notice.event] if notice.dry_run else event_in_words(notice.event, action, situation)
     incident = f" ({notice.incident})" if notice.incident else ""
-    cause = f": {one_line(told.what_happened)}" if told.cause else ""
+    cause = f": {one_line(situation.what_happened)}" if situation.cause else ""
     lines = [*(f"{notice.user_cluster}: {each}" for each in state[:1] if each), *state[1:]]
     return [*map(one_line, lines), f"{what} of {notice.user_cluster}: {event}{incident}{cause}"]
 
@@ -115,16 +115,16 @@ def _answers(notice: Notice) -> list[str]:
 
 def sentence(notice: Notice) -> str:
     """Format the notice as one line: how etcd is, what has happened, and the possible answers."""
-    told = notice.situation or Situation()
-    state = ". ".join(filter(None, [told.writes, told.state_at(notice.at)]))
+    situation = notice.situation or Situation()
+    state = ". ".join(filter(None, [situation.writes, situation.state_at(notice.at)]))
     return ". ".join(each.removesuffix(".") for each in (*_statements(notice, [state]), *_answers(notice)))
 
 
 def paragraphs(notice: Notice) -> str:
     """Format the notice for a chat, with each statement, the link and each command on a line of its own."""
-    told = notice.situation or Situation()
-    lines = [*_statements(notice, told.lines_of_state(notice.at)), *map(one_line, told.stays)]
-    if remedy := told.whole_remedy:
+    situation = notice.situation or Situation()
+    lines = [*_statements(notice, situation.lines_of_state(notice.at)), *map(one_line, situation.stays)]
+    if remedy := situation.whole_remedy:
         advice = remedy.advice
         lines += [advice.reason, *map(str, advice.lines("Next: "))]
     if notice.event is WaitReason.WAITING_FOR_APPROVAL:

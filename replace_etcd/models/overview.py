@@ -25,6 +25,7 @@ def changes_of(plan: Plan) -> list[str]:
         return plan.actions if kinds.of_plan(plan).actions_are_overview else []
     begins_at = plan.resume.step if plan.resume else Phase.PROTECTING
     snapshot = "take a snapshot, then " if has_passed(plan.checks, SNAPSHOT) else ""
+    # After its evidence, the snapshot check has a clause about the copy.
     copy = [each for check in plan.checks if check.name == SNAPSHOT for each in check.statements[1:]]
     removal = [f"{snapshot}remove member {target.member_id} (no rollback)", *(copy if snapshot else [])]
     removal = [] if target.is_removed else removal
@@ -66,7 +67,7 @@ def changes_of(plan: Plan) -> list[str]:
 
 
 def _no_rollout(plan: Plan, target: ReplacementTarget) -> list[str]:
-    """The plans of releases up to 0.8.0 have this as a warning."""
+    """Return the clause that asks for no rollout, if a rollout could restart the survivors during the run."""
     is_exposed = any(
         (check.name, check.verdict) == (TEMPLATE_CHANGE, Verdict.OK) and check.remedy for check in plan.checks
     )
@@ -108,15 +109,15 @@ def changes_of_replicas(replicas: Sequence[FailedReplica]) -> list[str]:
 
 def findings_of_replicas(replicas: Sequence[FailedReplica]) -> list[Check]:
     """Return the warnings and refusals of the replicas' plans; user clusters with the same text share one check."""
-    found: dict[tuple[Verdict, Quotation], list[str]] = defaultdict(list)
+    user_clusters: dict[tuple[Verdict, Quotation], list[str]] = defaultdict(list)
     for each in replicas:
         reason = Quotation(each.reason, each.excerpt)
         if each.stage is Stage.ENDED:
-            found[Verdict.REFUSE, reason].append(each.user_cluster)
+            user_clusters[Verdict.REFUSE, reason].append(each.user_cluster)
         elif each.stage is Stage.ALREADY_RUNNING:
-            found[Verdict.WARN, Quotation.of(LEFT_ALONE)].append(each.user_cluster)
+            user_clusters[Verdict.WARN, Quotation.of(LEFT_ALONE)].append(each.user_cluster)
         elif each.stage is Stage.PLANNED and each.reason:
-            found[Verdict.WARN, reason].append(each.user_cluster)
+            user_clusters[Verdict.WARN, reason].append(each.user_cluster)
     return [
         Check(
             name=", ".join(names),
@@ -125,7 +126,7 @@ def findings_of_replicas(replicas: Sequence[FailedReplica]) -> list[Check]:
             excerpt=reason.excerpt,
             first_user_cluster=names[0],
         )
-        for (verdict, reason), names in found.items()
+        for (verdict, reason), names in user_clusters.items()
     ]
 
 

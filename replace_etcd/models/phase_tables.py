@@ -22,7 +22,7 @@ class Changes(Enum):
 
 @dataclass(frozen=True)
 class Standing:
-    """The state of the cluster while a run is suspended."""
+    """What a run has done to the cluster so far, for a person who would interrupt it in this phase."""
 
     changes: Changes
     words: str
@@ -36,7 +36,7 @@ class Meaning:
     """What the run does, for a Kubernetes Event; a template with `replica`, `node`, `member` and `reason`."""
     standing: Standing
     unfinished: str = ""
-    """What a recovery leaves if this is its furthest phase; empty as long as it has stopped nothing."""
+    """The state that a recovery leaves if it ends in this phase; empty for the phases before it stops anything."""
 
 
 @dataclass(frozen=True)
@@ -191,7 +191,7 @@ WITHOUT_RESTORE |= dict.fromkeys(
         meanings={**RESTORE.meanings, Phase.STOPPING: _REPAIRING},
     ),
 )
-"""These procedures have no phase of their own, because earlier releases could not read it in the record."""
+"""A repair uses the phase `STOPPING`, because earlier releases could not read a new phase in the record."""
 _ADDING = Meaning(
     "adds the members that have left, as learners",
     _reversible("the voters run; the other pods may be kept stopped, and updateStrategy may be OnDelete"),

@@ -28,7 +28,7 @@ SNAPSHOT = "snapshot"
 PROCEDURE = "procedure"
 """The name of the check that says which procedure is used, and why. A short plan shows that check, too."""
 TEMPLATE_CHANGE = "change of the pod template"
-"""The name of the check that passes with a remedy if nothing would keep a new rollout from the survivors."""
+"""The name of a check. If it passes with a remedy, a rollout during the run would restart the survivors."""
 Evidence = str | list[str]
 """One statement, or several. An empty statement is left out."""
 T = TypeVar("T")
@@ -53,7 +53,7 @@ class Impact(StrEnum):
     RESTORES = "restores"
 
     def concerns(self, *checks: "Check") -> list["Check"]:
-        """Return the checks, each as one about this impact."""
+        """Return the checks, each marked as applying only to procedures with this impact."""
         return [each.model_copy(update={"impact": self.value}) for each in checks]
 
 
@@ -72,11 +72,11 @@ class Check(Message):
     detailed_remedy: Internal[Remedy | None] = Field(default=None, alias="typed_remedy")
     """What `remedy` and `commands` were rendered from. None in a check of a release up to 0.4.0."""
     excerpt: Internal[Excerpt | None] = Field(default=None, alias="typed_excerpt")
-    """Of `evidence`, if that is the reason of replicas among many."""
+    """The excerpt of `evidence`, if the check is a fleet's finding and quotes a replica's reason."""
     is_good_news: Internal[bool] = Field(default=False, alias="typed_good_news")
     """Whether the check refuses only because the member answers."""
     first_user_cluster: Internal[str] = Field(default="", alias="typed_user_cluster")
-    """The first user cluster, if the check is a finding of many replicas and is named after their user clusters."""
+    """If the check is a fleet's finding, whose name lists user clusters: the first of them."""
     impact: Internal[str] = Field(default="", alias="typed_impact")
     """The `Impact` that the check is about; empty if the check applies to every procedure."""
 
@@ -142,7 +142,7 @@ def has_passed(checks: Iterable[Check], name: str) -> bool:
 
 
 def introduced(words: str, statements: Iterable[str]) -> list[str]:
-    """Return the statements, the first of them after these words."""
+    """Return the statements, with `WORDS: ` before the first."""
     first, *others = statements
     return [f"{words}: {first}", *others]
 
@@ -237,12 +237,12 @@ class Plan(Message):
     silent_seconds: float = 0.0
     """For how long the failed member had not answered at the end of the preflight; 0 if it was not asked."""
     recovery: IfSet[RecoveryTarget | None] = None
-    """In place of `target`, in the plan of a recovery. A refused plan may have it, to show the candidates."""
+    """Set in place of `target` in a recovery's plan. Even a refused plan may have it, to show the candidates."""
     healers: IfSet[list[Healer]] = []
     """The tools that have to be paused for a replacement. A recovery has them in its target."""
     needs_approval: IfSet[bool] = False
     needs_verified_approval: IfSet[bool] = False
-    """These two are the worker's settings, which a workflow cannot read."""
+    """This and `needs_approval` are the worker's settings, which a workflow cannot read."""
     made_at: datetime
 
     @property

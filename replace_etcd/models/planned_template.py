@@ -12,7 +12,7 @@ class PendingChange(Message):
     field: str
     before: str = ""
     after: str = ""
-    """Each value is empty if it is not set, and `HIDDEN` unless it is known to be no secret."""
+    """`before` and `after` are empty for an unset field, and `HIDDEN` unless the value is known to be no secret."""
     pods: list[str] = []
 
     def __str__(self) -> str:
@@ -39,7 +39,7 @@ class PlannedTemplate(Message):
     """The only template that a run may give to a pod."""
 
     digest: str
-    """Of the template without the fields that the run edits."""
+    """A hash of the template without the fields that the run edits."""
     pending: list[PendingChange] = []
     config_maps: dict[str, str] = {}
     """A digest of each ConfigMap with etcd's options, by name."""

@@ -1,9 +1,8 @@
 """The two procedures that replace a member: what each does to the cluster, and how that is described. No I/O.
 
-The preflight chooses one and stores it in the target. All other code asks `target.procedure`. A layer whose part of a
-procedure needs more than these models finds that part by the procedure's `name`: the steps and the rollback in
-`workflows/replacement/`, the traces in the cluster and the script by hand in `replace_etcd/record/`. `Runbook`
-documents the attributes.
+The preflight chooses `Runbook` or `InPlace` and stores the choice in the target; other code asks `target.procedure`.
+The steps of each procedure are in `workflows/replacement/`, and its script for a person is in `replace_etcd/record/`.
+Both packages select their code by the procedure's `name`. `Runbook` documents the attributes of both classes.
 """
 
 from collections.abc import Sequence
@@ -18,7 +17,7 @@ EDIT_STAYS = "the StatefulSet keeps --initial-cluster-state=existing and OnDelet
 
 
 class _Target(Protocol):
-    """What the descriptions need of a `ReplacementTarget`."""
+    """The part of `ReplacementTarget` that the descriptions use. `target.py` imports this module."""
 
     @property
     def user_cluster(self) -> str: ...
@@ -57,15 +56,14 @@ class Runbook:
 
     name = Procedure.RUNBOOK
     has_to_be_chosen = False
-    """Whether a preflight selects the procedure only if the request leaves the choice to the preflight."""
+    """True if releases up to 0.4.0 never planned this procedure for a fleet. A child whose plan is not the approved
+    plan then plans again, without a choice of the procedure."""
     uses_template = True
     """Whether the new member first starts from the pod template, whose flag and update strategy need a watchdog."""
     cordons_node = True
     """Whether the failed pod's node is cordoned and locked."""
     keeps_pod_stopped = False
-    """Whether a finalizer keeps the failed pod's name, so that the StatefulSet creates no successor."""
     runs_learner_pod = False
-    """Whether the new member runs in a Pod of replace-etcd until the member is a voter."""
 
     def edit_policy(self, *, is_reconciled: bool) -> EditPolicy:
         """Return whether the StatefulSet and the PodDisruptionBudget are edited."""
@@ -139,7 +137,7 @@ class InPlace:
     runs_learner_pod = True
 
     def edit_policy(self, **_: bool) -> EditPolicy:
-        """Return the policy without edits, whether or not a controller would revert edits."""
+        """Return the policy that allows no edits. In place nothing is edited, just as under a controller."""
         return ReconciledObjects()
 
     def stops_pod_before_removal(self, _volume: DataVolume) -> bool:
@@ -157,12 +155,14 @@ class InPlace:
         return "change no node, StatefulSet, ConfigMap or PodDisruptionBudget"
 
     def what_stays(self, target: _Target, phase: Phase, steps: Sequence[str], *, removed: bool) -> list[str]:
-        """Describe whether the failed pods are still kept stopped, or handed back to the StatefulSet."""
-        of_joining = [name for name in steps if name in ("add_member", "run_learner", "wait_for_voter")]
+        """Describe the state that an unfinished replacement leaves: above all, whether the failed pods stay stopped."""
+        joining_steps = [name for name in steps if name in ("add_member", "run_learner", "wait_for_voter")]
         image_adds = phase in JOINING and not target.joining.workflow_adds_member
-        if phase in REJOINED or image_adds or of_joining[-1:] == ["wait_for_voter"]:
+        # The pod is released before `wait_for_voter` runs, and before its image can add the member.
+        if phase in REJOINED or image_adds or joining_steps[-1:] == ["wait_for_voter"]:
             return [f"the old member is removed, and {target.replica} is handed back to the StatefulSet"]
-        if of_joining[-1:] == ["run_learner"] and steps[-1] == "hand_over_member":
+        # The learner is promoted, but its hand-over has not finished.
+        if joining_steps[-1:] == ["run_learner"] and steps[-1] == "hand_over_member":
             pods = ", ".join(target.replicas)
             return ["the new member is a voter", f"until the hand-over, a finalizer keeps {pods} stopped"]
         member = "the member is removed" if removed else "nobody can tell whether the member is removed"

@@ -53,15 +53,15 @@ class Record(Successor):
     attempt_number: int = 1
     """Temporal's number of that attempt within its step."""
     until: datetime
-    """The end of the lease: until then, that attempt may send changes. Like the other times, it is by the API
-    server's clock; releases up to 0.8.0 have used the clock of the writer. A successor therefore relies on `lease`."""
+    """The end of the lease: until then, that attempt may send changes. All times are by the API server's clock.
+    Releases up to 0.8.0 used the writer's clock, so a successor relies on the duration `lease`, not on this time."""
     started_at: datetime
     updated_at: datetime
     replica: str
     node: str
     member_id: str
     target: ReplacementTarget | None = Field(default=None, alias="pins")
-    """With `backup` (of the PodDisruptionBudget), lets a later run, the janitor or a person undo the changes."""
+    """With this and `backup`, a later run, the janitor or a person can undo the changes."""
     recovery: IfSet[RecoveryTarget | None] = None
     """In place of `target`, in the record of a recovery."""
     backup: Backup | None = None
@@ -76,12 +76,11 @@ class Record(Successor):
     interrupted_run_id: str = ""
     """Set if the janitor has the record: the interrupted run, by which people and the audit know the replacement."""
     held_by: str = Field(default="", exclude_if=lambda owner: not owner)
-    """`USER@HOST` if the run is in a person's local Temporal, which nobody else can ask."""
+    """`USER@HOST` if the run is in a person's local Temporal, where nobody else can look it up."""
     outcome: Outcome | None = None
     """Set if the run has ended without deleting the record."""
     reason: str = ""
     excerpt: Internal[Excerpt | None] = Field(default=None, alias="typed_excerpt")
-    """Of `reason`."""
     by_hand: str = ""
     """The instructions for continuing by hand. Stored under the ConfigMap key `BY_HAND`, not in the JSON."""
     taken_by_hand: str = ""

@@ -21,20 +21,20 @@ def needs_no_replacement(plan: Plan) -> bool:
 
 
 def news_of_step(step: Step) -> str:
-    """Return the news if a step, or a replica among many, has ended because the member answers; else nothing."""
-    is_stored = bool(step.error or step.note) and not (step.failure or step.excerpt)
+    """Return a message if a step, or a fleet's replica, has ended because the member answers; otherwise empty."""
+    has_only_text = bool(step.error or step.note) and not (step.failure or step.excerpt)
     member = step.failure.recovered_member if step.failure else ""
-    if is_stored:
+    if has_only_text:
         member = stored_news.recovered_member(step.error)
     if member:
         return f"{member} has recovered by itself"
-    return step.good_news or (stored_news.news_of_replica(step) if is_stored else "")
+    return step.good_news or (stored_news.news_of_replica(step) if has_only_text else "")
 
 
 def news_of_result(result: ReplacementResult) -> str:
-    """Return the news if a run has ended without a replacement because none is needed; else nothing."""
-    is_stored = result.situation is None or result.situation.failure is None
-    if result.is_good_news or (is_stored and stored_news.has_none_to_replace(result)):
+    """Return a message if a run has ended because no replacement is needed; otherwise empty."""
+    has_only_text = result.situation is None or result.situation.failure is None
+    if result.is_good_news or (has_only_text and stored_news.has_none_to_replace(result)):
         return f"nothing is to be replaced: {result.reason}"
     if result.outcome is not Outcome.ROLLED_BACK or not result.user_cluster:
         return ""

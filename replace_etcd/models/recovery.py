@@ -36,7 +36,7 @@ from replace_etcd.models.target import (
 WORKFLOW_TYPE = "RecoverEtcd"
 ID_PREFIX = "recover-etcd."
 RECORD_SUFFIX = "-recovery"
-"""Follows the name of a replacement's record. A recovery has its own record: a replacement may be on hold meanwhile."""
+"""Appended to the name of a replacement's record. A recovery needs its own: a replacement may be on hold."""
 THE_FILE = "the snapshot file"
 UNNAMED_NODE = "the node of "
 SOUND = "sound"
@@ -74,9 +74,9 @@ class Addition(Message):
     skips_scripts: bool = False
     """Whether the image has start scripts that change members, and that a learner must therefore not run."""
     joined: IfSet[list[str]] = []
-    """Those of `departed` whose voters an earlier run has left in learner Pods. They are only handed over."""
+    """The departed pods whose members an earlier run has promoted in learner Pods. They need only the hand-over."""
     trusts_voters: bool = False
-    """Whether the request names a remaining member as the source, whatever the other volumes hold."""
+    """Whether the request names a voter as the source. The voters' data then stays, whatever other volumes have."""
 
     @property
     def to_add(self) -> list[str]:
@@ -123,7 +123,7 @@ class PasswordChange(Message):
     """How root gets the password of the Secret, while the cluster keeps its ID, its members and its data."""
 
     source: str
-    """What has the password, in words. No model has the password itself."""
+    """Where the password comes from, in words. No model has the password itself."""
     is_denied: bool = False
     """Before the examination, whether etcd is known to reject the password of a pod."""
     rejected_by: list[str] = []
@@ -131,14 +131,14 @@ class PasswordChange(Message):
     silent: IfSet[list[str]] = []
     """The pods that did not answer the examination."""
     through: str = ""
-    """The pod whose `etcdctl` is still root, with `access`."""
+    """The pod whose `etcdctl` can still log in as root, by means of `access`."""
     access: EtcdctlAccess | None = None
     restarted: list[str] = []
     """The pods that have the old password, and restart one at a time after the change."""
     stopped: list[str] = []
     """The pods in which etcd is stopped during the change, if no pod can log in."""
     leaves_marker: bool = False
-    """Whether a stop runs the preStop hook of start scripts."""
+    """Whether stopping a pod runs a preStop hook of the start scripts, which writes a removal marker."""
 
     @property
     def maintained(self) -> list[str]:
@@ -236,7 +236,7 @@ class RecoveryRequest(Input):
 
     @property
     def failed_replica(self) -> None:
-        """The audit and the search attributes name no replica: a recovery concerns every member."""
+        """None: a recovery concerns every member, so the audit and the search attributes name no replica."""
 
     @property
     def source_pod(self) -> str | None:
@@ -270,7 +270,7 @@ class LostNode(Message):
     lease: str = ""
     """When the node last renewed its Lease. A confirmation that the machine is off expires if this changes."""
     volume: Internal[str] = Field(default="", alias="typed_volume")
-    """The PersistentVolume, if no node can use it and it names none. `name` is then only a description."""
+    """The PersistentVolume, if no node can use it and it names no node. `name` is then only a description."""
 
     @classmethod
     def of_volume(cls, volume: str) -> Self:
@@ -280,7 +280,7 @@ class LostNode(Message):
     @model_validator(mode="before")
     @classmethod
     def _with_stored_volume(cls, fields: Any) -> Any:
-        """Releases up to 0.4.0 have stored the volume only in the name."""
+        """Fill in `volume`, which releases up to 0.4.0 have stored only as part of the name."""
         if not isinstance(fields, dict) or not (name := str(fields.get("name"))).startswith(UNNAMED_NODE):
             return fields
         return fields | {"typed_volume": name.removeprefix(UNNAMED_NODE)}
@@ -349,7 +349,7 @@ class VolumeFacts(Message):
     member_id: str = ""
     members: list[str] = []
     first_index: int = 0
-    """Of the log's files that were read. Older files are skipped if every database has applied them."""
+    """The first index in the log files that were read. Older files are skipped if every database has applied them."""
     last_index: int = 0
     term: int = 0
     commit_index: int = 0
@@ -374,23 +374,23 @@ class Loss(Message):
     """What a restore does not keep."""
 
     writes: int = 0
-    """The most writes of the source's history that a volume shows, and that are not restored."""
+    """An upper bound for the writes of the source's history that some volume has, and that are not restored."""
     only_in: list[str] = []
     """Where those writes are."""
     unread: list[str] = []
     """The pods whose volumes could not be read to their end, and that may have had newer data."""
     emptied: list[str] = []
-    """The pods whose logs are gone. With `unread`, they are named only if they could have been a majority."""
+    """The pods whose logs are gone. This and `unread` are set only if together they could have been a majority."""
     set_aside: list[str] = []
     """The pods with other data than the source, which stays on their volumes."""
     damaged: str = ""
-    """The source, if its database is known to have wrong values, and it is all that is left, or was requested."""
+    """The source's name, if its database has wrong values but is restored as the only or the requested data."""
     has_v2_keys: bool = False
     """Whether a volume has keys of the v2 API, which no snapshot carries."""
 
     @property
     def uncounted(self) -> list[str]:
-        """The pods that may have had further writes, of which nothing says how many."""
+        """The pods that may have had an unknown number of further writes."""
         return [*self.unread, *self.emptied, *filter(None, [self.damaged])]
 
     @property
@@ -456,15 +456,15 @@ class Candidate(Message):
     """The members, the keys and the time of the last write; only where a person has to compare histories."""
     facts: IfSet[VolumeFacts | None] = None
     relation: IfSet[str] = ""
-    """The judgement of this history against the first, or of a member that has left against the voters."""
+    """A `Relation`: how this history compares with the first history, or a departed member's with the voters'."""
     difference: IfSet[str] = ""
     """The evidence for `relation`."""
     confirmed_by: IfSet[str] = ""
-    """The independent data that has the same rows as the database."""
+    """The name of independent data that has the same rows, and so confirms this database's values."""
     loss: IfSet[Loss | None] = None
     """What a restore of this candidate would lose; only where a person has to choose."""
     has_only_users: IfSet[bool] = False
-    """Whether the data has users or roles, and no volume has a key."""
+    """Whether the data has users or roles, while no volume has any key."""
 
     @property
     def pod(self) -> str:
@@ -508,7 +508,7 @@ class RecoveryTarget(UtilityPodPart, CredentialsPart):
     database_bytes: IfSet[int] = 0
     """The size of the source's snapshot."""
     stop_suffix: IfSet[str] = ""
-    """What stops etcd in a pod that stays, if a policy denies the usual suffix of the image."""
+    """The suffix of the image name that stops etcd inside its pod; empty unless a policy denies the usual suffix."""
     source_pod: str = ""
     """The member whose recovery Pod has the snapshot of the source."""
     revision_bump: int = 0
@@ -527,10 +527,10 @@ class RecoveryTarget(UtilityPodPart, CredentialsPart):
     restart_obstacles: IfSet[list[str]] = []
     """Why etcd would not come back by itself after a restart of all pods."""
     password_change: IfSet[PasswordChange | None] = None
-    """Set if root's password may be all that is wrong, and after the examination only if etcd rejects it."""
+    """Set if root's password may be the only problem. After the examination, set only if etcd rejects the password."""
     repair: IfSet[Repair | None] = None
     healers: IfSet[list[Healer]] = []
-    """As the plan has found them, with the policies that a person restores afterwards."""
+    """The healers as the plan has found them, with the sync policies that a person restores afterwards."""
     served: IfSet[list[str]] = []
     """The pods whose members followed a leader right before the first change."""
     template: IfSet[PlannedTemplate | None] = None
@@ -539,20 +539,20 @@ class RecoveryTarget(UtilityPodPart, CredentialsPart):
     procedure: Annotated[Procedure, WithJsonSchema({"type": "string"})] = Field(
         default_factory=_procedure_of_earlier_release
     )
-    """The least that helps, as far as the plan has found. The default needs the fields above.
+    """The smallest procedure that cures etcd. This field has to come last: its default reads the fields above.
 
     The schema has a string, because a later release may add a procedure."""
 
     @property
     def pods_to_block(self) -> list[str]:
-        """The pods in which etcd has to end before a preStop hook can reach a cluster at the old peer URLs."""
+        """The pods whose etcd is ended first, so that no preStop hook reaches a cluster at the old peer URLs."""
         is_needed = self.renaming and self.has_pre_stop_hook
         mountable = [each for each in self.members if not (each.needs_volume or each.is_exclusive)]
         return [each.pod for each in mountable if is_needed and each.has_pod]
 
     @property
     def gives_data_up(self) -> bool:
-        """Whether the old data of a volume that was read does not stay, so that only a copy would keep it."""
+        """Whether a volume that was read loses its old data, so that only a copy on the worker would keep that data."""
         read = {self.source_pod, *(each.pod for each in self.candidates if each.raft_index)}
         return any(
             each.needs_volume or not each.volume.outlives_pod for each in self.members if each.pod in read
@@ -570,7 +570,7 @@ class RecoveryTarget(UtilityPodPart, CredentialsPart):
 
     @property
     def sets_other_history_aside(self) -> bool:
-        """Whether a volume has writes that the data which stays does not have."""
+        """Whether a departed member's volume has writes that the voters lack."""
         return any(each.has_other_history for each in self.candidates)
 
     @property
@@ -585,7 +585,7 @@ class RecoveryTarget(UtilityPodPart, CredentialsPart):
 
     @property
     def members_to_stop(self) -> list[RecoveryMember]:
-        """Every member, unless a change of root's password needs fewer."""
+        """The members that the run stops: all, except that a change of root's password may need fewer."""
         pods = self.password_change.stopped if self.password_change else self.member_pods
         return [member for member in self.members if member.pod in pods]
 
@@ -603,7 +603,7 @@ class RecoveryTarget(UtilityPodPart, CredentialsPart):
 
     @property
     def restarts_old_pods(self) -> bool:
-        """Whether the run may restart members whose pods are too old to prove that a successor starts."""
+        """True: a recovery may restart pods that started long ago, so their successors may be unable to start."""
         return True
 
     @property
@@ -636,4 +636,4 @@ class RecoveryTarget(UtilityPodPart, CredentialsPart):
 
 
 Target = ReplacementTarget | RecoveryTarget
-"""What the fence, the client Pod and `etcdctl` work with."""
+"""The target of either kind of run. The fence, the client Pod and `etcdctl` accept both."""

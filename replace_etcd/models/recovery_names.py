@@ -7,7 +7,7 @@ from replace_etcd.models.shown import is_known
 
 
 class Names(NamedTuple):
-    """The name of a run, which "of NAMESPACE" can follow, and the name of its success."""
+    """What people call a run, such as "the repair", and its success, such as "repaired"."""
 
     subject: str
     success: str
@@ -29,7 +29,7 @@ NAMES = {
 
 
 def names_of(procedure: str) -> Names:
-    """Return the names of a procedure. Until a plan has chosen a procedure, the request's action stands for it."""
+    """Return the names of a procedure, or of the request's action while the plan has not chosen a procedure."""
     return NAMES.get(procedure.replace("_", "-"), RECOVERY)
 
 

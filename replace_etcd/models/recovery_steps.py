@@ -46,7 +46,7 @@ class SwitchInput(PodsInput):
     """The input of the switch."""
 
     fingerprints: dict[str, str] = {}
-    """By pod, the write-ahead log that was checked. A volume with another log is not switched."""
+    """By pod, the fingerprint of the write-ahead log that was checked. If the log has changed, the switch refuses."""
 
 
 class ExaminationInput(PodsInput):
@@ -61,16 +61,16 @@ class ConfirmationInput(ExaminationInput):
     """The approved plan, for the step that plans again."""
 
     unexamined: RecoveryTarget
-    """The target as the objects alone have shown it."""
+    """The target before the examination. The new plan reads no volume, so it is compared with this target."""
     cure: Cure | None = None
     impacts: list[str] = []
-    """What the approved procedure does to etcd, which selects its checks."""
+    """The `Impact`s of the approved procedure. A check about any other impact is ignored."""
     resume: Resume | None = None
     has_begun: bool = False
 
 
 class PlanConfirmed(StepResult):
-    """Why the approval no longer applies; otherwise the pods whose members serve."""
+    """The result of planning again: `refusals` if the approval no longer applies, else the pods that serve."""
 
     refusals: list[Check] = []
     served: list[str] = []
@@ -91,15 +91,15 @@ class TargetUpdated(StepResult):
     checks: list[Check] = []
     snapshot: Snapshot | None = None
     to_copy: IfSet[SnapshotToCopy | None] = None
-    """The source's snapshot, if the target `copies_later`."""
+    """If the target `copies_later`: the source's snapshot, which is still in a recovery Pod."""
     given: IfSet[Snapshot | None] = None
-    """Instead, the file of the request, which needs no copy."""
+    """Set in place of `to_copy` if the source is the request's snapshot file, which is on the worker already."""
     diagnosis: IfSet[EtcdDiagnosis | None] = None
-    """Replaces the plan's diagnosis, if the step could ask more than the plan."""
+    """Replaces the plan's diagnosis, if the step has read more evidence than the plan could."""
 
 
 class SourceConfirmed(StepResult):
-    """No volume has newer data than the source, as long as its write-ahead log has this fingerprint; by pod."""
+    """The step found no data newer than the source. That holds while each pod's log keeps its fingerprint."""
 
     fingerprints: dict[str, str] = {}
 
@@ -113,13 +113,13 @@ class SwitchedVolumes(StepResult):
 
 
 class MembersObserved(StepResult):
-    """What differs from the target after a hold or an interruption."""
+    """How the StatefulSet and the members differ from the target after a hold or an interruption."""
 
     stateful_set_uid: str = ""
     members: list[RecoveryMember] = []
-    """The members whose volume is not where the target says, or is on a lost node; as they are now."""
+    """The current state of each member whose volume is not where the target says, or is on a lost node."""
     failed: list[str] = []
-    """The pods that do not serve, if a majority of the restored members does."""
+    """The pods that do not serve. Set only if a majority of the restored members serves."""
 
     @property
     def lost(self) -> list[str]:
@@ -128,27 +128,27 @@ class MembersObserved(StepResult):
 
 
 class Verified(LeftInPlace):
-    """The members of the recovered cluster."""
+    """The result of a recovery's verification: the member list, and in `left` what could not be verified."""
 
     members: list[Member]
 
 
 class QuorumReached(StepResult):
-    """etcd as it is with the pods that were held back."""
+    """etcd's state after a repair, or after the start of the pods that were held back."""
 
     diagnosis: EtcdDiagnosis
     members: list[Member]
     uncured: IfSet[Failure | None] = None
-    """What is left of the cause that the plan was to cure."""
+    """Set if the problem that the repair was to cure still exists."""
 
 
 class LearnerInput(RecoveryInput):
-    """The pod that joins."""
+    """The input of the steps that add the member of one pod."""
 
     pod: str
 
 
 class PromotionInput(LearnerInput):
-    """The pod that joins, and for how long its learner may make no progress."""
+    """The input of the step that promotes a learner. It waits at most `patience_seconds` without progress."""
 
     patience_seconds: float

@@ -38,7 +38,7 @@ class Remedy(Message):
     commands: list[str] = []
     afterwards: str = ""
     full_advice: Internal[Advice | None] = Field(default=None, alias="typed_advice")
-    """What the other fields were rendered from. None for one action alone, and in releases up to 0.7.0."""
+    """What the other fields were rendered from. None for a single plain action, and in releases up to 0.7.0."""
     command_values: Internal[list[Command]] = Field(default=[], alias="typed_commands")
     """What `commands` was rendered from. Empty in a remedy that a release up to 0.4.0 has stored."""
     sentence_with_commands: Internal[Parts] = Field(default=[], alias="typed_sentence")
@@ -55,10 +55,7 @@ class Remedy(Message):
         why: str = "",
         while_held: Sentence = "",
     ) -> Self:
-        """Return the remedy of one action. A command among the parts of `action` is quoted in backticks.
-
-        `Instruction` describes the action's form, and the words `while_held`.
-        """
+        """Return the remedy of one action, worded as `Instruction` says. A command in `action` gets backticks."""
         step = Instruction(words=parts_of(action), commands=[*commands], while_held=parts_of(while_held))
         return cls.from_advice(Advice(steps=[step])).because(why)
 
@@ -86,7 +83,7 @@ class Remedy(Message):
 
     @property
     def advice(self) -> Advice:
-        """The parts. Of an earlier release's remedy, the sentence counts as the action."""
+        """The structured form. Without `full_advice`, `sentence` is the action, and `afterwards` an alternative."""
         if self.full_advice:
             return self.full_advice
         held = self.held_words or HeldWords(sentence="")
@@ -112,7 +109,7 @@ class Remedy(Message):
 
     @property
     def afterwards_parts(self) -> Parts:
-        """The same for what remains to be done."""
+        """The released text `afterwards`, with the commands that it quotes."""
         return self.afterwards_with_commands or [self.afterwards]
 
     def because(self, *clauses: str) -> Self:
@@ -121,7 +118,7 @@ class Remedy(Message):
         return self._with(why=why) if any(clauses) else self
 
     def then(self, action: Sentence, *commands: Command, while_held: Sentence = "") -> Self:
-        """Return the remedy with a further step; without one if `action` is empty."""
+        """Return the remedy with a further step; unchanged if `action` is empty."""
         step = Instruction(words=parts_of(action), commands=[*commands], while_held=parts_of(while_held))
         return self._with(steps=[*self.advice.steps, step]) if step.words else self
 
@@ -130,7 +127,7 @@ class Remedy(Message):
         return self.then(START_AGAIN, while_held=RESOLVE_RETRY)
 
     def followed_by(self, *others: "Remedy") -> Self:
-        """Return one remedy that has the reasons and the steps of all, in their order, and each of those once."""
+        """Return one remedy with the reasons and the steps of all, in their order and without duplicates."""
         every = [self.advice, *(each.advice for each in others)]
         return self._with(
             why=[*dict.fromkeys(why for each in every for why in each.why)],
@@ -139,7 +136,7 @@ class Remedy(Message):
         )
 
     def otherwise(self, clause: Sentence, *, while_held: Sentence = "") -> Self:
-        """Return the remedy with an alternative, which begins with its condition; without one if `clause` is empty."""
+        """Return the remedy with an alternative, which begins with its condition; unchanged if `clause` is empty."""
         step = Instruction(words=parts_of(clause), while_held=parts_of(while_held))
         return self._with(otherwise=[*self.advice.otherwise, step]) if step.words else self
 
@@ -222,7 +219,7 @@ def _as_held(step: Instruction) -> Instruction:
 
 
 def _distinct(steps: Sequence[Instruction]) -> list[Instruction]:
-    """Steps with the same words become one, at the place of the last, as a new diagnosis has to come last."""
+    """Merge steps with the same words, at the position of the last: "diagnose again" has to stay at the end."""
     by_words: dict[str, Instruction] = {}
     for step in steps:
         earlier = by_words.pop(step.text, step)
@@ -232,7 +229,10 @@ def _distinct(steps: Sequence[Instruction]) -> list[Instruction]:
 
 
 def _released(advice: Advice) -> tuple[Parts, Parts]:
-    """Return `sentence` and `afterwards`. Programs print all commands between those two."""
+    """Return the released `sentence` and `afterwards`, between which programs print all commands.
+
+    So `sentence` has the reasons and the steps up to the last one with a command, and `afterwards` has the rest.
+    """
     with_commands = [number for number, step in enumerate(advice.steps, 1) if step.commands]
     split = max(with_commands, default=len(advice.steps))
     sentence = _joined(", then ", [step.words for step in advice.steps[:split]])
@@ -254,7 +254,7 @@ def _capitalized(parts: Parts) -> Parts:
 
 
 def _fields(sentence: Sentence, afterwards: Sentence, spelling: Spelling = PLAIN) -> dict[str, Any]:
-    """The released strings, and the parts of each string that quotes a command."""
+    """Return the fields `sentence` and `afterwards`, and for each its parts if it quotes a command."""
     fields: dict[str, Any] = {}
     for name, words in (("sentence", sentence), ("afterwards", afterwards)):
         parts = parts_of(words)

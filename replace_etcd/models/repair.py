@@ -14,7 +14,7 @@ class Edit(Message):
     """One field of the pod template or of a ConfigMap, with both of its values. None means that it is not set."""
 
     path: list[str]
-    """An item of a list is addressed by its name, as in `spec, containers, etcd, image`; a word, by its text."""
+    """A list item is addressed by its name, as in `spec, containers, etcd, image`, and a command's word by its text."""
     before: Any = None
     after: Any = None
     position: IfSet[int] = 0
@@ -43,12 +43,12 @@ class Space(Message):
     """The quota of a full database, and the change that raises it if live data fills the database."""
 
     quota: int
-    """The size of the full database, if the quota cannot be read."""
+    """The quota in bytes; if that cannot be read, the size of the full database."""
     higher_quota: int = 0
     """0 if the quota cannot be raised."""
     edits: list[Edit] = []
     suspended: list[Edit] = []
-    """The edits that the restarts for a higher quota need besides, and that are taken back afterwards."""
+    """The suspensions that are needed while the members restart with the higher quota."""
     together: bool = False
     why_not_raised: str = ""
     compacts_by_itself: bool = False
@@ -63,13 +63,13 @@ class Repair(Message):
     detailed_remedy: Internal[Remedy | None] = Field(default=None, alias="typed_remedy")
     """What `sentence` was rendered from: the reasons, and a step for each change. None in releases up to 0.7.0."""
     edits: list[Edit] = []
-    """The changes that last."""
+    """The permanent changes."""
     suspended: list[Edit] = []
-    """The changes that are taken back once every member serves."""
+    """The temporary changes, which are undone once every member serves."""
     suspended_earlier: list[Edit] = []
     """The suspended changes that an earlier run has left."""
     service: IfSet[dict[str, Any]] = {}
-    """The fields that the headless Service needs in its spec. They last."""
+    """The permanent changes of the headless Service's spec."""
     space: Space | None = None
     failed: list[str] = []
     """The pods whose members do not serve, and that the repair cures."""
@@ -84,7 +84,7 @@ class Repair(Message):
     rolls_out: bool = True
     """Whether serving members with an earlier template restart, too."""
     together: bool = False
-    """Whether the members cannot overlap, so that all restart at once."""
+    """Whether all members restart at once, because a rolling restart cannot work."""
     hook: str = ""
     """What the preStop hook does, if it may remove the member."""
     owner: list[str] = []
@@ -92,7 +92,7 @@ class Repair(Message):
     to_commit: IfSet[list[str]] = []
     """The clauses of `owner`, as sentences of the result."""
     needs_root: IfSet[bool] = False
-    """Whether the members deny their status, so that only the examination can complete this value."""
+    """Whether etcd denies its status to the pods, so that the examination has to ask as root to complete the repair."""
     has_no_data: IfSet[bool] = False
     """Whether the cluster has never formed."""
     needs_search: IfSet[bool] = False

@@ -16,7 +16,7 @@ class ChangeInput(RecoveryInput):
 
     edits: list[Edit]
     suspended: list[Edit]
-    """All that is suspended after this edit."""
+    """All suspensions that are in effect after this edit."""
     restarted: list[str] = []
     """The pods that have to restart even if they have the new template."""
     only_if_healthy: bool = False
@@ -26,7 +26,7 @@ class ChangeInput(RecoveryInput):
 
 
 class TemplateChanged(StepResult):
-    """The template that the restarts are for."""
+    """The result of an edit: the template's new revision, and the pods that have to restart for it."""
 
     edits: list[Edit] = []
     revision: str = ""
@@ -52,7 +52,7 @@ class MemberRestartInput(RestartInput):
 
 
 class Restarted(StepResult):
-    """What restarts have done, and what is left."""
+    """The result of restarts: the pods that were restarted, and the pods that still have to restart."""
 
     pods: list[str] = []
     served: list[str] = []
@@ -64,7 +64,7 @@ class Restarted(StepResult):
 
 
 class Resumed(LeftInPlace):
-    """What a step has put back, and whether the update strategy has to stay `OnDelete`."""
+    """The edits that a step has undone. With `is_halted`, the update strategy has to stay `OnDelete`."""
 
     edits: list[Edit] = []
     is_halted: bool = False
@@ -77,13 +77,13 @@ class MemberInput(RecoveryInput):
 
 
 class CompactionDone(StepResult):
-    """The serving members, with the leader last."""
+    """The result of the compaction: the pods of the serving members, with the leader last."""
 
     pods: list[str]
 
 
 class Defragmented(StepResult):
-    """The size of a member's database afterwards."""
+    """The size of a member's database after its defragmentation, or `why_not` if it was not defragmented."""
 
     pod: str
     size: int

@@ -31,13 +31,13 @@ NodeName = Annotated[str, StringConstraints(min_length=1, max_length=253)]
 # Terminals interpret control characters, and some databases refuse NUL; tabs and line ends are allowed.
 NOT_WRITABLE = r"\x00-\x08\x0b-\x1f\x7f"
 WRITABLE = rf"^[^{NOT_WRITABLE}]*$"
-# A shell strips only the line feed from the end of a file that was written on Windows.
+# `$(cat FILE)` leaves the carriage returns of a file that was written on Windows, so they are removed.
 UnixLineEnds = BeforeValidator(
     lambda text: re.sub(r"\r(?=\n|\Z)", "", text) if isinstance(text, str) else text
 )
 Writable = Annotated[str, StringConstraints(max_length=1000, pattern=WRITABLE)]
 FreeText = Annotated[Writable, UnixLineEnds]
-# A ticket's number arrives as a JSON number.
+# A ticket's number may arrive as a JSON number.
 Incident = Annotated[Writable, Field(coerce_numbers_to_str=True), UnixLineEnds]
 Who = Annotated[str, StringConstraints(min_length=1, max_length=1000, pattern=WRITABLE), UnixLineEnds]
 Limit = Annotated[timedelta, Field(gt=timedelta(0), le=timedelta(days=30)), WithUnits]
@@ -98,7 +98,7 @@ class Limits(Input):
 
 
 class WithPdbMode(Input):
-    """The base of requests with `pod_disruption_budget`, the one field that means more if it is given.
+    """The base of requests with `pod_disruption_budget`, for which giving the default differs from omitting it.
 
     An explicit `delete` selects the runbook, yet `delete` is also what the runbook does by default. So the field is
     serialised only if it was given, and its schema has no default that a generated client would send.
@@ -113,7 +113,7 @@ class WithPdbMode(Input):
     def _names_pdb_mode(self) -> bool:
         return "pod_disruption_budget" in self.model_fields_set
 
-    # A return type would replace the model's JSON schema.
+    # The method has no return annotation, because pydantic would use that as the model's JSON schema.
     @model_serializer(mode="wrap")
     def _serialise(self, handler: SerializerFunctionWrapHandler, info: SerializationInfo):  # type: ignore[no-untyped-def]
         fields = handler(self)
@@ -227,9 +227,8 @@ class SignedReason(Input):
 class NodeDown(SignedReason):
     """The argument of the update `confirm_node_down`."""
 
-    model_config = ConfigDict(
-        from_attributes=True
-    )  # a field of this type also accepts a plain `SignedReason`
+    # `from_attributes` lets a field of this type accept a plain `SignedReason`.
+    model_config = ConfigDict(from_attributes=True)
 
     out_of_service: bool = Field(
         default=False,

@@ -11,11 +11,11 @@ from replace_etcd.models.target import IfSet, ReplacementTarget
 
 
 class ResetQuestion(Message):
-    """The namespace of the run's record; empty for the run of many replicas, which has no record."""
+    """The input of the step that examines a reset. A fleet has no record, and so leaves `user_cluster` empty."""
 
     user_cluster: str = ""
     first_run_id: IfSet[str] = ""
-    """A later run with the same workflow ID has another first run, and its record is not this run's."""
+    """Tells this run's record from the record of a later run with the same workflow ID."""
 
 
 class ResetExamined(StepResult, Successor):
@@ -25,11 +25,11 @@ class ResetExamined(StepResult, Successor):
     """The `abort` or the cancellation that one of those runs has received."""
     stopped_at: IfSet[datetime | None] = None
     sent_at: IfSet[dict[str, datetime]] = {}
-    """By name, when an earlier run first accepted an update that this run has, too. A reset may repeat an update."""
+    """By update name, when an earlier run first accepted it. A reset may deliver the same update again."""
     is_unknown: IfSet[bool] = False
     """Whether the examination has failed."""
     furthest: Phase | None = None
     """The furthest phase in the record; None if this workflow has no record."""
     replacement: IfSet[ReplacementTarget | None] = None
     recovery: IfSet[RecoveryTarget | None] = None
-    """These two are the target in the record."""
+    """This or `replacement` is the target in the record."""

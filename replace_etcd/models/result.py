@@ -44,11 +44,11 @@ class Snapshot(Message):
     revision: int
     total_keys: int = 0
     is_in_doubt: Internal[bool] = Field(default=False, alias="typed_is_in_doubt")
-    """Whether a worker of another host has looked for the file in vain."""
+    """Whether a worker on another host could not find the file."""
 
     @property
     def caveat(self) -> str:
-        """The end of a sentence that names the file."""
+        """Words to append to a sentence that names the file, if the file may be gone."""
         return ", if that file still exists" if self.is_in_doubt else ""
 
 
@@ -65,11 +65,11 @@ class Step(Message):
     failure: Internal[Failure | None] = Field(default=None, alias="typed_failure")
     """What `error` was rendered from."""
     excerpt: Internal[Excerpt | None] = Field(default=None, alias="typed_excerpt")
-    """Of `note`; of `error` if this step stands for a replica among many that has failed."""
+    """The excerpt of `note`; of `error` if this step stands for a fleet's replica that has failed."""
     good_news: Internal[str] = Field(default="", alias="typed_news")
-    """The good news, if this step stands for a replica among many whose member has recovered."""
+    """The message for people, if this step stands for a fleet's replica whose member has recovered."""
     what_was_done: Internal[str] = Field(default="", alias="typed_words")
-    """What the step has done. Empty in a step of a release up to 0.4.0, and for a replica among many."""
+    """What the step has done. Empty in a step of a release up to 0.4.0, and for a fleet's replica."""
     is_idle: Internal[bool] = Field(default=False, alias="typed_is_idle")
     """Whether the step has found nothing to do."""
     is_rollback: Internal[bool] = Field(default=False, alias="typed_is_rollback")
@@ -77,7 +77,7 @@ class Step(Message):
 
     @property
     def is_news(self) -> bool:
-        """Whether the progress shows the step: it has failed, or has done what a person would have done by hand."""
+        """Whether the progress shows the step. It hides idle steps and bookkeeping, unless they have failed."""
         is_bookkeeping = self.what_was_done and self.name in BOOKKEEPING
         return bool(self.error) or not (self.is_idle or is_bookkeeping)
 
@@ -87,7 +87,7 @@ class Step(Message):
         return self.what_was_done or self._words_up_to_0_4()
 
     def _words_up_to_0_4(self) -> str:
-        """Only the summary or the note of such a step shows a special case."""
+        """Return the words for a step without `what_was_done`. Two special cases show only in its note or summary."""
         usual = doing(self.name)
         if self.name == "restore_initial_cluster_state" and self.note.rpartition("=")[2] == "new":
             return f"{usual} to new"
@@ -105,7 +105,7 @@ class EtcdNow(Message):
     failed: IfSet[dict[str, str]] = {}
     """The state of each pod without a healthy voter, such as "does not answer"."""
     missing: IfSet[list[str]] = []
-    """The failed pods that served before a rollback or after a restart, or whose quorum a recovery has promised."""
+    """The failed pods that ought to serve: they did before a rollback or after a restart, or a recovery needs them."""
     failure: Internal[Failure | None] = Field(default=None, alias="typed_failure")
     """Why the failed members are down, with the next step of `diagnose`; only from a step that has diagnosed them."""
     writes: Internal[str] = Field(default="", alias="typed_writes")
@@ -140,7 +140,6 @@ class ReplacementResult(Shown):
     new_member_id: str | None = None
     reason: str = ""
     excerpt: Internal[Excerpt | None] = Field(default=None, alias="typed_excerpt")
-    """Of `reason`."""
     restored: list[str] = []
     """The changes that the run has undone."""
     left: list[str] = []
@@ -163,11 +162,11 @@ class ReplacementResult(Shown):
 
     @property
     def outcome_to_act_on(self) -> Outcome:
-        """The outcome for a worker that decides by it: a newer release's outcome counts as the worst one."""
+        """The outcome on which a worker decides. An unknown outcome of a newer release counts as the worst."""
         return self.outcome if is_known(self.outcome) else Outcome.LEFT_INCOMPLETE
 
     def quoted_in(self, message: str) -> Quotation:
-        """Return a message that ends with the reason, as the message of the run's error does."""
+        """Return a message that ends with the reason, such as the run's error, with the excerpt shifted to match."""
         if self.excerpt is None:
             return Quotation(message, None)
         start, end = self.excerpt

@@ -1,11 +1,11 @@
-"""Makes a failure fit into a limited room, and keeps it a value. A command is never cut."""
+"""Shortens a `Failure` to fit a size limit, without flattening it to text. A command is never cut."""
 
 from collections.abc import Callable, Iterator
 
 from replace_etcd.models.failure import Failure
 
 SHORTEST = 100
-"""Characters that a statement keeps, however little room there is."""
+"""No statement is cut to fewer characters than this."""
 
 
 def shortened(failure: Failure, *, fits: Callable[[Failure], bool]) -> Failure:
@@ -17,7 +17,7 @@ def shortened(failure: Failure, *, fits: Callable[[Failure], bool]) -> Failure:
 
 
 def _forms(failure: Failure) -> Iterator[Failure]:
-    """First the longest statements shrink, then the last findings go, and only then the last remedies."""
+    """Yield ever shorter forms: first the longest statements are cut, then findings are dropped, and then remedies."""
     yield failure
     length = max(map(len, (failure.cause, failure.said, *failure.findings)))
     while length > SHORTEST:

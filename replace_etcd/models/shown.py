@@ -29,7 +29,7 @@ class Shown(Message):
 
 
 def to_show(model: type[M], data: Any) -> M:
-    """Read a model for display that a worker would read strictly."""
+    """Read a strict model for display only, and accept its unknown values."""
     return _validated(model, data, model.model_validate)
 
 
@@ -67,7 +67,7 @@ def _validated(model: type[M], data: Any, validate: Callable[[Any], M]) -> M:
 
 
 class _Reader:
-    """Follows the annotations of a model through JSON, and replaces each unknown value by an instance that is valid."""
+    """Walks JSON along a model's annotations, and replaces each unknown value by an instance that pydantic accepts."""
 
     def __init__(self) -> None:
         self.unknown: list[str] = []

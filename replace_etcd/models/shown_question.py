@@ -1,6 +1,7 @@
 """Binds an answer to the question that a page has shown. No I/O here.
 
-The id of the update names the question. Unlike a new field of the argument, workers of earlier releases accept it.
+The answer's update ID is `question/DEADLINE/...`, so a run can reject an answer to an earlier question. A new field
+of the argument would be rejected by workers of earlier releases.
 """
 
 from datetime import datetime
@@ -10,7 +11,7 @@ HAS_CHANGED = "the run has moved on since the page was shown; read the page agai
 
 
 def question_id(deadline: datetime | None) -> str:
-    """Identify a question of a run by its deadline; a run without an open question has an id, too."""
+    """Return the ID of the question that has this deadline; `none` if the run has no open question."""
     return f"{deadline.timestamp():.6f}" if deadline else "none"
 
 

@@ -1,4 +1,4 @@
-"""The one place at which a medium takes the values out of a check, a step or a situation. No I/O.
+"""Gives every output the structured values of a check, a step or a situation, whichever release wrote it. No I/O.
 
 What releases up to 0.4.0 have stored, and what their workers send, has only strings. They are converted here, so the
 renderers know only values. The loaded models stay as they were stored, because `--json` and the API pass them on.
@@ -50,6 +50,7 @@ def account_of(told: Situation) -> Account:
     if failure := told.failure:
         step = failure.step and doing(failure.step)
         return Account(step, failure.cause, failure.said, failure.findings, told.stays, _whole_remedy(told))
+    # Only text is stored. Without a cause the run has not failed, and few of its statements can have commands.
     split = stored_texts.lines if told.cause else stored_texts.stays
     findings = stored_texts.lines(told.cause) if told.cause else []
     return Account(
@@ -84,7 +85,7 @@ def account_of_progress(progress: Progress) -> Account:
 
 
 def account_of_failure(failure: Failure) -> Account:
-    """Return the account of a failure alone."""
+    """Return the account of a failure that belongs to no `Situation`."""
     return account_of(Situation(failure=failure, remedy=failure.remedies))
 
 
@@ -99,11 +100,15 @@ def remedy_of(check: Check) -> Remedy:
 
 
 def without_diagnosis(check: Check, diagnosis: EtcdDiagnosis | None) -> Check:
-    """Return the check for a medium that has just shown the diagnosis, which a check's evidence may quote."""
+    """Remove quotations of the diagnosis from a check's evidence, for an output that has just shown the diagnosis."""
     if diagnosis is None or check.verdict is Verdict.OK or not diagnosis.summary:
         return check
-    of_members = {str(member) for member in diagnosis.failed if str(member) in diagnosis.summary}
-    own = [each.replace(diagnosis.summary, "").strip() for each in check.statements if each not in of_members]
+    member_findings = {str(member) for member in diagnosis.failed if str(member) in diagnosis.summary}
+    own = [
+        each.replace(diagnosis.summary, "").strip()
+        for each in check.statements
+        if each not in member_findings
+    ]
     statements = [*filter(None, own)] or ["see the diagnosis above"]
     return changed(check, evidence=as_line(*statements), evidence_parts=statements)
 
@@ -114,7 +119,7 @@ def left_by(run: ReplacementResult | Restored | None) -> list[Failure]:
 
 
 def failure_of_record(record: Restored) -> Failure:
-    """Return why the janitor has dealt with a record as it has."""
+    """Return the janitor's reason for what it did with a record."""
     return record.failure or stored_failures.failure_in(record.reason)
 
 
@@ -131,9 +136,9 @@ def failure_of_attempt(message: str, details: Sequence[object]) -> Failure:
 
 
 def failure_in_reason(reason: str, plan: Plan | None = None) -> Failure:
-    """Return why a run without a situation waits or has ended, apart from the refusals of this plan."""
+    """Return why a run without a situation waits or has ended, leaving out the refusals of its plan."""
     failure = stored_failures.failure_in_reason(stored_texts.after_refusal(reason, plan))
-    # A command that is still in the cause has been truncated.
+    # Whole commands have become remedies. A command that is still in the cause was truncated, so it is hidden.
     return failure.model_copy(update={"cause": stored_texts.without_commands(failure.cause)})
 
 
@@ -155,12 +160,12 @@ def reason_of_record(record: Restored) -> str:
 
 
 def user_cluster_of(finding: Check) -> str:
-    """Return one of the user clusters that have this finding of a run of many replicas."""
+    """Return the first of the user clusters that share a fleet's finding."""
     return finding.first_user_cluster or stored_texts.first_user_cluster(finding.name)
 
 
 def reason_of_replicas(finding: Check) -> str:
-    """Return why replicas among many are refused or warned of, up to the first command."""
+    """Return the text of a fleet's finding, without its heading and up to its first command."""
     excerpt = finding.excerpt
     text = _up_to(finding.evidence, excerpt)
     return text[excerpt[0] :] if excerpt else stored_texts.without_heading(text)
@@ -172,7 +177,7 @@ def why_of(etcd: SurveyedEtcd) -> Failure:
 
 
 def _up_to(text: str, excerpt: Excerpt | None) -> str:
-    """The text up to the end of its excerpt."""
+    """Return the text up to its first command, with an ellipsis if anything is cut."""
     if excerpt is None:
         return text and stored_texts.without_commands(text)
     end = excerpt[1]

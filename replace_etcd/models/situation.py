@@ -31,7 +31,7 @@ class Situation(Message):
     """What the run has undone, and what it leaves in place."""
     remedy: list[Remedy] = []
     alternatives: Internal[list[str]] = Field(default=[], alias="typed_alternatives")
-    """The entries of `remedy` that are no further steps. Each begins with its condition."""
+    """The entries of `remedy` that are alternatives, not further steps. Each begins with its condition."""
     failure: Internal[Failure | None] = Field(default=None, alias="typed_failure")
     """What `step` and `cause` were rendered from, without its remedies. None in a situation of release 0.4.0."""
     state_lines: Internal[list[str]] = Field(default=[], alias="typed_state")
@@ -82,7 +82,7 @@ class Situation(Message):
         return self.dated_state if self._is_old(now) else self.state
 
     def lines_of_state(self, now: datetime | None = None) -> list[str]:
-        """The state for a medium that has room for lines. It has its time, unless it is current at `now`."""
+        """The state as lines. The last line says when it was observed, unless the state is still current at `now`."""
         *first, last = [*filter(None, [self.writes]), *(self.state_lines or [self.state])]
         return [*first, self._dated(last) if now is None or self._is_old(now) else last] if self.state else []
 

@@ -140,12 +140,12 @@ class SnapshotToCopy(Message):
     pod: str
     pod_uid: str
     containers: list[str]
-    """Those that can send the file. Only one of them may be running."""
+    """The containers that can send the file. Only one of them may be running."""
     path_in_pod: str
     snapshot: Snapshot
-    """As the result will have it, but without the SHA-256 of the whole file."""
+    """The snapshot as the result will name it, but still without the SHA-256 of the whole file."""
     description: dict[str, str] = {}
-    """For a person who finds the file years later."""
+    """Facts that are stored with the copy, for a person who finds the file years later."""
 
 
 class DrainInput(StepInput):
@@ -166,9 +166,10 @@ class RemovalInput(StepInput):
     snapshot: IfSet[Snapshot | None] = None
     """The snapshot on a worker, which has to exist right before the removal."""
     snapshot_in_pod: IfSet[SnapshotToCopy | None] = None
-    """The same for a snapshot that only our Pod has so far."""
+    """A snapshot that is only in our Pod so far. It has to exist right before the removal, too."""
     is_snapshot_retaken: IfSet[bool] = False
-    """Whether a file on another worker's disk counts. Workers with local disks could otherwise take turns for ever."""
+    """Whether the snapshot was already taken again. A file that this worker cannot see is then trusted; otherwise
+    workers with local disks could reject each other's snapshots for ever."""
 
 
 class UtilityPodInput(StepInput):
@@ -217,9 +218,9 @@ class StepResult(Message):
     attempts: int = 1
     note: str = ""
     excerpt: Internal[Excerpt | None] = Field(default=None, alias="typed_excerpt")
-    """Of `note`. Only a note with a command sets this; `@step` marks any other note as prose."""
+    """The excerpt of `note`. A step sets it only for a note with a command; `@step` sets it for any other note."""
     what_was_done: Internal[str] = Field(default="", alias="typed_words")
-    """What the step has done, if it knows more than the usual words for its name."""
+    """What the step has done, if that is more exact than its entry in `STEP_WORDS`."""
     is_idle: Internal[bool] = Field(default=False, alias="typed_is_idle")
     """Whether the step has found nothing to do, and has nothing to report."""
     etcd: IfSet[EtcdNow | None] = None
@@ -272,7 +273,7 @@ class MembersSeen(StepResult):
     snapshot_loss: IfSet[str] = ""
     """Why the snapshot is gone, if that was found only after the removal had been sent."""
     snapshot_doubt: IfSet[str] = ""
-    """Why the snapshot may be gone: the worker that has saved it is another one, or no longer exists."""
+    """Why the snapshot may be gone: another worker has saved it, or that worker no longer exists."""
 
 
 class MemberRemoved(MembersSeen):
@@ -316,7 +317,7 @@ class LeftInPlace(StepResult):
     leftovers: Internal[list[Failure]] = Field(default=[], alias="typed_left")
     """What `left` was rendered from. Empty in the result of a release up to 0.4.0."""
     kept: IfSet[list[KeptDirectory]] = []
-    """The data that the step has set aside, which is no leftover."""
+    """The data that the step has set aside. Nobody has to clean it up, so it is not in `left`."""
     no_longer_kept: IfSet[list[KeptDirectory]] = []
     """What an earlier step has set aside, and this step has deleted or put back."""
     is_incomplete: IfSet[bool] = False
@@ -356,7 +357,6 @@ class PreflightResult(StepResult):
 
     plan: Plan
     run_id: IfSet[str] = ""
-    """The run in which the plan was made."""
 
 
 class AuditInput(Message):

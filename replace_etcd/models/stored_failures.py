@@ -14,7 +14,10 @@ NEW_VOLUME = "start again with --new-volume"
 
 
 def failure_in(message: str) -> Failure:
-    """Split a message that may end with commands into its statements and its remedies."""
+    """Split a message into its statements and its remedies.
+
+    In `a; b: COMMAND; c`, the cause is `a`. `b` with its command is the first remedy, and `c` is the second.
+    """
     statements = list[str]()
     remedies = list[tuple[str, list[Command]]]()
     for line in stored_texts.lines(message):
@@ -24,7 +27,7 @@ def failure_in(message: str) -> Failure:
             statements += line.split("; ")
         elif remedies:
             remedies[-1][1].append(line)
-        elif statements:  # the clause before the first command introduces it, unless that is the whole cause
+        elif statements:  # the first command takes the clause before it, unless that is the only clause
             statements[-1] = statements[-1].removesuffix(":")
             remedies.append((statements.pop() if statements[1:] else "run", [line]))
     if not remedies:
@@ -54,7 +57,7 @@ def advice_in(why: str) -> Failure:
 
 
 def remedy_in(check: Check) -> Remedy:
-    """Rebuild the remedy of a check, with its words for a hold."""
+    """Rebuild the remedy of a check, with the wording for a hold: "resolve retry" instead of "start again"."""
     remedy = stored_texts.remedy(check)
     held = remedy.with_hold(
         sentence=[*map(_while_held, remedy.sentence_parts)],

@@ -1,4 +1,4 @@
-"""Releases 0.4.0 and 0.5.0 stored kept data as a leftover, and 0.5.0 stored its restore as something left to do."""
+"""Rewords the situations of releases 0.4.0 and 0.5.0, which showed kept data as a leftover or as a task."""
 
 import re
 

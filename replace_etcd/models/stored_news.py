@@ -1,4 +1,4 @@
-"""Recognises a member that has recovered in what releases up to 0.4.0 have stored or send, which is only a text."""
+"""Recognises a recovered member in the texts of releases up to 0.4.0, which had no field for that."""
 
 import re
 
@@ -23,7 +23,7 @@ def recovered_member(error: str) -> str:
 
 
 def news_of_replica(step: Step) -> str:
-    """Return the news if the step stands for a replica among many whose member has recovered; else nothing."""
+    """Return a message if the step stands for a fleet's replica whose member has recovered; otherwise empty."""
     replica, _, state = step.summary.rpartition(": ")
     if state != "recovered":
         return ""

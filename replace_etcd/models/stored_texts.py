@@ -1,8 +1,10 @@
 """Finds the commands in the texts that releases up to 0.4.0 have stored, or that a worker of such a release sends.
 
-Those releases wrote a remedy as a sentence, a colon, and commands separated by semicolons. Only `shown_values` and
-`stored_failures` call this module, and only for a value that lacks its internal field, which a current worker always
-sets.
+Those releases wrote a remedy as a sentence, a colon, and commands separated by semicolons:
+
+    the node is cordoned; uncordon it: kubectl uncordon node-1; replace-etcd start --user-cluster a
+
+Only `shown_values` and `stored_failures` call this module, and only for a value that lacks its internal field.
 """
 
 import re
@@ -15,6 +17,7 @@ from replace_etcd.models.plan import Check, Plan
 from replace_etcd.models.remedy import Parts, Remedy
 from replace_etcd.models.result import one_line
 
+# Our subcommands that act on a cluster. `command` adds the person's selectors to them.
 _OF_A_CLUSTER = (
     "diagnose|plan|start|recover|take-over|approve|decline|resolve|abort|confirm-node-down"
     "|watch|status|list|doctor|discover|survey|audit|worker"
@@ -23,9 +26,9 @@ _PROGRAM = (
     r"(?:kubectl (?:-|[a-z-]+ )|temporal (?:workflow|operator|server) |etcd[cu]tl -"
     rf"|replace-etcd (?:-|(?:{_OF_A_CLUSTER}|lab|api|demo)\b))"
 )
+# A command's arguments: all up to `; ` or the end of the line. A `; ` in quotes or parentheses does not end them.
 _ARGUMENTS = r"""(?:'[^'\n]*'|"(?:[^"\\\n]|\\.)*"|\([^()\n]*\)|;(?! )|[^;\n])*"""
 _COMMAND = re.compile(rf"(?:^|(?<=[:;] )){_PROGRAM}{_ARGUMENTS}", re.MULTILINE)
-"""A command follows a colon or a semicolon, and ends with its clause."""
 _KUBECTL = re.compile(
     r"(?<![\w./-])kubectl(?= (?:-n|annotate|cordon|delete|describe|drain|get|label|patch|taint|uncordon) )"
 )
@@ -35,21 +38,21 @@ _QUOTED = re.compile(rf"`(replace-etcd (?:{_OF_A_CLUSTER})(?![\w-])[^`]*)`")
 
 def lines(text: str) -> list[str | Command]:
     """Split a text into its lines of prose and its commands."""
-    found: list[str | Command] = []
+    parts: list[str | Command] = []
     start = 0
     for match in _COMMAND.finditer(text):
-        found += _prose(text[start : match.start()])
+        parts += _prose(text[start : match.start()])
         line = match[0]
-        if line.count(")") > line.count("("):  # the remedy of a refusal stands in parentheses
+        if line.count(")") > line.count("("):  # a refusal reads `NAME: EVIDENCE (REMEDY)`
             line = line.removesuffix(")")
-        is_truncated = "…" in line  # as the reason of a replica among many may be
-        found.append("…" if is_truncated else command(line))
+        is_truncated = "…" in line  # a fleet truncates its replicas' reasons, and half a command is unsafe
+        parts.append("…" if is_truncated else command(line))
         start = match.end()
-    return [*found, *_prose(text[start:])]
+    return [*parts, *_prose(text[start:])]
 
 
 def stays(text: str) -> list[str | Command]:
-    """Split a statement of a run that has not failed; only a change that was left in place had commands."""
+    """Split an entry of `Situation.stays`. Only an entry that begins with `left in place: ` can have commands."""
     return lines(text) if text.startswith("left in place: ") else [text]
 
 
@@ -60,7 +63,7 @@ def without_commands(text: str) -> str:
 
 
 def without_heading(reason: str) -> str:
-    """Return the reason of a replica among many without the words that introduce its refusals."""
+    """Return the reason of a fleet's replica without its heading."""
     return reason.removeprefix("refused by the preflight: ")
 
 
@@ -71,7 +74,7 @@ def clauses(text: str) -> list[str]:
 
 
 def first_user_cluster(names: str) -> str:
-    """Return the first of the user clusters after which a finding of many replicas is named."""
+    """Return `a` for `a, b, c`: a fleet names each finding after the user clusters that have it."""
     return names.partition(",")[0]
 
 
@@ -101,13 +104,14 @@ def remedy(check: Check) -> Remedy:
 
 
 def _with_quotations(sentence: str) -> Parts:
-    return [command(each) if number % 2 else each for number, each in enumerate(_QUOTED.split(sentence))]
+    return [command(piece) if number % 2 else piece for number, piece in enumerate(_QUOTED.split(sentence))]
 
 
 def command(line: str) -> Command:
-    """Return a command that renders as this line, but with the program names and the flags of another spelling."""
+    """Parse a command line, so that it can be shown in the person's `Spelling`. In the plain one it is unchanged."""
     if (found := _our_command(line)) and str(found) == line:
         return found
+    # Any other line stays text, except that each word `kubectl` becomes a command without arguments.
     first, *after_kubectl = _KUBECTL.split(line)
     return ShellLine(parts=[first, *(part for each in after_kubectl for part in (Kubectl(words=[]), each))])
 

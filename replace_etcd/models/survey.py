@@ -97,12 +97,12 @@ class SurveyedEtcd(Message):
 
     @property
     def has_failure(self) -> bool:
-        """Whether a member is not healthy, or the whole etcd, as with a full database."""
+        """Whether a member is not healthy, or the cluster as a whole has a problem such as a full database."""
         return bool(self.not_healthy) or self.replacement is not Replacement.NOT_NEEDED
 
     @property
     def is_only_ready(self) -> bool:
-        """Whether only Ready pods speak for this etcd, which may still refuse every write."""
+        """Whether only the pods' readiness is known. Such an etcd may still refuse every write."""
         return bool(self.members) and not (self.examined or self.has_failure)
 
     @property

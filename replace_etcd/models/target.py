@@ -70,9 +70,7 @@ class MemberPart(Message):
     """The failed member, its etcd cluster, and the variant of the replacement."""
 
     user_cluster: str
-    """The namespace of the etcd pods in the admin cluster."""
     replica: str
-    """The name of the failed member's pod."""
     ordinal: int
     voters: int
     """The number of voting members after the replacement."""
@@ -109,7 +107,6 @@ class StatefulSetPart(Message):
     """The headless Service, if it must publish the addresses of pods that are not Ready during the replacement."""
     stateful_set_uid: str
     container: str
-    """The name of the etcd container."""
     etcdctl: IfSet[EtcdctlAccess | None] = None
     """Derived from the etcd container. If None, the endpoint and files that the runbook documents apply."""
     flag: FlagPlace
@@ -205,7 +202,7 @@ class UtilityPodPart(Message):
     database_bytes: IfSet[int] = 0
     """The size of the largest database among the survivors."""
     pod_labels: IfSet[dict[str, str]] = {}
-    """The labels that policies may want, with values by which nothing takes the Pods for etcd's."""
+    """The labels of etcd's pods, which policies may require, with other values where a label selects etcd's pods."""
 
 
 class NodeFailurePart(Message):
@@ -239,9 +236,7 @@ class LeftoversPart(Message):
     cordon_is_ours: bool = False
     """Whether the node has a cordon without a holder annotation, which this replacement adopts."""
     stray_utility_uid: str | None = None
-    """The UID of a leftover utility Pod."""
     is_removed: bool = False
-    """Whether the failed member is already removed."""
     added_member_id: IfSet[str] = ""
     """A new member that was already added, and has never started."""
     follows_earlier_removal: IfSet[bool] = Field(default=False, alias="in_its_turn")
@@ -289,7 +284,7 @@ class ProcedurePart(Message):
     """Which procedure replaces the member, and what only that procedure needs."""
 
     in_place: IfSet[bool] = False
-    """Code uses `procedure` instead."""
+    """Whether the replacement goes in place. Code uses `procedure` instead."""
     other_members: IfSet[list[OtherMember]] = []
     has_start_scripts: IfSet[bool] = False
     """Whether the image has start scripts that change members, which the learner Pod skips."""
@@ -375,16 +370,16 @@ class ReplacementTarget(
 
     @property
     def template(self) -> None:
-        """A replacement has no planned template: the guard tries the template that the new member would get."""
+        """None: unlike a recovery, a replacement plans no template. Its guard tries the template that is current."""
 
     @property
     def restarts_old_pods(self) -> bool:
-        """Never: a replacement restarts only pods that have started during the run."""
+        """False: unlike a recovery, a replacement restarts only pods that have started during the run."""
         return False
 
     @property
     def may_have_wrong_password(self) -> bool:
-        """Never: a replacement needs members that it can administer."""
+        """False: a replacement is planned only if it can log in to the survivors."""
         return False
 
     @property

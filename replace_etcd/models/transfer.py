@@ -7,13 +7,13 @@ MEBIBYTE = 2**20
 
 
 class TransferProgress(Message):
-    """The bytes of the file, before any compression."""
+    """The progress of one transfer. `done` and `total` count the bytes of the file, before any compression."""
 
     what: str
     done: int
     total: int
     bytes_per_second: float = 0.0
-    """Over the last seconds; 0 while nothing arrives."""
+    """The rate over the last seconds; 0 while nothing arrives."""
 
     @property
     def figures(self) -> str:

@@ -65,7 +65,7 @@ class AddedByImage:
     why_no_restart = "the template was not edited"
 
     def edited_fields(self, _flag: FlagPlace) -> list[str]:
-        """Return only the type of the strategy: one product applies an empty `updateStrategy`, which keeps the type."""
+        """Return only the strategy's type: one product applies an empty `updateStrategy`, which keeps the type."""
         return ["/spec/updateStrategy/type"]
 
     def describe_edit(self, _flag: FlagPlace, strategy: str) -> str:
@@ -99,7 +99,6 @@ class EditableObjects:
     """The StatefulSet and the PodDisruptionBudget are edited for the replacement, and restored afterwards."""
 
     allows_edits = True
-    """Whether the StatefulSet and the PodDisruptionBudget may be changed."""
     evicts_pod = True
     """Whether the failed pod is evicted. Otherwise it is deleted."""
 

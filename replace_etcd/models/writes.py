@@ -12,7 +12,7 @@ BLOCKING_ALARMS = ("NOSPACE", "CORRUPT")
 
 
 def by_errors(errors: Iterable[str]) -> str:
-    """Return the statement for a quorum whose members have these errors in their status."""
+    """Say whether an etcd that has a quorum takes writes, from the errors in its members' status."""
     said = " ".join(errors)
     if alarms := [each for each in BLOCKING_ALARMS if each in said]:
         return f"etcd refuses writes, because of the alarm {enumerated(alarms)}"
