@@ -12,7 +12,7 @@ AnyTarget = TypeVar("AnyTarget", bound=Target)
 
 
 def as_pods(target: AnyTarget) -> AnyTarget:
-    """Return the target without root's Secret, which need not exist."""
+    """Return the target without root's Secret, so that `etcdctl` runs in a member's own pod."""
     return cast("AnyTarget", target.model_copy(update={"client_secret": "", "client_password_key": ""}))
 
 
@@ -25,7 +25,7 @@ async def administer(
     *,
     seconds: float | None = None,
 ) -> CommandResult:
-    """Return the answer of `etcdctl`, which is a denial only if root's Secret does not help either."""
+    """Run `etcdctl` in the pod; if etcd denies it and the target has root's Secret, run it again as root."""
     for place in (as_pods(target), *([target] if target.client_secret else [])):
         await permit.check_before_change()
         answer = await etcd.run(place, pod, words, seconds=seconds)

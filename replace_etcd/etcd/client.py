@@ -61,7 +61,7 @@ QUOTED_CHARACTERS = 380
 Known = dict[tuple[str, ...], CommandResult | ReplacementError]
 """The prefetched results of one pod, keyed by the arguments of `etcdctl`."""
 Wrap = Callable[[list[str]], list[str]]
-"""Returns the command line that runs a command line of `etcdctl`, for example with a filter."""
+"""Wraps the command line of `etcdctl`, for example in a shell that filters its output."""
 CommandFor = Callable[[EtcdctlAccess], list[str]]
 END = "end of answer"
 RUN_EACH = rf"""
@@ -112,7 +112,7 @@ class EtcdClient:
     ) -> None:
         """`known` has prefetched results by pod. Each result is used once; a repeated query runs `etcdctl` again.
 
-        `learner_pods` has, by the name of a stopped pod, the Pod in which its member runs, and so `etcdctl` has to.
+        `learner_pods` maps a stopped pod to the learner Pod that runs its member, where `etcdctl` then runs too.
         """
         self.tools = tools
         self._learner_pods = learner_pods or {}
@@ -134,11 +134,10 @@ class EtcdClient:
 
         A command that needs root's credentials runs in the client Pod instead, if the target has a client Secret. A
         command that etcd denies is repeated there. So a member's silence is always observed from an etcd pod, and a
-        client Pod that is cut off from the members cannot make them look failed. The exec goes through the API server
-        (`replace_etcd/kubernetes/client/admin_cluster.py`).
+        client Pod that is cut off from the members cannot make them look failed.
 
         Only one member of an etcd computes a hash at a time, because a member serves no client meanwhile.
-        `HashWithheld` if those clients would wait too long.
+        Raises `HashWithheld` if a hash would block the member's clients for too long.
         """
         is_hash = "hashkv" in arguments[:2]
         if is_hash:
@@ -191,7 +190,6 @@ class EtcdClient:
     async def _run_as_root(
         self, place: Place, arguments: list[str], command: CommandFor, seconds: float
     ) -> CommandResult:
-        """Run `etcdctl` in the target's client Pod, or in the preflight's."""
         limit = seconds + EXEC_MARGIN_SECONDS
         if trial := _trial_client(place):
             return await self.tools.cluster.execute(
@@ -207,7 +205,7 @@ class EtcdClient:
         return seconds_to_read(self._database_bytes(place))
 
     def _database_bytes(self, place: Place) -> int:
-        """Return the largest size in the plan and in the statuses read so far."""
+        """Return the largest database size known so far, from the plan or from a status."""
         if isinstance(place, ReplacementTarget):  # another worker may have made the plan
             self.tools.note_database(place.user_cluster, place.database_bytes)
         return self.tools.database_bytes.get(place.user_cluster, 0)
@@ -302,8 +300,8 @@ class EtcdClient:
         access = self._access(target)
         endpoints = {pod: access.endpoint_in(pod)} | {each.pod: each.client_urls[0] for each in others}
         commands = [
-            etcdctl(questions[of], access, endpoint=endpoint, seconds=THROUGH_SECONDS)
-            for of, endpoint in endpoints.items()
+            etcdctl(questions[member_pod], access, endpoint=endpoint, seconds=THROUGH_SECONDS)
+            for member_pod, endpoint in endpoints.items()
         ]
         try:
             answers = await self._run_batch(target, pod, commands, seconds=THROUGH_SECONDS * len(commands))
@@ -311,9 +309,9 @@ class EtcdClient:
             return self
         planned = {survivor.pod: survivor.member_id for survivor in others}
         known: dict[str, Known] = {
-            of: {tuple(questions[of]): answer}
-            for of, answer in zip(endpoints, answers, strict=False)
-            if answer.exit_code == 0 and planned.get(of) in (None, answering_member_id(answer.stdout))
+            member_pod: {tuple(questions[member_pod]): answer}
+            for member_pod, answer in zip(endpoints, answers, strict=False)
+            if answer.exit_code == 0 and planned.get(member_pod) in (None, answering_member_id(answer.stdout))
         }
         if pod in known and len(known) < len(endpoints):
             tools.asked_apart.add(target.user_cluster)
@@ -369,14 +367,14 @@ class EtcdClient:
     @asynccontextmanager
     async def _turn(self, place: Place, pod: str) -> AsyncIterator[None]:
         turn = self._turns.setdefault((place.user_cluster, pod), asyncio.Lock())
-        ours = False
+        is_acquired = False
         with suppress(TimeoutError):
             async with asyncio.timeout(TURN_SECONDS):
-                ours = await turn.acquire()
+                is_acquired = await turn.acquire()
         try:
             yield
         finally:
-            if ours:
+            if is_acquired:
                 turn.release()
 
     async def status(
@@ -419,8 +417,10 @@ class EtcdClient:
         """Run `endpoint status` in a pod against another member. That may be slow, so it stays out of the queue."""
         if not (place.etcdctl and place.etcdctl.has_fixed_endpoint):
             return await self.run(place, pod, ENDPOINT_STATUS, endpoint=url, seconds=seconds)
-        of_all = await self.run(place, pod, STATUS_OF_ALL, seconds=seconds and max(seconds, SHORTEST_SECONDS))
-        return status_at(url, of_all, may_be_removed=isinstance(place, ReplacementTarget))
+        statuses = await self.run(
+            place, pod, STATUS_OF_ALL, seconds=seconds and max(seconds, SHORTEST_SECONDS)
+        )
+        return status_at(url, statuses, may_be_removed=isinstance(place, ReplacementTarget))
 
     async def members_by(self, place: Place, pod: str, *, seconds: float | None = None) -> list[Member]:
         """Return the member list according to one pod's member, sorted by id. A learner rejects this request."""

@@ -91,7 +91,7 @@ class ClientPod:
         )
 
     async def started(self, target: Target) -> TrialClient:
-        """Return the running Pod, for an observation."""
+        """Start the Pod if necessary, and return its name and access for an observation to use."""
         await self._must_be_ready(target)
         return TrialClient(self._name, access_in_client_pod(target, self._tools.settings))
 

@@ -88,8 +88,8 @@ def kind_of(error: ReplacementError) -> OutcomeKind:
     if _NO_CONTAINER.search(text):
         return OutcomeKind.NOT_REACHABLE
     if isinstance(error, CommandFailed):
-        asked = _NOT_REACHED.search(text) and not _NOT_ASKED.search(text)
-        return OutcomeKind.NOT_REACHABLE if asked else OutcomeKind.FAILED
+        is_unanswered = _NOT_REACHED.search(text) and not _NOT_ASKED.search(text)
+        return OutcomeKind.NOT_REACHABLE if is_unanswered else OutcomeKind.FAILED
     refused = isinstance(error, NotStarted) or (isinstance(error, ClusterError) and 400 <= error.status < 500)
     return OutcomeKind.FAILED if refused else OutcomeKind.UNKNOWN
 

@@ -105,8 +105,8 @@ class Alarm(Message):
         A leader raises CORRUPT for any member that differs from the leader, or for all members. So if a majority has
         proved the failed member's data wrong, that explains a CORRUPT alarm, whichever member the alarm names.
         """
-        is_of_no_survivor = self.member_id not in {*survivors, ALL_MEMBERS}
-        return is_of_no_survivor or (self.alarm == CORRUPT and is_proved_wrong)
+        names_no_survivor = self.member_id not in {*survivors, ALL_MEMBERS}
+        return names_no_survivor or (self.alarm == CORRUPT and is_proved_wrong)
 
 
 def etcdctl(arguments: list[str], access: EtcdctlAccess, *, endpoint: str, seconds: float) -> list[str]:
@@ -138,8 +138,8 @@ def only_reads(arguments: list[str]) -> bool:
 def _prefix(access: EtcdctlAccess) -> list[str]:
     """Return the words before `etcdctl`, which unset the environment variables in `access.clear`.
 
-    A shell starts the program by its path, because a chart's start script takes every process whose command line begins
-    with "etcd" for its own etcd.
+    The shell starts `etcdctl` by its full path. A chart's start script would otherwise mistake it for etcd, because
+    that script looks for a process whose command line begins with "etcd".
     """
     if access.by_shell:
         unset = f"unset {' '.join(access.clear)}; " if access.clear else ""

@@ -1,4 +1,4 @@
-"""Computes how long a failed member must still be probed before its pod is evicted. No I/O here."""
+"""Computes how long a failed member must still be probed before its pod is evicted."""
 
 import time
 from datetime import datetime, timedelta
@@ -57,7 +57,7 @@ def recorded_seconds(pod: Pod | None, target: ReplacementTarget, now: datetime |
 
 
 async def seconds_to_watch(tools: Toolbox, input: WatchInput, *, began: float) -> float:
-    """Return for how many more seconds the member must be seen to fail, after what preflight or Kubernetes saw."""
+    """Return how long the member must still be probed, crediting the failure that the preflight or Kubernetes saw."""
     target, whole = input.target, tools.settings.failure_probe_seconds
     pod = await tools.cluster.get(POD, target.replica, target.user_cluster)
     recorded, info = recorded_seconds(pod, target, tools.cluster.now()), activity.info()

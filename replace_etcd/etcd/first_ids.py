@@ -1,4 +1,4 @@
-"""The IDs that etcd derives for a new or restored cluster and its first members (its package `membership`). No I/O."""
+"""Computes the IDs of a new or restored cluster and its first members, as etcd's package `membership` does."""
 
 import hashlib
 from collections.abc import Iterable
@@ -14,7 +14,7 @@ def first_member_id(peer_urls: Iterable[str], token: str) -> str:
 
 
 def first_cluster_id(member_ids: Iterable[str]) -> str:
-    """Return the ID of the cluster that these members found, which no later change of its members alters."""
+    """Return the ID of a cluster with these founding members. Later changes of membership do not alter it."""
     return _digest(b"".join(sorted(int(each, 16).to_bytes(8) for each in member_ids)))
 
 

@@ -48,7 +48,7 @@ def status_at(url: str, of_all: CommandResult, *, may_be_removed: bool) -> Comma
     """Return the status of the member at `url`, from the result of `STATUS_OF_ALL` in another member's pod.
 
     Raises `NotYet` if that result says nothing about the member: not even the pod's own member has answered, or `url`
-    was not asked because no member advertises it. The second is expected if the member `may_be_removed`.
+    was not asked because no member advertises it. The latter is only a failed probe if the member `may_be_removed`.
     """
     entries = _entries(of_all)
     if not entries:

@@ -45,7 +45,7 @@ class ClusterHealth:
     readings: Mapping[str, str] = field(default_factory=dict)
     """With a difference, a text by pod that is equal for the members that agree."""
     has_different_sample: bool = False
-    """Such a difference must not be retried: it is certain, and the next sample of a busy etcd has other keys."""
+    """Whether a sample showed the difference. It is certain; do not retry, as the next sample may have other keys."""
 
     @property
     def leader(self) -> str | None:
@@ -151,8 +151,8 @@ async def read_health(
         async def compared() -> ClusterHealth:
             return health if health.silent or not with_data else await with_comparison(etcd, place, health)
 
-        found, alarms = await gather(answer(compared), answer(partial(etcd.alarms_by, place, alarms_by)))
-        return replace(found or health, alarms=alarms)
+        checked, alarms = await gather(answer(compared), answer(partial(etcd.alarms_by, place, alarms_by)))
+        return replace(checked or health, alarms=alarms)
 
     health, members = await gather(by_status(), answer(partial(etcd.agreed_members, place, listed_by)))
     return replace(health, members=members, unanswered=unanswered)

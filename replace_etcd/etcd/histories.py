@@ -1,4 +1,4 @@
-"""The one judgement of whether two sets of etcd data have one history. `diagnose`, `start` and `recover` all ask here.
+"""Decides whether two sets of etcd data have one history, for `diagnose`, `start` and `recover` alike.
 
 Neither a revision nor a cluster ID says so. Members that were wiped form a new cluster with the *same* ID, because the
 ID follows from the flags, and a busy client of that cluster soon raises its revision above that of the real data. So
@@ -52,7 +52,7 @@ class Comparison:
         return self.relation in (Relation.SAME, Relation.BEHIND)
 
     def has_more(self, name: str) -> bool:
-        """Whether this side is known to be ahead, or to have a history of its own."""
+        """Whether the side called `name` is known to be ahead of the other side, or to have another history."""
         return self.relation is Relation.ANOTHER or (self.relation is Relation.BEHIND and self.behind != name)
 
 
@@ -79,19 +79,19 @@ class Put(NamedTuple):
 
 
 class Logged(NamedTuple):
-    """The requests that a log has beyond its database. A request has no revision, and may have failed."""
+    """The requests in a log that its database has not applied. A request has no revision, and may have failed."""
 
     puts: Sequence[Put] = ()
     """The last put of each key that no later request deletes, the newest first."""
     highest_revision: int = 0
-    """The revision if every request has changed a key; 0 if the revision before the requests is not known."""
+    """The revision reached if every request changed a key; 0 if the revision before the requests is not known."""
     ends_with_other_write: bool = False
     """Whether a deletion or a change of a user follows the last put."""
 
 
 @dataclass(frozen=True)
 class Past:
-    """What a member's status, or its files, say at a glance. A field is 0 or empty where that is not known."""
+    """Facts about a set of data that its status or files give directly. An unknown field is 0 or empty."""
 
     name: str
     has_data: bool | None
@@ -134,7 +134,7 @@ class Witness(Protocol):
 
     @property
     def past(self) -> Past:
-        """The facts that need no question."""
+        """The facts that are known without a further query."""
 
     async def hash_at(self, revision: int) -> HashKv | None:
         """Return the hash of the keyspace at a revision; None if there is none."""
@@ -156,7 +156,7 @@ class Witness(Protocol):
 
 
 async def compare(one: Witness, other: Witness) -> Comparison:
-    """Return how two sets of data are related. A quorum must have been asked for its status after the other side."""
+    """Relate two sets of data by the first conclusive test. Read a quorum's status after the other side's status."""
     pasts = one.past, other.past
     return (
         _by_absence_of_data(*pasts)
@@ -209,7 +209,7 @@ def _by_identity(one: Past, other: Past) -> Comparison | None:
 
 
 def _by_logs(one: Past, other: Past) -> Comparison | None:
-    """Agreement proves one history only as far as both logs reach."""
+    """Compare the Raft logs. Agreement proves one history only if it reaches the committed index of one side."""
     verdicts = [(a.agrees_with(b), min(a.last, b.last)) for a, b in product(one.log, other.log)]
     if any(agrees is False for agrees, _ in verdicts):
         return Comparison(Relation.ANOTHER, "their logs have different entries at the same index")
@@ -219,7 +219,7 @@ def _by_logs(one: Past, other: Past) -> Comparison | None:
 
 
 def _by_positions(one: Past, other: Past) -> Comparison | None:
-    """In one history a committed entry never changes, and its term is no lower than that of the entries before."""
+    """Detect a fork by indexes and terms: in one history a committed entry never changes, and terms never fall."""
     for own, theirs in permutations((one, other)):
         if theirs.serves and (own.index > theirs.index or own.revision > theirs.revision):
             why = f"{own.name} has committed entries that the quorum of {theirs.name} has not reached"
@@ -233,7 +233,7 @@ def _by_positions(one: Past, other: Past) -> Comparison | None:
 
 
 def _by_members(one: Past, other: Past) -> Comparison | None:
-    """In one history a member that has served stays marked so, and a removed member never returns."""
+    """Detect a fork by the member lists: in one history a member never becomes unstarted, or returns once removed."""
     for own, theirs in permutations((one, other)):
         if own.index > theirs.applied:
             continue
@@ -248,13 +248,13 @@ def _by_members(one: Past, other: Past) -> Comparison | None:
 
 
 def _has_served(past: Past) -> bool:
-    """The first leader has term 2."""
+    """If the member list does not say, use the term: the first leader has term 2."""
     has_served = past.members.get(past.member_id)
     return past.term > 1 if has_served is None else has_served
 
 
 async def _by_writes(one: Witness, other: Witness) -> Comparison:
-    """A key that is missing after a compaction proves nothing: the key was deleted since, or was never written."""
+    """Check that the later side has the earlier side's writes. A missing key may be compacted, and proves no fork."""
     first, second = sorted(
         (one, other), key=lambda each: (each.past.revision, each.past.index, each.past.serves)
     )
@@ -277,7 +277,11 @@ async def _by_writes(one: Witness, other: Witness) -> Comparison:
 
 
 async def _compare_keys(first: Witness, second: Witness) -> Comparison | None:
-    """Look up every key that `first` has written since the last write that both have; None if `second` has them all."""
+    """Look up in `second` every key that `first` has written since their last common write.
+
+    Return None if `second` has all those writes or later versions, and a comparison if it contradicts a write.
+    Raise `NoProof` if a write is only missing, or if the two have no write in common.
+    """
     reached = first.past.revision
     seen, missing, other_values = set[bytes](), list[Write](), list[Write]()
     has_common_past = False
@@ -311,7 +315,7 @@ async def _compare_keys(first: Witness, second: Witness) -> Comparison | None:
 
 
 async def _in_batches(writes: AsyncIterator[Write]) -> AsyncIterator[list[Write]]:
-    """Yield ever larger batches. The writes before a damaged page still count."""
+    """Yield ever larger batches. If a damaged page ends the writes, yield the partial batch before raising."""
     batch, size = list[Write](), FIRST_BATCH
     try:
         async for write in writes:
@@ -330,7 +334,7 @@ async def _in_batches(writes: AsyncIterator[Write]) -> AsyncIterator[list[Write]
 async def _last_common_revision(
     first: Witness, second: Witness, writes: Sequence[Write], found: Keys, other_values: list[Write]
 ) -> int:
-    """Return 0 if both have none of these writes. The newer writes that differ only in value go to `other_values`."""
+    """Return the revision of the newest common write, or 0. Add newer writes with unequal values to `other_values`."""
     for write in writes:
         if found.versions.get(write.key) == write and len(other_values) <= 1:
             own, theirs = await gather(first.value_of(write), second.value_of(write))
@@ -343,7 +347,7 @@ async def _last_common_revision(
 
 
 def _is_contradicted(write: Write, found: Keys, reached: int) -> bool:
-    """In one history, a key stays as its last write has left it until the revision that its side has `reached`."""
+    """Whether the other side's version of the key cannot be this write, or result from writes after `reached`."""
     theirs = found.versions.get(write.key)
     if theirs is None:
         return found.is_exact and bool(write.version)
@@ -365,7 +369,7 @@ def _written_instead(found: Keys, own_keys: Collection[bytes], revisions: range)
 
 
 async def _must_have_logged_writes(first: Witness, second: Witness) -> None:
-    """A request may have failed, so a log contradicts nothing."""
+    """Raise `NoProof` unless `second` has the logged puts of `first`. A put may have failed, so it proves no fork."""
     earlier, later = first.past, second.past
     if not later.serves and await _has_last_write(first, second):
         return
@@ -391,7 +395,7 @@ async def _must_have_logged_writes(first: Witness, second: Witness) -> None:
 
 
 async def _has_last_write(log: Witness, database: Witness) -> bool:
-    """Whether a log reaches a database, and has its last put. A log learns of a commit only after the entry."""
+    """Whether a log reaches a database's applied index and has its last put, even if not yet marked as committed."""
     applied = database.past.applied
     if all(each.last < applied for each in log.past.log):
         return False
@@ -404,7 +408,7 @@ async def _has_last_write(log: Witness, database: Witness) -> bool:
 
 
 async def _must_have_users(first: Witness, second: Witness) -> None:
-    """A change of a user or a role is a write, too, but leaves the revision of the keys as it is."""
+    """Raise `NoProof` if `second` lacks changes of users or roles, which the revision of the keys does not show."""
     own = await first.auth_revision() or 0
     if own > EMPTY_REVISION and own > (await second.auth_revision() or own):
         raise NoProof(f"{first.past.name} has more changes of users and roles than {second.past.name}")
@@ -433,7 +437,7 @@ def _one_history(one: Past, other: Past, why: str) -> Comparison:
 
 
 def shown_key(key: bytes) -> str:
-    """Return a key for a message, quoted and shortened, and without what would begin a command in that message."""
+    """Quote and shorten a key for a message. Escape ";" and ": ", after which text could be taken for a command."""
     text = key[:LONGEST_KEY_SHOWN].decode(errors="replace")
     quoted = repr(text + "…" * (len(key) > LONGEST_KEY_SHOWN))
     return quoted.replace(";", r"\x3b").replace(": ", r":\x20")

@@ -62,7 +62,7 @@ def successor_of(members: list[Member], target: ReplacementTarget) -> Member | N
 
 @dataclass(frozen=True)
 class NewMember:
-    """A member that joins, and the voters that are asked to take it. Every decision rests on a member list."""
+    """A member that joins, and the voters that are asked to add it. Every decision rests on a member list."""
 
     etcd: EtcdClient
     permit: ChangePermit
@@ -95,8 +95,8 @@ class NewMember:
         """Retry `member add` until `read` finds the member among the list; `OutcomeUnknown` after `ADD_SECONDS`.
 
         Idempotent: the list is read before each command. A voter rejects the command unless it has been connected to
-        all other members for 5 s, which is not so right after a removal or a promotion. Each voter decides that from
-        its own connections, so the voters are tried in turn.
+        all other members for 5 s, which fails right after a removal or a promotion. Each voter decides that from its
+        own connections, so the voters are tried in turn.
         """
         words = ["add", self.name, f"--peer-urls={','.join(self.peer_urls)}", *(["--learner"] * as_learner)]
         refusals, said = 0, "the voters do not list it"
@@ -131,7 +131,7 @@ class NewMember:
     async def promote(self, progress: Progress) -> bool:
         """Promote the learner if etcd considers it in sync. Return whether the member is a voter now.
 
-        One voter's member list is enough here, since a repeated promotion is harmless. Each call asks anew who leads.
+        One voter's member list is enough, since a repeated promotion is harmless. Each call looks up the leader again.
         """
         member = find_member(await self.members_by_any(), self.id)
         if not member.learner:
@@ -166,7 +166,7 @@ class NewMember:
             return False
 
     async def _send_promotion(self, leader_id: str) -> str:
-        """A follower would forward the promotion without the client's identity, which authentication rejects."""
+        """Send the promotion to the leader: a follower would forward it without the identity that etcd requires."""
         turn = next((number for number, each in enumerate(self.voters.values()) if each == leader_id), 0)
         return await self._change(["promote", self.id], turn=turn)
 
@@ -191,10 +191,10 @@ async def wait_for_image(
     The member id is not final before the start: the member has no data yet, and a restarted container removes it and
     adds another member. `explained` wraps each poll, to add the reason why the pod does not start.
     """
-    found = MemberAdded(member_id="", members=[])
+    result = MemberAdded(member_id="", members=[])
 
     async def has_started(progress: Progress) -> bool:
-        nonlocal found
+        nonlocal result
         lists = await _member_lists(survivors, target)
         started = [each for each in lists if (new := successor_of(each, target)) and new.started]
         members = (started or lists)[0]
@@ -202,7 +202,7 @@ async def wait_for_image(
         progress.report(f"the image of {target.replica} has {'added it' if added else 'not added it yet'}")
         if added is None or not added.started:
             return False
-        found = MemberAdded(member_id=added.id, members=members, note=f"{added.id}, added by the image")
+        result = MemberAdded(member_id=added.id, members=members, note=f"{added.id}, added by the image")
         return True
 
     reached = explained(with_raft_entries(has_started, partial(survivors.alarms, target)))
@@ -213,7 +213,7 @@ async def wait_for_image(
         raise
     except NoProgress as error:
         raise NotYet(error.failure) from error
-    return found
+    return result
 
 
 async def watch_new_pod(

@@ -1,4 +1,4 @@
-"""Describes a history for a person who has to choose between two, in the same words for every command. No I/O."""
+"""Summarizes a set of data by its keys, for a person who has to choose between two histories. No I/O."""
 
 import json
 import re
@@ -12,7 +12,7 @@ LIST_KEYS = ["get", "", "--prefix", "--keys-only", "--consistency=s"]
 COUNT_KEYS = [*LIST_KEYS, "--limit=1", "-w", "json"]
 MOST_PREFIXES = 10_000
 _PREFIX = re.compile(rb"^/?(?:(?:[^/]{1,38}/){1,2}|[^/]{0,38})")
-"""One or two directories, such as `/registry/pods/`; or the beginning of a key that lies in none."""
+"""A key's first one or two directories, such as `/registry/pods/`; without a directory, its first 38 bytes."""
 
 
 class KeyCounts:
@@ -31,8 +31,8 @@ class KeyCounts:
     def _count(self, keys: Iterable[bytes]) -> None:
         for key in keys:
             prefix = _PREFIX.findall(key)[0]
-            is_counted = prefix in self._prefixes or len(self._prefixes) < MOST_PREFIXES
-            self._prefixes[prefix if is_counted else b""] += 1
+            has_own_count = prefix in self._prefixes or len(self._prefixes) < MOST_PREFIXES
+            self._prefixes[prefix if has_own_count else b""] += 1  # b"" counts only towards the total
 
     def __str__(self) -> str:
         largest = [f"{shown_key(name)} {size}" for name, size in self._prefixes.most_common(3) if name]
@@ -46,6 +46,6 @@ def parse_count(output: str) -> int:
 
 
 def describe_data(name: str, cluster_id: str, *facts: str) -> str:
-    """Return `etcd-0 (cluster 1f; revision 51; members etcd-0; 50 keys ('/routes/' 50))`."""
+    """Return a summary such as `etcd-0 (cluster 1f; revision 51; members etcd-0; 50 keys ('/routes/' 50))`."""
     cluster = f"cluster {cluster_id}" if cluster_id else ""
     return f"{name} ({'; '.join(filter(None, [cluster, *facts]))})"

@@ -3,8 +3,8 @@
 A hash covers everything, but its member applies no write meanwhile. So the members take turns, and a database that is
 too large for a short hash is compared by a sample (docs/concepts/checks.md#the-comparison-of-the-members).
 
-A member that has skipped writes has the same hash as the others at its own revision, and none at theirs. So equal
-hashes count only at a revision that no member had passed when the comparison began.
+A member that has skipped writes has a lower revision than the others, and the same hash at that lower revision. So
+equal hashes count only at a revision that no member had passed when the comparison began.
 """
 
 import asyncio
@@ -44,7 +44,7 @@ async def compare_data(
 ) -> DataComparison:
     """Compare the voters that have given these statuses, by pod; `NotYet` if they cannot be compared now.
 
-    After an error, weaker evidence may still show a difference. It never stands in for an agreement.
+    If the comparison fails, weaker evidence may still show a difference. Without a difference, the error is raised.
     """
     try:
         compared = await _compare_keys(etcd, place, statuses)
@@ -60,7 +60,7 @@ async def compare_data(
 async def _with_largest_group(
     etcd: EtcdClient, place: Place, statuses: Mapping[str, MemberStatus], compared: DataComparison
 ) -> DataComparison:
-    """After a difference of the revisions, compare the members of the usual revision, which need not agree either."""
+    """If the revisions differ, also compare the members with the most common revision: they may differ too."""
     difference = compared.difference
     if not (difference and difference.reached):
         return compared
@@ -92,7 +92,7 @@ async def _compare_keys(
 async def _difference_despite(
     error: ReplacementError, etcd: EtcdClient, place: Place, statuses: Mapping[str, MemberStatus]
 ) -> Difference | None:
-    """A status needs fewer permissions than a hash, and a sample needs no common compaction."""
+    """Try the statuses, which need fewer permissions than a hash; then a sample, which needs no common compaction."""
     difference = (await answer_of(partial(compare_revisions, etcd, place, [*statuses]))).value
     if difference is None and isinstance(error, _OtherCompaction):
         sample = (await answer_of(partial(compare_sample, etcd, place, statuses))).value
@@ -117,7 +117,7 @@ async def compare_hashes(
 
 
 def comparison_of(hashes: dict[str, HashKv]) -> DataComparison:
-    """Return what comparable hashes show."""
+    """Compare hashes that were computed at the same revision and compaction."""
     has_history = all(found.compact_revision < found.revision for found in hashes.values())
     return DataComparison(frozenset(hashes), _difference_of(hashes), "equal hashkv", hashes, has_history)
 
@@ -152,7 +152,7 @@ async def compare_hashes_once(
 async def _hash_in_turn(etcd: EtcdClient, place: Place, pods: Sequence[str], since: int) -> DataComparison:
     """Hash each member at the first member's newest revision; `NotYet` at the first hash that is not comparable.
 
-    A member that lacks the revision has diverged, or it lags. In that case it is asked for the same revision again,
+    A member that lacks the revision has diverged, or it lags. A lagging member is asked again for the same revision,
     because it may never have the newest revision of a busy etcd.
     https://etcd.io/docs/v3.5/op-guide/data_corruption/
     """
@@ -172,22 +172,22 @@ async def _hash_in_turn(etcd: EtcdClient, place: Place, pods: Sequence[str], sin
         if answer.exit_code != 0 and pod != first:
             raise NotYet(pod, said=error_message(answer.stderr))
         found = hashes[pod] = parse_hash(output_of("etcdctl endpoint hashkv", answer))
-        own = hashes[first]
+        reference = hashes[first]
         if found.revision < since:
             raise NotYet(f"{pod} is at revision {found.revision}, and has not reached {since}")
-        if found.compact_revision != own.compact_revision:
+        if found.compact_revision != reference.compact_revision:
             raise _OtherCompaction(
-                f"{first} is compacted at {own.compact_revision}, {pod} at {found.compact_revision}"
+                f"{first} is compacted at {reference.compact_revision}, {pod} at {found.compact_revision}"
             )
-        if question == NEWEST_HASH and found.revision != own.revision:
-            raise NotYet(f"{first} is at revision {own.revision}, {pod} at {found.revision}")
+        if question == NEWEST_HASH and found.revision != reference.revision:
+            raise NotYet(f"{first} is at revision {reference.revision}, {pod} at {found.revision}")
         if pod == first:
             question = hash_at_revision_of(answer)
     return comparison_of(hashes)
 
 
 def _is_behind(answer: CommandResult, since: int) -> bool:
-    """Every hash comes with the member's newest revision."""
+    """Whether the member lacks the requested revision, or its newest revision is below `since`."""
     return (
         FUTURE_REVISION in answer.stderr if answer.exit_code else parse_hash(answer.stdout).revision < since
     )

@@ -73,8 +73,8 @@ class Learner:
     async def start(self, own: Pod, new: Member, members: list[Member], *, has_scripts: bool) -> str:
         """Open the gate of the learner Pod, or create the Pod; return the name of the pod that runs the `new` member.
 
-        That is the member's own pod if somebody has released that pod, and the member has started. If it has not, the
-        own pod may have written to the volume, so `VolumeTaken` is raised.
+        If somebody has released the member's own pod, return that pod if the member has started. If the member has not
+        started, its own pod may have written to the volume, so raise `VolumeTaken`.
         """
         cluster, namespace = self.tools.cluster, self.target.user_cluster
         stopped, found = await cluster.get(POD, self.replica, namespace), await self.find()
@@ -111,13 +111,13 @@ class Learner:
         return self.name
 
     async def _end_utility_container(self, pod: Pod) -> None:
-        """Make sure that no stale attempt wipes the new member's data: none can begin, and a running wipe is killed."""
+        """Forbid further wipes and kill a running wipe, so that no stale attempt deletes the new member's data."""
         before = pod.container(CONTAINER)
         is_init_container = CONTAINER not in pod.container_names
         if is_init_container and before.terminated.exit_code == 0:
             return
         await self.permit.check_before_change()
-        self.permit.settled()  # a late command of these two does no harm
+        self.permit.settled()  # the next two commands do no harm even if they arrive late
         output_of("ending the utility container's work", await self._in_utility(gated_pod.FORBID_WIPES))
         with suppress(OutcomeUnknown):  # the command ends with the container
             await self._in_utility(gated_pod.END_UTILITY_CONTAINER)
@@ -144,9 +144,9 @@ class Learner:
         await guarded_patch(self.tools, self.permit, POD, self.name, self.target.user_cluster, change=opening)
 
     async def serves(self, pod: str) -> bool:
-        """Wait briefly for the member in this pod to answer, or to refuse a login, which it does only when in sync.
+        """Wait briefly; return whether the member answers or refuses a login, which it does only when in sync.
 
-        etcd itself would promote a learner that has 90% of the log.
+        etcd's own test is weaker: it would promote a learner that has 90% of the log.
         """
         target, place = self.target, (POD, pod, self.target.user_cluster)
 
@@ -161,7 +161,7 @@ class Learner:
         return not answer.exit_code or NO_LOGIN in answer.stderr or bool(denial_in(answer.stderr))
 
     async def let_script_finish(self) -> None:
-        """Wait briefly for what a start script runs beside etcd, because the member's own pod may need its files."""
+        """Wait briefly for the start script's background work, because the member's own pod may need its files."""
         pod, container = await self.find(), self.target.container
         if pod and has_wrapper(pod) and pod.container(container).is_running:
             command = ReadOnly(["/bin/sh", "-c", WAIT_FOR_SCRIPT])
@@ -186,9 +186,9 @@ class Learner:
             await lifecycle.delete(self.tools, self.permit, found, grace=grace, seconds=GONE_SECONDS)
 
     async def delete_and_release(self, grace: int = GRACE_SECONDS) -> None:
-        """Let the member's own pod take over. For a member that serves, `membership` has the guarded way.
+        """Delete the learner Pod and release the member's own pod. If the member serves, use the guarded `membership`.
 
-        That pod starts on the new member's data, so etcd ignores `--initial-cluster-state=new`.
+        The own pod starts on the new member's data, so etcd ignores `--initial-cluster-state=new`.
         """
         await self.delete(grace)
         await stopped_pod.release(self.tools, self.permit, self.replica, self.target.user_cluster)

@@ -1,4 +1,4 @@
-"""Observes etcd at the end of a run, because an outcome says what clients see, and not what the steps have done."""
+"""Observes etcd at the end of a run, so that the outcome reports what clients see, not what the steps have done."""
 
 import asyncio
 import time
@@ -21,10 +21,10 @@ def missing_after_rollback(served: Sequence[str], etcd: EtcdNow) -> list[str]:
 
 
 def missing_after_recovery(target: RecoveryTarget, etcd: EtcdNow) -> list[str]:
-    """Return the pods that do not serve, if etcd lacks a quorum that the plan has promised.
+    """Return the pods that the recovery should have left serving, and that do not serve.
 
-    An undo returns to data without a quorum, and a repair cures only the members that its plan names. Beside a
-    quorum, a repair still owes each member that has served after its restart.
+    If the plan has promised a quorum and etcd lacks it, every pod counts. An undo promises no quorum, and neither does
+    a repair that leaves too many members down. Otherwise only the pods count that served after a repair's restart.
     """
     uncured = target.repair.down if target.repair else []
     is_promised = target.action is Action.RESTORE and target.voters - len(uncured) >= quorum(target.voters)
@@ -36,7 +36,7 @@ def missing_after_recovery(target: RecoveryTarget, etcd: EtcdNow) -> list[str]:
 async def observe_outcome(
     members: Survivors, target: Target, missing_in: Callable[[EtcdNow], list[str]], seconds: float
 ) -> EtcdNow:
-    """Return etcd's health as soon as no member is missing; after `seconds`, with the members that are."""
+    """Poll etcd's health until no member is missing; after `seconds`, return it with the members still missing."""
     deadline = time.monotonic() + seconds
     while True:
         etcd = await members.health_now(target)

@@ -1,4 +1,4 @@
-"""Quorum arithmetic for the worst case of a replacement. The functions are pure, so that they can be proved.
+"""Quorum arithmetic for the worst case of a replacement.
 
 A quorum of n voters is floor(n/2)+1 (https://etcd.io/docs/v3.5/faq/#what-is-failure-tolerance). A newly added voter
 always counts as not started, as in cluster-api's `targetEtcdClusterHealthy`.

@@ -1,4 +1,4 @@
-"""The entries of a Raft log, reduced to what compares and orders logs. No I/O."""
+"""Holds as much of a Raft log's entries as is needed to compare and order logs. No I/O."""
 
 from array import array
 from bisect import bisect_right

@@ -51,7 +51,7 @@ def must_have_no_successor(members: list[Member], target: ReplacementTarget) -> 
 
 
 def volume_must_have_no_member(members: list[Member], target: ReplacementTarget) -> None:
-    """Like `must_leave_no_member`, but `VolumeTaken` lets the run plan again, and so learn of that member."""
+    """Raise `VolumeTaken` if a listed member has the failed member's name or peer URL, so that the run plans again."""
     try:
         must_leave_no_member(members, target)
     except PreconditionFailed as error:

@@ -4,8 +4,8 @@ A status is not read atomically. etcd 3.4 to 3.7 read the revision, then the com
 index (`Status` in `v3rpc/maintenance.go`). So the revision of a status may be older than its applied index, and only
 these two facts hold while clients write:
 
-- A revision comes from no entry after the committed index of the same status.
-- A revision includes every entry up to the applied index of an *earlier* status.
+- A status's revision includes no entry after the committed index of the same status.
+- A status's revision includes every entry up to the applied index of an *earlier* status.
 """
 
 import asyncio
@@ -38,11 +38,11 @@ async def compare_revisions(etcd: EtcdClient, place: Place, pods: Sequence[str])
             if status.revision >= newest:
                 return status.revision
             if status.raft_applied_index >= committed:
-                return (await etcd.status(place, pod)).revision
+                return (await etcd.status(place, pod)).revision  # only the next status includes those entries
             await asyncio.sleep(CATCH_UP_PAUSE_SECONDS)
             status = await etcd.status(place, pod)
         raise NotYet(f"{pod} has applied only {status.raft_applied_index} of {committed} Raft entries")
 
-    later = await gather(*(after_catching_up(*each) for each in earlier.items()))
-    revisions = {pod: status.revision for pod, status in earlier.items()}
-    return of_revisions(revisions, dict(zip(pods, later, strict=True)))
+    later = await gather(*(after_catching_up(*pod_and_status) for pod_and_status in earlier.items()))
+    first_revisions = {pod: status.revision for pod, status in earlier.items()}
+    return of_revisions(first_revisions, dict(zip(pods, later, strict=True)))

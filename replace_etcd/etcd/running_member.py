@@ -1,4 +1,4 @@
-"""A member that answers `etcdctl`, as a witness of its history. Every read is serializable, and so needs no quorum."""
+"""Implements `histories.Witness` for a member that answers `etcdctl`. Its serializable reads need no quorum."""
 
 import base64
 import json
@@ -30,7 +30,7 @@ class _Compacted(NoProof):
 
 @dataclass(frozen=True)
 class RunningMember:
-    """A command that etcd rejects gives no evidence, so the comparison may end as not known, but never as wrong."""
+    """A running member as a witness. If etcd rejects a command, the comparison may end as unknown, but not wrongly."""
 
     past: Past
     members: Sequence[Member]
@@ -47,7 +47,7 @@ class RunningMember:
         serves: bool,
         members: Sequence[Member] | None = None,
     ) -> Self:
-        """Return the witness for a member. It `serves` if it is part of the quorum with which the other is compared."""
+        """Return the witness for a member. `serves` says whether the member is part of the quorum in the comparison."""
         has_leader = status.leader_id != NOBODY
         if members is None and has_leader:  # without a leader the question waits in vain
             answer = await run(MEMBER_LIST)
@@ -78,7 +78,7 @@ class RunningMember:
         return found if found and found.compact_revision < revision else None
 
     async def last_writes(self) -> AsyncIterator[Write]:
-        """Yield the keys if one answer has them all. To find the newest of more keys, etcd would load every value."""
+        """Yield each key's last write, newest first; `NoProof` beyond one page, as a sort would load every value."""
         writes = await self._page("", self.past.revision, self.page_size)
         if len(writes) == self.page_size:
             raise NoProof(f"{self.past.name} has too many keys to find its last writes without its files")
@@ -86,7 +86,7 @@ class RunningMember:
             yield write
 
     async def logged_until(self, _index: int, /) -> Logged:
-        """A running member has applied its committed entries."""
+        """Return no requests, because a running member has applied its committed entries."""
         return Logged()
 
     async def look_up(self, keys: Collection[bytes], revision: int) -> Keys:
@@ -97,7 +97,7 @@ class RunningMember:
             return await self._pages_with(sorted(keys), 0)
 
     async def _pages_with(self, keys: list[bytes], revision: int) -> Keys:
-        """Each page is an exec, and begins at the next key that is wanted. A small database is read from its start."""
+        """Read pages, one exec each, skipping to the next wanted key. A small database is read from its first key."""
         versions, done = dict[bytes, Write](), 0
         is_small = self.page_size == KEYS_OF_SMALL_DATABASE
         while done < len(keys):
@@ -117,7 +117,7 @@ class RunningMember:
         return [replace(write, value=None) for write in found]
 
     async def value_of(self, write: Write) -> bytes | None:
-        """Return the value of a version. A compaction leaves the present version of a key, whatever its revision."""
+        """Return the value of a version. If its revision is compacted, it may still be the key's present version."""
         if (key := printable_prefix(write.key)).encode() != write.key:
             return None
         try:

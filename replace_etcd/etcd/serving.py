@@ -41,11 +41,11 @@ class Serving:
 
     @property
     def pods(self) -> set[str]:
-        """The pods whose voters serve. etcd checks a password only with a quorum, so a rejection counts, too."""
+        """The pods whose voters serve. A member that rejects the password counts, as only a quorum checks passwords."""
         return {*self.statuses, *(pod for pod, said in self.health.denied.items() if WRONG_PASSWORD in said)}
 
     def why_not(self, pod: str) -> str:
-        """Complete a sentence about a pod that is not among `pods`."""
+        """Say why a pod is not among `pods`, in words that follow its name, such as "has no leader"."""
         if (status := self.health.statuses.get(pod)) is None:
             return "does not answer"
         if status.leader_id == NOBODY:
@@ -54,7 +54,7 @@ class Serving:
 
 
 async def read_serving(tools: Toolbox, target: Target, *, seconds: float | None = None) -> Serving:
-    """Ask the members. A failed question is a part of the result, and no error."""
+    """Ask every member for its status. A failed query is recorded in the result instead of raised."""
     etcd = EtcdClient(tools, learner_pods=await learner_pods_of(tools, target))
     health = await read_statuses(etcd, target, target.member_pods, seconds=seconds)
     following = largest_group_with_leader(health.statuses)

@@ -1,4 +1,4 @@
-"""Asks a running member whether a script starts its etcd, and where the programs are that the wrapper replaces."""
+"""Builds the learner Pod's wrapper, by asking a running member whether a script starts etcd and where etcd is."""
 
 import posixpath
 
@@ -19,7 +19,8 @@ from replace_etcd.runtime.gather import gather
 from replace_etcd.steps.toolbox import Toolbox
 
 ASK_SECONDS = 10.0
-# Every shell exports PWD or SHLVL, so either shows an entrypoint of the image that the manifest does not name.
+# Prints the lines `etcd PROGRAM`, `path $PATH`, `other PROGRAM` (etcdctl, etcdutl), and `script yes` if a shell has
+# started etcd. A shell exports PWD or SHLVL, so etcd's environment shows a script that the manifest does not name.
 FIND_PROGRAMS = r"""
 read -r own </proc/self/mountinfo
 for process in /proc/[0-9]*; do
@@ -86,7 +87,7 @@ async def wrapper_for(
 
 
 async def _has_id_file(tools: Toolbox, target: Target, pod: str) -> bool:
-    """The new member's own pod should find the files with which a running member would restart."""
+    """Whether a running member has an ID file, in which case the new member's own pod should find one too."""
     answer = await tools.cluster.execute(
         target.user_cluster, pod, target.container, ReadOnly(["bash", "-c", HAS_ID_FILE]), seconds=ASK_SECONDS
     )
@@ -94,7 +95,7 @@ async def _has_id_file(tools: Toolbox, target: Target, pod: str) -> bool:
 
 
 async def _running_member(tools: Toolbox, target: Target, etcd: Container, *, besides: str) -> str:
-    """Prefer a pod that is Ready, whose script has reached etcd, and that has the image of the next pod."""
+    """Return a running member's pod: preferably Ready (its script has started etcd), and with the next pod's image."""
     names = [name for name in target.member_pods if name != besides and name not in target.pods_known_down]
     pods = await gather(*(tools.cluster.get(POD, name, target.user_cluster) for name in names))
     running = [pod for pod in pods if pod and pod.container(etcd.name).is_running and not pod.is_terminating]

@@ -1,4 +1,4 @@
-"""Asks a member that starts, without sleeping through the moment at which its port opens.
+"""Queries a starting member with timeouts that notice at once when its port opens.
 
 After a refused connection, `etcdctl` tries again after 1 s, 2.6 s and 5.2 s. So one call of 5 s misses a port that
 opens after 3 s, and short calls do not. An open port is different: etcd accepts the connection at once, and answers
@@ -12,7 +12,7 @@ from replace_etcd.kubernetes.cluster import CommandResult
 SHORT_SECONDS = 0.5
 SHORT_CALLS = 10
 CLOSED_PORT = "connection refused"
-"""These words choose only the length of the next call. Without them, the long call follows."""
+"""The error after which another short call follows. After any other error, the long call follows."""
 
 
 class Call(Protocol):

@@ -80,7 +80,7 @@ class Survivors(EtcdClient):
         return parse_alarms(output_of("etcdctl alarm list", answer))
 
     async def health_now(self, target: Target) -> EtcdNow:
-        """Ask every member once, so that a run can say how etcd is when it holds or ends. No answer is an error."""
+        """Ask every member once, for the report of a run that holds or ends. A failed query does not raise."""
         serving = await read_serving(self.tools, target, seconds=PROBE_SECONDS)
         failed = {pod: serving.why_not(pod) for pod in target.member_pods if pod not in serving.pods}
         unasked = [
@@ -94,10 +94,10 @@ class Survivors(EtcdClient):
         voters = len(serving.listed) or target.voters
         etcd = EtcdNow(voters=voters, healthy=len(serving.pods), unasked=unasked, failed=failed)
         if len(serving.statuses) > voters // 2:
-            found = writes.by_errors(error for each in serving.statuses.values() for error in each.errors)
+            verdict = writes.by_errors(error for each in serving.statuses.values() for error in each.errors)
         else:
-            found = writes.WITHOUT_QUORUM if etcd.tolerance + len(unasked) < 0 else writes.UNKNOWN
-        return etcd.model_copy(update={"writes": found})
+            verdict = writes.WITHOUT_QUORUM if etcd.tolerance + len(unasked) < 0 else writes.UNKNOWN
+        return etcd.model_copy(update={"writes": verdict})
 
     async def may_serve(self, place: Place, pod: Pod) -> bool:
         """Whether the pod's member may be serving: it answers or denies, is Ready, or runs and cannot be queried.
@@ -121,10 +121,7 @@ class Survivors(EtcdClient):
         return True
 
     async def answers(self, target: ReplacementTarget, survivor: Survivor, *, seconds: float) -> bool:
-        """Whether the failed member answers a probe from this survivor. A denial is an answer.
-
-        A dead member costs the whole timeout.
-        """
+        """Whether the failed member answers a probe from this survivor. A denial is an answer."""
         for url in target.client_urls:
             try:
                 status = await self.status(target, survivor.pod, endpoint=url, seconds=seconds)

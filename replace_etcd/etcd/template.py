@@ -1,4 +1,4 @@
-"""Edits the etcd StatefulSet, and restores its update strategy if that does not restart a serving member."""
+"""Edits etcd's StatefulSet for a replacement, and restores its update strategy unless that restarts a member."""
 
 from collections.abc import Callable
 
@@ -33,11 +33,11 @@ class StatefulSetTemplate:
         self._survivors = Survivors(tools)
 
     async def restore_strategy(self, permit: ChangePermit, target: ReplacementTarget) -> list[str]:
-        """Restore the original update strategy, unless its rollout would restart serving members; return their pods.
+        """Restore the original update strategy, and return an empty list; or return the pods that prevent that.
 
-        The StatefulSet controller restarts outdated pods without regard to etcd's health. Those can be survivors that
-        were re-created meanwhile or whose template somebody has changed, and the failed member if it serves again with
-        the edited flag.
+        The StatefulSet controller restarts outdated pods without regard to etcd's health. So if a serving member's pod
+        is outdated, `OnDelete` stays, and an annotation notes the original strategy. That can be a survivor that was
+        re-created or whose template somebody has changed, or the failed member if it serves again with the edited flag.
         """
         stateful_set = await read_stateful_set(self._tools, target)
         if not strategy_restoring_patch(stateful_set, target):
@@ -48,12 +48,12 @@ class StatefulSetTemplate:
             for pod in await pods_of(self._tools, stateful_set)
             if would_restart(pod, stateful_set, strategy) and await self._may_serve(target, pod)
         ]
-        patch = noting_strategy if serving else strategy_restoring_patch
-        await self.edit(permit, target, lambda found: patch(found, target), found=stateful_set)
+        patch_for = noting_strategy if serving else strategy_restoring_patch
+        await self.edit(permit, target, lambda found: patch_for(found, target), found=stateful_set)
         return serving
 
     async def adopt(self, permit: ChangePermit, pod: Pod, stateful_set: StatefulSet) -> None:
-        """Label the pod with the template's revision, so that no rollout restarts it. Done if it has that label."""
+        """Label the pod with the template's revision, unless it has that label, so that no rollout restarts it."""
 
         def decide(found: Pod | None) -> Patch:
             if found is None or not has_other_revision(found, stateful_set):
@@ -63,10 +63,12 @@ class StatefulSetTemplate:
         await guarded_patch(self._tools, permit, POD, pod.name, pod.namespace, change=decide)
 
     async def _may_serve(self, target: ReplacementTarget, pod: Pod) -> bool:
+        """Whether a restart of this pod has to be avoided."""
         if pod.name != target.replica:
             return True
-        is_ours = flag_in_pod(pod, target) == target.flag.existing != target.flag.original
-        return is_ours and not pod.is_terminating and await self._survivors.may_serve(target, pod)
+        # The failed member counts only if its pod is outdated by our own edit of the flag.
+        has_edited_flag = flag_in_pod(pod, target) == target.flag.existing != target.flag.original
+        return has_edited_flag and not pod.is_terminating and await self._survivors.may_serve(target, pod)
 
     async def edit(
         self,

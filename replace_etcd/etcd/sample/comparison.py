@@ -24,14 +24,14 @@ from replace_etcd.runtime.gather import gather
 from replace_etcd.steps.step import reporting
 
 MOST_KEYS = 8
-"""In one answer."""
+"""The most keys in one answer."""
 LIMIT_FOR_EACH_VALUE = 200 * 2**20
-"""An answer may take a tenth of the container's memory limit, because `etcdctl` runs in that container.
+"""The container's memory limit that each value of an answer needs. `etcdctl` runs there, and may take a tenth.
 
-A value's size is not known beforehand. One of 1.5 MiB takes about 20 MiB in `etcdctl` and etcd together.
+A value's size is not known beforehand. A value of 1.5 MiB takes about 20 MiB in `etcdctl` and etcd together.
 """
 LIMIT_FOR_A_WATCH = 2**30
-"""A watch also gets every write that arrives while `etcdctl` starts, so it needs more room than a range."""
+"""The memory limit that a watch needs. Unlike a range, it also gets the writes that arrive while `etcdctl` starts."""
 ANSWER_BYTES = 2**20
 """With large values, an answer has fewer keys, to stay near this size."""
 FURTHER_RANGES = 3
@@ -61,8 +61,6 @@ async def _memory_limit_of(etcd: EtcdClient, place: Place, name: str) -> float:
 
 
 class _Sample:
-    """One comparison, and what it has covered so far."""
-
     def __init__(
         self, etcd: EtcdClient, place: Place, statuses: Mapping[str, MemberStatus], memory: float
     ) -> None:
@@ -78,7 +76,7 @@ class _Sample:
         self.has_history = True
 
     async def findings(self) -> AsyncGenerator[Difference | None, None]:
-        """Yield the result of each piece of evidence. A read is cheap only if the earlier ones found no difference."""
+        """Yield each test's difference, or None. Stop at a difference: the later reads are cheap only on equal data."""
         earlier = {pod: status.revision for pod, status in self._statuses.items()}
         for _ in range(COUNT_TRIES):
             later = await self._readers.revisions()
@@ -111,7 +109,7 @@ class _Sample:
         yield await self._compare_logged_hashes()
 
     def agreement(self) -> str:
-        """Say what was found equal."""
+        """Describe what was compared and found equal."""
         keys = f"{len(self._keys):,} of {self._count:,} keys"
         if len(self._keys) > self._count:  # some were deleted, or created since
             keys = counted(len(self._keys), "key")
@@ -148,9 +146,8 @@ class _Sample:
 
     async def _first_range_before(self, revision: int) -> tuple[int, dict[str, KeyPage]] | None:
         """Read the first keys as they were before the newest writes. Their count shows what those writes deleted."""
-        is_repeat = (
-            self._readers.largest_value > ANSWER_BYTES / 2
-        )  # only the first key fits, whose value is known
+        # With such large values only the first key fits, and its value has been compared already.
+        is_repeat = self._readers.largest_value > ANSWER_BYTES / 2
         for since in dict.fromkeys([revision - self._limit - 1, revision - 2, revision - 1]):
             if since >= EMPTY_REVISION:
                 with suppress(Compacted):
@@ -174,12 +171,12 @@ class _Sample:
             pod: [version for version in page.versions if since < version.revision <= last]
             for pod, page in answers.value.items()
         }
-        self._keys.update(version.key for of_member in versions.values() for version in of_member)
+        self._keys.update(version.key for events in versions.values() for version in events)
         self._newest_revisions = revisions
         return differences.of_versions(versions, last)
 
     def _further_starts(self) -> list[str]:
-        """Return the directories of the keys that are known by now. etcd cannot name a key at random."""
+        """Return a few directories of the keys seen so far as starts of ranges, as etcd cannot pick a random key."""
         directories = sorted({printable_prefix(key[: key.rfind(b"/") + 1]) for key in self._keys})
         if self.has_history:  # the first directory was the first range
             del directories[:1]
@@ -198,7 +195,7 @@ class _Sample:
         return differences.of_versions({pod: page.versions for pod, page in pages.items()}, revision)
 
     async def _compare_logged_hashes(self) -> Difference | None:
-        """Releases differ in which rows they hash. A log that cannot be read is no evidence."""
+        """Compare the hashes in the members' logs, unless their releases differ and so may hash different rows."""
         if len({status.version for status in self._statuses.values()}) > 1:
             return None
         hashes = dict(

@@ -1,4 +1,4 @@
-"""Judges the members' answers. Members with equal data must never differ here, however busy they are. No I/O."""
+"""Finds differences in the members' answers. Equal data must never show a difference, however busy etcd is. No I/O."""
 
 import re
 from collections import defaultdict
@@ -23,7 +23,7 @@ def of_numbers(measure: str, numbers: Mapping[str, int], revision: int) -> Diffe
 def of_revisions(earlier: Mapping[str, int], later: Mapping[str, int]) -> Difference | None:
     """Find members that have caught up, and `later` still lack a revision that another member had reported before.
 
-    The two revisions of a member are an interval. The intervals of sound members overlap, so only a gap counts.
+    Each member's `earlier` and `later` revision form an interval. With equal data these overlap, so only a gap counts.
     """
     revisions = dict[str, int]()
     group = list[str]()
@@ -40,8 +40,8 @@ def of_revisions(earlier: Mapping[str, int], later: Mapping[str, int]) -> Differ
 def of_versions(versions: Mapping[str, Iterable[Version]], revision: int) -> Difference | None:
     """Name the first key that differs. Its variants get numbers, because a digest would betray a short value."""
     by_key: defaultdict[bytes, dict[str, list[Version]]] = defaultdict(lambda: {pod: [] for pod in versions})
-    for pod, of_member in versions.items():
-        for version in of_member:
+    for pod, member_versions in versions.items():
+        for version in member_versions:
             by_key[version.key][pod].append(version)
     for key, by_pod in sorted(by_key.items()):
         variants = [*dict.fromkeys(tuple(found) for found in by_pod.values() if found)]

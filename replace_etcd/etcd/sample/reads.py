@@ -56,7 +56,7 @@ class Version(NamedTuple):
     key: bytes
     revision: int
     digest: bytes
-    """Of the value, the lease, the version's number and the revision of the key's creation."""
+    """A hash of the value, the lease, the version's number and the revision of the key's creation."""
 
 
 @dataclass(frozen=True)
@@ -117,7 +117,7 @@ class Readers:
         return max(0, self.room_for_values) + KEPT_FOR_KEYS // 8
 
     def _room_for(self, values: int) -> int:
-        """Return the bytes for an answer; `TooLarge` if so many values like the largest so far would not fit."""
+        """Return the bytes left for an answer; `TooLarge` if that many `values` of the largest size seen do not fit."""
         if values * self.largest_value >= self.room_for_values:
             self.has_left_out_values = True
             raise TooLarge("the values are too large")
@@ -160,7 +160,7 @@ class Readers:
         return await wrapped()
 
     async def _ask(self, pod: str, question: list[str], room: int) -> Any:
-        """An error never quotes the standard output, which has values."""
+        """Return the parsed answer. An error never quotes the standard output, because it contains values."""
         answer = await self._run(pod, question, room)
         self._received[pod] += len(answer.stdout)
         if len(answer.stdout) > room:

@@ -133,12 +133,12 @@ def strict_again_patch(found: DisruptionBudget | None) -> Patch:
 
 
 async def keep_strict(tools: Toolbox, permit: ChangePermit, target: ReplacementTarget) -> None:
-    """Make the temporary PDB strict again if an applier has put its original spec back, which counts a learner."""
+    """Make the temporary PDB strict again if a tool has put back the original spec, which would count a learner."""
     await guarded_patch(tools, permit, PDB, target.pdb, target.user_cluster, change=strict_again_patch)
 
 
 def depends_on_voters(target: ReplacementTarget, furthest: Phase) -> bool:
-    """Whether the PDB may be restored only with all voters. A PDB that may not be edited cannot be made strict."""
+    """Whether restoring the PDB has to wait for all voters. That is never so for a PDB that may not be edited."""
     return furthest in JOINING and target.edit_policy.allows_edits
 
 
