@@ -23,7 +23,7 @@ from replace_etcd.steps.toolbox import Toolbox
 
 
 def for_recovery(tools: Toolbox) -> Toolbox:
-    """Return the tools with the record of a recovery in place of that of a replacement.
+    """Return a toolbox that uses the recovery's record, and not the replacement's record.
 
     The two kinds of run have separate records, because a replacement may be waiting for a person during a recovery.
     """

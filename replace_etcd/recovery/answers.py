@@ -50,7 +50,7 @@ async def ask_running_members(tools: Toolbox, target: RecoveryTarget) -> dict[st
 async def read_states(
     tools: Toolbox, target: RecoveryTarget, pods: Mapping[str, Pod], health: ClusterHealth
 ) -> States:
-    """Return the state of every member, for which the logs of the running members without a status are read."""
+    """Return each member's state. If a running member gave no status, its logs are read to tell whether it serves."""
     cluster, namespace = tools.cluster, target.user_cluster
     answers = {pod: CommandOutcome(value=status) for pod, status in health.statuses.items()} | health.silent
 

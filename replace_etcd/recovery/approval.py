@@ -30,7 +30,7 @@ PURPOSES = {
 def differences(approved: RecoveryTarget, now: RecoveryTarget, *, has_begun: bool) -> list[str]:
     """Return one statement for each difference; an empty list if the approval still covers the plan.
 
-    A run that `has_begun` has done a part of its plan, so dropped clauses and newly failed members do not count.
+    If the run `has_begun`, it has done a part of its plan, so dropped clauses and newly failed members do not count.
     """
     edits = approved.repair.all_edits if approved.repair and has_begun else []
     edited = {edit.config_map for edit in edits}
@@ -44,12 +44,12 @@ def differences(approved: RecoveryTarget, now: RecoveryTarget, *, has_begun: boo
 
 
 def _changes_in_detail(edits: Iterable[Edit]) -> list[str]:
-    """Two edits that read the same in words can differ, as a number does from a string."""
+    """Describe the edits with their exact values, because edits that read the same can differ, as 1 and "1" do."""
     return [f"change {line}" for line in diff_of(edits)]
 
 
 def _effects_of(target: RecoveryTarget, edited: Collection[str], words: Wording) -> approval.Effects:
-    """`edited` are the ConfigMaps with etcd's options that the run itself may have changed."""
+    """Return the target's effects, without the ConfigMaps in `edited`, which the run itself may have changed."""
     config_maps = target.template.config_maps if target.template else {}
     identities = {f"somebody has created StatefulSet {target.stateful_set} again": target.stateful_set_uid}
     identities |= {
@@ -102,8 +102,9 @@ def _clauses_of_repair(repair: Repair, words: Wording) -> Iterator[str]:
         yield f"run a preStop hook that {repair.hook}"
     if repair.together:
         yield "restart all members at once"
-    else:  # a member in a crash loop moves between these lists
-        # The restarts for a higher quota are approved before the compaction shows that they are needed.
+    else:
+        # A member in a crash loop moves between `failed`, `down` and `restarted`, so only their union is compared.
+        # The restarts for a higher quota are left out, because they are approved before their need is known.
         restarted = [] if repair.space else repair.restarted
         affected = sorted({*repair.failed, *repair.down, *restarted})
         yield from (f"count {pod} among the affected members" for pod in affected)

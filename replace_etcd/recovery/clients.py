@@ -45,9 +45,9 @@ async def find_clients(
 ) -> Clients:
     """Return etcd's clients in every namespace, or only in etcd's namespace if the others may not be listed.
 
-    Another namespace has to name `SERVICE.NAMESPACE`. In etcd's namespace, `SERVICE:PORT` counts, too, and ConfigMaps
-    are searched. If the product or chart that deploys this etcd has well-known clients, their names count there, and so
-    does the port alone.
+    A workload in another namespace is a client if it names `SERVICE.NAMESPACE`. In etcd's namespace, `SERVICE:PORT`
+    counts too, and the workload's ConfigMaps are searched as well. If the shape has well-known clients, a workload in
+    etcd's namespace also counts if it has the name of such a client, or names only `:PORT`.
     """
     namespace = stateful_set.namespace
     clients = Clients()
@@ -74,7 +74,6 @@ async def find_clients(
 async def _add_client(
     cluster: AdminCluster, kind: Kind[Workload], workload: Workload, clients: Clients
 ) -> None:
-    """Add the workload to `others` if the run cannot scale it, or else to `to_stop` if it has replicas."""
     namespace, name = workload.namespace, workload.name
     client = Client(kind=kind.kind, namespace=namespace, name=name, replicas=size_of(workload))
     is_scalable = kind.kind in SCALABLE

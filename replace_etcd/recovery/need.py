@@ -41,7 +41,7 @@ NOTHING_TO_RECOVER = Remedy.of("do nothing", why="there is nothing to recover")
 def check_next_action(
     request: RecoveryRequest, observed: Observation, diagnosis: EtcdDiagnosis
 ) -> list[Check]:
-    """Check the request against the diagnosis, before any volume is read.
+    """Return the checks of whether etcd needs the requested action.
 
     A serving quorum is not always a reason to refuse here: only the volumes show whether its members were wiped.
     """
@@ -80,9 +80,9 @@ def _check_before_restore(
         and diagnosis.root_cause is RootCause.OTHER_LEADER
         and not has_stale_followers(observed, advertised_peer_urls(observed))
     )
-    # `originals` are pods elsewhere, of whose volumes these members may be copies. Without originals, a leader that
-    # gave no status is no reason to refuse yet: the member list shows whether that leader is another cluster's. If it
-    # is not, the examination refuses.
+    # `originals` are pods elsewhere, whose volumes may have been copied for these members. If there are none and the
+    # leader gave no status, the decision waits for the examination: that step reads the member list, and refuses
+    # unless the leader belongs to another cluster.
     if diagnosis.cure is Cure.UNKNOWN and (observed.originals or not observed.is_led_from_outside):
         doubt = diagnosis.summary if observed.originals else "it is not certain that the quorum is lost"
         return [Check.refuse(NEEDED, doubt, advice)]
@@ -130,7 +130,7 @@ def action_instead(diagnosis: EtcdDiagnosis) -> NextAction | None:
 
 
 def _runs_recover(command: Command | str) -> bool:
-    """Whether the command is `recover` without `--source`. With a source, the command is another request."""
+    """Whether the command is `recover` without `--source`, and so repeats the request that was refused."""
     return (
         isinstance(command, OurCommand)
         and command.name == RECOVERY.command

@@ -1,7 +1,7 @@
 """Judges the records that other runs have left in the namespace, for the plan of a recovery. No I/O.
 
-A run keeps its record until it has finished. A recovery continues an earlier recovery that has ended unfinished. It is
-refused while another recovery, or a replacement that does not hold, is still running.
+A run keeps its record until it has finished. If an earlier recovery has ended unfinished, the new recovery continues
+it. The new recovery is refused while another recovery is running, or a replacement is running and does not hold.
 
 `record.furthest` is the furthest phase that the run has reached, even if it has held or rolled back since. The
 `IRREVERSIBLE` phases begin with the switch, which has to be finished before anything else.
@@ -33,7 +33,7 @@ class Continuation(NamedTuple):
 def check_unfinished(
     record: Record, target: RecoveryTarget, chain: Chain, request: RecoveryRequest
 ) -> Judged[Continuation | None]:
-    """Decide whether to continue the recovery with this record and target. `chain` is its state in Temporal."""
+    """Decide whether to continue an earlier recovery, given its record, its target and its Temporal state `chain`."""
     name, holder = NO_RECOVERY.name, f" of {record.held_by}" if record.held_by else ""
     evidence = f"{record.workflow_id}{holder} is in phase {record.phase.value}"
     runs = [*record.previous_run_ids, record.first_run_id]
@@ -72,7 +72,7 @@ def warn_of_replacement(record: Record) -> Check:
 
 
 def refuse_running_replacement(record: Record) -> Check:
-    """Refuse because a replacement runs, which could wipe a volume, or change the members."""
+    """Refuse because a replacement is running, and could wipe a volume or change the members."""
     stop = OtherProgram(words=["temporal", "workflow", "terminate", "--workflow-id", record.workflow_id])
     remedy = Remedy.of("wait until that replacement holds, or end it", stop)
     return Check.refuse(NO_REPLACEMENT.name, _describe_replacement(record), remedy)

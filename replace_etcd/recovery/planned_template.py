@@ -4,8 +4,8 @@ A pod that is created again gets the present template. So the plan warns of *pen
 and a pod lacks, and stores digests of the template and of the ConfigMaps with etcd's options. Later steps compare these
 digests.
 
-A repair edits the template or a ConfigMap itself, and its own edits must not count as somebody else's change. So
-`_digest` leaves those fields out of the template, while `_digest_of` hashes any JSON value as it is.
+A repair edits the template or a ConfigMap itself. Those edits must not count as somebody else's change, so the
+comparison leaves out the fields and the ConfigMaps that the run edits.
 """
 
 import hashlib
@@ -62,7 +62,7 @@ def with_planned_template(target: RecoveryTarget, observed: Observation) -> Judg
 
 
 def is_as_planned(stateful_set: StatefulSet, target: Target) -> bool:
-    """Whether only the run has edited the template. The plan of a release up to 0.6.0 accepts any template."""
+    """Whether nobody but the run has edited the template. A plan from 0.6.0 or earlier has no digest to compare."""
     if target.template is None:
         return True
     return target.template.digest == _digest(stateful_set.template, target)
@@ -123,8 +123,8 @@ def _digest(template: PodTemplate, target: RecoveryTarget) -> str:
     An edited field is left out if it has its value from before or after the edit, or if it is a mapping or a list, to
     which the API server adds defaults. Any other value is somebody else's change, and counts.
 
-    ETCD_DISASTER_RECOVERY (`VARIABLE`) is left out, too. With that variable, a chart's start script may delete the
-    data, so the check before a member's stop may ask a person to turn the variable off.
+    ETCD_DISASTER_RECOVERY (`VARIABLE`) is left out too, because the run may ask a person to turn that variable off
+    before a member's stop. While it is on, a chart's start script may delete the data.
     """
     edits = [edit for edit in (target.repair.all_edits if target.repair else []) if not edit.config_map]
     planned_values = [(edit.path, value) for edit in edits for value in (edit.before, edit.after)]

@@ -1,10 +1,9 @@
 """Describes each replica for a recovery: its name and URLs from the pod template, and where its volume is.
 
-This is the first part of a recovery's plan. etcd may be down, so the description comes from Kubernetes objects. An
-*exclusive* volume can be mounted by a recovery Pod only after the member has stopped. A member whose volume is missing,
-or tied to a lost node, needs a new volume.
+etcd may be down, so the description comes from Kubernetes objects. A member's volume is *exclusive* if a recovery Pod
+can mount it only after the member has stopped.
 
-Here, `NotFound` has the reason why a replica cannot be recovered, and the caller turns that reason into a refusal.
+`NotFound` carries the reason why a replica cannot be recovered. The caller turns that reason into a refusal.
 """
 
 from replace_etcd.etcd.etcdctl import belongs_to, reachable_urls
@@ -35,11 +34,12 @@ WITH_SELINUX = ("Bottlerocket", "Red Hat Enterprise Linux CoreOS", "Fedora CoreO
 async def describe_members(
     cluster: AdminCluster, observed: Observation, *, is_repair: bool = False
 ) -> list[RecoveryMember]:
-    """Return every replica; `NotFound` with the reason if a replica has no place for the restored data."""
+    """Return a member for each replica. Raise `NotFound` if a replica has no place for the restored data."""
     planned = [_from_template(observed, pod, is_repair=is_repair) for pod in observed.stateful_set.pod_names]
     members = []
     for member in planned:
         volumes = observed.member(member.pod).volumes.values()
+        # The empty template has no topology spread, so only the nodes around this member and its volumes are read.
         nodes = await nodes_to_place(cluster, PodTemplate(), [member.node], volumes)
         ready = None if nodes is None else [node for node in nodes if node.is_ready]
         members.append(await _with_volume_access(cluster, observed, member, ready))
@@ -69,7 +69,10 @@ def new_claim(stateful_set: StatefulSet, member: RecoveryMember) -> Claim:
 
 
 def _from_template(observed: Observation, name: str, *, is_repair: bool = False) -> RecoveryMember:
-    """Return the member of the pod `name`, with the etcd name, the URLs and the paths from the pod template."""
+    """Return the member of the pod `name`, with the etcd name, the URLs and the paths from the pod template.
+
+    A repair changes no data, so it also accepts a template that shows only the volume, and not the data directory.
+    """
     pod = new_pod(observed.stateful_set, name)
     pod = spec_as_started(pod, observed.container.name, observed.config_maps, name)
     container = pod.container_spec(observed.container.name)
@@ -80,19 +83,20 @@ def _from_template(observed: Observation, name: str, *, is_repair: bool = False)
         text = expand(etcd_options(container).stated(flag), container, name, observed.namespace)
         return [value for value in text.split(",") if value and "$" not in value]
 
+    # For example, `--initial-cluster=etcd-0=https://etcd-0.etcd:2380,…` gives pairs of a name and a peer URL.
     entries = [entry.partition("=")[::2] for entry in values("initial-cluster")]
     own_entries = [
         (key, url) for key, url in entries if belongs_to(Member(id="", name=key, peer_urls=[url]), name)
     ]
     peer_urls = [url for _, url in own_entries] or values("initial-advertise-peer-urls")
     advertised = [url for url in values("advertise-client-urls") if name in url]
-    listed = Member(id="", peer_urls=peer_urls, client_urls=advertised or _on_loopback(observed))
+    etcd_member = Member(id="", peer_urls=peer_urls, client_urls=advertised or _on_loopback(observed))
     existing_pod = observed.pods.get(name)
     return RecoveryMember(
         pod=name,
         name=own_entries[0][0] if own_entries else next(iter(values("name")), name),
         peer_url=",".join(peer_urls),
-        client_url=next(iter(reachable_urls(listed)), ""),
+        client_url=next(iter(reachable_urls(etcd_member)), ""),
         volume=location.volume,
         data_path=location.data_path,
         log_path=location.log_path or location.inner_log_path,
@@ -103,17 +107,21 @@ def _from_template(observed: Observation, name: str, *, is_repair: bool = False)
 
 
 def _on_loopback(observed: Observation) -> list[str]:
-    """Return etcdctl's endpoint, whose scheme and port `reachable_urls` combines with the peer's host."""
+    """Return etcdctl's endpoint on localhost. `reachable_urls` replaces that host with the peer URL's host."""
     return [observed.etcdctl.endpoint.replace("{pod}", "localhost")] if observed.etcdctl else []
 
 
 async def _with_volume_access(
     cluster: AdminCluster, observed: Observation, member: RecoveryMember, ready_nodes: list[Node] | None
 ) -> RecoveryMember:
-    """Return the member with whether its volume can be mounted now, only after the member's stop, or never.
+    """Return the member with the fields that say whether and when a recovery Pod can mount its volume.
 
-    `ready_nodes` is None if this identity may not list nodes; no node then counts as lost. Raise `NotFound` if the
-    claim is being deleted, or if the storage objects that decide cannot be read.
+    - The claim is missing, or the volume is tied to a lost node: the member `needs_volume`.
+    - The pod's node is lost, but a Ready node can mount the volume: the volume `is_exclusive`.
+    - The claim is ReadWriteOncePod and in use, or SELinux would relabel the files: the volume `is_exclusive`.
+    - The claim is being deleted, or the claim or its volume cannot be read: `NotFound` is raised.
+
+    `ready_nodes` is None if this identity may not list nodes; no node then counts as lost.
     """
     lost_node = None
     sees_nodes = ready_nodes is not None
@@ -139,26 +147,28 @@ async def _with_volume_access(
             f"{lost_node.name} is not Ready, and this identity may not read the volume of {member.pod}"
         )
     fitting_nodes = [node.name for node in ready_nodes if volume and volume_fits(volume, node)]
+    # If no Ready node can mount the volume, the volume's node is lost, even though the pod is not on a lost node.
     if volume and not lost_node and not fitting_nodes:
         lost_node = lost_node_of(volume, claim)
     if lost_node and fitting_nodes and volume and can_move(volume):
-        # The data is reachable from another node, but only after the pod on the lost node is gone.
+        # Another node can mount the volume, but only after the pod on the lost node is gone.
         moving = await on_lost_node(cluster, member, lost_node)
         return changed(moving, needs_volume=False, is_exclusive=True)
     if lost_node:
         # The member gets a new claim. The old PersistentVolume is kept, because it may have the newest data.
         kept = changed(member, claim_uid=claim.uid, volume_to_keep=volume_name)
         return await on_lost_node(cluster, kept, lost_node)
+    # The volume is usable. A pod that is not scheduled does not use its claim, so it excludes no recovery Pod.
     admits_one_pod = "ReadWriteOncePod" in claim.access_modes
     is_exclusive = bool(member.node) and admits_one_pod
     is_exclusive |= any(_relabels(node, replica) for node in ready_nodes if node.name == member.node)
-    # A pod may be Pending because the only node of its volume is cordoned. The data is there all the same.
+    # A pod has no node while the only node of its volume is cordoned. The data is still there, so use that node.
     node = member.node or (fitting_nodes[0] if len(fitting_nodes) == 1 else "")
     return changed(member, is_exclusive=is_exclusive, admits_one_pod=admits_one_pod, node=node)
 
 
 def can_move(volume: PersistentVolume) -> bool:
-    """Whether another node that fits a PersistentVolume finds the same data on it."""
+    """Whether the volume's data is reachable from other nodes too, as on network storage."""
     return not (volume.is_local or volume.is_host_path)
 
 
@@ -174,7 +184,7 @@ def _relabels(node: Node, replica: MemberEvidence) -> bool:
 
 
 def _with_empty_dir(observed: Observation, member: RecoveryMember, volume: EmptyDir) -> RecoveryMember:
-    """Return the member with the size limit of its `emptyDir`; it needs a new volume unless a pod is on a node."""
+    """Return the member with its `emptyDir`'s size limit. Only a scheduled pod that has not ended has that volume."""
     pod = observed.pods.get(member.pod) or new_pod(observed.stateful_set, member.pod)
     if is_over(pod):
         return without_volume(member)
@@ -183,7 +193,7 @@ def _with_empty_dir(observed: Observation, member: RecoveryMember, volume: Empty
 
 
 def without_volume(member: RecoveryMember) -> RecoveryMember:
-    """Return the member that starts on a new volume, and so is on no node yet."""
+    """Return the member marked as needing a new volume. Its node is cleared, because that volume may be anywhere."""
     return changed(member, needs_volume=True, node="", pod_ip="", is_exclusive=False)
 
 
@@ -198,7 +208,7 @@ async def on_lost_node(cluster: AdminCluster, member: RecoveryMember, lost: Lost
 
     A person has to confirm that the machine is off. That confirmation expires if the node renews its Lease.
     """
-    # `volume` is set if only the PersistentVolume is known, and not its node, so that no Lease can be read.
+    # `lost.volume` is set only if the node's name is unknown. There is then no Lease to read.
     if not lost.volume:
         lease = await cluster.get(LEASE, lost.name, NODE_LEASES)
         lost = LostNode(name=lost.name, lease=lease.renew_time if lease else "")
@@ -212,7 +222,8 @@ async def must_have_new_volumes(
     taken_volumes = set[str]()
     in_need = [member for member in members if member.needs_volume]
     nodes = await visible_nodes(cluster) if in_need else None
-    if nodes is None:  # no volume is needed, or only the scheduler can tell
+    # Either no member needs a volume, or nodes may not be listed, and then the scheduler has to decide.
+    if nodes is None:
         return
     ready = [node for node in nodes if node.is_ready]
     for member in in_need:

@@ -1,7 +1,7 @@
 """Chooses the least invasive procedure that helps, in the preflight of a recovery. No I/O.
 
 `Options` has what each procedure could do for the observed etcd, and `choose` decides between the options. The target
-stores the choice. The examination follows, and may still change the choice, through the functions at the end.
+stores the choice. The examination may still change the choice, by `without_addition` or `without_password_change`.
 
 A chart's ETCD_DISASTER_RECOVERY is suspended during a restore, because with that variable a starting pod may delete the
 restored data.
@@ -50,7 +50,7 @@ class Options:
     action: Action = Action.RESTORE
     repair: Repair | None = None
     needs_root: bool = False
-    """Whether the request leaves the choice to the run, and only root can find out what etcd needs."""
+    """Whether the request names no data or action, and the run has to log in as root to learn what etcd needs."""
     renaming: Renaming | None = None
     addition: Addition | None = None
     password_change: PasswordChange | None = None
@@ -68,7 +68,7 @@ class Selection:
     procedure: Procedure
     checks: Sequence[Check] = ()
     postponed: Sequence[Check] = ()
-    """The checks that the examination makes. A plan that is refused before its examination shows them itself."""
+    """The checks that are left to the examination. They are also shown if the plan is refused before that step."""
     repair: Repair | None = None
     suspension: Repair | None = None
     renaming: Renaming | None = None
@@ -108,9 +108,9 @@ def choose(options: Options) -> Selection:
 
 
 def _repair_among(options: Options) -> Repair | None:
-    """Return the advised repair, if any; if only root can tell, a placeholder that the examination completes.
+    """Return the advised repair, if any. If the members answer only root, return a placeholder for the examination.
 
-    There is no placeholder if root's password has to be tried first, or its source is ambiguous.
+    Return None instead if root's password has to be tried first, or if it is unclear which Secret has that password.
     """
     if not options.needs_root:
         return options.repair
@@ -134,7 +134,7 @@ def _choose_without_repair(options: Options) -> Selection:
 
 
 def with_choice(target: RecoveryTarget, choice: Selection) -> RecoveryTarget:
-    """Return the target with a choice that is no repair. If a volume is no claim, an addition becomes a restore."""
+    """Store a choice other than a repair in the target. An addition becomes a restore unless all data is on claims."""
     chosen = changed(
         target,
         procedure=choice.procedure,

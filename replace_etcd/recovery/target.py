@@ -139,7 +139,7 @@ async def plan_target(
 
 
 def new_token(run_id: str) -> str:
-    """Return a name for the new cluster, and for the directory with the old data."""
+    """Return the recovery's token, which names the new cluster and the directory with the old data."""
     return f"{datetime.now(UTC):%Y%m%dT%H%M%SZ}-{run_id[-8:]}"
 
 
@@ -197,7 +197,7 @@ async def check_rights(tools: Toolbox, target: RecoveryTarget) -> Check:
 
 
 def refuse_rights(namespace: str, stateful_set: str, missing: list[str]) -> Check:
-    """Return the refusal for a worker, with the command that runs with the person's own permissions."""
+    """Refuse for missing permissions, and offer local mode, which runs with the person's own permissions."""
     local = ours("recover", local=True, user_cluster=namespace, stateful_set=stateful_set)
     remedy = Remedy.of(
         "grant the permissions for a recovery (with Helm, recovery=true), or recover locally with the namespace's role"
@@ -246,8 +246,8 @@ def _check_start(observed: Observation, target: RecoveryTarget) -> list[Check]:
     stateful_set = observed.stateful_set
     starts = Impact.STARTS_PODS
     checks = []
-    # The option is a chart's ETCD_DISASTER_RECOVERY, with which a pod that starts without healthy peers deletes its
-    # data. `before_a_start` says how to turn the option off, if a new pod could get it.
+    # With a chart's ETCD_DISASTER_RECOVERY ("the option") on, a pod that starts without healthy peers deletes its data.
+    # `before_a_start` returns the remedy that turns the option off, if a new pod could have the option on.
     if precaution := before_a_start(observed):
         checks += Impact.KEEPS_TEMPLATE.concerns(Check.refuse("start scripts", DELETES, precaution))
     if target.keeps_pods and has_option(observed):
@@ -273,7 +273,7 @@ def _check_start(observed: Observation, target: RecoveryTarget) -> list[Check]:
 
 
 def check_v2_keys(places: list[str]) -> list[Check]:
-    """Warn if these places show keys of the v2 API, which live outside the database."""
+    """Warn if `places` names any sign of v2 keys. They are stored outside the database, so a restore loses them."""
     if places:
         evidence = (
             f"{', '.join(places)} may have keys of the v2 API; no snapshot carries them, so they are lost"
@@ -337,7 +337,7 @@ async def _with_service(
     cluster, name = tools.cluster, observed.stateful_set.service_name
 
     def is_left_by_run(service: Service) -> bool:
-        # A replacement that no longer has a record has left `publishNotReadyAddresses` on the Service.
+        # A finished replacement may have left the Service widened. This run then takes it over, and restores it.
         return is_ours_to_restore(service) and not observed.unfinished_replacement
 
     try:
@@ -360,8 +360,8 @@ async def _with_admitted_recovery_pod(
 ) -> Judged[RecoveryTarget]:
     """Return the target with the smallest resources with which a dry run admits a recovery Pod, or a refusal.
 
-    Depending on the refusal, a user other than root and etcd's own image are tried, too. The container that opens a
-    copy of the data keeps etcd's limits.
+    If the Pod is refused, a user other than root is tried, and then etcd's own image. The container that opens a copy
+    of the data always gets etcd's limits.
     """
     template, settings = observed.stateful_set.template, tools.settings
     etcd_limits = resource_choices(template, observed.container)[0].get("limits", {})
@@ -393,7 +393,7 @@ async def _with_admitted_recovery_pod(
         and target.utility_image == PUBLIC_UTILITY_IMAGE
         and not any(member.is_running for member in observed.members)
     ):
-        # No member could show whether etcd's image has the tools, and a policy may admit no other.
+        # No member runs, so it is unknown whether etcd's image has our tools. A policy may admit only that image.
         target = changed(target, utility_image=observed.container.image)
         resources, refusal = await smallest_admitted(template, observed.container, refusal_of)
     refused = Check.refuse("admission of the recovery Pods", f"refused in a dry run: {refusal}", NOT_ADMITTED)

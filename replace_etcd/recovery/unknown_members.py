@@ -1,6 +1,6 @@
-"""Keeps the steps of a recovery from stopping members that serve, and that we cannot ask.
+"""Keeps a recovery from stopping members that may be serving, but that the run cannot ask.
 
-The plan has refused such an etcd already. But access can break after the approval, and the quorum can return unseen.
+The plan refuses such an etcd, too. But access can break after the approval, and the quorum can then return unseen.
 """
 
 import asyncio
@@ -28,15 +28,15 @@ from replace_etcd.steps.step import report_progress
 from replace_etcd.steps.toolbox import Toolbox
 
 UNKNOWN_SECONDS = 15.0
-"""For this long a member may be unknown by chance: an exec was lost, or the kubelet has yet to report a crash."""
+"""How long an unknown member is asked again. An exec may have been lost, or a crash may not be reported yet."""
 PAUSE_SECONDS = 1.0
 
 
 async def until_none_may_serve_unseen(tools: Toolbox, target: RecoveryTarget) -> list[str]:
     """Raise `PreconditionFailed` if etcd may be serving unseen. Return the running members that have not answered.
 
-    A change of root's password expects denials. An undo stops a serving etcd on request, and has to work when the
-    restored members cannot be asked.
+    A change of root's password expects denials, so there only unreachable members count. An undo is not checked at all:
+    it stops a serving etcd on request, and has to work when the restored members cannot be asked.
     """
     if target.procedure not in (Procedure.RESTORE, Procedure.SET_PASSWORD):
         return []
@@ -61,7 +61,7 @@ async def until_none_may_serve_unseen(tools: Toolbox, target: RecoveryTarget) ->
 
 
 async def _running_pods(tools: Toolbox, target: RecoveryTarget) -> dict[str, Pod]:
-    """A person confirms that a lost node is off. An earlier attempt may have begun to stop the other pods."""
+    """Return the members' running pods, except those on a lost node and those that an attempt has begun to stop."""
     lost = {member.pod for member in target.members if member.lost_node}
     pods = await pods_of(tools, await read_stateful_set(tools, target))
     running = [pod for pod in pods if pod.container(target.container).is_running and not pod.is_terminating]

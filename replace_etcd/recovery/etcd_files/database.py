@@ -35,7 +35,7 @@ _MAGIC = 0xED0CDAED
 _BRANCH = 1
 _LEAF = 2
 _REVISION_BYTES = 17
-"""The length of a key in the bucket `key`; that of a deletion is longer."""
+"""The length of a put's key in the bucket `key`. A deletion's key is longer."""
 
 
 class Damaged(Exception):
@@ -109,7 +109,7 @@ def _fnv(data: bytes) -> int:
 
 
 class File:
-    """A database file."""
+    """A database file, which may lie in a Pod, and is read in pieces."""
 
     def __init__(self, path: str, size: int, read: Read) -> None:
         self.path = path
@@ -155,7 +155,7 @@ class Database:
     term: int = 0
     """The term of that entry; 0 in etcd 3.4."""
     idle_entries: int = 0
-    """How many entries without a write the file has applied beyond `index`, on a log that had lost its end."""
+    """How many idle entries the file has applied beyond `index`. They belong to an idle fork (see replays.py)."""
     compacted: int = 0
     names: list[str] = field(default_factory=list)
     members: dict[str, bool | None] = field(default_factory=dict)
@@ -165,7 +165,7 @@ class Database:
     last_rows: list[BucketRow] = field(default_factory=list)
     """The last changes, the newest first."""
     damage: str = ""
-    """The proof that the database has other data than was written, although etcd may start on it."""
+    """Why the data is known to differ from what was written; empty if it is not. etcd may still start on the file."""
 
     @property
     def revision(self) -> int:
@@ -174,7 +174,7 @@ class Database:
 
     @property
     def last_change(self) -> int:
-        """The revision of the last row, which is below `revision` if the last changes were compacted deletions."""
+        """The revision of the last row. It is below `revision` if a compaction has removed the last deletions."""
         return self.last_rows[0].revision if self.last_rows else 0
 
     async def read(self, leaves: int) -> None:
@@ -264,7 +264,8 @@ class Database:
         if stated_number != number or kind not in (_BRANCH, _LEAF) or level > MOST_LEVELS or not is_in_file:
             raise Damaged(f"page {number} is damaged")
         length = (overflow + 1) * size
-        if overflow and count:  # the end of the last row bounds the read, too, in case `overflow` is damaged
+        # `overflow` counts the page's extra pages, and may be damaged. So read no further than the last row's end.
+        if overflow and count:
             last_element = struct.unpack("<4I", await self.file.at(number * size + 16 * count, 16))
             length = min(length, 16 * count + sum(last_element[1:] if kind == _LEAF else last_element[:2]))
         rows = _rows(await self.file.at(number * size, length), number * size)
@@ -325,9 +326,8 @@ async def states_of(source: str, file: File, leaves: int = 1) -> tuple[list[Data
 def _has_served(member: dict[str, object], members: list[dict[str, object]]) -> bool | None:
     """Return whether a member has ever served; None if the database cannot show that.
 
-    A member publishes its client URLs when it serves, but etcd 3.5.1 to 3.5.19 never update a member in this file.
-
-    So missing URLs count only for a member that was named from the beginning, beside a member that has its URLs.
+    A member publishes its client URLs when it serves, but etcd 3.5.1 to 3.5.19 never update a member in this file. So
+    missing URLs prove something only if the member has a name, and another member has its URLs.
     """
     if member.get("clientURLs"):
         return True

@@ -1,7 +1,7 @@
 """The protobuf messages in etcd's files, with the fields that a recovery needs. No I/O.
 
-The library's compiled parser decodes them, and skips the other fields. The numbers are those of etcd's `record.proto`,
-`raft.proto`, `raft_internal.proto`, `rpc.proto` and `kv.proto`. A nested message stays bytes until it is needed.
+The protobuf library decodes the messages, and skips all other fields. The field numbers come from etcd's
+`record.proto`, `raft.proto`, `raft_internal.proto`, `rpc.proto` and `kv.proto`. A nested message stays encoded.
 """
 
 from typing import Any

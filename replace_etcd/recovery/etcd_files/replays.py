@@ -22,12 +22,11 @@ from replace_etcd.recovery.etcd_files.wal import ORIGINAL, Log, first_index_of
 
 @dataclass(eq=False)
 class DataFiles:
-    """What the database and the log of one data directory hold."""
+    """The contents of one data directory: its log and its database."""
 
     name: str
     log: Log
     originals: list[Log] = field(default_factory=list)
-    """The files of the log that etcd has cut at a start, as they were before."""
     databases: list[Database] = field(default_factory=list)
     database_problem: str = ""
     has_snapshot: bool = False
@@ -42,9 +41,9 @@ class DataFiles:
     skips_entries: bool = False
     """Whether the log has older entries, which were not read because every database has applied them."""
     replays_in_pod: bool = False
-    """Whether etcd is to replay those older entries in their Pod, as the witness of the only database."""
+    """Whether etcd replays the skipped entries in this volume's own Pod, to confirm the only database."""
     has_idle_fork: bool = False
-    """Whether etcd has continued a log that had lost its end, without a write. Those entries are left out."""
+    """Whether an idle fork was removed from `log`."""
     has_only_users: bool = False
     """Whether no volume has a key, so that the users and roles in these files are the data."""
 
@@ -63,7 +62,7 @@ class DataFiles:
 
     @property
     def logs(self) -> list[Log]:
-        """The log, and the originals of its files, unless etcd has committed other entries in place of theirs."""
+        """The log and its originals. An original is left out if the log has other entries at the same indexes."""
         return [self.log, *(original for original in self.originals if not self._is_overwritten(original))]
 
     @property
@@ -83,7 +82,7 @@ class DataFiles:
 
     @property
     def idle_entries(self) -> int:
-        """How many of the last committed entries are known to be no writes."""
+        """How many consecutive idle entries the committed log is known to end with."""
         index = self.committed
         for entries in self.stretches:
             if entries.first <= index <= entries.committed:
@@ -122,7 +121,7 @@ class DataFiles:
         return ""
 
     def has_no_write_until(self, index: int) -> bool:
-        """Whether the log shows that the data at this index is still as a restore has left it."""
+        """Whether the log has every entry from 1 to `index`, and none is a write, as after an unused restore."""
         return any(
             stretch.first == 1
             and stretch.last >= index
@@ -134,7 +133,7 @@ class DataFiles:
     def has_whole_log(self) -> bool:
         """Whether the readable entries are known to end where the member stopped writing.
 
-        etcd's repair hides a damaged end, so the original of the last file counts until the member has written again.
+        etcd cuts a damaged end off the last file. So the original is judged instead, unless a newer write has followed.
         """
         original = self._last_original
         last_written = original if original and not self._has_written_since(original) else self.log
@@ -163,7 +162,6 @@ class DataFiles:
         return (term, index) > original.end and index >= first_index_of(original.files[0])
 
     def _is_overwritten(self, original: Log) -> bool:
-        """Whether the log contradicts entries of the original."""
         return any(
             earlier.agrees_with(current) is False
             for earlier in original.stretches
@@ -171,7 +169,6 @@ class DataFiles:
         )
 
     def _has_entry(self, entries: Entries, index: int) -> bool:
-        """Whether the log has an entry with the same term at this index as `entries`."""
         return any(stretch.term_at(index) == entries.term_at(index) for stretch in self.log.stretches)
 
 
@@ -189,11 +186,12 @@ def drop_idle_forks(found: Sequence[DataFiles]) -> None:
 
 
 def _last_before_fork(files: DataFiles, entries: Entries, all_files: Sequence[DataFiles]) -> int:
-    # etcd skips the entries up to its database's index, so it has acknowledged no write of a later term there.
     """Return the index of the last entry before an idle fork; the end of `entries` if no fork is evident.
 
     A fork is evident if a database or a log of the same cluster has committed other entries at the same indexes.
     """
+    # The log has entries of a later term at indexes that the member's own database had applied already. etcd skips
+    # such entries, so it has acknowledged no write among them.
     for database in files.databases[:1]:
         if entries.last <= database.index and entries.terms[-1] > database.term > 0:
             return entries.first - 1 + sum(term <= database.term for term in entries.terms)
@@ -239,7 +237,7 @@ def _files_that_may_share_entry(
 
 
 def _displaces_committed(entries: Entries, theirs: Entries, last_write: int) -> bool:
-    """Whether an entry after the last write stands where the other log has, or must have had, a committed entry."""
+    """Whether `entries` has an idle entry after `last_write` at an index where `theirs` has committed another entry."""
     index = min(entries.last, theirs.committed)
     if index <= last_write:
         return False
@@ -249,7 +247,6 @@ def _displaces_committed(entries: Entries, theirs: Entries, last_write: int) -> 
 
 
 def _differ_at(stretch: Entries, other: Entries, index: int) -> bool:
-    """Whether both stretches have an entry at this index, with different requests."""
     both_have_entry = stretch.term_at(index) and other.term_at(index)
     return bool(both_have_entry) and stretch.digest_at(index) != other.digest_at(index)
 
@@ -291,7 +288,7 @@ class Replay:
 
     @property
     def volume(self) -> str:
-        """The pod whose volume has the host's data, which a run may have kept there."""
+        """The pod whose volume has the host's data. The name of kept data begins with that pod, as in `etcd-0/…`."""
         return self.host.partition("/")[0]
 
     @property
@@ -333,7 +330,7 @@ def replays_of(hosts: Sequence[DataFiles], with_logs: Sequence[DataFiles]) -> li
     """Return the replays of the databases of `hosts` with the logs of `with_logs`, the best replay first.
 
     All these files must have one history. Each database gets the newest chain that continues it. A chain that begins
-    with an empty cluster also gives a replay without a database.
+    with the cluster's first entry also gives a replay without a database.
 
     Uncommitted entries are applied too, as if their member were elected leader: together with the lost volumes, a
     majority may have had those entries.
@@ -363,8 +360,8 @@ def chains_of(stretches: Sequence[Entries]) -> list[tuple[Part, ...]]:
 def _chain_to(top: Entries, stretches: Sequence[Entries]) -> tuple[Part, ...]:
     """Return the chain that ends with `top`, extended backwards for as long as a stretch has the preceding entry.
 
-    In Raft, logs with the same term at an index agree up to that index. So a stretch fits if it has the term of the
-    chain's first entry at that entry or just before, or if its preceding entry is committed.
+    In Raft, logs with the same term at an index agree up to that index. So a stretch with the preceding entry fits if
+    that entry is committed, or if the stretch has the chain's first term at that entry or at the next.
     """
     parts = [Part(top, top.first, top.last)]
     while True:
@@ -423,7 +420,7 @@ def writes_beyond(replay: Replay, files: DataFiles) -> int:
 
 
 def _most_writes(stretches: Sequence[Entries], after: int, last: int) -> int:
-    """Count the entries after `after` up to `last`, less the most entries that one stretch proves to be idle."""
+    """Return an upper bound of the writes after `after` up to `last`: all entries but those proved to be idle."""
     idle_counts = [0]
     for stretch in stretches:
         first = max(after, stretch.first - 1)

@@ -118,9 +118,8 @@ class Log:
                 self._note_damage(name, offset)
                 self._current = None
                 self.has_damaged_end = True
-                if record is None or next_offset < min(
-                    record.end, used
-                ):  # the length may be the damaged part
+                # If another record begins inside this record, the damaged part may be this record's length.
+                if record is None or next_offset < min(record.end, used):
                     self._checksum = None
                     offset = next_offset
                     continue
@@ -133,7 +132,7 @@ class Log:
     def ending_for_replay(self) -> tuple[int, bytes]:
         """Return an offset in the last file, and the records to write there so that etcd applies every entry.
 
-        They commit all entries, and repeat the empty snapshot: etcd 3.7 begins at the last snapshot that the log names.
+        The records commit all entries. They also repeat the empty snapshot, because etcd 3.7 begins at the last one.
         """
         term, index = self.end
         state = messages.HardState(term=term, vote=0, commit=index).SerializeToString()
@@ -158,7 +157,8 @@ class Log:
             return False
         entries = self._current
         if record.kind in (ENTRY, STATE, SNAPSHOT):
-            # A snapshot has no third number. A state has no request, and a term above 0 in place of a type.
+            # Derive the type from the data. Decoded as an entry, a snapshot has no `index`, and a state has no
+            # `request` and has its term, which is above 0, in `changes_members`.
             entry = messages.Entry.FromString(record.data)
             kind = STATE if entry.changes_members and not entry.request else ENTRY
             if record.kind != (kind if entry.HasField("index") else SNAPSHOT):
@@ -187,7 +187,6 @@ class Log:
         return True
 
     def _append(self, entry: Any, offset: int) -> None:
-        """Add an entry to its stretch, and note whether the entry is a write or changes the members."""
         index = entry.index
         term = entry.term
         request = entry.request
@@ -266,7 +265,7 @@ def record_at(content: bytes, offset: int) -> WalRecord | None:
 
 
 def used_length(content: bytes) -> int:
-    """Return the length without the preallocated zeros. `rstrip` alone would take a third of a second."""
+    """Return the length without the preallocated zeros. Whole blocks are skipped first, because `rstrip` is slow."""
     end = len(content)
     zeros = bytes(2**16)
     while content.endswith(zeros, 0, end):
@@ -276,10 +275,10 @@ def used_length(content: bytes) -> int:
 
 
 def _is_unused(content: bytes, offset: int, used: int) -> bool:
-    """Whether the log ends here, although stray bytes follow. etcd stops at a frame of zeros, too.
+    """Whether the log ends regularly at `offset`, although stray bytes follow. etcd also stops at a frame of zeros.
 
-    Zeros that a disk has written over records end with a sector, and the rest of a record follows them. A record
-    whose length is damaged to zero still follows its frame.
+    Two cases are damage instead: a record directly follows the frame, so only its length was zeroed; or the zeros end
+    at a sector's boundary, so the disk has written them over records.
     """
     if _NEXT_RECORD.match(content, offset + 8):
         return False
@@ -289,7 +288,6 @@ def _is_unused(content: bytes, offset: int, used: int) -> bool:
 
 
 def _has_valid_checksum(record: WalRecord, previous: int | None) -> bool:
-    """Whether the record's checksum continues the checksum of the previous record."""
     return previous is not None and google_crc32c.extend(previous, record.data) == record.checksum
 
 
@@ -322,7 +320,7 @@ class Writer:
         return b"".join(self._record(kind, data) for kind, data in records.items())
 
     def found_cluster(self) -> bytes:
-        """Return the first records of a new cluster, up to the entry that adds its only member."""
+        """Begin the log of a new cluster: return its first records, up to the entry that adds its only member."""
         member = json.dumps({"id": 1, "peerURLs": ["http://localhost:2380"], "name": "default"}).encode()
         addition = messages.ConfChange(id=0, kind=0, member_id=1, context=member).SerializeToString()
         return self.begin(1, 1) + self.entry(addition, changes_members=True)

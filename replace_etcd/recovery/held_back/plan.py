@@ -42,10 +42,11 @@ def pods_to_start(
 ) -> HeldBack | None:
     """Return the held-back pods to start, newest log first; None if starting pods is not the cure.
 
-    A pod qualifies if its data is sound and on a claim, since only a claim takes a new pod back to its data. etcd
-    must have a quorum with these pods, and there must be no histories between which a person has to choose. If the
-    sound logs differ, a member that runs without sound data is a *doubtful voter*: its vote could elect a leader that
-    lacks writes.
+    A pod qualifies if its data is sound and on a claim, since other volumes do not follow a pod. The pods help only
+    if etcd has a quorum with them, and if no person has to choose between histories.
+
+    If the sound logs differ, a member that runs without sound data is a *doubtful voter*: its vote could elect a leader
+    that lacks writes.
     """
     candidates = target.candidates
     question = ranking.question_of(candidates)

@@ -9,7 +9,7 @@ from replace_etcd.observation.value import MemberEvidence, Observation
 
 
 def has_quorum(observed: Observation) -> bool:
-    """Whether etcd has a quorum. etcd checks a password only with one, so a Ready member's rejection counts, too."""
+    """Whether etcd has a quorum. Ready members that reject our login count, because checking a login takes a quorum."""
     denying = sum(member.denies_status and member.is_ready for member in observed.members)
     return observed.has_majority or denying >= observed.quorum
 
@@ -26,7 +26,7 @@ def starting_pods(held_back: HeldBack, observed: Observation) -> list[str]:
 
 
 def is_settled(held_back: HeldBack, observed: Observation) -> bool:
-    """Whether the held-back members, and the other members that run with sound data, are as Ready as they can be."""
+    """Whether waiting is over for the held-back members, and for the other running members with sound data."""
     running = [member for member in map(observed.member, held_back.sound) if member.is_running]
     return all(map(_is_settled, [*running, *map(observed.member, held_back.pods)]))
 

@@ -23,7 +23,7 @@ NOTHING_TO_DO = "do nothing"
 def check_mountable(target: RecoveryTarget) -> list[Check]:
     """Refuse unless a recovery Pod can mount the volume of every member now.
 
-    It cannot mount a lost or missing volume (`needs_volume`), or one that only one pod may use (`is_exclusive`).
+    The Pod cannot mount a lost or missing volume (`needs_volume`), nor one that its member uses (`is_exclusive`).
     """
     if pods := [member.pod for member in target.members if member.needs_volume or member.is_exclusive]:
         remedy = Remedy.of("bring each lost node back").otherwise(

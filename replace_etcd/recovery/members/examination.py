@@ -51,7 +51,7 @@ async def examine_learners(
 
 
 async def _read_node(tools: Toolbox, name: str) -> Node | None:
-    """Return None if the node cannot be read. Its taints are then not checked."""
+    """Return the node; None if it cannot be read, and then its taints are not checked."""
     try:
         return await tools.cluster.get(NODE, name)
     except Forbidden:
@@ -61,7 +61,7 @@ async def _read_node(tools: Toolbox, name: str) -> Node | None:
 async def _has_scripts(tools: Toolbox, observed: Observation) -> Judged[bool]:
     """Return whether the image has start scripts, which a learner has to skip; refuse if that cannot be read.
 
-    Such scripts add or remove members by themselves, but here the run has to add the learner.
+    Such scripts add or remove members by themselves, but in an addition only the run may add the learner.
     """
     if not has_start_scripts(observed.container):
         return Judged(False, [])

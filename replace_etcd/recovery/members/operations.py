@@ -61,7 +61,7 @@ async def new_member(tools: Toolbox, attempt: Attempt, target: RecoveryTarget, p
 
 
 async def change_members(tools: Toolbox, attempt: Attempt, voters: Voters, *words: str) -> None:
-    """Run `etcdctl member` at the leader; `CommandFailed` with etcd's words."""
+    """Run `etcdctl member` at the leader. Raise `CommandFailed` with etcd's error if the command fails."""
     await attempt.check_before_change()
     answer = await EtcdClient(tools).run(voters.target, voters.leader, ["member", *words])
     attempt.settled()
@@ -73,8 +73,8 @@ async def remove_leftovers(
 ) -> list[str]:
     """Remove the learners and the unstarted members of these pods, and return the pods that then have no member.
 
-    A pod may be stopped only after this: had its learner been promoted just now, the stop could end the quorum.
-    With `only`, which names the learners of this recovery, a member that somebody else has added stays.
+    Stop a pod only after this call: if its learner has just been promoted, the stop could end the quorum. If `only`
+    lists this recovery's learners, a member that somebody else has added is not removed.
     """
     voters = await ask_voters(tools, target)
     for pod in pods:

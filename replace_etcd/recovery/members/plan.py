@@ -62,7 +62,7 @@ def may_add_members(own_pods: Observation, diagnosis: EtcdDiagnosis, *, is_repla
     # `member add` would go to the cluster of a leader outside this StatefulSet.
     if own_pods.is_led_from_outside or diagnosis.root_cause is RootCause.RENAMED:
         return False
-    # An unfinished replacement adds its own member, unless too few voters are left for it.
+    # An unfinished replacement adds its own member, unless too few voters are left for a replacement.
     return not is_replacing or diagnosis.cluster_cause is ClusterCause.MEMBERS_LEFT
 
 
@@ -109,10 +109,10 @@ def addition_to(cluster: RemainingCluster, listed: list[Member], request: Recove
 
 
 def _without_new_clusters(observed: Observation, source: str | None) -> Observation:
-    """Return the observation without the answers of members that have no writes, or whose cluster `source` gives up.
+    """Return the observation without the answers of members that belong to a second, newer cluster.
 
-    Pods without members can form a second cluster that outnumbers the real voters. If no answer would be left, the
-    observation is returned unchanged.
+    Pods without members can form such a cluster, and outnumber the real voters. A member is left out if it has no
+    writes, or if `source` is a pod of the original cluster. If no answer would be left, nothing is left out.
     """
     staying = {pod for pod, status in observed.statuses.items() if status.revision > EMPTY_REVISION}
     if (scale_up := scale_up_of(incident_of(observed))) and source in scale_up.original:
@@ -126,7 +126,7 @@ def _without_new_clusters(observed: Observation, source: str | None) -> Observat
 
 
 def with_comparison(candidate: Candidate, comparison: Comparison) -> Candidate:
-    """Return the candidate of a member that has left, with the judgement of its data against the voters' data."""
+    """Return a departed replica's candidate, with the result of comparing its data with the voters' data."""
     has_more = comparison.has_more(candidate.name)
     verdict = (
         candidate.problem if candidate.reading is Reading.NONE else "it is not newer than the voters' data"
@@ -210,7 +210,7 @@ def check_learners(
                 membership.remedy_to_remove(observed, strangers).then_start_again(),
             )
         )
-    # The restart of such a member depends on the claim, too.
+    # The remedy is `diagnose`, because only the diagnosis knows whether the member also needs a restart.
     if membership.remedy_to_be_reachable(observed, health.members or []):
         evidence = f"no learner could reach {addition.voters[0]}, whose peer URL is a loopback address"
         checks.append(Check.refuse("peer URL", evidence, remedy_to_diagnose(target.user_cluster)))

@@ -25,7 +25,7 @@ class Voters:
     leader: str
     """The leader's pod, or a follower's if the leader runs in a learner Pod.
 
-    With authentication, only the leader accepts a promotion.
+    The leader is preferred because with authentication, only the leader accepts a promotion.
     """
     status: MemberStatus
     members: list[Member]
@@ -122,7 +122,7 @@ def problems_after_addition(health: ClusterHealth, asked: list[str], replicas: i
 
 
 def left_by_rollback(with_member: list[str], voting: list[str], old_data: str) -> list[str]:
-    """Return what a rollback leaves in the departed pods that still have a member. `old_data` is a path."""
+    """Describe what a rollback leaves behind. `with_member` are the departed pods that still have a member."""
     left = [f"the new voters stay: {', '.join(voting)}"] if voting else []
     return left + [
         f"the member that somebody else has added for {pod} stays; the pod's old data may be in {old_data}"

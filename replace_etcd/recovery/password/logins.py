@@ -45,7 +45,7 @@ class OwnLogins:
         """Return the result of a login from the pod, and the access that was used.
 
         A password from `envFrom` shows in no manifest, and only a shell can read it. So the login with the
-        container's password comes first, and the target's plain access follows if there is no answer.
+        container's password comes first. If that gets no answer, the target's ordinary access is tried.
         """
         login = await self._log_in_from_pod(pod, self._with_password)
         if login is Login.UNANSWERED and self._access != self._with_password:
@@ -74,11 +74,11 @@ class RunningMembers(OwnLogins):
         The result's `root` is a pod that can still log in although its member rejects the Secret's password. A
         certificate is preferred to an old password.
         """
-        of_secret, own_logins = await gather(
+        secret_logins, own_logins = await gather(
             gather(*(self.try_secret(recovery_pod, pod) for pod in pods)), gather(*map(self._try_own, pods))
         )
-        of_pods = {pod: login for pod, (login, _) in zip(pods, own_logins, strict=True)}
-        logins = Logins(dict(zip(pods, of_secret, strict=True)), of_pods)
+        logins_by_pod = {pod: login for pod, (login, _) in zip(pods, own_logins, strict=True)}
+        logins = Logins(dict(zip(pods, secret_logins, strict=True)), logins_by_pod)
         # A member that accepts the Secret's password, too, may be an empty cluster without authentication.
         rejecting = pods_with(logins.of_secret, Login.REJECTED)
         by_password = [
@@ -98,7 +98,6 @@ class RunningMembers(OwnLogins):
         )
 
     async def _by_certificate(self, pod: str) -> RootLogin | None:
-        """Return the pod's login if its client certificate alone makes `etcdctl` root."""
         access = changed(self._access, logs_in_as_root=False, clear=[*self._access.clear, *CREDENTIALS])
         is_root = await self._log_in_from_pod(pod, access) is Login.ACCEPTED
         return RootLogin(pod, access, by_certificate=True) if is_root else None

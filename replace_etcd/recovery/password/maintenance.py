@@ -1,8 +1,8 @@
 """Runs a stopped member on its own volume in a maintenance Pod, where root can log in without a password.
 
-etcd takes the common name of a client certificate for the user, and each member decides alone which authority it
-trusts. In a maintenance Pod the member has its own ID, log and peers, but listens for clients only on loopback, and
-trusts only a certificate for root that ends with the Pod. Its changes reach the other members through Raft.
+etcd takes the common name of a client certificate as the user name, and each member decides alone which authority it
+trusts. In a maintenance Pod the member keeps its ID, log and peers. But it listens for clients only on loopback, and
+trusts only a root certificate that is deleted with the Pod. Its changes reach the other members through Raft.
 
 A recovery uses these Pods to set root's password when no pod can log in any more. A maintenance Pod is derived from the
 recovery Pod, and `MaintainedMember` inherits the certificate and the `etcdctl` commands of `OpenedCopy`. The record
@@ -126,7 +126,8 @@ def maintenance_pod(
     spec = {
         **member_pod.spec_fields("hostname", "subdomain"),
         "hostAliases": [alias.json for alias in member_pod.host_aliases],
-        "nodeName": member.node,  # past the scheduler, because the stopped pod may repel these labels
+        # Bypass the scheduler, because the stopped pod's anti-affinity may repel these labels.
+        "nodeName": member.node,
         "volumes": [volume.json for volume in (*pod.volumes, *distinct)],
     }
     # This replaces the recovery Pod's variables: an opened copy must not reach its peers, but a member must.

@@ -12,10 +12,9 @@ There are three methods, and the first that is possible is chosen:
 
 If etcd has the Secret's password already, and only some pods have another, a repair restarts those pods instead.
 
-In a `PasswordChange`, `through` is the pod that logs in for method 1, and the `restarted` pods then read the Secret
-again. For methods 2 and 3, etcd is stopped in the `stopped` pods; those whose data has the old password are
-`maintained`. The *marker* is a file that a chart's preStop hook writes, and for which the chart's start script deletes
-the member's data.
+In a `PasswordChange` for method 1, `through` is the pod that logs in, and the `restarted` pods then read the Secret
+again. For methods 2 and 3, etcd is stopped in the `stopped` pods, and the `maintained` members run in maintenance Pods.
+The *marker* is a file that a chart's preStop hook writes. The chart's start script then deletes the member's data.
 """
 
 from replace_etcd.diagnosis.changes.untried import remedy_to_undo, why_not_restarted
@@ -54,9 +53,9 @@ def plan_password_change(
 ) -> Judged[PasswordChange | None]:
     """Return a provisional change if the examination has to try the password; refuse if its source is ambiguous.
 
-    Only a Pod with the Secret can try the password. Even a healthy etcd may reject it, because the pods have started
-    with an earlier password. If the quorum is lost although every pod exists, a restore follows, which sets the
-    password itself.
+    Only a Pod with the Secret can try the password. The password is tried even if etcd is healthy, because the pods may
+    have started with an earlier password. It is not tried if the quorum is lost although every pod exists, because the
+    restore that follows sets the password itself.
     """
     is_denied = diagnosis.root_cause is RootCause.WRONG_PASSWORD
     may_have_quorum = diagnosis.cure is not Cure.RESTORE or any(not member.pod for member in observed.members)
@@ -77,7 +76,7 @@ def plan_password_change(
     if may_have_password(observed.container):
         source = password_source(observed.stateful_set.template, observed.container)
         return Judged(PasswordChange(source=source, is_denied=is_denied), [])
-    # Since etcd 3.5.32 and 3.6.12 a member gives its status to the user of any certificate, and only its hash to root.
+    # Since 3.5.32 and 3.6.12, etcd gives its status to any user, but its hash only to root. So a denied hash counts.
     wants_root = observed.health.denied or denial_in(observed.majority.why_no_hashes)
     if is_denied or (secrets_with_password and wants_root):
         remedy = "set REPLACE_ETCD_CLIENT_SECRET to that Secret, as NAME/KEY"
@@ -94,8 +93,7 @@ def choose_change(
 ) -> PasswordChange:
     """Return the change with the least interruption, for an etcd of which a majority rejects the password.
 
-    `can_stop_in_place` says that etcd can be stopped and started safely while its pod stays. A member `is_exclusive` if
-    no second Pod can mount its volume while the member runs.
+    `can_stop_in_place` says that etcd can be stopped and started safely while its pod stays.
     """
     change = PasswordChange(
         source=change_of(target).source,
@@ -105,7 +103,8 @@ def choose_change(
     )
     serving = pods_with(logins.of_secret, Login.REJECTED)
     if root := logins.root:
-        # A preStop hook with root's certificate could remove the member, and its marker has to be deleted.
+        # A restart runs the preStop hook. With root's certificate, that hook could remove the member. The hook also
+        # leaves its marker, which no Pod of ours can delete from an exclusive volume.
         is_exclusive = any(member.is_exclusive for member in target.members)
         is_restart_unsafe = target.has_pre_stop_hook and (root.by_certificate or is_exclusive)
         with_old_password = pods_with(logins.of_pods, Login.ACCEPTED) if may_have_password(container) else []

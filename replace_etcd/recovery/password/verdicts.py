@@ -1,8 +1,7 @@
 """The decisions that the activities of a password change make from the answers to logins. No I/O.
 
-etcd stores root's password in its data, and a container keeps the password with which it has started. Both can differ
-from the password that the Secret has now. So each member is tried with the Secret's password, and with the *own*
-password of its container.
+Each member is tried with the password that the Secret has now, and with the *own* password with which its container
+has started. etcd stores root's password in its data, so the stored password can differ from both.
 
 A login is `REJECTED` if its password is wrong, and `DENIED` if it has no password or is not root's. For a member that
 does not run, the examination tries the login on an opened copy of the member's data.
@@ -43,11 +42,11 @@ class Logins:
     """The answers to each login that the examination has tried, by pod."""
 
     of_secret: Mapping[str, Login]
-    """Of the running members, to the password that the Secret has now."""
+    """How each running member answers the password that the Secret has now."""
     of_pods: Mapping[str, Login]
-    """Of the running members, to the password with which their own containers have started."""
+    """How each running member answers the password with which its own container has started."""
     of_copies: Mapping[str, Login] = field(default_factory=dict)
-    """Of a copy of each other member's data, to the Secret's password."""
+    """How a copy of each stopped member's data answers the Secret's password."""
     root: RootLogin | None = None
 
     @property
@@ -89,6 +88,7 @@ def foreign_peers(stateful_set: StatefulSet, target: RecoveryTarget, listed: Ite
     def is_own(url: str) -> bool:
         pod, *domain = (urlsplit(url).hostname or "").split(".")
         in_service = domain[:1] == [service]
+        # A host is `POD.SERVICE.NAMESPACE.svc…`, or a beginning of that. Another namespace makes the URL foreign.
         if (in_service or "svc" in domain[2:3]) and domain[1:2] not in ([], [target.user_cluster], ["svc"]):
             return False
         is_replica = re.fullmatch(rf"{re.escape(target.stateful_set)}-\d+", pod) and (

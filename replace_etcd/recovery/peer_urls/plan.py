@@ -45,7 +45,7 @@ class DnsNames:
         return cls(stateful_set.service_name, stateful_set.namespace)
 
     def is_same_host(self, url: str, other: str) -> bool:
-        """Whether two URLs spell one host, as a pod of this namespace resolves them."""
+        """Whether two URLs name the same host for a pod of this namespace, as `a.etcd` and `a.etcd.NAMESPACE` do."""
         return all(a == b for a, b in zip(self._labels(url), self._labels(other), strict=False))
 
     def reaches(self, listed: str, advertised: str) -> bool:
@@ -62,7 +62,7 @@ class DnsNames:
         return labels[3:4] == ["svc"] and labels[:3] != [pod, self.service, self.namespace]
 
     def moved_to(self, url: str, pod: str) -> str:
-        """Return a URL that names another pod with this pod's name; any other URL as it is."""
+        """If the URL names another pod, return it with this pod's DNS name instead. Return any other URL unchanged."""
         if not self.is_of_other_pod(url, pod):
             return url
         return url.replace(".".join(self._labels(url)[:3]), f"{pod}.{self.service}.{self.namespace}", 1)
@@ -179,11 +179,11 @@ def check_advertised(target: RecoveryTarget, stateful_set: StatefulSet) -> list[
 
 
 def check_hooks(target: RecoveryTarget, running: list[str]) -> list[Check]:
-    """Refuse if a hook could reach another cluster through a member whose volume cannot be mounted to block it.
+    """Refuse if the preStop hook of a running pod could remove a member of the cluster at the old peer URLs.
 
-    Before a restore deletes the pods, it ends etcd and blocks its start through a directory on the volume. The preStop
-    hook then finds no member that would forward `member remove` to the original cluster. A volume that `is_exclusive`
-    cannot be mounted for that while its pod runs.
+    Before a restore deletes the pods, it ends etcd and blocks its start through a directory on the volume. The hook
+    then finds no member that would forward `member remove` to the original cluster. That protection is impossible on a
+    volume that `is_exclusive`, because no recovery Pod can mount such a volume while its pod runs.
     """
     exposed = [pod for pod in running if target.member(pod).is_exclusive]
     if not (target.has_pre_stop_hook and exposed):

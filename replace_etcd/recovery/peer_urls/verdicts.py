@@ -13,7 +13,7 @@ from replace_etcd.models.recovery import PeerUrlChange, Renaming
 
 
 def own_leader(renaming: Renaming, following: Mapping[str, MemberStatus], stateful_set: str) -> str:
-    """Return the leader's pod among the pods `following` one leader; raise unless it leads the planned cluster."""
+    """Return the leader's pod among the `following` pods. Raise if it is not there, or leads another cluster."""
     leader = next((pod for pod, status in following.items() if status.leader_id == status.member_id), None)
     if leader is None:
         raise NotYet(f"no pod of {stateful_set} has the leader")

@@ -71,7 +71,7 @@ def check_earlier_data(
     """
     if not repair.has_no_data:
         moved = moved_directory(observed)
-        # No member has found data since the directory was moved, or this repair takes that move back.
+        # Either the move has hidden the data from every member, or this repair reverts the move.
         if moved and (move_that_hides_data(observed) or repair.edits == [*moved.change.edits]):
             return Judged(repair, [_check_earlier_directory(observed, moved, volumes, claims or [])])
         if with_log := _with_log(observed, edited_template(observed, repair.edits), volumes):
@@ -121,7 +121,7 @@ def _check_earlier_directory(
         why = "the volumes have further data, which may be newer than that in the earlier directory"
     else:
         return Check.ok(NAME, f"the earlier directory has a write-ahead log for {enumerated(with_log)}")
-    # What the members need if they have never had data.
+    # `cure` is the repair that applies if the members have never had data.
     cure = cure_of_first_install(incident_of(observed))
     on_volumes = [*_traces(volumes), *_unsearched(volumes)]
     elsewhere = [*earlier_volumes(observed), *_unused_claims(observed, claims)]

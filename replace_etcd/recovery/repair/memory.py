@@ -1,7 +1,7 @@
 """Finds a memory limit that fits, while a repair that raises etcd's limit is planned.
 
-The advised limit may exceed a node's memory, or what the namespace admits, which only a trial shows. A smaller
-increase is then tried, but no less than any member has.
+The advised limit may exceed a node's memory, or what the namespace admits, which only a trial shows. Smaller increases
+are then tried, but never a limit below the highest limit that a member has now.
 
 A `Repair` has the `edits` of the pod template, and `as_changed` returns the observed etcd as if those edits were made.
 """
@@ -52,7 +52,7 @@ async def with_limit_that_fits(
         return Judged(repair, [])
     evidence = f"{as_quantity(wanted)} does not fit: {obstacle}"
     serving = [limit_of(observed.member(pod)) for pod in observed.following if pod not in repair.restarted]
-    # The limit of the members that serve is an increase for a member that had less.
+    # If a member serves with the highest present limit, that limit (factor 1) may cure the members that have less.
     factors = (*FACTORS, 1) if min(limits) < present and present in serving else FACTORS
     for limit in (as_quantity(factor * present) for factor in factors if factor * present < wanted):
         lower = _with_limit(observed, repair, as_quantity(wanted), limit)
@@ -67,7 +67,7 @@ async def with_limit_that_fits(
 def _least_allocatable(observed: Observation, nodes: Sequence[Node]) -> float:
     """Return the allocatable memory of the smallest node that has a member; infinity if that is not known.
 
-    The scheduler ignores limits, but with a higher limit etcd could exhaust its node.
+    The scheduler ignores limits, but with a limit above that size etcd could exhaust its node's memory.
     """
     used = {pod.node_name for pod in observed.pods.values()}
     sizes = [node.allocatable.get("memory") for node in nodes if node.name in used]
@@ -75,7 +75,6 @@ def _least_allocatable(observed: Observation, nodes: Sequence[Node]) -> float:
 
 
 def _with_limit(observed: Observation, repair: Repair, wanted: str, limit: str) -> Repair:
-    """Return the repair with the memory limit `limit` in place of `wanted`."""
     path = ["spec", "containers", observed.container.name, "resources", "limits", "memory"]
     edited = edited_template(observed, [*repair.edits, Edit(path=path, after=limit)])
     edits = differences(observed.stateful_set.template.json, edited.json)

@@ -3,12 +3,13 @@
 The diagnosis has decided which fields change and which pods restart. The `of_…` functions put that into clauses that
 follow the word "will".
 
-In a `Repair`, the `failed` pods are those that the repair cures, and the `down` pods do not serve for another reason.
-Of the `down` pods, those that are `crashing` because of their data get the new template, and the others are
-`left_alone`. With `rolls_out`, serving members with an earlier template restart, too; the `restarted` pods restart in
-any case. `together` means that all members restart at once. `hook` describes a preStop hook that may remove its member,
-and `space` is set if the database is full. `owner` says what a person has to change in Helm's values or in Git, so that
-the edits last.
+The fields of a `Repair`:
+
+- `failed` pods are those that the repair cures. `down` pods do not serve for another reason: they are `crashing`
+  because of their data, and get the new template, or else they are `left_alone`.
+- `restarted` pods always restart. With `rolls_out`, all outdated pods do; with `together`, all at once.
+- `hook` describes a preStop hook that may remove its member. `space` is set if the database is full.
+- `owner` says what a person has to change in Helm's values or in Git, so that the edits last.
 """
 
 from replace_etcd.diagnosis.advice.combined import advises_repair
@@ -51,7 +52,7 @@ def space_in(target: RecoveryTarget) -> Space:
 
 
 def with_repair(target: RecoveryTarget, repair: Repair) -> RecoveryTarget:
-    """Turn the target into a repair. If our Pods use an image that the repair replaces, they use its successor."""
+    """Turn the target into a repair. If the repair replaces the image of our Pods, they use the new image."""
     images = {edit.before: edit.after for edit in repair.edits if edit.path[-1] == "image"}
     return changed(
         target,
@@ -64,7 +65,7 @@ def with_repair(target: RecoveryTarget, repair: Repair) -> RecoveryTarget:
 
 
 def with_login_of_root(target: RecoveryTarget, observed: Observation, settings: Settings) -> RecoveryTarget:
-    """Return the target with a client Pod, if the pods have root's password, but no shell that could pass it on."""
+    """Return the target with the Secret from which a client Pod reads root's password, unless it has one already."""
     if target.client_secret:
         return target
     allowed, secret = client_secrets(observed, settings)
@@ -95,7 +96,7 @@ def advised_repair(
 
 
 def further_permissions(observed: Observation, repair: Repair) -> list[tuple[str, str, str]]:
-    """Return what only a repair has to be permitted, each as verb, resource and name."""
+    """Return the permissions that this repair needs beyond those of any recovery, as verb, resource and name."""
     edits = [*repair.edits, *(repair.space.edits if repair.space else [])]
     needed = [("patch", "configmaps", edit.config_map) for edit in edits if edit.config_map]
     if repair.service:
@@ -182,7 +183,7 @@ def _of_restarts(target: RecoveryTarget, repair: Repair) -> list[str]:
 
 
 def _of_first_restart(target: RecoveryTarget, repair: Repair) -> list[str]:
-    """One member tries the template before all restart together. Without a spare voter, that is a second pause."""
+    """Return the clause that one member tries the template first, if the quorum needs that member, so etcd pauses."""
     is_needed = target.voters - len(repair.down) == quorum(target.voters)
     if target.voters == 1 or repair.hook or not is_needed:
         return []

@@ -1,7 +1,7 @@
 """Rolls a repair's pod template out, in place of the StatefulSet controller: deletes pods, and waits for their members.
 
-A *stale* pod has to restart. It is known by its UID, so no attempt deletes a successor. A member that may serve stops
-only after the guard (stop_guard.py) has allowed that stop.
+A *stale* pod has to restart. `stale` maps its name to its UID, so no attempt deletes a successor. A member that may
+serve is stopped only after the guard (membership/stop_guard.py) has allowed that stop.
 """
 
 import asyncio
@@ -49,12 +49,12 @@ from replace_etcd.steps.step import report_progress
 from replace_etcd.steps.toolbox import Toolbox
 
 PAUSE_SECONDS = 1.0
-"""Each read of the state costs every member an exec."""
+"""The least pause between two reads of the state, each of which costs an exec in every member's pod."""
 RESTARTS, RESTARTS_OF_SCRIPT = 3, 5
-"""A new pod that fails again after this many restarts does not start with its template.
+"""After this many restarts of a new pod, the repair concludes that the pod cannot start with its template.
 
-A chart's start script may exit until the pod's own name resolves, or start etcd while its own trial of etcd still has
-the port. Each was seen to take three restarts.
+A chart's start script gets more restarts. It may exit until the pod's own name resolves, or start etcd while an earlier
+etcd of the script still has the port. Either can take three restarts.
 """
 STUCK_SECONDS = 45.0
 """For this long a pod may wait for its image or its node, and a start script may take to add its member again."""
@@ -69,7 +69,7 @@ def must_be_as_changed(stateful_set: StatefulSet, revision: str) -> None:
 
 
 def reverted(stateful_set: StatefulSet) -> ChangeReverted:
-    """Return the error after which the run holds."""
+    """Return the error for a reverted edit. The run holds after that error."""
     cause = f"somebody has reverted or changed the edit of StatefulSet {stateful_set.name}"
     return ChangeReverted(cause, remedies=[remedy_to_pause(stateful_set)])
 
@@ -96,7 +96,7 @@ class Restarts:
 
     @asynccontextmanager
     async def watchdog(self, revision: str) -> AsyncIterator[None]:
-        """Keep `OnDelete` while a member is missing; raise `ChangeReverted` afterwards if it was reverted."""
+        """During the block, set `OnDelete` again if somebody reverts it. Afterwards raise `ChangeReverted` if so."""
         tools, target = self.tools, self.target
 
         def restoring(found: StatefulSet | None) -> Patch:
@@ -121,7 +121,7 @@ class Restarts:
         *,
         together: bool,
     ) -> EtcdState:
-        """Pass the guard, and restart the stale pods that are down, or all `together` after a first pod."""
+        """Pass the guard, and restart the stale pods that are down. With `together`, restart one pod, and then all."""
         await self._pass_guard(state, stale, together=together)
         if together and (first := first_to_restart(repair_in(self.target), state, stale)):
             await self._try_template(state, first, stale[first], seconds)
@@ -143,23 +143,27 @@ class Restarts:
     async def until_back(
         self, stale: Mapping[str, str], awaited: Collection[str], seconds: float
     ) -> EtcdState:
-        """Delete the stale pods that are down, and return once waiting helps none of the awaited pods."""
+        """Delete the stale pods that are down, and wait until each awaited member serves or is stuck."""
         return await self._until_back(stale, awaited, seconds, together=False)
 
     async def _until_back(
         self, stale: Mapping[str, str], awaited: Collection[str], seconds: float, *, together: bool
     ) -> EtcdState:
-        """During an alarm, a pod whose member has left is not restarted.
+        """Delete the stale pods as they become due. Return the state when no pod is worth waiting for, or time is up.
 
-        Its start script would find no healthy peer, and several such pods would form an empty cluster.
+        The loop waits for `missing` pods, which have no successor yet; for `starting` pods, which neither serve nor are
+        stuck; and for `unsettled` pods, which could not be deleted yet. It does not wait for a pod on a lost node, or
+        for a pod whose creation is refused. After somebody has reverted the edit, it deletes no more pods.
         """
         began, watch = time.monotonic(), EtcdWatch(self.tools, self.target)
         deadline = began + seconds + self.tools.seconds_to_read(self.target.user_cluster)
         while True:
             state = await read_state(self.tools, self.target)
-            left = [pod for pod in state.still_has(stale) if state.has_alarm and state.has_left(pod)]
-            stale = {pod: uid for pod, uid in stale.items() if pod not in left}
-            awaited = [pod for pod in awaited if pod not in left]
+            # During an alarm, a pod whose member has left is not restarted. Its start script would find no healthy
+            # peer, and several such pods would form an empty cluster.
+            departed = [pod for pod in state.still_has(stale) if state.has_alarm and state.has_left(pod)]
+            stale = {pod: uid for pod, uid in stale.items() if pod not in departed}
+            awaited = [pod for pod in awaited if pod not in departed]
             is_reverted = self._is_reverted or not _is_as_changed(state.stateful_set, self._revision)
             staying = (
                 []
@@ -174,7 +178,7 @@ class Restarts:
                 for pod in awaited
                 if not (state.serves(pod) or (pod not in old and self._is_stuck(state, pod)))
             ]
-            # The kubelet would run the hook of such a pod later, while the run counts on its vote.
+            # Wait for such a pod to stop now. Otherwise its hook would run later, while the run counts on its vote.
             unsettled = [
                 pod for pod in staying if not state.serves(pod) or (together and state.is_doomed(pod))
             ]
@@ -186,7 +190,8 @@ class Restarts:
             await self.refusals.observe(self.tools, state.stateful_set, state.pods, new)
             refused = self.refusals.lasting
             if refused and len({*refused, *self.target.pods_known_down}) > (self.target.voters - 1) // 2:
-                waiting = [pod for pod in waiting if pod in missing]  # the others wait for a quorum in vain
+                # Too many pods are refused or down for a quorum, so the starting members cannot begin to serve.
+                waiting = [pod for pod in waiting if pod in missing]
             waiting = [pod for pod in waiting if pod not in refused]
             if not waiting or time.monotonic() > deadline:
                 return state
@@ -244,7 +249,11 @@ class Restarts:
         raise CannotStart(Failure.of(cause, why or ""))
 
     async def _has_proved_template(self, state: EtcdState, pod: str) -> bool:
-        """A member that has no quorum to join, or whose peers trust a former authority, can only keep running."""
+        """Whether the new pod shows that the template works.
+
+        If its member can join a quorum, that member has to serve. But there may be no quorum, or the peers may still
+        trust an old certificate authority. It is then enough that etcd has found its log, or keeps running.
+        """
         if not state.runs(pod):
             return False
         repair = repair_in(self.target)
@@ -275,8 +284,9 @@ class Restarts:
     async def _due(self, state: EtcdState, stale: Mapping[str, str]) -> list[str]:
         """Return the stale pods whose turn it is.
 
-        Members without data found a new, empty cluster if a majority of them starts while no member with data answers.
-        So without a quorum, the members that are seen to have their logs restart first, and the others once those run.
+        Members without data form a new, empty cluster if a majority of them starts while no member with data answers.
+        So without a quorum, the members that are seen to have their logs restart first. The others wait until those
+        members run again, or for `STUCK_SECONDS`.
         """
         pods, minority = state.still_has(stale), self.target.voters // 2
         if state.serving.pods or len(pods) <= minority:
@@ -293,10 +303,10 @@ class Restarts:
         return [] if is_early else pods
 
     async def _delete_stuck(self, state: EtcdState, pods: Collection[str], *, together: bool) -> list[str]:
-        """Return the pods that stay for now.
+        """Delete the pods that are down, or all pods if `together`. Return the pods that were not deleted.
 
-        A preStop hook could remove the member or mark its data, but the kubelet runs none in a container that has
-        ended, and etcd refuses to remove its only voter.
+        A running pod also stays if its preStop hook could remove the member or mark its data. The hook is harmless if
+        the container has ended, because the kubelet then skips it, and for the only voter, which etcd does not remove.
         """
         is_last_voter = together and len(state.serving.listed) == 1
         has_harmful_hook = bool(repair_in(self.target).hook) and not is_last_voter

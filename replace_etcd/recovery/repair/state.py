@@ -1,4 +1,4 @@
-"""Reads the StatefulSet, its pods and the members' statuses: the value over which a repair decides between its steps.
+"""Reads the StatefulSet, its pods and the members' statuses into an `EtcdState`, from which a repair's steps decide.
 
 Unlike the full observation of the diagnosis, this state has no Events and few logs, so a step can read it every second.
 
@@ -71,10 +71,10 @@ class EtcdState:
     def has_left(self, pod: str) -> bool:
         """Whether the quorum lists no voter for the pod."""
         listed = self.serving.listed
-        return bool(listed) and not self.serves(pod) and not any(belongs_to(each, pod) for each in listed)
+        return bool(listed) and not self.serves(pod) and not any(belongs_to(member, pod) for member in listed)
 
     def still_has(self, stale: Mapping[str, str]) -> list[str]:
-        """Return those of these pods (by name, the UID) that have not been deleted."""
+        """Return the stale pods that have not been deleted yet. `stale` maps each pod's name to its UID."""
         staying = {name: pod.uid for name, pod in self.pods.items() if not pod.is_terminating}
         return [name for name, uid in stale.items() if staying.get(name) == uid]
 
@@ -82,20 +82,22 @@ class EtcdState:
 async def read_state(tools: Toolbox, target: RecoveryTarget) -> EtcdState:
     """Read the objects, and ask each member once."""
     serving = await read_serving(tools, target, seconds=ANSWER_SECONDS)
-    found = await read_stateful_set(tools, target)
-    pods = {pod.name: pod for pod in await pods_of(tools, found)}
-    in_doubt = [pod for pod in pods.values() if _may_differ(pod, found, target.container)]
-    revisions = await revisions_of(tools.cluster, found, in_doubt)
+    stateful_set = await read_stateful_set(tools, target)
+    pods = {pod.name: pod for pod in await pods_of(tools, stateful_set)}
+    in_doubt = [pod for pod in pods.values() if _may_differ(pod, stateful_set, target.container)]
+    revisions = await revisions_of(tools.cluster, stateful_set, in_doubt)
     states = await read_states(tools, target, pods, serving.health)
-    return EtcdState(found, pods, serving, target.container, states, revisions)
+    return EtcdState(stateful_set, pods, serving, target.container, states, revisions)
 
 
 def _may_differ(pod: Pod, stateful_set: StatefulSet, etcd: str) -> bool:
-    """A hook or a probe that the present template has, too, is not admission's."""
-    own, stated = (
+    """Whether admission may have changed the pod: its preStop hook or HTTP liveness probe is not the template's."""
+    pod_probe, template_probe = (
         pod.find_container(etcd).liveness_probe,
         stateful_set.template.find_container(etcd).liveness_probe,
     )
-    hooks = [each.pre_stop for each in stateful_set.template.all_containers]
-    has_other_hook = any(each.pre_stop and each.pre_stop not in hooks for each in pod.all_containers)
-    return has_other_hook or (own.is_http and own.http_request != stated.http_request)
+    hooks = [container.pre_stop for container in stateful_set.template.all_containers]
+    has_other_hook = any(
+        container.pre_stop and container.pre_stop not in hooks for container in pod.all_containers
+    )
+    return has_other_hook or (pod_probe.is_http and pod_probe.http_request != template_probe.http_request)

@@ -1,4 +1,4 @@
-"""Completes the repair that the diagnosis has derived, with the results of trials."""
+"""Completes the repair that the diagnosis has derived, by trials: of the memory limit, admission and permissions."""
 
 from collections.abc import Sequence
 
@@ -24,10 +24,10 @@ from replace_etcd.steps.toolbox import Toolbox
 async def with_planned_repair(
     tools: Toolbox, observed: Observation, target: RecoveryTarget, repair: Repair
 ) -> Judged[RecoveryTarget]:
-    """Return the target with values that fit, and with the template for which they were chosen."""
+    """Return the target with the repair, a memory limit that fits, and the digest of the present template."""
 
     async def why_refused(edits: Sequence[Edit]) -> str:
-        """A pod without a request reserves its whole limit, so its node needs room for that limit."""
+        """Return why the edited pods cannot start. Without a memory request, a node needs room for the whole limit."""
         refusal = await why_not_admitted(tools, target, edits)
         if refusal or as_changed(observed, repair).container.resources.requests.get("memory"):
             return refusal
@@ -39,16 +39,16 @@ async def with_planned_repair(
         await if_permitted(nodes_around(tools.cluster, [pod.node_name for pod in observed.pods.values()]))
         or []
     )
-    repair, of_memory = await with_limit_that_fits(observed, repair, nodes, why_refused)
-    target, of_template = with_planned_template(with_repair(target, repair), observed)
-    checks = [*of_memory, *await check_memory(tools, observed, target), *of_template]
+    repair, limit_checks = await with_limit_that_fits(observed, repair, nodes, why_refused)
+    target, template_checks = with_planned_template(with_repair(target, repair), observed)
+    checks = [*limit_checks, *await check_memory(tools, observed, target), *template_checks]
     return Judged(target, [*checks, *await _check_limit_of_pod(tools, observed, target, repair)])
 
 
 async def _check_limit_of_pod(
     tools: Toolbox, observed: Observation, target: RecoveryTarget, repair: Repair
 ) -> list[Check]:
-    """Refuse a snapshot that the recovery Pod may not write. Members may restart before that snapshot is taken."""
+    """Refuse if the snapshot would exceed the recovery Pod's limit. The step would fail only after some restarts."""
     if not repair.space or tools.settings.snapshot_dir is None:
         return []
     source = source_for_repair(target.members[0], tools.settings)
@@ -70,7 +70,7 @@ async def why_not_admitted(tools: Toolbox, target: RecoveryTarget, edits: Sequen
 
 
 async def check_repair(tools: Toolbox, observed: Observation, repair: Repair) -> list[Check]:
-    """Ask for the repair's further permissions, and return the checks of its plan."""
+    """Return the checks of the repair's plan, after asking the API server for the repair's further permissions."""
     missing = [
         f"{verb} {resource} {name}".strip()
         for verb, resource, name in further_permissions(observed, repair)

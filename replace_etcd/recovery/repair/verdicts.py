@@ -37,7 +37,8 @@ NO_SPACE = "database space exceeded"
 def edits_to_make(document: Object, edits: Sequence[Edit], *, is_strict: bool) -> list[Edit]:
     """Return the edits that the pod template or the ConfigMap does not have yet.
 
-    If somebody has given a field a third value, `is_strict` raises `PreconditionFailed`; otherwise that value stays.
+    A field may have neither its value from before the edit nor that from after it, because somebody has changed it.
+    With `is_strict`, that raises `PreconditionFailed`. Otherwise the edit is skipped.
     """
     # An edit is orphaned if it replaces a word of a command that somebody else has replaced already.
     due, orphaned = [], orphaned_words(document, edits)
@@ -53,7 +54,7 @@ def edits_to_make(document: Object, edits: Sequence[Edit], *, is_strict: bool) -
 
 
 def changes_disaster_recovery(edits: Sequence[Edit]) -> bool:
-    """Whether an edit is of a chart's ETCD_DISASTER_RECOVERY, with which a pod without healthy peers deletes data."""
+    """Whether an edit changes ETCD_DISASTER_RECOVERY, with which a chart's pod without healthy peers deletes data."""
     return any(disaster_recovery.VARIABLE in edit.path for edit in edits)
 
 
@@ -65,7 +66,7 @@ def is_healthy(state: EtcdState, member_pods: Sequence[str]) -> bool:
 def why_suspensions_stay(repair: Repair, state: EtcdState, member_pods: Sequence[str]) -> str:
     """Return why the suspensions may not end yet; empty if they may.
 
-    A member that has returned in mid-run may have its former quota, and its alarm would fail all probes.
+    They also stay while a member that the repair has left alone may still be full: its alarm would fail all probes.
     """
     if not is_healthy(state, member_pods):
         return "etcd is not healthy"
@@ -84,11 +85,12 @@ def stale_pods(
     edits: Sequence[Edit],
     in_any_case: Sequence[str],
 ) -> dict[str, str]:
-    """Return the pods to restart after these edits, in the order in which a person's sync does the least harm.
+    """Return the pods to restart after these edits, in the order that is safest if somebody syncs meanwhile.
 
     A sync or an upgrade starts a rollout: the controller goes down from the highest ordinal, deletes the first
-    outdated pod, and stops at a pod that is down. An apply keeps added fields, so the pods that are not restarted yet
-    are outdated; after any other edit, the restarted pods are.
+    outdated pod, and stops at a pod that is down. If the edits only add fields, a sync keeps them, so the pods that are
+    not restarted yet are outdated, and the highest ordinal goes first. A sync reverts any other edit, so the restarted
+    pods become outdated, and the lowest ordinal goes first.
     """
     outdated = [name for name, pod in pods.items() if has_other_revision(pod, edited)]
     reached = [name for name in outdated if repair.rolls_out or name in repair.failed]
@@ -133,7 +135,8 @@ def must_know_members(state: EtcdState, stale: Mapping[str, str], served: Collec
 def first_to_restart(repair: Repair, state: EtcdState, stale: Mapping[str, str]) -> str:
     """Return the pod that tries the template before the members restart together; empty if none has to.
 
-    That is the pod whose absence costs least. With a hook that removes its member, only the last voter ever stops.
+    That is the pod whose absence costs least. No pod has to if a member answers with the change already, if no other
+    running member is at risk, or if a preStop hook removes its member, because then only the last voter is stopped.
     """
     old = state.still_has(stale)
     if repair.hook or any(map(state.answers, pods_with_change(repair, state))):
@@ -152,17 +155,17 @@ def first_to_restart(repair: Repair, state: EtcdState, stale: Mapping[str, str])
 
 
 def departed_pods(repair: Repair, state: EtcdState, member_pods: Sequence[str]) -> list[str]:
-    """Return the pods whose members have left the cluster, as a preStop hook makes them, and have to be added again."""
+    """Return the pods whose members have to be added again, such as after a preStop hook has removed them."""
     return [pod for pod in member_pods if state.has_left(pod) and pod not in repair.down]
 
 
 def has_restart_helped(
     state: EtcdState, failed: Sequence[str], uncured: Sequence[str], cures: set[Cure]
 ) -> bool:
-    """Whether the run goes on although the `uncured` pods do not serve. `cures` is what their diagnosis advises now.
+    """Whether the run continues although the `uncured` pods do not serve. The diagnosis now advises `cures` for them.
 
-    A failed member has to serve again, or only damaged data may be left, which no restart cures. A member that served
-    before its restart may be uncured only if some member needs a replacement.
+    The restart has helped if a `failed` member serves again, or if only replacements are advised, because no restart
+    cures damaged data. It has not helped if it broke a member that served before, unless a replacement is advised.
     """
     has_broken = any(pod not in failed and Cure.REPLACE not in cures for pod in uncured)
     return not has_broken and (any(map(state.serves, failed)) or cures == {Cure.REPLACE})
@@ -186,7 +189,7 @@ def members_to_defragment(
 ) -> dict[str, MemberStatus]:
     """Return the serving members by pod, with the leader last.
 
-    Raises `PreconditionFailed` beside the alarm CORRUPT or a learner, and `NotYet` while a member is absent.
+    Raise `PreconditionFailed` if etcd has the alarm CORRUPT or a learner, and `NotYet` while a member is absent.
     """
     members = serving.statuses
     if has_corrupt_alarm(members.values()):
@@ -234,7 +237,7 @@ def uncured_cause(
 
 
 def has_change_helped(repair: Repair, state: EtcdState) -> bool:
-    """Whether a rollback keeps the edits: a member works with them and they have broken none, or a majority works."""
+    """Whether a rollback keeps the edits: a majority works with them, or some member does and they have broken none."""
     template = state.stateful_set.template.json
     is_made = all(is_applied(template, edit) for edit in repair.edits if not edit.config_map)
     changed = pods_with_change(repair, state)
@@ -250,7 +253,7 @@ def may_healer_start_rollout(healers: Sequence[Healer], stateful_set: StatefulSe
 
 
 def undoable_while_unhealthy(repair: Repair, edits: Sequence[Edit]) -> list[Edit]:
-    """Return the edits without the suspension of ETCD_DISASTER_RECOVERY, whose return could delete a pod's data."""
+    """Return the edits to undo, leaving ETCD_DISASTER_RECOVERY suspended: with it on, a pod could delete its data."""
     return [edit for edit in edits if disaster_recovery.VARIABLE not in edit.path or edit in repair.edits]
 
 
@@ -280,7 +283,7 @@ def pods_to_await_in_rollback(repair: Repair, state: EtcdState, planned_pods: Se
 
 
 def _works(repair: Repair, state: EtcdState, pod: str) -> bool:
-    """A member that has served with the change, and still runs, may only be overloaded or lack its quorum."""
+    """Whether the member serves, or has served with the change and still runs: it may only lack its quorum by now."""
     return state.serves(pod) or (pod in repair.served and state.runs(pod))
 
 

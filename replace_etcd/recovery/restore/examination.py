@@ -56,7 +56,7 @@ class Examination:
 
     reader: Reader
     pods: Sequence[str]
-    """Every member, also those whose volumes cannot be read."""
+    """The pods of all members, including those whose volumes cannot be read."""
     wanted: str | None = None
     has_served: bool = False
     """Whether the wanted member was part of a quorum. If so, its database is used, with the logs of its group."""
@@ -136,9 +136,9 @@ class Examination:
         return self._is_complete or not (skips_entries or is_lazy)
 
     async def _plan_replay_in_pod(self, all_files: Sequence[DataFiles]) -> bool:
-        """Mark the logs that can confirm the only database without a transfer, and return whether there is one.
+        """Mark the logs that etcd can replay in their own Pod to confirm the only database. Return whether any can.
 
-        That replay has a member's ID, so it never runs beside a quorum that has something to lose.
+        Such a replay runs under a member's ID, so it is ruled out while a quorum with keys exists.
         """
         partly_read = [files for files in all_files if files.skips_entries]
         if self._has_quorum_with_keys or not all(files.has_data for files in partly_read):
@@ -148,7 +148,6 @@ class Examination:
         return any(files.replays_in_pod for files in partly_read)
 
     async def _examine(self, all_files: Sequence[DataFiles], *, is_lazy: bool = False) -> None:
-        """Make a candidate of each volume, group the volumes, and find the best data of each history."""
         await self._treat_users_as_data(all_files)
         read = self.reader.leave_unopened if is_lazy else self.reader.open_alone
         self.candidates = {candidate.name: candidate for candidate in await gather(*map(read, all_files))}
@@ -161,7 +160,7 @@ class Examination:
     async def _treat_users_as_data(self, all_files: Sequence[DataFiles]) -> None:
         """If no volume has a key, mark the files with users or roles as having data.
 
-        A start script creates the root user again on a wiped member, so keys on any volume take precedence.
+        A start script creates the root user again on a wiped member, so users do not count if any volume may have keys.
         """
         may_have_keys = len(all_files) < len(self.pods) and not self.wanted
         if self.reader.serving or may_have_keys or any(files.has_data for files in all_files):
@@ -175,7 +174,7 @@ class Examination:
             )
 
     def _mark_unopened_writes(self) -> None:
-        """Mark the volumes that are known to be newer than any data that etcd has opened, whatever the obstacle was."""
+        """Mark the volumes that etcd could not open, and that are known to be newer than all opened data."""
         best = ranking.newest_of(
             [candidate for candidate in self.candidates.values() if candidate.name in self.reader.used]
         )
@@ -191,7 +190,6 @@ class Examination:
                 )
 
     async def _withdraw_unrestorable(self, names: Collection[str]) -> None:
-        """Withdraw the damaged candidates among `names` whose trial restore fails."""
         for candidate in [self.candidates[name] for name in names]:
             is_offered = (
                 candidate.is_damaged
@@ -219,12 +217,11 @@ class Examination:
 
     @property
     def _needs_proof(self) -> bool:
-        """Whether the members' data has to be confirmed: not if a file is wanted, or a quorum keeps its keys."""
+        """Whether the members' data has to be confirmed. A snapshot file or a quorum with keys makes that needless."""
         return not (self.wanted == THE_FILE or (self._has_quorum_with_keys and not self.wanted))
 
     @property
     def _is_complete(self) -> bool:
-        """Whether no proof is needed, or the source is confirmed, is sound, and lacks no known write."""
         source = self.source
         if not self._needs_proof:
             return True
@@ -247,10 +244,10 @@ class Examination:
         all_files = sorted(
             self.reader.files.values(), key=lambda files: not self.source or files.name != self.source.name
         )
-        of_databases = [
+        urls_in_databases = [
             url for files in all_files for database in files.databases[:1] for url in database.peer_urls
         ]
-        return [*of_databases, *(url for files in all_files for url in files.log.peer_urls.values())]
+        return [*urls_in_databases, *(url for files in all_files for url in files.log.peer_urls.values())]
 
     def loss(self, source: Candidate) -> Loss:
         """Return what the volumes have, or may have, beyond this source."""
@@ -258,7 +255,7 @@ class Examination:
         group = next(
             (group.files for group in self._groups if used and files[used.replay.host] in group.files), []
         )
-        of_other_histories = [
+        in_other_histories = [
             name
             for name, candidate in self.candidates.items()
             if candidate.history not in (0, source.history)
@@ -269,7 +266,7 @@ class Examination:
         newer = [files[name] for name in self._without_history if self.candidates[name].has_unopened_writes]
         beyond = {data.name: writes_beyond(used.replay, data) for data in (*group, *newer) if used}
         unknown = [
-            pod for pod in self.pods if not is_enough and pod not in (*with_whole_log, *of_other_histories)
+            pod for pod in self.pods if not is_enough and pod not in (*with_whole_log, *in_other_histories)
         ]
         # Whatever the other logs have, files that could not be compared may have a history of their own.
         unknown += [name for name in self._without_history if used and name not in unknown]
@@ -279,7 +276,7 @@ class Examination:
             only_in=[_place_of_newer(files[name]) for name, count in beyond.items() if count],
             unread=[pod for pod in unknown if pod not in emptied],
             emptied=emptied,
-            set_aside=of_other_histories,
+            set_aside=in_other_histories,
             has_v2_keys=any(data.log.has_v2_keys for data in files.values()),
             damaged=source.name if source.is_damaged else "",
         )
@@ -289,7 +286,6 @@ class Examination:
 
     @property
     def _without_history(self) -> list[str]:
-        """The names of the files that have data, but were assigned to no history."""
         return [
             name
             for name, files in self.reader.files.items()
@@ -304,7 +300,7 @@ class Examination:
         return is_compared and not files.is_unreadable and not (files.log.files and files.has_data)
 
     async def _group(self) -> None:
-        """Sort the volumes into histories. A member that lags has the beginning of two histories, and joins the first.
+        """Sort the volumes into histories. A lagging member that fits two histories joins the first.
 
         Files that can neither be compared nor restored form no history; the loss names them as unread.
         """
@@ -322,7 +318,6 @@ class Examination:
             group.comparison = _strongest_difference(await self._compare_groups(group, *self._groups[:count]))
 
     async def _add_to_group(self, groups: list[Group], files: DataFiles) -> None:
-        """Add the files to the first group whose history they share, or else to a new group."""
         for group in groups:
             comparisons = [await self._compare(files, other) for other in group.files]
             contradicts = any(comparison.relation is Relation.ANOTHER for comparison in comparisons)
@@ -337,7 +332,6 @@ class Examination:
         groups.append(Group([files]))
 
     async def _contradicts_all(self, group: Group, others: Sequence[Group]) -> bool:
-        """Whether the group is proved to have another history than each of the other groups."""
         for other in others:
             if not any(
                 comparison.relation is Relation.ANOTHER
@@ -418,7 +412,7 @@ class Examination:
     ) -> None:
         """Offer the best data that the volume named by the request can host.
 
-        If the request answers a question, the candidate stays as the question has shown it.
+        If the request chooses one of the question's candidates, that candidate stays as the person has seen it.
         """
         question = ranking.question_of([*self.candidates.values()])
         if question and self.wanted in [choice.name for choice in question.choices] and not self.has_served:
@@ -435,7 +429,6 @@ class Examination:
             await self._withdraw_unrestorable([best.newest.replay.host])
 
     def _use(self, soundness: Soundness, opened: OpenedReplay, name: str = "") -> None:
-        """Make an opened replay a candidate, in the history of its host."""
         candidate = self.reader.use(opened, name)
         host = self.candidates[opened.replay.host]
         self.candidates[candidate.name] = changed(
@@ -447,7 +440,6 @@ class Examination:
         )
 
     def _number_history(self, hosts: Sequence[DataFiles], comparison: Comparison | None) -> None:
-        """Give the hosts' candidates the next history number, and the evidence that sets this history apart."""
         number = 1 + max(candidate.history for candidate in self.candidates.values())
         names = {name for files in hosts for name in (files.name, f"{files.name}/{SOUND}")}
         for name in names & self.candidates.keys():
@@ -472,7 +464,7 @@ class Examination:
         )
 
     async def confirm_soundness(self, unsound: Sequence[str]) -> None:
-        """If a majority seems sound, so that nothing would be restored, ask etcd whether it starts on each volume."""
+        """If a majority seems sound, so that nothing would be restored, try to start etcd on each of its volumes."""
         sound = ranking.sound_majority([*self.candidates.values()], unsound, len(self.pods))
         stopped = [pod for pod in sound if self.candidates[pod].reading is Reading.COPY]
         for pod, starts in zip(
@@ -493,7 +485,7 @@ class Examination:
     def _is_as_restored(self, pod: str) -> bool:
         """Whether the member's log has no write since an earlier restore.
 
-        Every restored log begins alike. Only a write shows at which revision a member continues that log.
+        All restored logs begin with the same entries, so only a write shows which data a member has continued.
         """
         return self.reader.files[pod].has_no_write_until(self.candidates[pod].raft_index)
 
@@ -519,7 +511,7 @@ def _with_large_database(
 
 
 def _files_confirm_status(files: DataFiles, status: MemberStatus) -> bool:
-    """Whether the files are sound, and are those of the running member, which may have lost its files."""
+    """Whether the files are sound, and are up to date with the member's status. A running member may have lost them."""
     log = files.log
     is_same_member = (log.cluster_id, log.member_id) == (status.cluster_id, status.member_id)
     return is_same_member and not problems_of(files) and files.has_whole_log and log.last >= status.raft_index

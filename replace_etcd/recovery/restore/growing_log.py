@@ -1,4 +1,7 @@
-"""Finds a member that does not answer us, and still gets writes. Only a quorum adds writes to a write-ahead log."""
+"""Detects that a member which does not answer us still gets writes, and so is part of a quorum.
+
+Only a quorum adds writes to a write-ahead log. A restore would lose those writes, so it must not stop such a member.
+"""
 
 from collections.abc import Collection
 from contextlib import AsyncExitStack
@@ -16,7 +19,11 @@ async def must_not_get_writes(
     tools: Toolbox, attempt: Attempt, target: RecoveryTarget, silent: Collection[str]
 ) -> None:
     """Raise `PreconditionFailed` if the log of one of these running members has grown since the examination."""
-    examined = [each for each in restore_in(target).candidates if each.name in silent and each.fingerprint]
+    examined = [
+        candidate
+        for candidate in restore_in(target).candidates
+        if candidate.name in silent and candidate.fingerprint
+    ]
     async with AsyncExitStack() as stack:
         reader = Reader(target, tools.settings, stack)
         for planned in examined:

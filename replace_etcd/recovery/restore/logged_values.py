@@ -3,7 +3,8 @@
 etcd's database has no checksums over its values, but its write-ahead log has. A recovery's examination uses that to
 detect a damaged value, and to correct the value in a copy.
 
-A put in a log is only a request. So the only proof is a put that cannot have failed, and that no other put follows.
+A put in a log is only a request, which may have failed. So a value is proved only by the last put of its key, and only
+if that put cannot have failed.
 """
 
 from collections.abc import AsyncIterator, Mapping, Sequence
@@ -33,8 +34,8 @@ async def wrong_values(
 ) -> list[WrongValue]:
     """Return the keys that the database lacks, or has with another value than the log has written.
 
-    The `chain` has no gap, and ends with the database's last entry. It is read first for checksums, and again only
-    for the values of the suspect keys.
+    The `chain` has no gap, and ends with the database's last entry. A first pass over it compares checksums, and a
+    second pass fetches the values of the suspect keys.
     """
     if not await _admits_every_put(local.database):
         return []

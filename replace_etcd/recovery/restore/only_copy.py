@@ -28,13 +28,13 @@ LAST_LEAVES = 4
 
 
 class JudgedVolume(NamedTuple):
-    """The judgement of a volume, which has the name of its pod, against the survivors."""
+    """The result of comparing a volume with the survivors. In `comparison`, the volume has the name of its pod."""
 
     comparison: Comparison
     descriptions: list[str]
-    """Of the volume and of the survivors, if the volume has writes that the survivors lack."""
+    """Descriptions of the volume and of the survivors, if the volume has writes that the survivors lack."""
     has_remains: bool = True
-    """Whether anything is worth keeping: a write, or a file that could not be read. Every intact entry was read."""
+    """Whether the volume has anything worth keeping: a write, or a file that could not be read."""
 
 
 async def compare_with_survivors(tools: Toolbox, target: ReplacementTarget, pod: Pod) -> JudgedVolume:
@@ -61,7 +61,7 @@ async def compare_with_survivors(tools: Toolbox, target: ReplacementTarget, pod:
 async def _read(volume: MemberVolume) -> DataFiles:
     """Read the last rows of the database, and the log from the database's last entry on.
 
-    etcd has no spare member meanwhile, so the whole log is read only if its end shows no data.
+    etcd has no spare member during a replacement, so to save time the whole log is read only if its end has no data.
     """
     files, names = await read_databases(volume, leaves=LAST_LEAVES)
     await read_log(volume, files, names, min((database.index for database in files.databases), default=2**63))

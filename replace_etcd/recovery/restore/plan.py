@@ -71,7 +71,8 @@ def check_need(
     question = None if is_named else ranking.question_of(restore.candidates)
     descriptions = [*map(ranking.describe, restore.candidates)]
     differ = len(histories) > 1 or (action is not None and action.kind is ActionKind.DECIDE)
-    # A majority that can run needs no answer about data that is only old or damaged, and which stays as it is.
+    # Ask the question, unless a majority can run or serves: no data is then restored, so the answer does not matter.
+    # It still matters between histories, and between the members of the serving quorum.
     if question and (
         question.kind is ReasonToAsk.HISTORIES or not (sound or serving) or _all_serve(question)
     ):
@@ -115,7 +116,6 @@ def _cure_of_sound_members(action: NextAction | None, newest: str) -> Remedy:
 
 
 def _all_serve(question: ranking.SourceChoice) -> bool:
-    """Whether the choice is only between members of the running quorum."""
     return len(question.shown) > 1 and all(
         candidate.reading is Reading.SERVING for candidate in question.shown
     )
@@ -212,7 +212,7 @@ def _command(verb: str, target: RecoveryTarget, source: str) -> OurCommand:
 
 
 def check_kept_source(target: RecoveryTarget, wanted: str | None, kept: list[str]) -> list[Check]:
-    """For a plan without a source, name the data that runs have kept, which is read only on request."""
+    """For a plan without a source, name the data that earlier runs have kept. That data is read only on request."""
     restore = restore_in(target)
     evidence = f"runs have kept the data in {', '.join(kept)}" if kept else "no run has kept any data"
     if is_kept(wanted or "") and wanted not in kept:
@@ -235,10 +235,10 @@ def remedy_for_kept_data(target: RecoveryTarget, kept: list[str]) -> Remedy:
 
 
 def remedy_to_stop_members(target: RecoveryTarget, pods: list[str]) -> Remedy | None:
-    """Return how to stop the members, unless their data would end with the pods, or a preStop hook would mark it.
+    """Return the remedy that stops the members by hand, so that their volumes can be read; None if that is unsafe.
 
-    A chart's hook marks the member as removed, and the chart's start script then deletes the data. `keeps_pods` says
-    that the pods must stay, because they have the data, or because a controller would revert the scaling.
+    It is unsafe if the pods have to stay (`keeps_pods`), if a node is lost, or with a chart's start scripts: the
+    chart's preStop hook marks the member as removed, and its start script then deletes the data.
     """
     is_unsafe = (
         target.has_start_scripts or target.keeps_pods or any(member.lost_node for member in target.members)
@@ -315,7 +315,8 @@ def of_restore(target: RecoveryTarget) -> list[str]:
             f"{'restore' if candidate.name == source else 'not use'} {ranking.describe(candidate)}"
             for candidate in source_first
         ),
-        *(["lose no write that any volume has"] if restore.loss == Loss() else []),  # else a warning
+        # A possible loss is stated by a warning instead.
+        *(["lose no write that any volume has"] if restore.loss == Loss() else []),
         *of_changes(repair),
         stop_clause(target),
         *(["read the volumes again, and restore what they have by then"] if restore.is_provisional else []),

@@ -1,8 +1,7 @@
-"""Decides whether the source's snapshot may be copied to the worker later, so that the restore need not wait.
+"""Decides whether the source's snapshot may be copied to the worker after the restore, to shorten the outage.
 
-The snapshot is first saved in a recovery Pod. The transfer to the worker's snapshot directory takes time, during which
-etcd would stay down. The transfer is not postponed if the Pod with the snapshot is about to be replaced. Nor is it
-postponed if old data will not stay on its volume (`gives_data_up`), so that only the worker's copy would keep it.
+The snapshot is first saved in a recovery Pod. Its transfer to the worker is not postponed if that Pod is about to be
+replaced, or if old data will not stay on its volume (`gives_data_up`), so that only the worker's copy would keep it.
 """
 
 import asyncio
@@ -27,7 +26,7 @@ async def postponed_copy(
     """Return the copy to make once etcd serves; None if the restore has to wait for the copy.
 
     The file of `--from-snapshot` needs no copy, and is returned as a `Snapshot`. The Pod of `holder` has the source's
-    snapshot. If that Pod lacks its volume so far, it is replaced after the members stop.
+    snapshot. If that Pod does not mount its volume yet, it is replaced after the members stop, and loses the snapshot.
     """
     restore = restore_in(target)
     # A provisional restore reads the volumes again after the members stop, and then saves a new snapshot.

@@ -4,9 +4,9 @@ Candidates of one history have the same `history` number; 0 stands for no histor
 and is `NONE` if no usable copy was made. `relation` compares a further history with the first; `SAME` there means that
 the logs agree, but the databases differ. Data is *confirmed* if independent data has the same rows.
 
-Raft orders the members of one history. Nothing orders two histories: a chatty client of an empty cluster, or the
-`--bump-revision` of an earlier restore, raises the revision above that of real data. So only a person chooses between
-them, and between newer data that is damaged, or cannot be opened, and older data that is sound.
+Raft orders the members of one history, but revisions cannot order two histories: a busy client of an empty cluster, or
+an earlier restore's `--bump-revision`, raises the revision above that of the real data. So a person has to choose
+between histories. A person also chooses if the newest data is damaged or cannot be opened, and older data is sound.
 """
 
 from collections.abc import Collection, Sequence
@@ -21,7 +21,7 @@ from replace_etcd.models.in_words import counted
 from replace_etcd.models.recovery import Candidate, Reading, VolumeFacts, is_kept
 
 BUMP = 1_000_000_000
-"""etcd's suggestion: more than any client can have seen beyond the newest data that is left."""
+"""How far a restore raises the revision, as etcd suggests: beyond any revision that a client can have seen."""
 _PREFERENCE = list(Reading)
 _SET_ASIDE: dict[str, str] = {
     Relation.ANOTHER: "it has another history",
@@ -45,7 +45,7 @@ class SourceChoice:
 
     kind: ReasonToAsk
     shown: list[Candidate]
-    """One for each history, and one more where the newest data of that history is damaged."""
+    """One candidate for each history, and a second if the newest data of that history is damaged."""
 
     @property
     def choices(self) -> list[Candidate]:
@@ -141,19 +141,20 @@ def choose(candidates: Sequence[Candidate], wanted: str | None = None) -> Candid
 
 
 def certain_revision(candidate: Candidate) -> int:
-    """A revision that the member had reached before its copy was opened.
+    """Return a revision that the member had certainly reached before its copy was opened.
 
-    A plan of release 0.4.0 or earlier counts entries that the scratch copy had added itself (`own_entries`).
+    In a plan of release 0.4.0 or earlier, `revision` includes the `own_entries` that the opened copy had added.
     """
     return candidate.revision - candidate.own_entries
 
 
 def is_newer(candidate: Candidate, source: Candidate, before: Candidate) -> bool:
-    """Whether a member has got writes that the plan did not know, since it was examined as `before`."""
+    """Whether the member has got writes that the source lacks, since the plan examined that member as `before`."""
     is_of_source = source.history != 0 and before.history == source.history
     source_index = source.raft_index if is_of_source else 0
     source_revision = source.revision if is_of_source else 0
-    if candidate.reading is Reading.NONE and candidate.facts and before.facts:  # its log is all that it has
+    # Without an opened copy there is no revision, so the logs are compared.
+    if candidate.reading is Reading.NONE and candidate.facts and before.facts:
         return candidate.facts.last_index > max(before.facts.last_index, source_index)
     if before.cluster_id not in ("", candidate.cluster_id):
         return can_be_source(candidate)
@@ -195,8 +196,8 @@ def _every_quorum_has_committed(
 ) -> bool:
     """Whether no leader can be elected that lacks a committed write.
 
-    Raft ensures that, unless a volume was emptied, has come back from a backup, or has lost the end of its log. A
-    member on such a volume still votes.
+    Raft normally ensures that. But a member still votes if its volume was emptied, has come back from a backup, or has
+    lost the end of its log. So such members must be a minority, and a sound member must have the last committed write.
     """
     clusters = {"", *(candidate.cluster_id for candidate in history)}
     logs = {
@@ -219,7 +220,7 @@ def _every_quorum_has_committed(
 def revision_bump(candidates: Sequence[Candidate], in_snapshot: int) -> int:
     """Return the `--bump-revision` that puts the restored etcd `BUMP` above the highest revision of any candidate.
 
-    The bump starts from the last change `in_snapshot`, which is below the snapshot's revision if deletions were
+    The bump is added to `in_snapshot`, the snapshot's last change, which is below its revision if deletions were
     compacted.
     """
     return BUMP + max(candidate.revision for candidate in candidates) - in_snapshot

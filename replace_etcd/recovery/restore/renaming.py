@@ -33,8 +33,8 @@ async def renaming_of_followers(
 ) -> Renaming | None:
     """Return the renaming if members with stale peer URLs follow a leader, which may belong to another cluster.
 
-    Return None if the members have a leader and a quorum of their own. A copy that has won its original's election is
-    no such leader.
+    Return None if the members have a leader and a quorum of their own. A leader does not count as their own while the
+    original pods exist, because a member on a copied volume can win an election of the original cluster.
     """
     following = with_quorum(statuses)
     if not following:
@@ -68,7 +68,7 @@ def renaming_of_volumes(
 ) -> Renaming | None:
     """Return the renaming if the volumes list stale peer URLs, and the other members cannot form a quorum.
 
-    A renaming that the running members have shown stays, and gets the changes of the members that do not run.
+    If the running members have shown a renaming already, the changes of the stopped members are added to it.
     """
     files = [data for name, data in found.reader.files.items() if name in target.member_pods]
     changes = changes_of(_advertised(target), _listed_in(files), names)
@@ -98,17 +98,17 @@ def _listed_in(all_files: Sequence[DataFiles]) -> Listed:
     newest = max(all_files, key=lambda files: (files.has_data, files.committed), default=None)
     if newest is None:
         return {}
-    of_database = {
+    urls_in_database = {
         member_id: urls
         for database in newest.databases[:1]
         for member_id, urls in zip(database.members, database.peer_urls, strict=True)
     }
-    of_log = {
+    urls_in_log = {
         member_id: urls
         for member_id, urls in newest.log.peer_urls.items()
         if member_id not in newest.log.removals.values()
     }
-    return _listed(of_database | of_log, {files.name: files.log.member_id for files in all_files})
+    return _listed(urls_in_database | urls_in_log, {files.name: files.log.member_id for files in all_files})
 
 
 def _listed(urls: Mapping[str, str], ids: Mapping[str, str]) -> Listed:

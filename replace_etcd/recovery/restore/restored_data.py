@@ -37,14 +37,14 @@ async def prepare_volumes(
     volumes: Sequence[MemberVolume],
     unprepared: list[MemberVolume],
 ) -> None:
-    """Restore the source's snapshot, from its Pod or from the worker; else the restored data of another volume."""
+    """Restore the snapshot on each unprepared volume. If the snapshot is lost, copy a prepared volume's data."""
     restore = restore_in(target)
     path = Path(restore.snapshot_path)
     source = next((volume for volume in volumes if volume.is_source), None)
-    # A state identifies the data in a snapshot, and so shows which Pods have the right snapshot already.
+    # `wanted` identifies the data in the source's snapshot, and so shows which Pods have that snapshot already.
     wanted = await state_on_worker(path) or (await state_in(source) if source else None)
     if wanted is None and (prepared := [volume for volume in volumes if volume not in unprepared]):
-        # etcd may have run on a volume that is switched.
+        # Prefer a volume that is not switched, because etcd may have changed the data on a switched volume.
         unused = [volume for volume in prepared if not await volume.has_begun_to_switch()]
         await gather(*(_copy_restored(attempt, volume, (unused or prepared)[0]) for volume in unprepared))
         return

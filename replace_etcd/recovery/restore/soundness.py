@@ -27,7 +27,7 @@ from replace_etcd.runtime.gather import gather
 
 
 class Soundness:
-    """The checks of the volumes whose logs belong together. A proof is noted in `Database.damage`."""
+    """Checks the databases of one group of volumes against each other. Proved damage is noted in `Database.damage`."""
 
     def __init__(self, reader: Reader, group: Sequence[DataFiles]) -> None:
         self._reader = reader
@@ -50,7 +50,6 @@ class Soundness:
         """
         names = [files.name for files in hosts]
         while True:
-            # Each database of `hosts`, continued by the newest entries of `logs`; and a whole log by itself, if any.
             replays = replays_of(hosts, logs)
             ends = {(replay.host, replay.end) for replay in replays}
             if keeps_database:
@@ -107,7 +106,8 @@ class Soundness:
                 await self._replay_in_pod(source)
             else:
                 await self._check_alone(source)
-        # A member that lags may have rows which the others have compacted, and would count toward a sound majority.
+        # Check the other copies against the log, too. A lagging member may be damaged in rows that the others have
+        # compacted, and must then not count toward a sound majority.
         for other in (opened for opened in opened_alone if opened in others and opened not in differing):
             if not (other.replay.damage or self.confirmation_of(other)):
                 await self._prove_by_log(other)
@@ -125,9 +125,10 @@ class Soundness:
         return Comparison(Relation.ANOTHER, f"{why}, and in every later write")
 
     def _independent_replays(self, source: Replay) -> list[Replay]:
-        """Return the replays that do without the source's database, the replays from a database first.
+        """Return the replays that do not use the source's database, in the order in which they are tried.
 
-        Only a replay that reaches that database can confirm it. Shorter replays follow, and can still prove it wrong.
+        Replays that reach the database's index come first, because only they can confirm it. A shorter replay can still
+        prove the database wrong.
         """
         if (database := source.database) is None:
             return []
@@ -190,7 +191,11 @@ class Soundness:
                     await prove(suspect, right, witnesses)
 
     async def _began_alike(self, suspect: OpenedReplay, witness: OpenedReplay) -> bool:
-        """Whether a witness began with the suspect's data. Other data would have shifted every later revision."""
+        """Whether two differing copies began with the same data, so that their difference is damage.
+
+        Copies that began with different data have different revisions for all later writes. So the copies began alike
+        if they come from one volume, if they end at the same revision, or if they agree again after the difference.
+        """
         difference = self._differences[suspect, witness]
         beginning = witness.replay.host if witness.replay.database else witness.replay.parts[0].entries.source
         has_same_origin = beginning == suspect.replay.host and (
@@ -198,7 +203,9 @@ class Soundness:
         )
         if difference is None or has_same_origin:
             return True
-        if difference.row.revision > suspect.base_revision:  # a lost end, or an older snapshot
+        # The rows differ beyond the suspect's database. That database has lost its end, unless it is still as a restore
+        # has left it: that restore may have used an older snapshot.
+        if difference.row.revision > suspect.base_revision:
             database = suspect.replay.database
             return not (
                 database and self._reader.files[suspect.replay.host].has_no_write_until(database.index)
@@ -211,7 +218,6 @@ class Soundness:
     async def _prove_by_rows(
         self, suspect: OpenedReplay, right: OpenedReplay, _: Sequence[OpenedReplay]
     ) -> None:
-        """Mark the suspect as damaged if the first differing row proves that."""
         difference = self._differences[suspect, right]
         if (
             difference
@@ -301,7 +307,7 @@ class Soundness:
     async def _ends_with_last_put(self, database: Database, files: DataFiles) -> bool:
         """Whether the database's last row is the last put that the log has up to the database's index.
 
-        If so, the last transaction has reached the disk, and a replay of it would take memory for nothing.
+        If so, the last transaction has reached the disk, and replaying the previous state would only waste memory.
         """
         logged = await last_puts(files, self._reader.volumes[files.name], database.index)
         with suppress(Damaged):
@@ -313,7 +319,8 @@ class Soundness:
 def _comparable_revision(first: OpenedReplay, second: OpenedReplay) -> int:
     """Return the revision up to which two copies of one history must have the same rows.
 
-    Entries of one term follow each other. A later leader may have overwritten the uncommitted entries of another.
+    If both copies end in one term, the later copy contains the earlier. Otherwise only the earlier copy's committed
+    entries are certain, because the later leader may have overwritten the rest.
     """
     if first.replay.end == second.replay.end:
         return max(first.revision, second.revision)
@@ -322,7 +329,11 @@ def _comparable_revision(first: OpenedReplay, second: OpenedReplay) -> int:
 
 
 def _is_proved_wrong(suspect: OpenedReplay, other: OpenedReplay, difference: RowDifference) -> bool:
-    """Whether the first row in which two copies differ shows by itself that the suspect's database is damaged."""
+    """Whether the first row in which two copies differ shows by itself that the suspect's database is damaged.
+
+    It does if the suspect lacks a revision that the same entries gave the other copy. It also does if the other copy's
+    row was replayed from the log, which has checksums, while the suspect's row was stored in its database.
+    """
     suspect_row, other_row = difference
     if suspect.replay.end <= other.replay.end and suspect.committed_revision > other.revision:
         return False  # the other copy lacks writes

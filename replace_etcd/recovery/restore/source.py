@@ -40,7 +40,7 @@ from replace_etcd.snapshot.file import DIGEST, SECTOR, size_of_database
 from replace_etcd.snapshot.on_worker import host
 
 OF_THE_POD = ("no space left on device", "cannot allocate memory", "disk quota exceeded")
-"""Errors that say nothing about the data."""
+"""Errors that are caused by the Pod's resources, and so say nothing about the data."""
 NOT_NEEDED = "its files have no write that the source lacks"
 AS_IT_IS_SECONDS, AS_IT_IS_FACTOR = 60, 5
 """An unchanged copy may take a minute to start, and five times as long as the restored copy took."""
@@ -102,13 +102,13 @@ class Reader:
         self.serving: Collection[str] = ()
         """The members that have a quorum."""
         self.wanted: str | None = None
-        """The source that the request names. Other data may be too slow to open."""
+        """The source that the request names. If one is named, it is no error that other data starts too slowly."""
         self._opened: dict[tuple[str, Database | None, tuple[int, int]], OpenedReplay | None] = {}
         self._unusable: set[Database] = set()
         self._rows: dict[OpenedCopy, LocalDatabase] = {}
 
     async def read_member(self, volume: MemberVolume, status: MemberStatus | None = None) -> Candidate:
-        """Read one member; `status` if the member answers."""
+        """Read and open one member's data. Pass the member's `status` if the member answers."""
         (files,) = await self.read_files([volume], {volume.name: status} if status else {})
         return await self.open_alone(files)
 
@@ -167,7 +167,6 @@ class Reader:
         """Start etcd on a copy of a volume, with that volume's own log and database."""
         if files.has_data:
             await self._must_have_room(files)
-            # The first list gives the databases, and the second the logs.
             if newest := (await self.open_best(replays_of([files], [files]))).newest:
                 return self.use(newest)
         usual = "no database fits its log" if files.has_data else "it is an empty cluster's"
@@ -203,7 +202,7 @@ class Reader:
         return Best(sound, None)
 
     async def open(self, replay: Replay) -> OpenedReplay | None:
-        """Start etcd on a replay, once; None if it does not start. A database on which it fails is not tried again."""
+        """Start etcd on a replay, or reuse its copy; None if etcd does not start. A failed database is not retried."""
         key = replay.host, replay.database, replay.end
         if key not in self._opened and replay.database not in self._unusable:
             self._opened[key] = await self._start(replay)
@@ -374,10 +373,10 @@ def _candidate(files: DataFiles, **fields: object) -> Candidate:
 def problems_of(files: DataFiles) -> str:
     """Return why a member could not simply run on these files; empty if nothing says so."""
     damage = next((database.damage for database in files.databases[:1]), "")
-    of_database = f"its database is damaged: {damage}" if damage else ""
+    database_problem = f"its database is damaged: {damage}" if damage else ""
     if files.database_problem:
-        of_database = f"its database: {files.database_problem}"
-    return as_line(of_database, files.log_problem)
+        database_problem = f"its database: {files.database_problem}"
+    return as_line(database_problem, files.log_problem)
 
 
 def _size_and_beginning_of(path: Path) -> tuple[int, bytes]:

@@ -1,4 +1,4 @@
-"""Saves the snapshot that every member is restored from in a recovery Pod, and checks that it has room.
+"""Saves the source's snapshot in a recovery Pod, and checks that there is room to restore that snapshot.
 
 Only the opened copy of the source is changed here, never a member's data. If members serve, a snapshot of their data is
 kept, too.
@@ -61,8 +61,8 @@ async def save_snapshots(
         for volume in staying
         if shares_now and volume.has_data and volume.name != copy.volume.member.pod
     ]
-    target, of_source = await save_source(target, copy, others)
-    checks += of_source
+    target, source_checks = await save_source(target, copy, others)
+    checks += source_checks
     new_urls = [change.new for change in target.renaming.changes] if target.renaming else []
     target = await with_peer_urls(target, copy, [*new_urls, *examination.peer_urls])
     await gather(*map(delete_copies, volumes))
@@ -106,7 +106,8 @@ async def save_source(
     has_authentication = is_rejected or await copy.has_authentication()
     if is_rejected:
         checks.append(await _set_password(copy))
-    if has_authentication:  # a simple token names a Raft index, and etcd waits for that index
+    # A client's simple token names a Raft index of the old cluster, and the restored etcd waits for that index.
+    if has_authentication:
         evidence = (
             "authentication stays on, and a client that has logged in before hangs until it logs in again"
         )
@@ -147,7 +148,7 @@ async def _set_password(copy: OpenedCopy) -> Check:
 async def with_peer_urls(target: RecoveryTarget, copy: OpenedCopy, listed: Collection[str]) -> RecoveryTarget:
     """Return the target with a peer URL for every member.
 
-    If a launcher hides the flags, a URL that is `listed` in the data is the pattern for all members.
+    If the pod template does not show the URLs, they are derived from a URL that is `listed` in the data.
     """
     if all(member.peer_url for member in target.members):
         return target

@@ -29,8 +29,7 @@ async def mount_usable(
 ) -> tuple[RecoveryTarget, list[MemberVolume]]:
     """Mount the pods' volumes in recovery Pods. Return the target with each failure noted, and the mounted volumes.
 
-    `before_stop` says that the members have not been stopped yet. `attempt` is this activity attempt's lock on the run,
-    which is checked before a Pod is created.
+    `before_stop` says that the members have not been stopped yet.
     """
     problems = dict[str, str]()
 
@@ -41,7 +40,7 @@ async def mount_usable(
             problems[pod] = str(error)
             return None
 
-    # The volume of a lost node can be attached elsewhere only once its pod is deleted.
+    # Skip a member on a lost node before the stop: its volume can be attached elsewhere only once its pod is deleted.
     pods = [pod for pod in pods if not (before_stop and target.member(pod).lost_node)]
     volumes = [*filter(None, await gather(*map(try_mount, pods)))]
     failed = [changed(target.member(pod), volume_problem=why) for pod, why in problems.items()]
@@ -54,7 +53,7 @@ async def with_usable_volumes(
     volumes: Sequence[MemberVolume],
     unreadable: Mapping[str, str],
 ) -> Judged[RecoveryTarget]:
-    """Return the target in which each member with an unusable volume needs a new volume; refuse if it can get none.
+    """Return the target with a new volume for each member whose volume is unusable; refuse if there can be none.
 
     `unreadable` has, by pod, why a volume could not be read. A read-only volume is unusable, too. Any other obstacle
     to writing is refused, so that a person fixes the volume's permissions.

@@ -80,7 +80,6 @@ def chosen_restore(
 
 
 def _unread(member: RecoveryMember, *, keeps_pods: bool) -> Candidate:
-    """Return the candidate that says why a member's data was not read."""
     problem = "it has no pod on a node" if keeps_pods else f"it has no claim {member.volume}"
     if member.volume_problem:
         problem = member.volume_problem
@@ -110,7 +109,7 @@ def may_be_needless(restore: Restore, without_vote: Collection[str], voters: int
 
 
 def must_be_as_approved(approved: RecoveryTarget, now: RecoveryTarget, checks: Sequence[Check]) -> None:
-    """The examination after the stop may find more data than the plan, but nothing that needs another approval."""
+    """Raise if the examination after the stop has found a refusal, another unusable volume, or a greater loss."""
     refusals = [check.evidence for check in checks if check.verdict is Verdict.REFUSE]
     refusals += [
         f"{member.pod}: {member.volume_problem}"
@@ -126,10 +125,10 @@ def must_be_as_approved(approved: RecoveryTarget, now: RecoveryTarget, checks: S
 
 
 def must_have_no_new_quorum(restore: Restore, statuses: Mapping[str, MemberStatus], restored_id: str) -> str:
-    """Raise if stopping the members would lose writes that nobody has given up; else say why the stop loses none.
+    """Raise if a quorum has writes that the stop would lose. Otherwise return why the stop is safe.
 
-    The wiped members that served at the plan may still serve, as long as they have no key. Members of the restored
-    cluster, whose ID is `restored_id`, do not count.
+    Three quorums may be stopped: a quorum that the request overrides, wiped members that served at the plan and still
+    have no key, and the restored cluster itself, whose ID is `restored_id`.
     """
     serving = with_quorum(
         {pod: status for pod, status in statuses.items() if status.cluster_id != restored_id}
@@ -172,7 +171,7 @@ def must_not_have_grown(planned: Candidate, files: DataFiles) -> None:
 
 
 def must_not_be_newer(source: Candidate, planned: Candidate, now: Candidate) -> None:
-    """Raise if a member has got writes since the plan, unless a file replaces data that was unread or serving."""
+    """Raise if a member has got writes since the plan, unless a snapshot file replaces its unread or serving data."""
     is_expected = source.reading is Reading.FILE and planned.reading in (Reading.NONE, Reading.SERVING)
     if ranking.is_newer(now, source, planned) and not is_expected:
         raise PreconditionFailed(f"{now.name} has newer data than the plan knew, at revision {now.revision}")
@@ -188,7 +187,7 @@ def may_still_roll_back(
 
 
 def must_have_checked_log(pod: str, checked: str, now: str) -> None:
-    """Compare two fingerprints of a member's log: etcd may have accepted writes between the check and the switch.
+    """Raise if the fingerprint of a member's log has changed since the check, because etcd may have accepted writes.
 
     A fingerprint is the checksum of the log's last file. A new `emptyDir` has no log, and so an empty fingerprint.
     """
@@ -200,7 +199,7 @@ def must_have_checked_log(pod: str, checked: str, now: str) -> None:
 
 
 def must_have_volumes_for_quorum(voters: int, lost: Sequence[str], record: str) -> None:
-    """Raise if too few members are left without the pods whose volumes are `lost`. `record` names the ConfigMap."""
+    """Raise if the members without a `lost` volume are too few for a quorum. `record` names the record's ConfigMap."""
     if voters - len(lost) < quorum(voters):
         remedy = Remedy.of("bring those volumes back").otherwise(
             f"if they cannot come back, resolve abandon, delete ConfigMap {record}, and recover again"
@@ -216,7 +215,7 @@ def failed_beside_quorum(
 ) -> list[str]:
     """Return the pods that do not serve, if a majority of the restored members does.
 
-    Without that majority, retry if volumes are `lost`; else return no pod, and leave the wait to the verification.
+    Without that majority, raise `NotYet` if volumes are `lost`. Otherwise return no pod: the verification then waits.
     """
     needed = quorum(target.voters)
     restored = {identity.member_id(target, member) for member in target.members}
@@ -231,7 +230,7 @@ def failed_beside_quorum(
 
 
 def why_no_leader(diagnosis: EtcdDiagnosis) -> Failure:
-    """Only the members' remedies apply: the remedy for a cluster without a quorum is the recovery itself."""
+    """Return the failure with the members' remedies only, because the cluster's remedy would be this recovery."""
     remedies = [
         member.remedy for member in diagnosis.failed if member.remedy and member.cause.cure is Cure.REPAIR
     ]

@@ -22,7 +22,7 @@ from replace_etcd.recovery.volumes.volume import MemberVolume
 
 LAST_ENTRIES = 200
 BYTES_BY_PAGE = 2**25
-"""After this many bytes of single pages, one copy of the whole file is faster, and takes no memory."""
+"""After this many bytes were read page by page, the whole file is copied, which is faster and takes no memory."""
 UNREADABLE = (Damaged, CommandFailed, PreconditionFailed, SnapshotDamaged)
 
 
@@ -68,7 +68,7 @@ class VolumeWitness:
         )
 
     async def hash_at(self, _revision: int, /) -> None:
-        """Files have no hash."""
+        """Return None: only a running etcd can compute a hash. `compare` then uses other evidence."""
 
     def last_writes(self) -> AsyncIterator[Write]:
         """Yield the last write of every key, the newest first."""
@@ -97,7 +97,10 @@ class VolumeWitness:
         return logged._replace(highest_revision=max(past.revision, EMPTY_REVISION) + most_writes)
 
     async def look_up(self, keys: Collection[bytes], revision: int) -> Keys:
-        """Return the keys as they were at a revision, or at the compaction after it. Damage hides the older rows."""
+        """Return the keys as they were at a revision, or at the compaction if that is later.
+
+        If a damaged page hides the older rows, the keys that were found until then are returned as not exact.
+        """
         compacted = self._readable_database.compacted
         versions, wanted = dict[bytes, Write](), set(keys)
         try:
@@ -172,7 +175,7 @@ class VolumeWitness:
 
 
 def _with_most_writes(databases: Sequence[Database]) -> Database | None:
-    """Return the newest state that can be read, unless the disk has lost a page with rows that an older state has."""
+    """Return the state with the highest revision. That is the previous state if the newest state has lost a page."""
     states = [state for state in databases if state.revision]
     candidates = [*states[:1], *(state for state in states[1:] if not state.damage)]
     return max(candidates, key=lambda state: state.revision, default=None)
@@ -181,7 +184,7 @@ def _with_most_writes(databases: Sequence[Database]) -> Database | None:
 def _has_data(files: DataFiles) -> bool | None:
     """Whether a key was ever written; None if unreadable files leave that open.
 
-    That no key was written is shown by a database that has applied entries, or by a log of the whole history.
+    An unreadable volume is still known to be empty if its database is sound, or if its log is whole from entry 1.
     """
     if files.has_data or not files.is_unreadable:
         return files.has_data

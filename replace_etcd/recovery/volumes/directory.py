@@ -19,8 +19,8 @@ from replace_etcd.recovery.etcd_files.requests import granted_leases, suspending
 from replace_etcd.recovery.volumes.files import BATCH_BYTES, requests_of
 from replace_etcd.recovery.volumes.volume import MemberVolume
 
-# $1 the file, $2 its copy, $3 the size of a page; for the previous state, $4 the number of the newer meta page.
-# Every transaction ends with a meta page, so the copy is whole if both pages have stayed the same.
+# $1 the file, $2 its copy, $3 the page size, and optionally $4 a meta page to erase. Prints "whole" on success.
+# Every transaction ends by writing a meta page, so the copy is consistent if both meta pages have stayed the same.
 COPY_DATABASE = r"""
 metas() { head -c $(($3 * 2)) "$1" | md5sum; }
 for _ in 1 2 3 4 5; do
@@ -73,6 +73,7 @@ async def restore_database(volume: MemberVolume, state: Database, directory: str
         copied_states, _ = await states_of(
             state.source, volume.database_file(copy, await volume.size_of(copy))
         )
+    # The copy may be newer than the state that was examined. It must not be older, nor continue an idle fork.
     applied_since = copied_states[0].index - state.index - state.idle_entries if copied_states else -1
     if applied_since < 0 or (applied_since and state.idle_entries):
         raise NotYet(f"etcd has written to the database of {state.source} while it was copied")
@@ -132,7 +133,6 @@ async def continue_log(
 
 
 async def _leases_in(volume: MemberVolume, directory: str) -> tuple[set[int], bytes]:
-    """Return the leases of a restored database, and the version of its cluster."""
     path = database_in(directory)
     states, problem = await states_of(volume.name, volume.database_file(path, await volume.size_of(path)))
     if problem:

@@ -24,11 +24,11 @@ from replace_etcd.recovery.volumes.volume import SOURCE, WAL_BYTES, MemberVolume
 from replace_etcd.runtime.gather import gather
 
 WITHOUT_REVISION = (b"alarm", b"auth", b"cluster")
-"""The buckets that may change on a copy without a new revision: the alarms, root's password and etcd's version."""
+"""The buckets that may change without a new revision: the alarms, the authentication and etcd's version."""
 
 
 class DataIdentity(NamedTuple):
-    """What identifies the data of a snapshot. Two snapshots of one copy differ in checksum and Raft index."""
+    """Identifies a snapshot's data. The file's checksum would not, because it differs between snapshots of one copy."""
 
     last_rows: list[BucketRow]
     buckets: list[dict[bytes, bytes]]
@@ -54,7 +54,6 @@ async def state_on_worker(path: Path) -> DataIdentity | None:
 
 
 async def _state_of(file: File) -> DataIdentity | None:
-    """Return the identity of the newest data in a database file; None if that data cannot be read."""
     states, _ = await states_of(file.path, file)
     if newest := next((state for state in states if not state.is_previous), None):
         with suppress(Damaged):
@@ -125,7 +124,6 @@ def _port_for_pods(volume: MemberVolume) -> int:
 
 
 async def _upload(path: Path, volume: MemberVolume) -> None:
-    """Replace the Pod's snapshot with a file of the worker."""
     await volume.shell("deleting a snapshot", 'rm -f "$1" "$1.part"', SOURCE)
     await volume.must_have_room(SCRATCH, (await asyncio.to_thread(path.stat)).st_size)
     await volume.send(path, SOURCE)

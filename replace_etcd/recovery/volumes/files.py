@@ -27,9 +27,9 @@ from replace_etcd.recovery.etcd_files.requests import is_replayed
 from replace_etcd.recovery.volumes.volume import MemberVolume
 
 NewFile = Callable[[], IO[bytes]]
-"""Returns an empty file of the worker."""
+"""Creates an empty temporary file on the worker."""
 LARGEST_LOG_FILE = 2**30
-"""A file is read into memory. etcd begins the next file after 64 MB and one batch of entries."""
+"""The limit for a log file, which is read into memory. etcd's files have 64 MB plus at most one batch of entries."""
 FIRST_WINDOW = 2**20
 """How much of the end of a file is read first, where only the entries after a database matter."""
 BATCH_BYTES = 2**23
@@ -50,12 +50,12 @@ for file in "$data"/member/snap/db "$data"/member/snap/*.snap.db "$log"/*.wal "$
 done
 ! grep -qs '"Path":"/1/' "$data"/member/snap/*.snap || echo 0 0 v2
 """
-# Until etcd's next snapshot, only the log shows a write of the v2 API. Alpine's grep would take each zero for a line.
+# Defines `may_have_v2_write FILE`. Zero bytes are removed first, because Alpine's grep takes each for a line break.
 MAY_HAVE_V2_WRITE = r"""
 export LC_ALL=C
 may_have_v2_write() { tr -d '\0' <"$1" | grep -aF /1/ | grep -aqE '(PUT|POST).{2,3}/1/|^/1/'; }
 """
-# $1 a file of the log. Prints about where its zeros begin, or 0 if it may have a write of the v2 API.
+# $1 a log file. Prints about where its final zeros begin; 0 if it may have a v2 write, so that it is read whole.
 USED = rf"""{MAY_HAVE_V2_WRITE}
 low=0 high=$(($(stat -L -c %s "$1") / 4096))
 ! may_have_v2_write "$1" || high=0
@@ -66,7 +66,7 @@ while [ $low -lt $high ]; do
 done
 echo $((low * 4096))
 """
-# $1 a file of the log, $2 an offset. Prints an offset soon after it from which the file has only zeros, if any.
+# $1 a log file, $2 an offset. If only zeros follow within 2 MiB of that offset, prints where they have begun.
 ZEROS = r"""
 export LC_ALL=C
 for blocks in 2 8 32; do
@@ -107,7 +107,7 @@ async def read_databases(
             files.problem = problem
         # A restore resets the index, so the state from before the restore does not belong to this log.
         states = [state for state in states if state.index <= states[0].index]
-        # etcd creates an empty database at each start at which it finds none.
+        # Skip empty databases, which etcd creates whenever it starts without one.
         files.databases += [
             state for state in states[: 1 if snapshot else 2] if state.index or state.revision
         ]
@@ -200,7 +200,6 @@ def _write_sparse(file: IO[bytes], content: bytes) -> IO[bytes]:
 
 
 async def _read_part(volume: MemberVolume, path: str, offset: int, size: int) -> bytes:
-    """Return bytes of a log file: from the worker's copy if there is a copy, otherwise from the volume."""
     if file := volume.fetched.get(path):
         file.seek(offset)
         return file.read(size)
@@ -235,7 +234,7 @@ async def _read_end(volume: MemberVolume, files: DataFiles, name: str, size: int
 async def _fetch(volume: MemberVolume, name: str, start: int, size: int) -> bytes:
     """Return a file of the log, with zeros in place of the bytes before `start`.
 
-    A member in a crash loop shortens its last file for a moment at each start (`fileutil.ZeroToEnd`).
+    The transfer is retried, because a crash-looping member shortens its last file for a moment at each start.
     """
     path = posixpath.join(volume.log, name)
     pieces = [bytes(start)]

@@ -79,7 +79,7 @@ async def is_stopped(tools: Toolbox, target: RecoveryTarget, pod: str) -> bool:
 
 
 def has_stop_image(container: str, pod: Pod | None) -> bool:
-    """The same for a pod that has been read. The container may still run."""
+    """Whether the container's image has a stop suffix. The container may still be running."""
     return bool(_image_patch(container, "", pod))
 
 

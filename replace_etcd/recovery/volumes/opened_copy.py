@@ -60,7 +60,7 @@ COPIES = f"{SCRATCH}/copies"
 READY = b"ready to serve client requests"
 LOG_BYTES = 2**16
 QUOTA = 2**36
-"""The copy must not raise NOSPACE itself."""
+"""A quota so high that the copy never raises NOSPACE itself."""
 WITHOUT_LOGIN = 'unset ETCDCTL_USER ETCDCTL_PASSWORD; exec "$@"'
 
 
@@ -92,7 +92,7 @@ class OpenedCopy:
         self._log = b""
         self._is_ready = asyncio.Event()
         self.unchanged_snapshot = ""
-        """A snapshot in this Pod that has the data of the copy, until the copy is changed."""
+        """The path of a snapshot in this Pod with the copy's data. It is cleared when the copy is changed."""
 
     async def etcdctl(self, *words: str) -> str:
         """Run a command against the copy as root, and return its output."""
@@ -263,7 +263,6 @@ class OpenedCopy:
         self.status = parse_status(await self.etcdctl(*ENDPOINT_STATUS))
 
     async def _read_log(self, chunk: bytes) -> None:
-        """Keep the end of etcd's output, and notice the line which says that etcd serves."""
         self._log += chunk
         if READY in self._log:
             self._is_ready.set()
@@ -271,12 +270,12 @@ class OpenedCopy:
 
 
 def room_to_open(size: int) -> int:
-    """Return the bytes for a database file, its restored directory, and the snapshot of that directory."""
+    """Return the bytes that opening a database needs: for the file, its restored directory, and a snapshot."""
     return 3 * size + WAL_BYTES
 
 
 def new_directory() -> str:
-    """Return a path for one copy."""
+    """Return a new, random directory name for a copy."""
     return f"{COPIES}/{secrets.token_hex(4)}"
 
 

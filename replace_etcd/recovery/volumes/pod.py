@@ -139,7 +139,7 @@ def pod_for_dry_run(
 def _image_after_repair(target: RecoveryTarget, image: str) -> str:
     """Return the image for the Pod's etcd: the repaired image if the repair searches the volumes, otherwise `image`.
 
-    The search for earlier data comes before the repair of an image that cannot be pulled.
+    The volumes are searched before the template is repaired, and the template's own image may be impossible to pull.
     """
     edits = target.repair.edits if target.repair and target.repair.needs_search else []
     return next((edit.after for edit in edits if edit.path[-1] == "image" and edit.before == image), image)
@@ -150,16 +150,13 @@ def member_pod(stateful_set: StatefulSet, member: RecoveryMember, record: Config
 
     Under `OrderedReady` the controller would create only the first pod, which may never be Ready without the others.
     """
-    # Turn a chart's ETCD_DISASTER_RECOVERY off, with which a pod that starts without a quorum deletes its data.
+    # Turn a chart's ETCD_DISASTER_RECOVERY off. With it, a pod that starts without a quorum deletes its data.
     pod = turned_off(new_pod(stateful_set, member.pod)).with_metadata({"ownerReferences": [owner_of(record)]})
     return pod.with_spec({"nodeName": member.node}) if member.node else pod
 
 
 def _optional_if_root_secret(volume: Volume) -> Volume:
-    """Return the volume, marked as optional if it is the Secret with root's credentials.
-
-    Root's Secret need not exist: whether authentication is on shows only in the data.
-    """
+    """Return the volume, marked as optional if it is root's Secret, which an etcd without authentication lacks."""
     if volume.name != CLIENT_VOLUME:
         return volume
     return volume.with_fields({"secret": volume.secret.json | {"optional": True}})

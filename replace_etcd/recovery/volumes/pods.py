@@ -116,7 +116,7 @@ async def mount(
 def _with_successor(error: _NotPulled) -> Failure:
     """Return the failure of a pull, with a remedy if etcd's image is known to have moved to another name.
 
-    No member's pod has met the missing image yet, so no diagnosis offers the repair.
+    The remedy is given here because the members' pods have not tried to pull the image, so `diagnose` sees no fault.
     """
     successor = successor_of(error.pod.container_spec(ETCD).image, str(error))
     if not successor:
@@ -126,10 +126,7 @@ def _with_successor(error: _NotPulled) -> Failure:
 
 
 async def _with_present_addresses(cluster: AdminCluster, target: RecoveryTarget) -> RecoveryTarget:
-    """Return the target with the IP address that each member's pod has now.
-
-    The Pod reaches the running members by their addresses, and a restarted pod has a new address.
-    """
+    """Return the target with each member's present IP address, which changes when the member's pod is restarted."""
     pods = await gather(*(cluster.get(POD, member.pod, target.user_cluster) for member in target.members))
     addresses = [pod.ip if pod else "" for pod in pods]
     members = zip(target.members, addresses, strict=True)
@@ -182,7 +179,8 @@ async def until_ready(tools: Toolbox, pod: Pod, member: RecoveryMember) -> Pod:
     name = pod.name
     goal = f"has mounted {member.volume}"
     why = Failure(cause="")
-    # Kubernetes detaches a volume from a lost node after six minutes.
+    # First wait briefly, to report a failed mount early. Then wait longer, because attaching a volume can be slow:
+    # Kubernetes detaches a volume from a lost node only after six minutes.
     for seconds, reasons in (
         (MOUNT_SECONDS, ("FailedMount",)),
         (DETACH_SECONDS if member.lost_node else READY_SECONDS, ("FailedMount", "FailedAttachVolume")),
@@ -230,10 +228,10 @@ async def _why_not_mounted(tools: Toolbox, pod: Pod, member: RecoveryMember, rea
 
 @asynccontextmanager
 async def with_few_attempts() -> AsyncIterator[None]:
-    """Turn a failed command in the block into `NoProgress`, which ends the retries, from the step's fourth attempt on.
+    """Let a command in the block fail the step for good (`NoProgress`) from the step's fourth attempt on.
 
-    The time limit of a long step is hours, and meanwhile etcd serves nobody. An API server that does not answer is
-    still waited for.
+    Otherwise a long step would be retried for hours, while etcd is down. An API server that does not answer is still
+    waited for.
     """
     try:
         yield

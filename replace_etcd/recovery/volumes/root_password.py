@@ -2,8 +2,8 @@
 
 The password is in no command line, and no script prints it, except `read_password`.
 
-etcd stores the password in its data, so that password can differ from the password that the pods have, as after the
-restore of an old snapshot. The pods' own logins then fail.
+etcd stores root's password in its data. If that differs from the pods' password, as after the restore of an old
+snapshot, the pods' own logins fail.
 """
 
 from enum import Enum, auto
@@ -19,7 +19,6 @@ PASSWD = ["user", "passwd", "root", "--interactive=false"]
 LOGIN_SECONDS = 20
 LONGEST_BYTES = 4096
 # Sets `found` to the Pod's password, and `doubt` to the name of a `PasswordObjection`, if any applies.
-# `etcdctl user passwd` reads only the first word of its input.
 FIND = r"""
 found='' doubt=''
 offer() {
@@ -49,7 +48,7 @@ class Login(Enum):
     """A member's answer to `user list`, which needs root and a quorum."""
 
     ACCEPTED = auto()
-    """Also without authentication."""
+    """The login works, or authentication is off."""
     REJECTED = auto()
     """The password is wrong."""
     DENIED = auto()
@@ -69,7 +68,7 @@ class Login(Enum):
 def with_login(words: list[str], access: EtcdctlAccess | None = None) -> list[str]:
     """Return the arguments of `etcdctl` with a longer `--dial-timeout`, unless `access` has set that timeout already.
 
-    A login counts toward the timeout for dialling, which bcrypt exceeds on a busy member.
+    The login counts toward that timeout, and a busy member may need longer for bcrypt than the default allows.
     """
     is_fixed = access is not None and "dial-timeout" in access.already_set
     return words if is_fixed else [*words, f"--dial-timeout={LOGIN_SECONDS}s"]
@@ -87,7 +86,7 @@ async def log_in(pod: MemberVolume, user_list: list[str]) -> Login:
 
 
 async def set_password(pod: MemberVolume, passwd: list[str]) -> None:
-    """Pass the Pod's password to this `etcdctl user passwd`, which has root's certificate."""
+    """Pipe the Pod's password into the `etcdctl user passwd` command `passwd`, which has to log in by certificate."""
     answer = await pod.run(SHELL, ["/bin/sh", "-c", PRINT + '| "$@"', "sh", *passwd])
     output_of("etcdctl user passwd", answer)
 

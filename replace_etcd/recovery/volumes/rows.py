@@ -1,8 +1,8 @@
 """Compares two databases row by row, where their hashes differ or cannot be compared.
 
-A hash says only that two databases differ, and needs the same compaction on both sides. Before it chooses the data to
-restore, a recovery has to know where they differ, to tell damage from different writes, so the worker fetches both
-files. `row.key` encodes the row's revision, and `row.write.key` is the client's key.
+A hash shows only that two databases differ, and only if both have the same compaction. To tell damage from different
+writes, a recovery has to know where they differ, so the worker fetches both files. `row.key` encodes the row's
+revision, and `row.write.key` is the client's key.
 """
 
 import asyncio
@@ -22,7 +22,7 @@ from replace_etcd.recovery.volumes.volume import CHUNK_BYTES, MemberVolume
 
 @dataclass
 class LocalDatabase:
-    """The worker's temporary copy of a Pod's database file, whose pages are read in random order."""
+    """The worker's temporary copy of a database file in a Pod."""
 
     database: Database
     file: IO[bytes]
@@ -100,7 +100,7 @@ class RowDifference(NamedTuple):
 
     @property
     def row(self) -> BucketRow:
-        """The row on either side."""
+        """The row, from whichever side has it."""
         return next(row for row in self if row)
 
     def reversed(self) -> "RowDifference":

@@ -43,7 +43,8 @@ async def search(volume: MemberVolume, in_use: Collection[str]) -> Searched:
     others = [path for path in paths if posixpath.dirname(path) not in in_use]
     traces = {*map(_trace_of, others)}
     files, _ = await read_databases(volume)
-    if files.has_data or files.is_unreadable or await has_users(files):  # etcd looks only for its log
+    # etcd decides by its log alone whether it is new, so a member that looks new may have a database with data.
+    if files.has_data or files.is_unreadable or await has_users(files):
         traces.add(posixpath.normpath(f"{volume.member.data_path}/member/snap/db"))
     return Searched({posixpath.dirname(path) for path in paths if path.endswith(".wal")}, sorted(traces))
 

@@ -36,8 +36,8 @@ for mebibytes in 1 4 16; do
 done
 echo $((mebibytes * 1048576 * 100 / hundredths))
 """
-"""Prints bytes in a second. The writes grow only while they are quick, because etcd's log waits for the same disk. The
-file is unlinked first, so that an interrupted trial leaves no data."""
+"""Prints how many bytes a second the disk under $1 writes. The trial ends at the first slow write, because etcd's log
+waits for the same disk. The file is unlinked first, so that an interrupted trial leaves no data."""
 
 
 @dataclass(frozen=True)

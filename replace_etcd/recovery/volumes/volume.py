@@ -3,9 +3,12 @@
 A `MemberVolume` reads, restores and moves the data. The Pod's container `SHELL` has a shell and tools, and `ETCD` has
 etcd's image. The Pod mounts the volume at `DATA`, and has temporary space for snapshots and copies at `SCRATCH`.
 
-Beside the data directory, each recovery has a *work directory* with `new` (restored, not in use yet), `old` (the data
-before the switch) and `undone` (the restored data after `--undo`). `prepare` fills `new`, and `exchange` is the switch,
-which only renames data and deletes none. The target's `token` names both the work directory and the new cluster.
+Beside the data directory, each recovery has a *work directory*, named by the target's `token`. It contains:
+
+- `partial-ATTEMPT`, a restore in progress, which `prepare` renames to `new` when it is complete;
+- `old`, the data before the switch, and `undone`, the restored data after `--undo`. `exchange` fills them by renaming;
+- in each of those two, the files `moved` and `exchanged`, which mark the first half and the end of the exchange;
+- `had-marker`, if the marker existed before the members were stopped.
 
 The *marker* is a file with which a chart's preStop hook records that it has removed the member. The chart's start
 script deletes the data if it finds that file.
@@ -67,8 +70,8 @@ KILLED = 137
 """The exit code after SIGKILL, as at a memory limit."""
 CHUNK_BYTES = 2**18
 
-# Every script begins with this: `log` is the WAL directory, and `work` is this recovery's directory. `sync` without a
-# file would flush every file system of the node.
+# Every script begins with this. `log` is the WAL directory, and `work` the work directory. `give` runs `chown` if the
+# Pod runs as root. `flush` names a file, because a plain `sync` would flush every file system of the node.
 PREAMBLE = r"""set -eu; data=$1 log=$2 work=$3 marker=$4; shift 4
 flush() { sync -f "$work" 2>/dev/null || sync; }
 give() { [ "$(id -u)" != 0 ] || chown "$@"; }
@@ -82,20 +85,20 @@ for file in "$log"/*.wal; do [ ! -e "$file" ] || last=$file; done
 if [ -s "$data/member/snap/db" ]; then stat -c %s "$data/member/snap/db"; else echo 0; fi
 if [ -n "$last" ]; then du -sk "$log" | cut -f1; md5sum "$last"; else echo 0; echo; fi
 """
-# The database comes first: a log that is ahead of the database is what etcd expects after a crash.
+# Copies the data to $1, the database first: etcd accepts a log that is ahead of its database, as after a crash.
 COPY = r"""
 mkdir -p "$1/member/wal"
 [ ! -d "$data/member/snap" ] || cp -R "$data/member/snap" "$1/member/"
 cp "$log"/*.wal "$1/member/wal/"
 chmod -R a+rwX "$1"
 """
-# etcd's user restores into this directory, and with an fsGroup that user is in its group.
+# Creates the work directory, writable for etcd's user, and deletes the restores of earlier attempts.
 BEGIN = r"""
 (umask 022; mkdir -p "$work")
 rm -rf "$work"/partial-*
 [ ! -O "$work" ] || chmod go+w "$work"
 """
-# $1 the restored directory, $2 the new member ID or nothing. etcd's user has restored it, unless its image has no tool.
+# Gives the restored directory $1 to etcd's user, and renames it to `new`. $2 is the new member ID, or empty.
 FINISH = r"""
 [ -z "$2" ] || echo "$2" >"$1/member_id"
 for owned in "$1/member" "$data/member" "$data"; do
@@ -107,7 +110,7 @@ chmod o-w "$work" 2>/dev/null || true
 flush
 [ -e "$work/new" ] || mv "$1" "$work/new"
 """
-# etcd writes into its data directory, too, which a new volume lacks.
+# Creates the data directory on a new volume, and gives it to etcd's user.
 DATA_DIRECTORY = r"""
 if [ ! -d "$data" ] && [ -d "$work/new/member" ]; then mkdir -p "$data"; give "$(stat -c %u:%g "$work/new")" "$data"; fi
 """
@@ -122,8 +125,8 @@ umask 0
 head -c "$3" | { dd bs=1 seek="$2" count=0 conv=notrunc 2>/dev/null; cat; } 1<>"$1"
 [ "$(stat -c %s "$1")" -ge $(($2 + $3)) ]
 """
-# $1 where the present data goes, $2 where the next data comes from, then pairs of a name and a path. The file `moved`
-# separates the two halves, so a repetition never takes the next data for the present data.
+# Moves the present data to $1, and then the data of $2 into its place. The other arguments are pairs of a name and a
+# path. The file `moved` separates the two halves, so that a repetition never moves the new data aside.
 EXCHANGE = r"""
 aside=$work/$1 next=$work/$2
 shift 2
@@ -148,14 +151,14 @@ each move_in "$@"
 touch "$aside/exchanged"
 flush
 """
-# A preStop hook writes the marker even if its `member remove` fails, and the next start would then delete the data.
+# Deletes the work directory, and a marker that our stop has caused, for which the next start would delete the data.
 DISCARD = r"""
 [ ! -e "$work/old" ] || { echo "the data is switched already" >&2; exit 1; }
 if [ -n "$marker" ] && [ -e "$work/new" ] && [ ! -e "$work/had-marker" ]; then rm -f "$marker"; fi
 rm -rf "$work"
 rmdir "${work%/*}" 2>/dev/null || true
 """
-# etcd refuses a data directory that has both `member` and `proxy`.
+# Keeps etcd from starting: etcd refuses a data directory that has both `member` and `proxy`.
 BLOCK = r"""
 [ -d "$data/member" ] && [ ! -e "$data/proxy/replace-etcd" ] || exit 0
 mkdir -p "$data/proxy"
@@ -168,6 +171,7 @@ if [ -n "$marker" ] && [ -e "$data/proxy/replace-etcd" ] && [ ! -e "$data/proxy/
 rm -f "$data/proxy/replace-etcd" "$data/proxy/had-marker"
 rmdir "$data/proxy"
 """
+# Deletes the marker unless it says that the removal succeeded. A hook writes it even if `member remove` fails.
 FALSE_MARKER = r"""
 [ -z "$marker" ] || grep -qs 'removed from cluster' "$marker" || rm -f "$marker"
 """
@@ -215,7 +219,7 @@ class MemberVolume:
         """False while the recovery Pod has an empty directory in place of a volume that is in use."""
         self._scratch_limit = scratch_limit(pod) if pod else 0
         self.database_bytes = 0
-        """The largest size that was seen of a database in this Pod, or that its copies need."""
+        """The largest database size that was seen in this Pod. The time limits grow with it."""
         self.fetched = dict[str, IO[bytes]]()
         """By path, the worker's copies of log files, so that their requests are not fetched again."""
         self._settings = tools.settings
@@ -271,7 +275,7 @@ class MemberVolume:
         return output_of(f"{what} for {self.member.pod}", answer)
 
     async def ask(self, what: str, script: str, *arguments: str) -> str:
-        """Run a script that changes nothing, like `shell`."""
+        """Run a read-only script, and return its output; `CommandFailed` says `what` has failed."""
         with reporting(f"{what} for {self.member.pod}"):
             answer = await self.run(SHELL, ReadOnly(self._script(script, *arguments)))
         return output_of(f"{what} for {self.member.pod}", answer)
@@ -345,7 +349,6 @@ class MemberVolume:
     async def _feed(
         self, path: str, offset: int, size: int, chunks: AsyncIterator[bytes], meter: Meter | None = None
     ) -> None:
-        """Write `size` bytes into a file of the Pod from `offset` on, through the input of a command."""
         command = self._script(WRITE, path, str(offset), str(size))
         words = f"sending {mebibytes(size)} to the recovery Pod of {self.member.pod}"
         with reporting(meter.read if meter else words):
@@ -570,7 +573,7 @@ class MemberVolume:
         return kept_data.parse_listing(output, self.member.pod)
 
     async def kept_in(self, aside: str) -> list[KeptDirectory]:
-        """Return a list with this recovery's directory `aside`; empty if that directory has no data."""
+        """Return this recovery's directory `aside` as a list of one; an empty list if that directory has no data."""
         path = kept_by(self._target, self.member.pod, aside).path
         return [
             directory for directory in kept_data.with_data(await self.list_kept()) if directory.path == path
@@ -598,15 +601,11 @@ class MemberVolume:
         return directories
 
     async def delete_kept_data(self) -> None:
-        """Delete the kept data that the plan lists, and all work directories of this member's recoveries.
-
-        A plan of 0.5.0 or older has no list.
-        """
+        """Delete the kept data that the plan lists (none up to 0.5.0), and this member's work directories."""
         listed = [directory.path for directory in self._target.to_delete if directory.pod == self.member.pod]
         await self.shell("deleting the old data", kept_data.DELETE, self._beside, self._recoveries, *listed)
 
     def _script(self, script: str, *arguments: str) -> list[str]:
-        """Return the command that runs a script with the variables and functions of `PREAMBLE`."""
         places = [self.data, self.log, self._work, self._marker]
         return ["/bin/sh", "-c", PREAMBLE + script, "sh", *places, *arguments]
 

@@ -4,8 +4,7 @@ Before a restore, a recovery uses this shortcut when there is no second database
 etcd starts on a copy of the log alone, verifies every checksum, and builds a second database. Only an equal hash
 counts. Any other outcome says nothing about the data, which the worker then fetches and examines itself.
 
-The `source` is the opened copy of the database to verify. `files.originals` are the `.broken` files that etcd keeps
-when it cuts a torn log.
+The `source` is the opened copy of the database to verify.
 """
 
 import posixpath
@@ -26,7 +25,7 @@ BEGINNING_BYTES = 2**16
 START_SECONDS = 60
 # $1 the first file of a log, $2 a number of bytes.
 BEGINNING = '[ ! -f "$log/$1" ] || head -c "$2" "$log/$1"'
-# $1 the new data directory. No hash covers the keys of the v2 API, whose loss the plan has to state.
+# Copies the log into the data directory $1. Fails on a v2 write: no hash covers it, and the plan has to state its loss.
 COPY_LOG = r"""
 mkdir -p "$1/member/wal" "$1/member/snap"
 for file in "$log"/*.wal; do
@@ -75,7 +74,6 @@ async def replay_confirms(source: OpenedCopy, log: wal.Log, volume: MemberVolume
 
 
 async def _have_same_data(source: OpenedCopy, replay: OpenedCopy) -> bool:
-    """Whether two copies have the same revision, compacted revision and hash."""
     if source.status.revision != replay.status.revision:
         return False
     source_hash, replay_hash = await gather(source.newest_hash(), replay.newest_hash())
