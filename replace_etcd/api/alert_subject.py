@@ -20,7 +20,7 @@ OBJECT_LABELS = (
     "persistentvolumeclaim",
     "poddisruptionbudget",
 )
-# The alerts of etcd-mixin come from the metrics of a working member, so their pod label is not the failed pod.
+# A working member reports the alerts of etcd-mixin (`etcdNoLeader`), so their pod label is not the failed pod.
 MEASURED_BY_ETCD = re.compile(r"etcd[A-Z]")
 # These alerts are about pods, even if the title names no pod.
 ABOUT_PODS = re.compile(r"Kube(Pod|Container|StatefulSet|Pdb|PersistentVolume)|TargetDown")
@@ -77,7 +77,8 @@ def subject_of_labels(labels: Mapping[str, str], names: LabelNames) -> Subject:
 def subject_of_title(title: str, stateful_set: str) -> Subject:
     """Find what an incident is about from its title; raises `NotAboutEtcd`.
 
-    The title has Alertmanager's default format: the values of the group's labels, then the values of the common labels.
+    The title has Alertmanager's default format: the values of the group's labels, then those of the common labels, as
+    in `[FIRING:1] user-cluster-1 (KubePodCrashLooping kube-etcd-1 warning)`.
     """
     parts = TITLE.match(title)
     if parts is None:
@@ -116,7 +117,6 @@ def _original(labels: Mapping[str, str], name: str) -> str | None:
 
 
 def _is_member(pod: str, stateful_set: str) -> bool:
-    """Whether the pod's name belongs to an etcd StatefulSet."""
     owner = pod.rpartition("-")[0]
     return re.fullmatch(ORDINAL_NAME, pod) is not None and (owner == stateful_set or "etcd" in owner)
 
@@ -130,15 +130,11 @@ def _is_etcd(name: str, stateful_set: str) -> bool:
 
 
 def _subject(user_cluster: str, alert: str, pod: str | None, owner: str, stateful_set: str) -> Subject:
-    """Build the subject.
-
-    The StatefulSet is named only if it is not the default, because the worker of an earlier release does not know that
-    field.
-    """
+    """Name the StatefulSet only if it is not the default, because workers of earlier releases reject that field."""
     if pod and not MEASURED_BY_ETCD.match(alert):
         return Subject(user_cluster, pod)
-    is_another = owner != stateful_set and "etcd" in owner
-    return Subject(user_cluster, stateful_set=owner if is_another else None)
+    is_other_etcd = owner != stateful_set and "etcd" in owner
+    return Subject(user_cluster, stateful_set=owner if is_other_etcd else None)
 
 
 def _user_cluster_in(group: list[str], common: list[str], stateful_set: str) -> str | None:

@@ -40,7 +40,7 @@ router = alerts.webhook_router()
 
 
 def _empty_if_unusable(empty: object) -> WrapValidator:
-    """For a field that only describes an alert: senders differ in it, and none is refused for it."""
+    """Return a validator that replaces an invalid value by `empty`. Senders differ in their descriptive fields."""
 
     def validate(value: object, handler: ValidatorFunctionWrapHandler) -> Any:
         try:
@@ -191,13 +191,17 @@ def _group_by_user_cluster(
     for number, fired in enumerate(group.alerts):
         try:
             subject = subject_of_labels(fired.labels, names)
-            of = alerts.services_of(services, fired.labels.get(settings.alert_admin_cluster_label))
+            cluster_services = alerts.services_of(
+                services, fired.labels.get(settings.alert_admin_cluster_label)
+            )
         except NotAboutEtcd as why:
             results[number] = alerts.ignored(services, SOURCE, fired.identity, str(why))
             continue
-        incident = incidents.setdefault((of.admin_cluster, subject.user_cluster), UserClusterAlerts(of))
-        same = incident.firing if fired.status == "firing" else incident.resolved
-        same[number] = _alert(fired, subject, of.admin_cluster)
+        incident = incidents.setdefault(
+            (cluster_services.admin_cluster, subject.user_cluster), UserClusterAlerts(cluster_services)
+        )
+        by_index = incident.firing if fired.status == "firing" else incident.resolved
+        by_index[number] = _alert(fired, subject, cluster_services.admin_cluster)
     return results, {incident.identity: incident for incident in incidents.values()}
 
 
@@ -233,7 +237,6 @@ async def _handle_once(caller: Caller, incident: UserClusterAlerts, *, is_over: 
 async def _handle(
     services: Services, caller: Caller, incident: UserClusterAlerts, *, is_over: bool
 ) -> list[AlertResult]:
-    """Return the results of the firing alerts, followed by those of the resolved alerts."""
     results: list[AlertResult] = []
     if firing := list(incident.firing.values()):
         results += await alerts.handle_firing(services, caller, firing)

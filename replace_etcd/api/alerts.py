@@ -52,10 +52,7 @@ class Alert:
 
     @property
     def key(self) -> Key:
-        """The alert's idempotency key.
-
-        It depends only on the identity, because a repetition may have a different text.
-        """
+        """The alert's idempotency key. It depends only on the identity, because a repetition may have another text."""
         digest = hashlib.sha256(self.identity.encode()).hexdigest()
         return Key(f"{prefix_of('', self.admin_cluster)}alert/{self.source}/{digest}", OWNER, digest)
 

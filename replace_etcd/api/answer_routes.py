@@ -114,7 +114,7 @@ async def answer(
 
 
 def _last_answer(found: FoundRun) -> str:
-    """Who has answered before, according to the audit, as the end of a rejection that does not say so."""
+    """Return ` (the last answer was ..., by ...)` from the audit, to append to a rejection; empty if there is none."""
     updates = {kind: update for update, kind in KIND_OF_UPDATE.items()}
     for event in reversed(found.details.events if found.details else []):
         if event.kind in updates and (by := event.data.get("by")):
@@ -138,7 +138,7 @@ def _argument(found: FoundRun, caller: Caller, update: str, body: ApprovalBody |
 
 
 async def _requested_by(services: Services, found: FoundRun) -> str | None:
-    """Who requested the run. A whole node has no search attributes, nor has a run that no worker has begun."""
+    """Return who requested the run, from its search attributes, the audit or its input: a fleet has no attributes."""
     described = found.described
     if by := described and described.typed_search_attributes.get(search_attributes.REQUESTED_BY):
         return by
@@ -149,7 +149,7 @@ async def _requested_by(services: Services, found: FoundRun) -> str | None:
 
 
 async def _must_be_open(run: replacements.Handle, question: str) -> None:
-    """Compare the questions here, too, because workers of earlier releases ignore the id of an update."""
+    """Reject the answer if the run asks another question by now. Workers of earlier releases do not check that."""
     progress = await replacements.progress(run)
     if progress is None:
         raise unavailable("no worker answers for this run, so the answer was not sent")

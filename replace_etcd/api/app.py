@@ -106,7 +106,7 @@ def _handle_errors(app: FastAPI, services: Services) -> None:
 
 
 def _detail_of(error: HTTPException, request: Request) -> str:
-    """The router's own errors only repeat the title of their status."""
+    """Return the error's detail, but a hint for a 404 or 405 of a JSON route, whose detail only repeats the status."""
     if is_page(request.scope["path"]) or error.status_code not in (404, 405):
         return str(error.detail)
     what = "has this path" if error.status_code == 404 else f"with this path takes {request.method}"

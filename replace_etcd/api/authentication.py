@@ -58,8 +58,8 @@ def _secret(headers: Headers, scope: Scope) -> str | None:
     scheme, _, value = headers.get("authorization", "").partition(" ")
     if scheme.lower() == "bearer":
         return value.strip()
-    opens = (scope["method"] == "GET" and is_page(scope["path"])) or is_codec(scope["path"])
-    if scheme.lower() == "basic" and opens:
+    accepts_password = (scope["method"] == "GET" and is_page(scope["path"])) or is_codec(scope["path"])
+    if scheme.lower() == "basic" and accepts_password:
         try:
             return base64.b64decode(value.strip(), validate=True).decode().partition(":")[2]
         except (binascii.Error, UnicodeDecodeError):
@@ -68,7 +68,7 @@ def _secret(headers: Headers, scope: Scope) -> str | None:
 
 
 def why_rejected(secret: str) -> str:
-    """Why a secret is no token, and what to do. Nothing is kept of a revoked token, so it looks like a mistyped one."""
+    """Explain why a secret is rejected. Nothing is kept of a revoked token, so it looks like a mistyped token."""
     if "sha256:" in secret:
         return f"this is a token's hash; use the token that `replace-etcd api token` has printed: {PREFIX}..."
     return (

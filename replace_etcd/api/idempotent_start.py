@@ -69,11 +69,7 @@ class AlreadyRunningProblem(Problem):
 def key_of(
     request: replacements.Request, caller: Caller, given: str | None, admin_cluster: str = ""
 ) -> Key | None:
-    """The idempotency key of a request.
-
-    It is the key that the caller gave, or else a key for the incident, which all callers share; None if the request has
-    neither.
-    """
+    """Return the key that the caller gave, else a key for the incident, which all callers share, else None."""
     digest = _digest(request)
     prefix = prefix_of("", admin_cluster)
     if given is not None:
@@ -173,7 +169,7 @@ async def _start_claimed(
     except AlreadyRunningProblem:
         await services.try_to_store("a key stays claimed", lambda store: store.release(key.text))
         raise
-    except BaseException:  # a cancel, too: Temporal may have received the start
+    except BaseException:  # also a cancellation; Temporal may have received the start
         await services.try_to_store("a key stays claimed", lambda store: store.give_up(key.text))
         raise
     await services.try_to_store(

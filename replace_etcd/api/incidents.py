@@ -30,7 +30,7 @@ class Incident:
     run_id: str | None = None
     is_replaced_now: bool = False
     findings: list[str] = field(default_factory=list)
-    """What the refused plans have found since the alerts were last resolved; each new alert makes another plan."""
+    """The findings of the plans that were refused since the alerts were last resolved."""
 
 
 def find(
@@ -40,19 +40,22 @@ def find(
     stateful_set: str | None = None,
     admin_cluster: str = "",
 ) -> Incident:
-    """The incident to which a new alert belongs; API processes that ask at the same time get the same key."""
+    """Return the incident of a new alert. API processes that ask at the same time get the same key.
+
+    The keys form a chain: if the alert does not continue a key's run, the next key is `.../after/RUN_ID`.
+    """
     beginning = f"{prefix_of('', admin_cluster)}alert/incident/{user_cluster}"
-    name, found = _latest(store, beginning)
+    name, entry = _latest(store, beginning)
     earlier: list[Sequence[AuditEvent]] = []
-    while found is not None and found.run_id:
-        events = store.events_of(found.run_id)
+    while entry is not None and entry.run_id:
+        events = store.events_of(entry.run_id)
         if _continues_incident(events, replica, stateful_set):
             view = view_of(events) if events else None
             running = view is not None and not view.dry_run and view.outcome is None
-            return Incident(_key(name), found.workflow_id, found.run_id, is_replaced_now=running)
+            return Incident(_key(name), entry.workflow_id, entry.run_id, is_replaced_now=running)
         earlier.append(events)
-        name = f"{beginning}/after/{found.run_id}"
-        found = store.recall(name)
+        name = f"{beginning}/after/{entry.run_id}"
+        entry = store.recall(name)
     return Incident(_key(name), findings=_findings(earlier))
 
 
@@ -71,9 +74,9 @@ def _latest(store: AuditStore, prefix: str) -> tuple[str, KeyEntry | None]:
     now = datetime.now(UTC)
     number = int(now.timestamp() // INCIDENT_WINDOW.total_seconds())
     last = f"{prefix}/{number - 1}"
-    found = store.recall(last)
-    if found is not None and (found.run_id is None or now - found.claimed_at < INCIDENT_WINDOW):
-        return last, found
+    entry = store.recall(last)
+    if entry is not None and (entry.run_id is None or now - entry.claimed_at < INCIDENT_WINDOW):
+        return last, entry
     present = f"{prefix}/{number}"
     return present, store.recall(present)
 
@@ -93,8 +96,8 @@ def _continues_incident(events: Sequence[AuditEvent], replica: str | None, state
     view = view_of(events)
     outdated = view.outcome in (Outcome.REFUSED, Outcome.REPLACED)
     same_pod = None in (replica, view.replica) or view.replica == replica
-    of = view.replica.rpartition("-")[0] if view.replica else None
-    same_etcd = None in (stateful_set, of) or of == stateful_set
+    run_stateful_set = view.replica.rpartition("-")[0] if view.replica else None
+    same_etcd = None in (stateful_set, run_stateful_set) or run_stateful_set == stateful_set
     return not any(map(ends_incident, events)) and not outdated and same_pod and same_etcd
 
 

@@ -41,6 +41,7 @@ async def list_page(services: Services, filters: Filters, limit: int, cursor: st
 async def filtered(services: Services, filters: Filters, question: Callable[[AuditStore], T]) -> T:
     """Ask the audit. A filter for an unknown admin cluster is refused, because no replacement could match it."""
     if filters.admin_cluster:
+        # Called only to raise a 422 for an unknown name.
         services.of(filters.admin_cluster)
     return await services.ask(question)
 
@@ -62,7 +63,7 @@ async def find_details(services: Services, name: str) -> ReplacementDetails:
             return store.show(newest)
         found = store.show(store.find(wanted) or "")
         if found is None or wanted not in (found.replacement.run_id, found.replacement.workflow_id):
-            return None  # a user cluster without runs is no prefix of a run id
+            return None  # the store also matches prefixes of run ids, which a namespace must not do
         is_elsewhere = is_user_cluster(wanted) and found.replacement.admin_cluster != chosen.admin_cluster
         return None if is_elsewhere else found
 
@@ -127,7 +128,7 @@ def _in_audit(details: ReplacementDetails) -> FoundRun:
 
 
 def _audited_as(run: WorkflowExecutionDescription) -> str:
-    """The run's id in the audit, where the run of a whole node keeps its first id when it continues as new."""
+    """Return the run's id in the audit. A fleet keeps its first id there when it continues as new."""
     return (kinds.of_type(run.workflow_type).continues_as_new and run.raw_info.first_run_id) or run.run_id
 
 

@@ -69,6 +69,7 @@ class RateLimits:
         return 0 if bucket.reserve(within=0) is not None else max(1, math.ceil(bucket.wait()))
 
     def _new_bucket(self) -> TokenBucket:
+        # A burst may use a quarter of a minute's requests.
         return TokenBucket(self._per_minute / 60, max(1.0, self._per_minute / 4), self._clock)
 
 
@@ -139,7 +140,7 @@ class ApiMiddleware:
             raise unauthenticated(scope["path"], scope)
 
     def _seconds_to_wait(self, caller: Caller | None, scope: Scope) -> int:
-        if caller and is_codec(scope["path"]):  # the Web UI sends a request for each event of a history
+        if caller and is_codec(scope["path"]):  # no limit: the Web UI sends a request for each event
             return 0
         if caller:
             return self._token_limits.take(caller.name)

@@ -109,8 +109,8 @@ def _subject(services: Services, title: str) -> tuple[Services, Subject]:
     pattern = services.settings.pagerduty_title
     if found := re.search(pattern, title):
         groups = found.groupdict()
-        of = alerts.services_of(services, groups.get("admin_cluster"))
-        return of, Subject(groups["user_cluster"], groups.get("replica"))
+        cluster_services = alerts.services_of(services, groups.get("admin_cluster"))
+        return cluster_services, Subject(groups["user_cluster"], groups.get("replica"))
     if pattern == ApiSettings.model_fields["pagerduty_title"].default:
         name, rest = _admin_cluster(services, title)
         return alerts.services_of(services, name), subject_of_title(rest, services.stateful_set)

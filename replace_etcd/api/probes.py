@@ -50,27 +50,27 @@ class ReadinessCheck:
     async def _check(self) -> Readiness:
         client = self._services.client
         task_queues = [*self._services.task_queues.values()] or [self._services.task_queue]
-        known, writes, unwritten, polled = await asyncio.gather(
+        audit_answers, writes, unwritten, polled = await asyncio.gather(
             _answer(self._services.audit.ask(lambda store: store.recall("readyz") is None)),
             _answer(self._can_write()),
             asyncio.gather(*(_answer(has_unwritten_events(client, queue)) for queue in task_queues)),
             asyncio.gather(*(_answer(replacements.has_worker(client, queue)) for queue in task_queues)),
         )
-        if known is None:
+        if audit_answers is None:
             audit = "the audit database does not answer"
         elif not writes:
             audit = "the API cannot write to the audit; its log says why"
         else:
             audit = UNWRITTEN if any(unwritten) else OK
-        without = [
+        unpolled = [
             str(replacements.no_worker(queue))
-            for queue, has in zip(task_queues, polled, strict=True)
-            if not has
+            for queue, has_worker in zip(task_queues, polled, strict=True)
+            if not has_worker
         ]
         return Readiness(
-            ready=any(polled) and known is not None,
+            ready=any(polled) and audit_answers is not None,
             temporal="Temporal does not answer" if None in polled else OK,
-            worker="unknown" if None in polled else str(Failure.of(*without)) or OK,
+            worker="unknown" if None in polled else str(Failure.of(*unpolled)) or OK,
             audit=audit,
             tokens=self._services.tokens.problem or OK,
         )

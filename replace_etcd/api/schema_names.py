@@ -26,7 +26,7 @@ RENAMED = {
 
 
 def released_schemas(schemas: dict[str, Any]) -> dict[str, Any]:
-    """Return a schema for each released name that no route uses. A mere reference might get no class of its own."""
+    """Return a deprecated copy of each renamed schema. A generator might make no class for a mere `$ref`."""
     summarised = schemas["SummarisedDetails"]
     required = [name for name in summarised["required"] if name != "summary"]
     details = {"ReplacementDetails": summarised | {"title": "ReplacementDetails", "required": required}}

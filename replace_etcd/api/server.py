@@ -37,8 +37,9 @@ async def serve(settings: ApiSettings, shared: Settings) -> None:
     `shared` holds the settings that the API has in common with the worker.
     """
     if settings.pagerduty_secrets_file is not None:
+        # Called only to fail at the start if the file is unusable.
         pagerduty.read_secrets(settings.pagerduty_secrets_file)
-    if lack := schema.missing_driver(shared.audit):  # unlike a database that is down, this lasts
+    if lack := schema.missing_driver(shared.audit):  # unlike an outage, this does not end by itself
         raise CannotServe(lack)
     tokens = TokenFile(settings.tokens_file)
     config = _config(settings)
@@ -84,7 +85,6 @@ class _Server(uvicorn.Server):
         yield
 
     async def startup(self, sockets: list[socket.socket] | None = None) -> None:
-        """Start to listen."""
         await super().startup(sockets)
         scheme = "https" if self.config.ssl_certfile else "http"
         for one in sockets or []:

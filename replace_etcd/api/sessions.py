@@ -52,7 +52,7 @@ class Sessions:
                 secret = cipher.decrypt_at_time(sealed, self.seconds, int(self._clock()))
             except InvalidToken:
                 continue
-            # Decoded, because base64 has several spellings of the same bytes.
+            # The key is made from the decoded bytes, because base64 has several spellings of the same bytes.
             form_key = hmac.digest(secret, base64.urlsafe_b64decode(sealed), "sha256").hex()
             if form_key not in self._ended and self._tokens.find(secret.decode(errors="replace")) == token:
                 return Session(token, form_key)

@@ -72,7 +72,7 @@ async def state_of(services: Services, name: str) -> ReplacementState:
     if described := found.described:
         by = await replacements.requested_by(services.client, described)
         fields["requested_by"] = by or run.view.who_asked
-        # The audit has no end of such a run, and its last question may be stale.
+        # Temporal's times and question replace the audit's, which may lack the end or have a stale question.
         if found.is_running or run.ending:
             fields |= {"started_at": described.start_time, "finished_at": described.close_time}
             fields["waiting_for"] = run.progress.waiting_for if run.is_live else None

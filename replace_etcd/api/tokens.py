@@ -99,8 +99,8 @@ def _parse_lines(text: str, path: Path) -> tuple[list[Token], list[str]]:
 class TokenFile:
     """The tokens that a file has now.
 
-    The file is read for each request, because its size and time do not show every change, and nothing of an earlier
-    read stays valid. An invalid line locks out only its own token. `problem` says what is wrong with the file.
+    The file is read again for each request, because its size and modification time do not show every change. An invalid
+    line locks out only its own token. `problem` says what is wrong with the file.
     """
 
     def __init__(self, path: Path) -> None:
@@ -162,7 +162,7 @@ def _read(path: Path) -> tuple[list[Token], str | None]:
 
 
 def _text_of(path: Path) -> tuple[str, str | None]:
-    """The file's text, and what is wrong with its encoding. A valid line is ASCII, so no other line can spoil it."""
+    """Return the file's text, and any problem of its encoding. Bad bytes are replaced, so valid lines still work."""
     try:
         return read_text(path), None
     except NotText as error:

@@ -80,7 +80,7 @@ MEANT = {
     "help": "--help",
     "version": "--version",
 }
-"""Words that people try. They are no aliases: a guess must not change a cluster."""
+"""For a word that people may try as a command, the command to suggest. It is not run: a guess must change nothing."""
 EXIT_CODES = """Exit codes: 0 done; 1 failed (no worker, or an error of Temporal); 2 bad input;
 3 refused or declined; 4 rolled back; 5 cancelled; 6 left incomplete or
 interrupted; 130 Ctrl-C (a run on a shared worker continues)."""
@@ -148,9 +148,9 @@ class _LazyGroup(PlainGroup):
 
 
 def _handle_completion_option(option: str) -> None:
-    """Take over Typer's options for the plugin: Typer would register its completion for `kubectl` itself."""
+    """Handle Typer's completion options for the plugin, because Typer would register a completion for `kubectl`."""
     if option == "--install-completion":
-        is_clean = kubectl_completion.remove_old_completion()  # it has replaced that of `replace-etcd`, too
+        is_clean = kubectl_completion.remove_old_completion()  # it broke `replace-etcd`'s completion, too
         if invocation.is_kubectl():
             raise typer.Exit(0 if kubectl_completion.install() and is_clean else 1)
     elif option == "--show-completion" and invocation.is_kubectl():
@@ -159,7 +159,7 @@ def _handle_completion_option(option: str) -> None:
 
 
 def _with_command_first(words: list[str]) -> list[str]:
-    """Move the options that stand before the command behind it: kubectl takes its options on either side."""
+    """Turn `-n a start` into `start -n a`: kubectl accepts options before the command, and Typer does not."""
     count = 0
     while count < len(words):
         option, equals, _ = words[count].partition("=")

@@ -44,7 +44,7 @@ HEAD_START_SECONDS = 0.3
 ASLEEP_SECONDS = 20.0
 """A longer gap between two polls means that the machine has slept, or that the process was stopped."""
 SETTLE_SECONDS = 3.0
-"""How long a parent gets to start its next replacement, before unanswered questions end the command."""
+"""How long a fleet gets to start its next child, before unanswered questions end the command."""
 NO_TERMINAL = "there is no terminal to ask in, and {} was not given"
 
 
@@ -55,7 +55,7 @@ async def open_run(client: Client, workflow_id: str) -> Run | None:
 
 
 async def root_of(client: Client, run: Run) -> Run:
-    """The run of a whole node that has started this run, if it is still open; else the run itself."""
+    """Return the fleet that has started this run, if that fleet is still open; otherwise the run itself."""
     parent = await open_run(client, run.parent_id) if run.parent_id else None
     return parent if parent and parent.task_queue == run.task_queue else run
 
@@ -117,11 +117,11 @@ class Approver:
 
     @property
     def has_answered(self) -> bool:
-        """Whether a plan was approved or declined here, or is left to the holder of a token."""
+        """Whether this command has approved or declined a plan, or has left the answer to somebody with a token."""
         return bool(self._answered)
 
     async def answer(self, run: Run, progress: Progress, view: ProgressView) -> None:
-        """Answer once. A mistyped name is asked for again with the next progress; a rejected `--confirm` declines."""
+        """Answer each question once. The next call asks again for a mistyped name; a bad `--confirm` declines."""
         question = (run.id, progress.waiting_since)
         if "approve" in progress.needs_token:
             self._answered.add(question)
@@ -195,7 +195,7 @@ class Attendant:
                 first = await self._after_signal(ending)
 
     def was_cut_short(self, steps: list[Step]) -> bool:
-        """Whether a step has timed out that was under way when the worker went away."""
+        """Whether one of the steps timed out only because the run was suspended or the machine slept meanwhile."""
         self._note_sleep()
         timed_out = [step for step in steps if step.failure and step.failure.is_timeout]
         return any(step.started_at < self._back_at <= step.finished_at for step in timed_out)
@@ -244,18 +244,19 @@ class Attendant:
     def _note_sleep(self) -> None:
         now = time.time()
         if now - self._last_poll > ASLEEP_SECONDS:
+            # Any moment within the gap will do: `was_cut_short` looks for steps that span it.
             self._back_at = datetime.fromtimestamp(now - ASLEEP_SECONDS / 2, UTC)
         self._last_poll = now
 
     async def _open_runs(self) -> list[Run]:
-        """The open runs of the task queue. Temporal's list lags, so it only adds to the run and its children."""
+        """Return the open runs of the task queue. Temporal's list lags, so the known runs are looked up as well."""
         own = await open_run(self._client, self._run.id)
         query = f"TaskQueue = '{self._run.task_queue}' AND ExecutionStatus = 'Running'"
         listed = [each.id async for each in self._client.list_workflows(query)]
         ids = dict.fromkeys([*_children_of(own), *listed, *self._seen])
         found = [own, *[await open_run(self._client, each) for each in ids if each != self._run.id]]
-        of_queue = [run for run in found if run and run.task_queue == self._run.task_queue]
-        return [run for run in of_queue if run.workflow_type in kinds.BY_TYPE]
+        in_queue = [run for run in found if run and run.task_queue == self._run.task_queue]
+        return [run for run in in_queue if run.workflow_type in kinds.BY_TYPE]
 
     # Progress and questions
 
@@ -274,6 +275,7 @@ class Attendant:
             for child in [await open_run(self._client, each) for each in children]:
                 if child and child.workflow_type in kinds.BY_TYPE:
                     open_questions.append(await self._handle_child(child, view))
+            # The first entry is the run's own. A run with children is stuck if all its children are.
             await self._end_if_stuck(open_questions[1:] or open_questions, has_children=bool(children))
 
         narrator = self._narrator
@@ -327,14 +329,14 @@ class Attendant:
     def _answer_without_asking(self, progress: Progress, view: ProgressView) -> Answer | None:
         failed = [step for step in progress.steps if step.error][-1:]
         if progress.waiting_for == "resolve" and self.was_cut_short(failed):
-            self._back_at = datetime.now(UTC)  # only once
+            self._back_at = datetime.now(UTC)  # so that this timeout is retried only once
             why = "the step's time limit passed while the run was suspended"
             view.say(f"{why}; checking everything again")
             return Answer("resolve", Resolution(choice=Choice.RETRY, by=self._by, reason=why))
         return None
 
     async def _end_if_stuck(self, open_questions: list[bool], *, has_children: bool) -> None:
-        """End the command if nothing advances without an answer that nobody gives here."""
+        """Raise `CliError` if every run waits for an answer that this command cannot get."""
         if not all(open_questions):
             self._stuck_since = None
             return
@@ -370,9 +372,10 @@ class Attendant:
                 loop.remove_signal_handler(number)
 
     async def _after_signal(self, number: signal.Signals) -> Callable[[], Awaitable[None]] | None:
-        """Say what state the cluster is in, and return what to send before the worker continues.
+        """Print the cluster's state, and let the person roll back, continue, or leave the run suspended.
 
-        The worker is stopped, so the state stays true while the person decides.
+        Return the call that requests the rollback, or None to continue; raise `CliError` to exit. The worker is
+        stopped, so the state stays true while the person decides.
         """
         standings = {run.id: standing_of(run, self._seen.get(run.id)) for run in await self._open_runs()}
         if not standings:
@@ -381,6 +384,7 @@ class Attendant:
             print_message(f"{workflow_id}: {standing.words}")
         changes = {standing.changes for standing in standings.values()}
         choice = "later"
+        # If nothing was changed yet, a single Ctrl-C ends the run without a question.
         if number is signal.SIGINT and changes == {Changes.NONE} and self._signals.empty():
             choice = "rollback"
         elif number is signal.SIGINT and terminal.is_present():

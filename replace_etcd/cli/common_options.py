@@ -1,7 +1,7 @@
 """The options that every command takes in the same way, added to its signature in one place.
 
-A command declares only its own options; a parameter whose type is a dataclass stands for the options that its fields
-declare, and `Annotated[TYPE, "help", "METAVAR"]` is an option with the parameter's name; the metavar is optional.
+A command declares only its own options. A parameter whose type is a dataclass stands for one option per field.
+`Annotated[TYPE, "help", "METAVAR"]` is short for an option with the parameter's name; the metavar is optional.
 
 The options here select the cluster and the Temporal, add `-o` to `--json`, and accept the user cluster both as an
 argument and as an option. Under kubectl, `-n` and `-A` select Kubernetes namespaces; in `replace-etcd`, the released
@@ -131,7 +131,7 @@ class _UserCluster:
 
     @classmethod
     def of(cls, own: dict[str, inspect.Parameter], *, has_kubectl_flags: bool) -> Self | None:
-        """A command calls the parameter `user_cluster`, or `name` if it may also name a run."""
+        """Find the parameter, which is called `user_cluster`, or `name` if it may also name a run; None without one."""
         name = next((name for name in ("user_cluster", "name") if name in own), None)
         return cls(own, name, has_kubectl_flags=has_kubectl_flags) if name else None
 
@@ -162,11 +162,14 @@ class _UserCluster:
         return found
 
     def resolve(self, given: Given, *, is_kubectl: bool) -> None:
-        """Put the user cluster into the command's own parameter. Under kubectl, the context has the default."""
+        """Put the user cluster into the command's own parameter.
+
+        It comes from the argument, which may also be `KIND/NAME` as in kubectl, or from the option. `-A` means all
+        namespaces. If nothing is given, the plugin takes the namespace of the context.
+        """
         kind, slash, name = (given[self._name] or "").partition("/")
-        if (
-            slash and (field := KINDS.get(kind.lower())) and self._name == "user_cluster"
-        ):  # an id may have a slash
+        # Only `user_cluster` takes `KIND/NAME`: a `name` may be a workflow ID with a slash.
+        if slash and (field := KINDS.get(kind.lower())) and self._name == "user_cluster":
             if field not in self._own and field != "user_cluster_option":
                 raise CliError(f"this command takes the namespace of etcd, and not {kind}/{name}")
             if given[field] not in (None, name):
@@ -178,7 +181,7 @@ class _UserCluster:
         chosen = option if argument is None else argument
         if given.get("all_namespaces"):
             if "all_failed" in self._own:
-                given["all_failed"] = True  # with a user cluster, the request is refused
+                given["all_failed"] = True  # together with a namespace, the request is refused later
             else:
                 chosen = None  # as in kubectl, -A overrides -n
         elif chosen is None and is_kubectl and not any(map(given.get, ("all_failed", "node", "input_text"))):
@@ -218,7 +221,7 @@ def _selectors(reach: Reach, is_kubectl: bool) -> dict[str, tuple[Any, Any]]:
     if reach & (Reach.KUBERNETES | Reach.LOCAL):
         found["kubeconfig"] = _variable("KUBECONFIG", "FILE", "Kubeconfig file", "--kubeconfig")
         found["kube_context"] = _variable("REPLACE_ETCD_CONTEXT", "NAME", "Kubeconfig context", "--context")
-    if Reach.LOCAL in reach or reach is Reach.KUBERNETES:  # a shared worker's identity is its kubeconfig's
+    if Reach.LOCAL in reach or reach is Reach.KUBERNETES:  # `worker` takes no overrides
         found |= {f"kube_{key.replace('-', '_')}": _override(key, *OVERRIDES[key]) for key in OVERRIDES}
     if Reach.ADMIN_CLUSTER in reach:
         text = "Cluster to use, if several share one Temporal"
@@ -243,7 +246,7 @@ def _selectors(reach: Reach, is_kubectl: bool) -> dict[str, tuple[Any, Any]]:
 
 
 def _selector(metavar: str, text: str, note: Callable[[Any], None], *flags: str) -> Any:
-    """An option that acts in its callback: shell completion runs the callbacks of options, but not the command."""
+    """Return an option that acts in its callback `note`, because shell completion runs callbacks but no command."""
     panel = CLUSTER_PANEL if flags[0] in (*KUBECONFIG_OPTIONS, "--local") else TEMPORAL_PANEL
     return typer.Option(*flags, metavar=metavar or None, help=text, rich_help_panel=panel, callback=note)
 
@@ -258,7 +261,7 @@ def _variable(variable: str, metavar: str, text: str, *flags: str) -> Any:
     def set_variable(value: str | None) -> None:
         if value is not None:
             if variable == "REPLACE_ETCD_ADMIN_CLUSTER" and value != os.environ.get(variable):
-                # That task queue belongs to the admin cluster of the environment.
+                # The task queue in the environment belongs to the previous admin cluster.
                 os.environ.pop("REPLACE_ETCD_TASK_QUEUE", None)
             os.environ[variable] = value
             invocation.current.selectors[flags[0]] = [flags[0], value]
@@ -282,14 +285,14 @@ def _override(key: str, metavar: str, text: str, flag: str) -> Any:
 
 
 def _seconds(text: str) -> float:
-    """As in kubectl, a number without a unit is seconds."""
+    """Parse a duration into seconds. As in kubectl, a number needs no unit."""
     if (duration := parse_duration(f"{text}s" if text.isdigit() else text)) is None:
         raise typer.BadParameter(f"{text!r} is not {EXAMPLES}")
     return duration.total_seconds()
 
 
 def _check_platform(name: str, reach: Reach) -> None:
-    """On Windows, only `diagnose` and the clients of a shared Temporal run."""
+    """Refuse a command that does not run on Windows: all but `diagnose` and the clients of a shared Temporal."""
     what = name if name in (*SERVERS, "demo", "lab") else ""
     if Reach.LOCAL in reach and invocation.is_local():
         what = "local mode"
@@ -306,7 +309,7 @@ def _check_selectors(reach: Reach) -> None:
         if ignored := [option for option in typed if option not in KUBECONFIG_OPTIONS]:
             raise CliError(f"{ignored[0]} selects a shared Temporal, but this command runs locally")
     elif invocation.is_kubectl():
-        # The context's cluster is compared with the worker's, where a worker is asked.
+        # `same_cluster` checks the other commands. These two ask no worker, so they only warn.
         if invocation.command() in ("list", "audit"):
             print_message(
                 "these are the runs of the shared Temporal, which may be about another cluster than your context"

@@ -74,7 +74,7 @@ def settings() -> Settings:
         found = Settings()
     except ValidationError as error:
         raise CliError(invalid_setting(error)) from None
-    if invocation.is_local():  # the cluster has a Temporal of its own, and this command's worker a task queue
+    if invocation.is_local():  # each cluster has its own Temporal, and each command its own task queue
         return found.model_copy(update={"admin_cluster": "", "task_queue": f"local.command-{os.getpid()}"})
     return found
 
@@ -139,14 +139,14 @@ async def expected_errors() -> AsyncIterator[None]:
 
 
 async def require_same_cluster(client: Client, user_cluster: str | None) -> None:
-    """As the plugin, before a run is started: refuse unless the worker acts on the context's cluster."""
+    """Before the plugin starts a run: refuse unless the worker is proved to act on the context's cluster."""
     if same_cluster.applies():
         await require_worker(client, task_queue())
         await same_cluster.require(client, task_queue(), user_cluster, settings().context)
 
 
 async def check_same_cluster(client: Client, user_cluster: str | None) -> None:
-    """As the plugin, before the worker is asked to read: refuse if it acts on another cluster than the context's."""
+    """Before the plugin asks a worker to read: refuse if that worker acts on another cluster than the context's."""
     await same_cluster.check(client, task_queue(), user_cluster, settings().context)
 
 
@@ -190,7 +190,7 @@ async def find_run(client: Client, name: str) -> WorkflowExecutionDescription:
 
 
 def namespace_in(name: str) -> str | None:
-    """The namespace that a user cluster, or the usual ID of a run that can have a record, names."""
+    """Return the namespace in a name such as `a` or `replace-etcd.a`; None for a run ID or any other workflow ID."""
     has_usual_id = name.startswith((kinds.REPLACEMENT.id_prefix, kinds.RECOVERY.id_prefix, janitor.ID_PREFIX))
     namespace = name.rpartition(".")[2] if has_usual_id else name
     try:
@@ -221,9 +221,10 @@ async def require_worker(client: Client, task_queue: str) -> None:
 async def deleted_unless_taken(
     client: Client, run: replacements.Handle, task_queue: str
 ) -> AsyncIterator[None]:
-    """Wait until a worker has taken a plan; otherwise delete the run, which a later worker would make for nobody.
+    """Wait until a worker has begun a plan's run. If none does, delete the run: nobody would read a later plan.
 
-    Temporal lists a worker for over a minute after its end. A local plan is also deleted if the block is interrupted.
+    The check for a worker is not enough, because Temporal lists a worker for over a minute after it has exited. A local
+    plan is also deleted if the block is interrupted.
     """
 
     async def delete() -> None:
@@ -246,7 +247,7 @@ async def deleted_unless_taken(
             yield
     except asyncio.CancelledError:
         if invocation.is_local():
-            with suppress(RPCError):  # it has just ended
+            with suppress(RPCError):  # the run has just ended
                 await delete()
         raise
 
@@ -290,7 +291,7 @@ async def _fail_if_stalled(
         await asyncio.sleep(STALL_POLL_SECONDS)
         try:
             described = await newest.describe(rpc_timeout=replacements.QUERY_TIMEOUT)
-        except RPCError:  # the wait itself reports an outage, after which the workers need their time again
+        except RPCError:  # `wait` reports the outage; afterwards the workers get the full time again
             stalled_at_event = None
             continue
         if (why := await stalls.why_stalled(client, described)) is None:
@@ -311,7 +312,7 @@ def _about_stall(workflow_id: str, why: Failure) -> list[Part]:
 
 
 def _command_to_check(workflow_id: str) -> OurCommand:
-    """`status` does not show the progress of a take-over."""
+    """Return the command that shows a run: `status`, or `diagnose` for a take-over, which `status` cannot show."""
     if workflow_id.startswith(janitor.ID_PREFIX):
         return ours("diagnose", user_cluster=namespace_in(workflow_id))
     return about_run("status", workflow_id)

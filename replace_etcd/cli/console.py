@@ -21,7 +21,7 @@ def print_plain(text: str, *, stderr: bool = False) -> None:
 
 class _EscapingConsole(Console):
     def render(self, renderable: RenderableType, options: ConsoleOptions | None = None) -> Iterable[Segment]:
-        """Rich calls this method for every text, also in a table or a live display, before it wraps that text."""
+        """Escape control characters. Rich calls this for every text before it wraps that text, also in a table."""
         if isinstance(renderable, str):
             renderable = escaped(renderable)
         elif isinstance(renderable, Text) and CONTROL_CHARACTER.search(renderable.plain):

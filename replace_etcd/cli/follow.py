@@ -18,7 +18,7 @@ from replace_etcd.temporal import any_id, replacements
 
 POLL_SECONDS = 0.3
 REPLICAS_PER_POLL = 3
-"""The more replacements run at once, the less often each is queried: a query is work for the worker that replaces."""
+"""Each this many running children add `POLL_SECONDS` to the pause between polls, because queries load the worker."""
 
 OnProgress = Callable[[Progress, ProgressView], Awaitable[None]]
 """Awaited with each progress after the view has printed it, and cancelled when the run ends. It answers the run's
@@ -56,8 +56,8 @@ async def _poll(
 ) -> NoReturn:
     if view.kind.continues_as_new:
         run = replacements.handle(client, run.id, None)
-    if len(view.kind.phases) > 1:  # the request selects the phases
-        with suppress(RPCError):  # the phases of a restore are shown then
+    if len(view.kind.phases) > 1:  # a recovery's phases depend on its action
+        with suppress(RPCError):  # without the request, the phases of a restore are shown
             view.action = str((await any_id.request_of(client, run)).get("action", view.action))
     running: dict[str, str] = {}
     while True:
@@ -82,7 +82,7 @@ async def _progress_of_replicas(client: Client, running: dict[str, str]) -> dict
     found = {}
     for workflow_id, answer in zip(running, answers, strict=True):
         if isinstance(answer, RPCError):
-            continue  # as for the run itself
+            continue  # the task that waits for the end of the run reports a lasting outage
         if isinstance(answer, BaseException):
             raise answer
         progress, attempt = answer

@@ -1,7 +1,7 @@
 """How the user called the command line: by which entry point, for which cluster, and with which Temporal.
 
-Every command in a message is a value. `spelling` says how this invocation writes it, so that the copied command reaches
-the same cluster and the same Temporal.
+Every command in a message is a `Command`. `spelling` renders it with this invocation's program and options, so that
+the copied command reaches the same cluster and the same Temporal.
 """
 
 from __future__ import annotations
@@ -32,7 +32,7 @@ KUBECONFIG_OPTIONS = (
     *("--as", "--as-group", "--as-uid", "--request-timeout"),
 )
 """kubectl's own flags for the cluster and the identity."""
-HIDDEN_TOKEN = "TOKEN"  # noqa: S105 - what printed commands have in its place
+HIDDEN_TOKEN = "TOKEN"  # noqa: S105 - printed commands have this in place of the token
 LEADING_FLAGS = ("--local", "-A", "--all-namespaces")
 LEADING_OPTIONS = (
     *(*KUBECONFIG_OPTIONS, "-n", "--namespace", "-o", "--output"),
@@ -49,7 +49,7 @@ class Invocation:
     words: list[str] = field(default_factory=list)
     """The arguments as the user typed them, without the program and without a token."""
     selectors: dict[str, list[str]] = field(default_factory=dict)
-    """The typed options that select the cluster or the Temporal, by name; every following command repeats them."""
+    """The typed options that select the cluster or the Temporal, by name; every printed command repeats them."""
     overrides: dict[str, Any] = field(default_factory=dict, repr=False)
     """The values of kubectl's flags, by the kubeconfig's name for each."""
     output_format: str | None = None
@@ -88,7 +88,7 @@ def command() -> str:
 
 
 def without_kubectl(*more: str) -> list[str]:
-    """The plugin's typed words for `replace-etcd`, which has no context, and whose `-n` is Temporal's."""
+    """Translate the typed plugin command to `replace-etcd`, which has no context, and whose `-n` is Temporal's."""
     namespace = ["--user-cluster", current.namespace_of_context] if current.namespace_of_context else []
     return [PROGRAM, *_without_kubectls_options(), *namespace, *more]
 
@@ -146,7 +146,7 @@ def _is_temporal_configured() -> bool:
 
 
 def spelling() -> Spelling:
-    """How this invocation calls our program, and kubectl for its cluster, which need not be the current context."""
+    """Return how printed commands call our program, and how they point kubectl at this invocation's cluster."""
     from replace_etcd.models.commands import NAMESPACE, Spelling  # noqa: PLC0415 - not needed for --help
 
     context = os.environ.get("REPLACE_ETCD_CONTEXT")

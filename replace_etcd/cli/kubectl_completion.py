@@ -24,7 +24,7 @@ FILE_NAMES, NO_FILE_NAMES = ":0", ":4"
 EXPLANATION = f"""\
 # kubectl 1.26 and newer completes this plugin with the program {COMPLETER} on your PATH.
 # Your shell needs only kubectl's own completion; see: kubectl completion --help"""
-"""Only comments, because a shell's start-up file may run what `--show-completion` prints."""
+"""It has only shell comments, because a shell's start-up file may run what `--show-completion` prints."""
 
 _OLD_SCRIPTS = (
     r"""_kubectlreplace_etcd_completion() {
@@ -107,10 +107,10 @@ def install() -> bool:
 
 
 def remove_old_completion() -> bool:
-    """Remove what release 0.3.0 wrote, and say so; return whether nothing of it is left. All other bytes stay."""
+    """Remove the completion that release 0.3.0 wrote, and nothing else; return whether it is gone everywhere."""
     home = Path.home()
     start_up = [_clean(file, is_ours=False) for file in _start_up_files(home)]
-    # A line that somebody has edited may still read the bash script, and would fail without the file.
+    # Keep the bash script's file if an edited line still sources it, because that line would fail without it.
     is_read = any(_OLD_BASH_FILE.encode() in left.replace(b"\\ ", b" ") for left in start_up)
     own = [_clean(home / name, is_ours=not (is_read and name == _OLD_BASH_FILE)) for name in _OLD_FILES]
     return not any(_OLD_MARK in left for left in (*start_up, *own))
@@ -127,7 +127,7 @@ def _start_up_files(home: Path) -> list[Path]:
 
 
 def _clean(file: Path, *, is_ours: bool) -> bytes:
-    """Remove the old lines from a file, and a file of ours that has no others; return what the file has now."""
+    """Remove the old completion from a file, and return what is left. If `is_ours`, an emptied file is deleted."""
     try:
         before = file.read_bytes()
     except OSError:  # a shell cannot read it either
@@ -146,6 +146,7 @@ def _clean(file: Path, *, is_ours: bool) -> bytes:
                     opened.truncate()
         except OSError as error:
             _ask_to_remove(file, f"it cannot be written ({error.strerror})")
+            # The mark tells the caller that this file is not clean.
             return before + _OLD_MARK
         typer.echo(f"removed the completion of release 0.3.0 from {file}; open a new shell")
     if _OLD_MARK in after:

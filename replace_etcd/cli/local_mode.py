@@ -1,4 +1,4 @@
-"""Opens a session of local mode for a command: finds the `temporal` program, and asks what must be asked first."""
+"""Opens a session of local mode: finds or fetches `temporal`, and asks before the server opens unprotected ports."""
 
 import asyncio
 import shutil
@@ -81,7 +81,7 @@ async def _fetch_with_progress_bar() -> Path:
 
 
 async def _in_daemon_thread(call: Callable[[], T]) -> T:
-    """With `asyncio.to_thread`, Ctrl-C would wait for the end of the call."""
+    """Run a blocking call in a daemon thread. With `asyncio.to_thread`, Ctrl-C would wait for the end of the call."""
     result: Future[T] = Future()
     result.set_running_or_notify_cancel()
 
@@ -96,7 +96,7 @@ async def _in_daemon_thread(call: Callable[[], T]) -> T:
 
 
 async def _accept_open_ports(settings: Settings, reason: str) -> None:
-    """Without a network namespace nothing keeps other users out, so the person must say that there are none."""
+    """Refuse unless the person is the machine's only user: without a network namespace, any user reaches Temporal."""
     if settings.only_user:
         return
     danger = (

@@ -48,7 +48,7 @@ def validated_options(model: type[M], options: Mapping[str, object]) -> M:
 
 
 def fields_of(options: Any, *, without: tuple[str, ...]) -> dict[str, Any]:
-    """The options of a dataclass that were given; a flag that is not set was not given."""
+    """Return the given options of a dataclass. An option that is None, or a flag that is False, was not given."""
     fields = _given(asdict(options))
     return {name: value for name, value in fields.items() if value is not False and name not in without}
 

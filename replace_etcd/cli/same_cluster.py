@@ -19,7 +19,7 @@ from replace_etcd.temporal import replacements, worker_queries
 WORKER_SECONDS, WORKER_SECONDS_TO_READ = 60.0, 10.0
 SHOW_PLAN_FIRST = ("--require-approval", "--watch")
 CHEAPEST_SEARCH = "kube-system"
-"""Without a user cluster, every namespace is searched only if the UIDs of `kube-system` cannot be compared."""
+"""The namespace to ask about if none is given. All namespaces are searched only if that does not decide."""
 
 
 class _NotCompared(Exception):
@@ -36,7 +36,7 @@ async def require(client: Client, task_queue: str, user_cluster: str | None, con
     try:
         await _compare(client, task_queue, user_cluster, context, WORKER_SECONDS)
     except _NotCompared as why:
-        # The plugin would have shown the plan first, so the command that replaces it must not act unseen.
+        # The plugin would have shown the plan first, so the suggested command has to show it, too.
         is_asked = invocation.command() == "start" and terminal.is_present()
         raise CliError(
             f"refused, because the worker of task queue {task_queue} may act on another cluster than your context:"

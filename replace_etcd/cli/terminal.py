@@ -54,7 +54,7 @@ async def ask(question: str) -> str:
 
 
 async def _until_typed(prompt: str) -> None:
-    if sys.platform == "win32":  # its event loop cannot watch a console, and no local worker needs the loop
+    if sys.platform == "win32":  # poll, because its event loop cannot watch a console
         while msvcrt.kbhit():
             msvcrt.getwch()
         _write(prompt)

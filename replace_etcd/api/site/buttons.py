@@ -1,4 +1,4 @@
-"""The answers that a run's page offers, and how each is sent: through the code of the JSON routes."""
+"""Decides which answers a run's page offers, and sends a pressed answer through the code of the JSON routes."""
 
 from collections.abc import Mapping
 from dataclasses import dataclass
@@ -18,7 +18,7 @@ from replace_etcd.runs.view import RunView
 
 @dataclass(frozen=True)
 class Kind:
-    """One kind of answer. If it has a `fold`, its button is behind those words, so that no stray touch sends it."""
+    """One kind of answer. With a `fold`, its button is hidden under that heading, so that no stray touch sends it."""
 
     label: str
     roles: tuple[Role, ...]
@@ -33,7 +33,7 @@ KINDS = {
     "resolve abandon": Kind("Abandon", OPERATORS, fold="Abandon the run"),
     "abort": Kind("Abort", OPERATORS, fold="Abort the run"),
 }
-# The run may pass that point while the page is read.
+# The text covers both cases, because the run may pass that point while the page is read.
 ABORT_MEANS = "before the point of no return, roll back all changes; after it, the run finishes first"
 
 
@@ -57,7 +57,7 @@ def buttons_of(run: RunView, caller: Caller) -> list[Button]:
 
 def _offers_abort(run: RunView, caller: Caller) -> bool:
     if run.progress.waiting_for == "approval" and caller.has(*APPROVERS):
-        return False  # this person declines
+        return False  # this person can decline instead
     is_too_late = run.is_irreversible or run.progress.phase in (Phase.HELD, Phase.ROLLING_BACK)
     return run.is_live and not (run.is_of_many or run.progress.outcome or is_too_late)
 
@@ -68,7 +68,7 @@ def _button(run: RunView, caller: Caller, choice: str) -> Button:
     obstacle = missing_role(caller, *kind.roles)
     if choice == "approve" and run.view.requested_by == caller.name:
         obstacle = "You requested this run, so somebody else has to approve it."
-    # A terminal verifies no name and no role, so its command would get round the second approver or the obstacle.
+    # A terminal verifies no name and no role, so no command is shown that would bypass either check.
     needs_token = choice in ("approve", "decline", *run.progress.needs_token) or bool(obstacle)
     typed = None if needs_token else command(choice, run.view.run_id, run.found.kind)
     return Button(choice, kind, meaning, typed, obstacle)

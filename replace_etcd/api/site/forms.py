@@ -28,12 +28,12 @@ async def _form(request: Request, services: InjectedServices) -> dict[str, str]:
 
 
 def _is_same_origin(request: Request, public_url: str) -> bool:
-    """Browsers send `Sec-Fetch-Site` only over HTTPS and to the loopback, and otherwise `Origin`."""
+    """Whether our own page sent the form. `Origin` decides where browsers omit `Sec-Fetch-Site`: over plain HTTP."""
     if site := request.headers.get("sec-fetch-site"):
         return site == "same-origin"
     origin = request.headers.get("origin")
-    ours = {request.headers.get("host"), urlsplit(public_url).netloc} - {""}
-    return origin is None or origin.partition("://")[2] in ours
+    own_hosts = {request.headers.get("host"), urlsplit(public_url).netloc} - {""}
+    return origin is None or origin.partition("://")[2] in own_hosts
 
 
 Form = Annotated[dict[str, str], Depends(_form)]

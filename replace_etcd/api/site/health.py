@@ -35,7 +35,7 @@ router = APIRouter()
 async def survey_page(
     request: Request, services: InjectedServices, _caller: Reader, query: Annotated[SurveyQuery, Query()]
 ) -> Response:
-    """A new survey; of the first admin cluster if none is requested and there is no default."""
+    """Run a survey and show it. If no admin cluster is requested and there is no default, the first is surveyed."""
     chosen = services.of(
         query.admin_cluster or services.admin_cluster or next(iter(services.task_queues), None)
     )

@@ -43,7 +43,7 @@ SECONDS = 8.0
 STILL_OPEN = timedelta(hours=24)
 """For this long, an alert's plan or an incomplete run needs a person, unless another run follows it."""
 LONGEST_RUN = timedelta(days=5)
-"""The default limits for an approval and a hold, and `STILL_OPEN`."""
+"""How far back ended runs are searched: the default limits for an approval and a hold, plus `STILL_OPEN`."""
 WAITING = (Phase.WAITING_FOR_APPROVAL, Phase.WAITING_FOR_NODE, Phase.HELD)
 router = APIRouter()
 
@@ -59,7 +59,7 @@ class Need:
     since: datetime | None = None
     why: str = ""
     offered_for: open_runs.Etcd | None = None
-    """Set for a plan, which needs nobody while a run attends to its etcd."""
+    """For a plan, its etcd. The plan needs nobody while that etcd has an open run."""
 
 
 @dataclass
@@ -73,7 +73,7 @@ class Runs:
     problems: list[str] = field(default_factory=list)
     open: dict[open_runs.Etcd, open_runs.OpenRun] = field(default_factory=dict)
     with_plans: list[ReplacementView] = field(default_factory=list)
-    """The recent runs and plans. The plan of an alert outdates a survey, too."""
+    """The recent runs including plans, because the end of an alert's plan also makes a survey outdated."""
     refused: dict[str, str] = field(default_factory=dict)
 
 
@@ -96,7 +96,7 @@ async def home(request: Request, services: InjectedServices, _caller: Reader) ->
 
 
 def _name_by_audit(runs: Runs) -> None:
-    """Temporal's list does not tell a repair from a restore, but the audit does."""
+    """Take the titles of recoveries from the audit, because Temporal's list does not tell a repair from a restore."""
     titles = {view.run_id: title_of(view) for view in runs.recent or () if view.action}
     runs.needs = [replace(need, title=titles.get(need.run_id, need.title)) for need in runs.needs]
 
@@ -112,8 +112,8 @@ async def _noting_problems(runs: Runs, source: str, reading: Awaitable[object]) 
 
 
 async def _note_unwritten_events(runs: Runs, served: list[Services]) -> None:
-    """The list of recent runs lacks a run whose events are not in the audit."""
-    with suppress(RPCError, TimeoutError):  # the page reports a Temporal that does not answer only once
+    """Add a warning if the audit lacks events, because the list of recent runs is then incomplete."""
+    with suppress(RPCError, TimeoutError):  # `_add_running` reports an outage of Temporal
         async with asyncio.timeout(SECONDS):
             if any([await has_unwritten_events(each.client, each.task_queue) for each in served]):
                 runs.problems.append(UNWRITTEN)
@@ -130,11 +130,11 @@ async def _add_running(runs: Runs, services: Services) -> None:
         ]
         runs.open.update(await open_runs.by_etcd(services, running, has_worker=False))
         return
-    # The run of a whole node does not publish its phase, so only its query tells whether it waits.
-    asked = [run for run in running if kinds.of_type(run.workflow_type).has_children]
+    # A fleet does not publish its phase, so only its query tells whether it waits.
+    fleets = [run for run in running if kinds.of_type(run.workflow_type).has_children]
     waiting = [run for run in running if _may_wait(run)]
     needs, by_etcd = await asyncio.gather(
-        asyncio.gather(*(_ask(run, services) for run in (*asked, *waiting[:MOST_QUERIES]))),
+        asyncio.gather(*(_ask(run, services) for run in (*fleets, *waiting[:MOST_QUERIES]))),
         open_runs.by_etcd(services, running),
     )
     runs.open |= by_etcd
@@ -148,12 +148,12 @@ async def _ask(run: WorkflowExecution, services: Services) -> Need | None:
     if progress.waiting_for is None:
         return None
     asked = question_of(progress.waiting_for)
-    told = progress.situation or Situation(cause=progress.reason)
-    cause = shown_values.account_of(told).what_happened or (
+    situation = progress.situation or Situation(cause=progress.reason)
+    cause = shown_values.account_of(situation).what_happened or (
         progress.diagnosis.summary if progress.diagnosis else ""
     )
-    # The state that the run has seen may be older than the survey at the top of the page.
-    why = one_line(cause or told.dated_state)
+    # Prefer the cause: the state that the run has seen may be older than the survey at the top of the page.
+    why = one_line(cause or situation.dated_state)
     return Need(run.run_id, _title(run, services), asked.state, asked.tone, progress.waiting_since, why)
 
 
@@ -163,7 +163,7 @@ def _by_phase(run: WorkflowExecution, services: Services) -> Need:
 
 
 def _may_wait(run: WorkflowExecution) -> bool:
-    """In a phase of a newer release, only the query tells whether the run waits."""
+    """Whether the run is in a waiting phase, or in an unknown phase of a newer release."""
     return _phase(run) in WAITING or _phase(run) not in (None, *Phase)
 
 
@@ -172,11 +172,11 @@ def _phase(run: WorkflowExecution) -> str | None:
 
 
 def _title(run: WorkflowExecution, services: Services) -> str:
-    known = run.typed_search_attributes
+    attributes = run.typed_search_attributes
     kind = kinds.of_type(run.workflow_type)
-    replica = known.get(search_attributes.FAILED_REPLICA)
+    replica = attributes.get(search_attributes.FAILED_REPLICA)
     what = subject_in_words(kind.default_action, replica) or "the failed replica"
-    if user_cluster := known.get(search_attributes.USER_CLUSTER):
+    if user_cluster := attributes.get(search_attributes.USER_CLUSTER):
         return f"{what} of {in_words(user_cluster, services.admin_cluster)}"
     _, of_node, node = run.id.partition(".node.")
     if kind.has_children:
@@ -196,9 +196,10 @@ async def _add_ended(runs: Runs, services: Services) -> None:
 
 
 def _left_to_a_person(store: AuditStore) -> list[Need]:
-    """For each user cluster: an incomplete run that none has continued, and an alert's plan that no run follows.
+    """Return the ended runs that still need a person: incomplete runs, and the plans of alerts.
 
-    A refused run has changed nothing, so it counts as a plan.
+    The runs come newest first. An incomplete run counts unless a later run of its etcd has continued it. An alert's
+    plan counts unless a later run or alert has superseded it. A refused run changed nothing, so it counts as a plan.
     """
     now = render.now()
     needs: list[Need] = []

@@ -62,7 +62,7 @@ def _own_page(wanted: str) -> str:
 
 
 def _flags(request: Request, services: Services) -> dict[str, Any]:
-    """`Lax`, because a link in a chat has to open signed in. Only `Origin` tells whether a proxy speaks TLS."""
+    """Return the cookie's flags. `Lax` lets a link in a chat open signed in; `Origin` tells whether a proxy has TLS."""
     settings, origin = services.settings, request.headers.get("origin", "")
     is_proxied = origin.startswith("https://") or (settings.behind_proxy and not origin.startswith("http://"))
     secure = is_proxied or settings.tls_certificate is not None

@@ -1,4 +1,4 @@
-"""The run that a person can start from the page of another: a plan's replacement, or the repair that etcd needs."""
+"""Decides what a person can start from a run's page: the replacement of a plan, or the repair that etcd needs."""
 
 from dataclasses import dataclass
 
@@ -50,7 +50,7 @@ def _replacement_of(plan: RunView) -> ReplacementRequest | None:
     target = plan.plan.target if plan.plan else None
     if plan.view.outcome is not Outcome.PLANNED or target is None or not plan.request:
         return None
-    # Not the node: a run may move the pod away from a dead node, and would then refuse its own result.
+    # The request fixes the replica but not its node: a run may move the pod, and would then refuse its own result.
     shown = {"failed_replica": target.replica, "require_approval": True}
     asked = {name: value for name, value in plan.request.items() if name != "dry_run"}
     if asked.get("new_volume") and not asked.get("only_if_failed"):

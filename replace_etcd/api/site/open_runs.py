@@ -42,7 +42,7 @@ def state_of(run: WorkflowExecution) -> str:
 async def by_etcd(
     services: Services, running: Sequence[WorkflowExecution], *, has_worker: bool = True
 ) -> dict[Etcd, OpenRun]:
-    """The open run of each etcd. A recovery hides a replacement, and either hides the run of many replicas."""
+    """Return the open run of each etcd. Of several, a recovery wins over a replacement, and both win over a fleet."""
     found: dict[Etcd, OpenRun] = {}
     for kind in (kinds.FLEET, kinds.REPLACEMENT, kinds.RECOVERY):
         for run in (each for each in running if kinds.of_type(each.workflow_type) is kind):

@@ -1,4 +1,4 @@
-"""A list says what etcd needs instead of a refused replacement, as the run's own page does."""
+"""For a list of runs: what etcd needed instead of each refused replacement, as the run's own page says it."""
 
 from collections.abc import Sequence
 

@@ -66,13 +66,14 @@ def problem_response(problem: Problem, scope: Scope, settings: ApiSettings) -> R
 
 
 def _uses_the_login(path: str, accepts: str) -> bool:
-    """Programs and spreadsheets keep getting the challenge for a password. Java's client accepts text/html, too."""
+    """Whether a 401 redirects to the login page. Programs and spreadsheets get the challenge for a password instead."""
+    # `text/html` does not prove a browser: Java's client accepts that, too.
     is_browser = "application/xhtml+xml" in accepts
     return path == "/" or (is_browser and is_page(path) and not path.endswith(".csv"))
 
 
 def _page_of(scope: Scope, problem: Problem) -> str:
-    """The page that a request asked for, or whose form it has sent. A restored tab opens a form's address."""
+    """Return the page that was requested, or for a form's address its page. A restored tab GETs a form's address."""
     path = quote(f"/{scope['path'].lstrip('/')}")
     if scope["method"] != "GET" or problem.status == HTTPStatus.METHOD_NOT_ALLOWED:
         return path.rpartition("/")[0] or "/"

@@ -78,7 +78,7 @@ async def _page(
     try:
         run = await lookup.show(services, name)
     except Problem as outage:
-        raise problem or outage from None  # what became of an answer matters more
+        raise problem or outage from None  # the failure of the answer matters more than the outage
     return page(
         request,
         "run.html",
@@ -95,7 +95,7 @@ async def _page(
 
 
 def _address_in_web_ui(services: Services, found: FoundRun) -> str:
-    """Empty if the Web UI's address is not known, or if Temporal has not described the run."""
+    """Return the run's URL in the Web UI; empty if the UI's address is unknown, or Temporal lacks the run."""
     web_ui = services.settings.web_ui
     if not web_ui or found.described is None:
         return ""

@@ -156,7 +156,7 @@ async def send_answer(name: str, update: str, fields: Mapping[str, object]) -> i
 
 
 def _check_fits(described: WorkflowExecutionDescription, update: str, argument: Input) -> None:
-    """Refuse an answer that was meant for the other kind of run: a user cluster names both kinds."""
+    """Refuse an answer that was meant for the other kind of run: a namespace may name a replacement or a recovery."""
     kind = kinds.of_type(described.workflow_type)
     has_name = isinstance(argument, recovery.RecoveryApproval)
     if has_name and not kind.approval_needs_name:
@@ -177,7 +177,7 @@ def _check_fits(described: WorkflowExecutionDescription, update: str, argument: 
 
 
 def _check_can_abort(client: Client, described: WorkflowExecutionDescription) -> None:
-    """The run of many replicas has no update `abort`."""
+    """Refuse to abort a fleet, which has no update `abort`, and show how to cancel it."""
     if kinds.of_type(described.workflow_type).has_children and any_id.is_running(described):
         cancel = requirements.temporal_command(client, "workflow cancel", "--workflow-id", described.id)
         raise CliError(
@@ -253,7 +253,6 @@ async def _answer_and_attend(
 
 
 async def _check_can_answer(client: Client, described: WorkflowExecutionDescription, name: str) -> None:
-    """Fail immediately if the run has ended, or if no worker polls its task queue."""
     if described.status is not WorkflowExecutionStatus.RUNNING:
         state = described.status.name.lower() if described.status else "closed"
         ended = f"{described.id} has already ended ({state}), so nothing was sent"

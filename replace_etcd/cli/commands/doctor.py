@@ -28,15 +28,15 @@ async def doctor(*, user_cluster: options.UserCluster = None, as_json: options.A
     request = requests.validated(DoctorRequest, {"user_cluster": user_cluster})
     task_queue = connection.task_queue()
     async with connection.connect() as client:
-        of_namespace = await requirements.check_namespace(client)
-        if _refuses(of_namespace):  # every other request would fail, too
-            checks = [await requirements.check_server(client), *of_namespace]
+        namespace_checks = await requirements.check_namespace(client)
+        if _refuses(namespace_checks):  # every other request would fail, too
+            checks = [await requirements.check_server(client), *namespace_checks]
             _print(client, None, checks, as_json=as_json)
             return Exit.FAILED
         worker = await check_worker(client, task_queue)
         checks = [
             *await requirements.check_features(client),
-            *of_namespace,
+            *namespace_checks,
             *([] if invocation.is_local() else [await _check_schedule(client)]),  # local mode has no janitor
             worker,
         ]
@@ -48,7 +48,7 @@ async def doctor(*, user_cluster: options.UserCluster = None, as_json: options.A
                 _print(client, None, checks, as_json=as_json)
                 raise
     checks += report.checks if report else []
-    if invocation.is_local() and report and not as_json:  # this command has made the checks itself
+    if invocation.is_local() and report and not as_json:  # this command is the worker, so name none
         print_doctor_report(None, [check for check in checks if check is not worker])
     else:
         _print(client, report, checks, as_json=as_json)

@@ -61,7 +61,7 @@ Directory = Annotated[
 
 
 def _command(name: str, on_interrupt: str = "interrupted") -> Callable[[Body], Body]:
-    """Register an async function as a command, and leave the function as it is."""
+    """Register an async function as a command, and return it unwrapped, so that it can still be awaited."""
 
     def register(body: Body) -> Body:
         app.command(name)(async_command(on_interrupt)(body))
@@ -106,7 +106,6 @@ async def lab_errors() -> AsyncIterator[None]:
 
 @asynccontextmanager
 async def _connect(directory: Path) -> AsyncIterator[LabClient]:
-    """Connect to the lab that runs in the directory."""
     require_lab()
     from lab.client import LabClient
 

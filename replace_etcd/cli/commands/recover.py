@@ -101,7 +101,7 @@ async def _recover(given: RecoverOptions, show: start.Show, confirm: Text) -> in
 
 
 def _request_of(given: RecoverOptions, confirm: Text) -> RecoveryRequest:
-    """The request has only the options that were given, so that the bare command continues any suspended run."""
+    """Build the request from only the given options, so that the bare command continues any suspended run."""
     fields = requests.fields_of(given, without=tuple(Action))
     actions = [Action.UNDO] * given.undo + [Action.DELETE_OLD_DATA] * given.delete_old_data
     if len(chosen := [*(name for name in ("source", "from_snapshot") if name in fields), *actions]) > 1:
@@ -111,7 +111,7 @@ def _request_of(given: RecoverOptions, confirm: Text) -> RecoveryRequest:
         fields["requested_by"] = by
     if actions:
         fields["action"] = actions[0]
-    if confirm is not None:  # it must not approve the plan of a suspended run that has other options
+    if confirm is not None:  # explicit defaults keep it from approving a suspended run with other options
         fields = {"action": Action.RESTORE, "source": None, "from_snapshot": None, "dry_run": False} | fields
         requests.validated(RecoveryApproval, {"approver": "-", "confirm": confirm})
     if given.from_snapshot is not None and invocation.is_local():

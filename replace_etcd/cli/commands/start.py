@@ -178,9 +178,9 @@ def start(
     if given.keep_emptydir_data:
         fields["delete_emptydir_data"] = False
     show = Show(watch=watch, as_json=as_json, verbose=verbose)
-    # `--input` is assumed to name a user cluster.
-    is_of_node = bool(given.node) and given.user_cluster is None and given.input_text is None
-    is_fleet = given.all_failed or is_of_node
+    # `--node` without a namespace means a fleet. `--input` is assumed to name a namespace.
+    is_whole_node = bool(given.node) and given.user_cluster is None and given.input_text is None
+    is_fleet = given.all_failed or is_whole_node
     if given.dry_run:
         on_interrupt = "stopped waiting; a plan changes nothing"
     elif invocation.is_local():
@@ -227,7 +227,7 @@ async def _start(input_text: Text, fields: dict[str, Any], show: Show, *, is_fle
 
 
 def plugin_asks() -> bool:
-    """Whether a command for a shared worker shows the plan and asks without being told to."""
+    """Whether the plugin shows the plan of a shared worker's run and asks, even without `--require-approval`."""
     return same_cluster.applies() and terminal.is_present()
 
 
@@ -252,7 +252,7 @@ async def _withdraw(run: Run) -> None:
     """After Ctrl-C, cancel a run whose plan nobody has approved: it would wait, and block the next start."""
     progress = await replacements.progress(run)
     if progress and progress.phase in (Phase.PREFLIGHT, Phase.WAITING_FOR_APPROVAL):
-        with suppress(RPCError):  # it has just ended
+        with suppress(RPCError):  # the run has just ended
             await run.cancel()
             print_message(f"{run.id} is cancelled, because its plan was not approved; nothing was changed")
 
@@ -282,13 +282,13 @@ async def wait_for_plan(request: Request, show: Show) -> int:
 
 
 async def start_locally(request: Request, show: Show, *, yes: bool = False, confirm: Text = None) -> int:
-    """Continue the suspended run of this request, or start one, and attend it. Only `yes` saves the approval."""
+    """Continue the suspended run of this request, or start one, and attend it. Without `yes`, it needs approval."""
     kind = kinds.of_request(request)
     if not yes:
         request = kind.with_approval(request)
     narrator = Narrator(show.console)
     async with connection.connect_without_worker(needs_worker=True) as (client, session):
-        assert session is not None  # noqa: S101 - local mode has one
+        assert session is not None  # noqa: S101 - local mode always has a session
         while True:
             described = await _continue_or_start(session, request, narrator)
             by = request.requested_by or session.owner
@@ -301,10 +301,10 @@ async def start_locally(request: Request, show: Show, *, yes: bool = False, conf
                 break
             narrator.say("a step's time limit passed while the run was suspended; beginning again")
             await session.stop_worker()
-        # After any other outcome the quorum may be lost, and an old snapshot may be needed to recover.
+        # Only after a replacement: after any other outcome, an old snapshot may be needed for a restore.
         if ending.outcome is Outcome.REPLACED and (removed := await session.remove_old_snapshots()):
             narrator.say(f"removed {counted(len(removed), 'old file')} from {session.state.snapshots}")
-        attended = kinds.of_type(described.workflow_type)  # a replacement's parent, if that is what continues
+        attended = kinds.of_type(described.workflow_type)  # the fleet, if one has started this replacement
         run = replacements.handle_to_follow(client, attended, described.id, described.run_id)
         code = await report(run, request, ending, show)
     if attendant.approver.lacked_terminal:
@@ -354,11 +354,11 @@ async def _continue_or_start(session: Session, request: Request, narrator: Narra
 
 async def _differences(client: Client, run: attend.Run, request: Request) -> list[str]:
     """The fields that the request sets to other values than the run has, so that continuing would ignore them."""
-    has = type(request).model_validate(await any_id.input_of(client, run)).model_dump()
+    existing = type(request).model_validate(await any_id.input_of(client, run)).model_dump()
     if replica := run.typed_search_attributes.get(FAILED_REPLICA):
-        has |= {"failed_replica": replica, "stateful_set": replica.rpartition("-")[0]}
+        existing |= {"failed_replica": replica, "stateful_set": replica.rpartition("-")[0]}
     wanted = request.model_dump(include=request.model_fields_set - ONLY_FOR_THE_AUDIT)
-    return [name for name, value in wanted.items() if value != has.get(name)]
+    return [name for name, value in wanted.items() if value != existing.get(name)]
 
 
 async def report(run: Run, request: Request, ending: replacements.Ending, show: Show) -> int:
@@ -384,7 +384,6 @@ async def report(run: Run, request: Request, ending: replacements.Ending, show: 
 
 
 def _workflow_id(request: Request) -> str:
-    """A fixed id for each user cluster, node and `--all-failed`, so that none runs twice; a plan's id is unique."""
     return replacements.workflow_id(request, connection.settings().admin_cluster)
 
 

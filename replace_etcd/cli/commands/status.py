@@ -86,8 +86,8 @@ async def status(*, name: Name, verbose: Verbose = False, as_json: options.AsJso
             if await _show_run_elsewhere(client, name, as_json=as_json):
                 return Exit.OK
             raise
-        is_history = described.status is not WorkflowExecutionStatus.RUNNING
-        if session and is_history and await _show_run_elsewhere(client, name, as_json=as_json, is_known=True):
+        has_ended = described.status is not WorkflowExecutionStatus.RUNNING
+        if session and has_ended and await _show_run_elsewhere(client, name, as_json=as_json, is_known=True):
             return Exit.OK
         found = FoundRun(described.id, described.run_id, described, None)
         # A worker that answered a query of a suspended run would also advance that run.
@@ -159,7 +159,7 @@ async def _read_with_kubeconfig(namespace: str, besides: Client | None) -> Unfin
 
 
 async def _read_by_worker(client: Client, namespace: str) -> UnfinishedRun | None:
-    """`replace-etcd` has no context. If no worker answers, the error about the missing run names `diagnose`."""
+    """Ask a worker for the namespace's record, since `replace-etcd` has no kubeconfig; None if no worker answers."""
     task_queue = connection.task_queue()
     request = DiscoveryRequest(user_cluster=namespace, with_unfinished=True)
     summary = f"look for an unfinished run in {namespace}"
@@ -175,7 +175,7 @@ async def _has_run(client: Client, record: Record) -> bool:
 
 
 def _audited(url: str, run_id: str) -> ReplacementDetails | None:
-    """The audit has the question of a held run that no worker can be asked about."""
+    """Read a suspended run from the audit, which has the question of its hold. No worker can be asked for that."""
     from replace_etcd.audit.store import AuditStore, AuditUnavailable  # noqa: PLC0415 - slow to import
 
     try:

@@ -115,7 +115,7 @@ def _advice(remedy: Remedy, label: str = "") -> list[str]:
 
 
 def _kept_data(etcd: DiagnosedEtcd) -> list[str]:
-    """Name the kept data, and the members that serve and may have more. Other members have a problem of their own."""
+    """Name the kept data, and the serving members whose volumes could not be listed. Failed members are left out."""
     not_listed = defaultdict(list)
     for member in etcd.members:
         if member.role and member.pod in etcd.kept_not_listed:

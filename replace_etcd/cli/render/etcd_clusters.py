@@ -32,10 +32,10 @@ def print_discovery(found: Discovery) -> None:
 
 def _discovery_row(etcd: HostedEtcd) -> list[str]:
     yes = f"yes, if {etcd.provided_that}" if etcd.provided_that else "yes"
-    can = f"no: {etcd.why_not}" if etcd.why_not else yes
-    known = etcd.recognised_as or "unknown"
+    verdict = f"no: {etcd.why_not}" if etcd.why_not else yes
+    product = etcd.recognised_as or "unknown"
     joins = JOIN_METHODS.get(etcd.join_method, etcd.join_method.value)
-    return [etcd.namespace, etcd.name, str(etcd.replicas), known, joins, can]
+    return [etcd.namespace, etcd.name, str(etcd.replicas), product, joins, verdict]
 
 
 def print_survey(found: Survey, *, wide: bool) -> None:
@@ -68,7 +68,7 @@ def _print_table(
 
 
 def _advice(etcd: SurveyedEtcd) -> list[Line]:
-    """The whole reason of a row, if the table has only its part before the first command."""
+    """Return a row's whole reason if it has a command, at which the table cuts it; otherwise nothing."""
     why = shown_values.why_of(etcd)
     remedy = shown_values.account_of_failure(why).remedy
     if not (remedy and remedy.has_commands):
@@ -78,13 +78,13 @@ def _advice(etcd: SurveyedEtcd) -> list[Line]:
 
 
 def _survey_row(etcd: SurveyedEtcd, *, wide: bool) -> list[str]:
-    others = "; ".join(member.in_words for member in etcd.not_healthy)
+    unhealthy = "; ".join(member.in_words for member in etcd.not_healthy)
     answer = etcd.replacement.in_words + (f": {in_short(shown_values.why_of(etcd))}" if etcd.why else "")
     row = [
         etcd.namespace,
         etcd.name,
         etcd.instead_of_count or etcd.healthy,
-        others or etcd.cause_of_whole,
+        unhealthy or etcd.cause_of_whole,
         answer,
     ]
     return [*row, ", ".join(map(_describe_member, etcd.members))] if wide else row

@@ -10,7 +10,7 @@ from typing import Any, Self
 import typer
 from typer.core import TyperCommand, TyperGroup
 
-WIDEST_NAME = 30  # the default of write_dl
+WIDEST_NAME = 30  # the widest first column of the formatter's `write_dl`
 MOST_NEEDED = (
     "--user-cluster",
     "--replica",
@@ -21,7 +21,7 @@ MOST_NEEDED = (
     "--watch",
     "--local",
 )
-"""A command that can repair, which is one that has `--dry-run`, lists these options first."""
+"""The help of a command that has `--dry-run`, such as `start` or `recover`, lists these options first."""
 
 Row = tuple[str, str]
 
@@ -60,7 +60,7 @@ class _Command(TyperCommand):
         try:
             return super().parse_args(ctx, args)
         except typer.BadParameter as error:
-            error.message = error.message.removeprefix("Value error, ")  # pydantic's, which Typer passes on
+            error.message = error.message.removeprefix("Value error, ")  # pydantic adds this prefix
             raise
 
     def format_options(self, ctx: Any, formatter: Any) -> None:

@@ -27,7 +27,7 @@ from replace_etcd.models.result import Overview, Progress
 COLOURS = {Verdict.OK: "green", Verdict.WARN: "yellow", Verdict.REFUSE: "bold red"}
 WORST_LAST = [Verdict.OK, Verdict.WARN, Verdict.REFUSE]
 ROWS_FOR_FINDINGS = 16
-"""Of a screen of 24 rows, what the count, the next commands and the prompt leave for warnings and refusals."""
+"""The rows of a 24-row screen that are left for warnings and refusals, beside the summary and the prompt."""
 
 
 def print_plan(console: Console, plan: Plan, *, verbose: bool = False) -> None:
@@ -61,7 +61,7 @@ def print_plan_to_approve(
         print_prose(console, line)
     print_diagnosis(console, progress.diagnosis)
     if verbose:
-        steps = [] if progress.actions == overview.changes else progress.actions  # as in a recovery
+        steps = [] if progress.actions == overview.changes else progress.actions  # equal in a recovery
         _print_details(console, progress.verdicts, steps, progress.drained)
     elif not overview.changes:  # the worker is of a release without the overview
         _print_details(console, [], progress.actions, [pod for pod in progress.drained if pod.evict])
@@ -72,7 +72,7 @@ def print_plan_to_approve(
 
 
 def print_diagnosis(console: Console, diagnosis: EtcdDiagnosis | None) -> None:
-    """Print the causes, and the end of each log in which no cause was recognised; what members share, once."""
+    """Print the causes, and the end of each log in which no cause was recognised. Equal logs are printed once."""
     if diagnosis is None:
         return
     if diagnosis.causes and len([*diagnosis.failed, *diagnosis.doubts, *diagnosis.slow]) > 1:
@@ -113,13 +113,14 @@ def print_findings(
 ) -> None:
     """Print the procedure, the warnings, the refusals, and how many checks passed, below the `diagnosis`.
 
-    If the first findings have left the screen by then, all findings are named once more.
+    If the warnings and refusals do not fit on one screen, their names are repeated at the end.
     """
     for check in checks if offers_more else ():
         if (check.name, check.verdict) == (PROCEDURE, Verdict.OK):
             print_prose(console, check.evidence, label=Text("how   ", "cyan"))
     findings = _worst_last([check for check in checks if check.verdict is not Verdict.OK])
     findings = [shown_values.without_diagnosis(check, diagnosis) for check in findings]
+    # Print once into a buffer, only to count the rows.
     with console.capture() as captured:
         for check in findings:
             _print_check(console, check)
@@ -137,7 +138,7 @@ def print_findings(
 
 
 def print_findings_of_replicas(console: Console, findings: Sequence[Check]) -> None:
-    """Print the warnings and refusals of many replicas, which are stored shortened, and how to see them in full."""
+    """Print a fleet's warnings and refusals, which are stored shortened, and the command that shows them in full."""
     if not findings:
         return
     shortened = [
@@ -189,7 +190,7 @@ def _print_check(
 ) -> None:
     label = label or _label(check.verdict)
     indent = Text(" " * len(label))
-    is_apart = console.is_terminal and check.verdict is Verdict.REFUSE  # warnings have to fit on one screen
+    is_apart = console.is_terminal and check.verdict is Verdict.REFUSE  # a warning stays one paragraph
     statements = [*check.statements] if is_apart else [check.evidence]
     statements[0] = f"{name or f'{check.name}: '}{statements[0]}"
     for number, statement in enumerate(statements):

@@ -99,7 +99,7 @@ class ProgressView:
         since: datetime | None = None,
         requested: Sequence[str] = (),
     ) -> None:
-        """`is_approved` if an option approves the plan; steps that have ended before `since` are not printed.
+        """`is_approved` means that an option approves the plan. Steps that have ended before `since` are not printed.
 
         `requested` says who has requested the run and why, for a person who has not started it.
         """
@@ -189,7 +189,7 @@ class ProgressView:
         return attempt if self._verbose else without_brief_retry(attempt, progress, self._now())
 
     def _print_approved_plan(self, progress: Progress) -> None:
-        """Print a plan that nobody is asked about, once, after the steps that have made it."""
+        """If an option approves the plan, no question shows it. So print it once, after the planning steps."""
         is_asked = progress.waiting_for == APPROVAL
         has_begun = progress.phase not in (Phase.PREFLIGHT, Phase.WAITING_FOR_APPROVAL) and progress.actions
         is_new = all(step.finished_at >= self._since for step in progress.steps)
@@ -212,7 +212,7 @@ class ProgressView:
         self._printed_steps = max(self._printed_steps, len(steps))
 
     def _print_advice(self, attempt: AttemptStatus) -> None:
-        """Print a report that has a command once, above the status line, which is wrapped and drawn again and again."""
+        """Print each report with a command once, above the status line: a command cannot be copied from that line."""
         for report in filter(None, [attempt.detailed_failure, attempt.report]):
             lines = lines_of_failure(report)
             commands = tuple(str(line) for line in lines if not isinstance(line, str))
@@ -224,18 +224,18 @@ class ProgressView:
         """Show the step and any question of each running replacement of a whole node, given by workflow id."""
         self._replicas = {name: (each[0], self._as_shown(*each)) for name, each in running.items()}
         for workflow_id, (progress, attempt) in self._replicas.items():
-            about = f"{_user_cluster(workflow_id)}: "
-            self._close_question(workflow_id, progress, about)
+            prefix = f"{_user_cluster(workflow_id)}: "
+            self._close_question(workflow_id, progress, prefix)
             step = (progress.current, progress.current_since, attempt and attempt.number)
             if self._live is None and progress.current and self._replica_steps.get(workflow_id) != step:
                 self._replica_steps[workflow_id] = step
-                self._print_step(progress, attempt, about)
+                self._print_step(progress, attempt, prefix)
             if self._live and attempt:
                 self._print_advice(attempt)
-            self._print_question(workflow_id, progress, about)
+            self._print_question(workflow_id, progress, prefix)
 
     def _print_wait(self) -> None:
-        """End a silence with the running steps. A question to a person is not repeated."""
+        """Print the running steps after a long silence. A question to a person is not repeated."""
         if self._progress is None or not self._worker_answers:
             self.say(f"… {NO_PROGRESS}")
         elif not self._replicas:

@@ -118,7 +118,7 @@ def print_status(
 
 
 def print_steps(console: Console, steps: Sequence[Step], *, verbose: bool = False) -> None:
-    """Print one line for each finished step that a person would have done by hand; with `verbose`, for all."""
+    """Print one line for each finished step, except idle steps and bookkeeping; with `verbose`, for all."""
     shown = (each for each in steps if verbose or each.is_news)
     for is_rollback, group in groupby(shown, key=lambda step: step.is_rollback):
         if is_rollback:
@@ -133,43 +133,43 @@ def print_ending(console: Console, ending: Ending, *, verbose: bool = False) -> 
         return
     result = ending.result
     plan = result.plan if result else None
-    told = result.situation if result else ending.situation
-    if told is None and result is None:  # the run was cancelled, or ended from outside
-        told = Situation.of(ending.reason)
-    elif told is None:  # a run of release 0.3.0 or older
-        told = with_left(
+    situation = result.situation if result else ending.situation
+    if situation is None and result is None:  # the run was cancelled, or ended from outside
+        situation = Situation.of(ending.reason)
+    elif situation is None:  # a run of release 0.3.0 or older
+        situation = with_left(
             after(shown_values.failure_in_reason(ending.reason, plan)), shown_values.left_by(result)
         )
-    account = shown_values.account_of(shown_values.with_new_member(told, result))
-    state = told.state_at(datetime.now(UTC))
+    account = shown_values.account_of(shown_values.with_new_member(situation, result))
+    state = situation.state_at(datetime.now(UTC))
     if plan and (ending.outcome is Outcome.PLANNED or (ending.outcome is Outcome.REFUSED and plan.refusals)):
         print_plan(console, plan, verbose=verbose)
         if needs_no_replacement(plan) or not ending.reason:
             return
         state = ""
-        if result and result.situation:  # the plan has the refusals and their remedies
-            of_leftovers = [each for left in shown_values.left_by(result) for each in left.remedies]
-            left_to_do = Situation(remedy=[each for each in told.remedy if each in of_leftovers])
+        if result and result.situation:  # the plan has shown the refusals, so only the leftovers remain
+            leftover_remedies = [each for left in shown_values.left_by(result) for each in left.remedies]
+            left_to_do = Situation(remedy=[each for each in situation.remedy if each in leftover_remedies])
             account = Account(stays=account.stays, remedy=shown_values.account_of(left_to_do).remedy)
     action = kinds.action_of_plan(plan)
     procedure = procedure_in(plan.recovery) if plan and plan.recovery else ""
     colour = "green" if ending.outcome in GOOD else "red"
     label = Text(
-        event_in_words(ending.outcome, procedure, told),
+        event_in_words(ending.outcome, procedure, situation),
         "bold yellow" if action == Action.UNDO else f"bold {colour}",
     )
     if result and (news := news_of_result(result)):
         label = Text(news, "bold green")
-        state = told.state_at(datetime.now(UTC)) if result.etcd else ""
+        state = situation.state_at(datetime.now(UTC)) if result.etcd else ""
         account = shown_values.account_of(with_left(Situation.of(""), shown_values.left_by(result)))
     if result and result.snapshot:
         is_repair = names_of(procedure) is REPAIR
-        which = "from before the repair" if is_repair else kinds.of_plan(plan).snapshot_origin
-        kept = f"the snapshot {which} is {result.snapshot.path} on {result.snapshot.host}{result.snapshot.caveat}"
-        # After a success, the last statement may be another problem, which the remedy is about.
+        origin = "from before the repair" if is_repair else kinds.of_plan(plan).snapshot_origin
+        kept = f"the snapshot {origin} is {result.snapshot.path} on {result.snapshot.host}{result.snapshot.caveat}"
+        # After a success the snapshot comes first, so that a last statement stays next to its remedy.
         stays = [kept, *account.stays] if ending.outcome in GOOD else [*account.stays, kept]
         account = replace(account, stays=stays)
-    print_lines(console, [told.writes, state] if state else [], "bold")
+    print_lines(console, [situation.writes, state] if state else [], "bold")
     print_account(console, account, label)
     if verbose and result and plan and (target := plan.recovery or plan.target):
         for use in uses_of_kept_data(target.user_cluster, target.stateful_set, result.kept):
@@ -187,8 +187,8 @@ def print_started(run: Handle, *, as_json: bool) -> None:
         print_json({"workflow_id": run.id} | ({"run_id": run.run_id} if run.run_id else {}))
         return
     console = new_console()
-    of_many = "; it waits for approval once the plans are made"
-    console.print(started(run) + ("" if run.run_id else of_many), markup=False)
+    fleet_note = "; it waits for approval once the plans are made"
+    console.print(started(run) + ("" if run.run_id else fleet_note), markup=False)
     if after_start := kinds.of_run(run.id).after_start:
         print_line(console, after_start)
     print_lines(console, ["follow it with:", about_run("watch", run.id)])
