@@ -76,7 +76,7 @@ class RecoverEtcd(RunWorkflow):
         return procedure_of(self._run.target)
 
     async def _plan(self) -> None:
-        """Make the plan. An earlier run is rolled back first; past its switch, the plan is to finish that run."""
+        """Make the plan. An unfinished run is rolled back first, or is resumed if its switch has begun."""
         run = self._run
         await self._plan_from_objects()
         resume = run.plan.resume
@@ -128,7 +128,7 @@ class RecoverEtcd(RunWorkflow):
             raise Ended(Outcome.REFUSED, Refusal.by(self._run.plan.refusals), self._run.unchanged)
 
     async def _take_over(self) -> None:
-        """Claim the record of the unfinished run. Past the switch, no failure may lead to that run's rollback."""
+        """Claim the unfinished run's record. If its switch has begun, this run is past the point of no return, too."""
         run = self._run
         resume = run.plan.resume
         assert resume is not None  # noqa: S101 - both callers have checked
@@ -142,7 +142,7 @@ class RecoverEtcd(RunWorkflow):
         await run.steps.run_compensation(Record.claim_recovery_record)
 
     def _is_still_approved(self) -> bool:
-        """Whether an approval from before a reset covers the new plan. A new examination may find another loss."""
+        """Whether an approval from before a reset still counts. It does not if the data has to be examined again."""
         run = self._run
         if not (run.shown and run.questions.approved):
             return False
@@ -164,7 +164,7 @@ class RecoverEtcd(RunWorkflow):
         await confirm_plan(self._run, reset)
 
     def check_answer(self, name: str, answer: Input) -> None:
-        """An approval must name etcd's StatefulSet."""
+        """Also require that an approval names etcd's StatefulSet in `confirm`."""
         super().check_answer(name, answer)
         if isinstance(answer, RecoveryApproval):
             wanted = self._run.target.stateful_set

@@ -69,12 +69,9 @@ class ReplaceEtcdReplica(RunWorkflow):
         return await self._carry_out(partial(self._replace, parent))
 
     async def _replace(self, parent: Parent | None, unfinished: ResetExamined | None) -> ReplacementResult:
-        """Run one whole replacement. After a reset of the workflow, `unfinished` says what the record shows.
-
-        `run.take_up` then makes this run responsible for every change that was made before the reset.
-        """
+        """Run one whole replacement. After a reset of the workflow, `unfinished` says what the record shows."""
         run = self._run
-        # After a reset, a run that has lost its approval may still roll back for a stop.
+        # A run that was stopped rolls back what it changed before the reset, even if the reset has lost its approval.
         must_roll_back = run.steps.stop_requested and unfinished and unfinished.furthest in REVERSIBLE
         may_take_up = unfinished and (run.has_begun or must_roll_back)
         if unfinished and may_take_up:

@@ -103,7 +103,7 @@ class RestoreInterruptedReplacement:
         self._publish()
         for record in self._records:
             if record.outcome is Outcome.INTERRUPTED:
-                # The steps know etcd only as the last record has left it.
+                # The journal has etcd's health only for the record that was restored last.
                 is_last = record is self._records[-1]
                 # Write the interrupted run's end into the audit, and notify people.
                 await hand_over(*of_interrupted(record, self._steps.journal.etcd if is_last else None))
@@ -141,7 +141,7 @@ class RestoreInterruptedReplacement:
         return found.because(f"{workflow_id} is started")
 
     async def _protect(self, found: Restored) -> Restored:
-        """A stuck run's record must not be taken over, so only protect its survivors with a PodDisruptionBudget."""
+        """Protect a stuck run's survivors with a PodDisruptionBudget. That run's record must not be taken over."""
         input = ProtectInput(user_cluster=found.user_cluster, why=found.reason)
         summary = f"a budget for {found.user_cluster}"
         try:

@@ -1,4 +1,4 @@
-"""Says which kinds of run the permissions and the settings allow, so that nobody finds that out during an incident.
+"""Tells `doctor` which kinds of run the permissions and the settings allow, before an incident shows that.
 
 An installation may leave a kind out on purpose, so `doctor` only warns.
 """
@@ -35,24 +35,24 @@ HELM_VALUES = {
 async def check_kinds_of_run(
     tools: Toolbox, named: Sequence[Settings], namespace: str, *, is_vendors: bool
 ) -> list[Check]:
-    """Return the possible kinds, and a warning for each other kind. `named` has the object names of each etcd."""
+    """Report the possible kinds, and warn of each other kind. `named` has one `Settings` per etcd, with its names."""
     needed: dict[str, list[Right]] = defaultdict(list)
     for settings in named:
-        for kind, of_kind in _rights_by_kind(settings, namespace, is_vendors=is_vendors).items():
-            needed[kind] += [replace(right, namespace=right.namespace or None) for right in of_kind]
-    wanted = dict.fromkeys(right for of_kind in needed.values() for right in of_kind)
+        for kind, kind_rights in _rights_by_kind(settings, namespace, is_vendors=is_vendors).items():
+            needed[kind] += [replace(right, namespace=right.namespace or None) for right in kind_rights]
+    wanted = dict.fromkeys(right for kind_rights in needed.values() for right in kind_rights)
     lacking = await missing_rights(tools, [*wanted])
 
     warnings: dict[str, Check] = {}
     if tools.settings.snapshot_dir is None:
         warnings[RESTORE] = Check.warn(RESTORE, "no snapshot can be kept", "set REPLACE_ETCD_SNAPSHOT_DIR")
-    for kind, of_kind in needed.items():
-        if missing := [right for right in lacking if right in map(str, of_kind)]:
+    for kind, kind_rights in needed.items():
+        if missing := [right for right in lacking if right in map(str, kind_rights)]:
             grant = Remedy.of("grant these permissions").otherwise(
                 f"if you use Helm, name the namespace and set {HELM_VALUES[kind]}"
             )
             remedy = grant if namespace else "name a namespace, to check the permissions there"
-            warnings[kind] = Check.warn(kind, rights.evidence_of(missing, len(of_kind)), remedy)
+            warnings[kind] = Check.warn(kind, rights.evidence_of(missing, len(kind_rights)), remedy)
 
     where = f"in {namespace or 'every namespace'}"
     if possible := [kind for kind in needed if kind not in warnings]:
@@ -63,9 +63,9 @@ async def check_kinds_of_run(
 def _rights_by_kind(settings: Settings, namespace: str, *, is_vendors: bool) -> dict[str, list[Right]]:
     in_place, _ = rights.in_place_rights(settings, namespace, is_shared=False)
     runbook = rights.rights(settings, namespace, whole_node=False, is_vendors=is_vendors)
-    of_every_run = [right for right in in_place if right in runbook]
+    common = [right for right in in_place if right in runbook]
     names = {"statefulsets": settings.stateful_set, "configmaps": settings.record + RECORD_SUFFIX}
-    recovery = of_every_run + [
+    recovery = common + [
         Right(verb, group, resource, namespace=namespace, name=names.get(resource, ""))
         for verb, group, resource in RIGHTS
     ]

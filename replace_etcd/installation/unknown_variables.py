@@ -10,7 +10,7 @@ READ_DIRECTLY = {
     " command line and the API need the same file",
     "LOCAL": "the value true gives every command --local; false turns local mode off, also for the kubectl plugin",
 }
-"""These settings are no fields of a class, so their names count only in upper case. The texts are for the manual."""
+"""The settings that are read without pydantic, and so only in upper case. The descriptions are for the manual."""
 OF_THE_TESTS = ("TEST_EVIDENCE", "TEST_SHARD", "TEST_TIERS")
 SERVICE_LINK = re.compile(
     r"\w+_(SERVICE_HOST=|SERVICE_PORT(_\w+)?=|PORT_\d+_(TCP|UDP|SCTP)(_PROTO|_PORT|_ADDR)?=|PORT=(tcp|udp|sctp)://)"
@@ -19,7 +19,7 @@ SERVICE_LINK = re.compile(
 
 
 def warnings_about(environment: Mapping[str, str]) -> list[str]:
-    """Return a sentence for each unknown variable. No sentence has a value, which may be a secret."""
+    """Return a warning for each unknown variable. No warning quotes the variable's value, which may be a secret."""
     known = {PREFIX + name for name in (*READ_DIRECTLY, *OF_THE_TESTS)}
     suffixes = {
         name: name[len(PREFIX) :].upper()
@@ -35,7 +35,7 @@ def warnings_about(environment: Mapping[str, str]) -> list[str]:
 
 
 def _fields() -> list[str]:
-    """The worker, the API and the command line may share one environment, so each knows the settings of all."""
+    """Return the names of both the worker's and the API's settings, because the two may share one environment."""
     from replace_etcd.api.settings import ApiSettings  # noqa: PLC0415 - slow to import
     from replace_etcd.settings import Settings  # noqa: PLC0415
 

@@ -1,4 +1,4 @@
-"""An import hook that keeps old names of modules, classes, members and keywords working. `compat/` has the names."""
+"""An import hook that keeps the Python names of earlier releases working. `compat/` has the tables of names."""
 
 import functools
 import inspect
@@ -15,12 +15,12 @@ Function = Callable[..., Any]
 Member = str | property | Function
 """Today's name of a member, with dots if the member has moved into an attribute; or an implementation."""
 Adapter = Callable[[Function], Function]
-"""Takes today's function, and returns a function that also accepts the released arguments."""
+"""Takes today's function, and returns a function that also accepts an earlier release's arguments."""
 
 
 @dataclass(frozen=True)
 class OldNames:
-    """The tables of the hook."""
+    """The tables of the hook. A *released* name is a name that an earlier release had."""
 
     moved: Mapping[str, str] = field(default_factory=dict)
     """For a released module, the modules that have its contents today, separated by spaces."""
@@ -49,7 +49,7 @@ class OldNames:
 def refiled(package: str, into: Mapping[str, str]) -> dict[str, str]:
     """Return the entries of `moved` for modules that have left a package, and kept their names.
 
-    `into` has, for each of today's packages in `replace_etcd`, the names of these modules, separated by spaces.
+    `into` maps each of today's packages to its modules: `{"etcd": "quorum health"}`.
     """
     moves = [(name, successor) for successor, names in into.items() for name in names.split()]
     return {f"{package}.{name}": f"replace_etcd.{successor}.{name}" for name, successor in moves}

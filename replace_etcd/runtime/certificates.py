@@ -27,11 +27,11 @@ def parse_certificates(pem: str) -> list[Certificate]:
 
 
 def authority_valid_since(pem: str) -> datetime | None:
-    """Return when the newest authority among these certificates began; None unless they issue all the others."""
-    found = x509.load_pem_x509_certificates(pem.encode())
-    issuers = [[other for other in found if _has_issued(other, each)] for each in found]
-    of_others = [issuer for each, own in zip(found, issuers, strict=True) for issuer in own if issuer != each]
-    return max(each.not_valid_before_utc for each in of_others) if of_others and all(issuers) else None
+    """Return the start of validity of the newest CA in a PEM file; None unless every issuer is in the file."""
+    loaded = x509.load_pem_x509_certificates(pem.encode())
+    issuers = [[other for other in loaded if _has_issued(other, each)] for each in loaded]
+    cas = [issuer for each, own in zip(loaded, issuers, strict=True) for issuer in own if issuer != each]
+    return max(each.not_valid_before_utc for each in cas) if cas and all(issuers) else None
 
 
 def _has_issued(issuer: x509.Certificate, certificate: x509.Certificate) -> bool:

@@ -38,7 +38,7 @@ def is_defect(error: BaseException) -> bool:
     """Whether the error, or any error in a group, is neither of the surroundings nor a cancellation."""
     if isinstance(error, BaseExceptionGroup):
         return any(map(is_defect, error.exceptions))
-    # A module that was not imported has raised no error. One that is being imported may lack its class.
+    # Look the classes up without importing them: a module that is not loaded cannot have raised the error.
     expected = tuple(
         getattr(sys.modules.get(module), name, ())
         for module, names in OF_THE_SURROUNDINGS.items()
@@ -48,14 +48,14 @@ def is_defect(error: BaseException) -> bool:
 
 
 def main_error(error: BaseException) -> BaseException:
-    """Return the error itself, or of a group the first defect, or else the group's first error."""
+    """Return the error itself. For an exception group, return its first defect, or else its first error."""
     if isinstance(error, BaseExceptionGroup):
         return main_error(next(filter(is_defect, error.exceptions), error.exceptions[0]))
     return error
 
 
 def line_about(error: BaseException) -> str:
-    """Return all that a person is told of an error that no code has expected."""
+    """Return the one line that a person sees for an unexpected error."""
     return f"{DEFECT}: {evidence_of(error)}" if is_defect(error) else summary_of(error)
 
 
@@ -84,14 +84,14 @@ def message_of(error: BaseException) -> str:
 
 
 def places_of(error: BaseException) -> list[str]:
-    """Return the calls in our code that have led to the error, the last call first; without any, the other calls."""
+    """Return the traceback's frames in our code, innermost first; all frames if none is in our code."""
     calls = [*traceback.walk_tb(main_error(error).__traceback__ or error.__traceback__)][::-1]
-    ours = [
+    our_calls = [
         (frame, line)
         for frame, line in calls
         if frame.f_globals.get("__name__", "").partition(".")[0] in OUR_PACKAGES
     ]
     return [
         f"{PurePath(frame.f_code.co_filename).name}:{line} in {frame.f_code.co_name}"
-        for frame, line in (ours or calls)[:MOST_PLACES]
+        for frame, line in (our_calls or calls)[:MOST_PLACES]
     ]

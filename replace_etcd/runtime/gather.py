@@ -49,12 +49,12 @@ async def first_of(*works: Awaitable[Any]) -> Any:
 
 
 async def after_earlier(running: dict[B, asyncio.Task[A]], key: B, work: Callable[[], Work[A]]) -> A:
-    """Run the work after all earlier work of this key. It outlives a cancelled caller, and later work still waits."""
+    """Run `work` once earlier work with the same key has ended. Cancelling the caller does not cancel the work."""
 
     def forget(ended: asyncio.Task[A]) -> None:
         del running[key]
         if not ended.cancelled():
-            ended.exception()  # or asyncio would log the error, if the caller was cancelled
+            ended.exception()  # marks the error as seen, so that asyncio does not log it
 
     while earlier := running.get(key):
         await asyncio.wait([earlier])

@@ -31,6 +31,6 @@ def listen(host: str, port: int) -> list[socket.socket]:
 
 
 def for_one_socket(address: str) -> str:
-    """Return `HOST:PORT` for a library that opens one socket, with which Linux serves both families by default."""
+    """Adapt `HOST:PORT` for a library that opens one socket: `[::]` becomes `0.0.0.0` on a machine without IPv6."""
     host, _, port = address.rpartition(":")
     return f"{ANY_IPV4}:{port}" if hosts_of(host.strip("[]")) == [ANY_IPV4] else address

@@ -233,7 +233,7 @@ def _flatten_temporal_fields(_logger: Any, _method: str, event: EventDict) -> Ev
 
 
 def _escape_texts(_logger: Any, _method: str, event: EventDict) -> EventDict:
-    """The console's renderer prints a text as it is, and any other value with `repr`."""
+    """Escape control characters in strings, which the console's renderer prints without `repr`."""
     if "exception" in event:  # which the renderer would print on a line of its own
         event["error"] = event.pop("exception")
     return {key: escaped(value) if isinstance(value, str) else value for key, value in event.items()}

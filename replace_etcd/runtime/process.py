@@ -4,7 +4,7 @@ If such a thread calls into Python while the interpreter shuts down, the process
 thirty times under load. A worker that has reported why it cannot start would then appear to have crashed. So this
 module runs the exit functions, flushes the streams, and skips the shutdown of the interpreter.
 
-No process prints a traceback: an error that nothing has caught takes one line, also in a thread or a background task.
+No process prints a traceback: an uncaught error takes one line, also in a thread or a background task.
 """
 
 import atexit

@@ -100,4 +100,4 @@ class _PassThroughResolver(AbstractResolver):
         return [ResolveResult(hostname=host, host=host, port=port, family=family, proto=0, flags=0)]
 
     async def close(self) -> None:
-        """Do nothing: this resolver holds no resources."""
+        """Nothing to close."""

@@ -19,7 +19,7 @@ class OutOfTime(TimeoutError):
     def __init__(self, last_error: str) -> None:
         super().__init__()
         self.findings = [f"{LAST_ERROR}: {last_error}"] if last_error else []
-        """A statement about the outermost retry loop that was interrupted; none if no try had failed."""
+        """The last error of the outermost interrupted retry loop, as one statement; empty if no try had failed."""
 
     def explaining(self, message: str) -> str:
         """Return the caller's message about the time limit, followed by the last error."""
@@ -44,11 +44,11 @@ async def time_limit(seconds: float | None) -> AsyncIterator[None]:
 
 @contextmanager
 def retrying() -> Iterator[Callable[[object], None]]:
-    """Surround a retry loop, which passes each error to the yielded function. A loop that ends leaves no error."""
+    """Wrap a retry loop, which passes each error to the yielded function. A time limit then reports the last one."""
     errors = list[object]()
     try:
         yield errors.append
     except asyncio.CancelledError:
-        for of_limit in _open_limits.get():
-            of_limit.extend(map(str, errors[-1:]))
+        for limit_errors in _open_limits.get():
+            limit_errors.extend(map(str, errors[-1:]))
         raise

@@ -18,7 +18,7 @@ from replace_etcd.runtime.control_characters import escaped
 
 SILENT_SECONDS = 4.0
 DETAIL_SECONDS = 0.5
-"""A report takes at most this long, so that a wait is named within five seconds."""
+"""The time limit for fetching a wait's detail, so that the wait is reported within five seconds."""
 REPEAT_SECONDS = 30.0
 """A wait of which nothing has changed is reported again only after this time."""
 
@@ -28,7 +28,7 @@ _reports: list[Callable[[], None]] = []
 
 @contextmanager
 def reported_by(report: Callable[[], None]) -> Iterator[None]:
-    """During the block, end each silence by calling `report` in another thread."""
+    """During the block, call `report` from another thread whenever the output has been silent for too long."""
     _reports.append(report)
     try:
         yield
@@ -86,7 +86,7 @@ class SilenceTimer:
         return min(SILENT_SECONDS, self._since + SILENT_SECONDS - self._clock())
 
     def write(self, stream: TextIO, text: str) -> int:
-        """Write, and end the silence. A write that blocks, as into a pager, is no silence."""
+        """Write to the stream, and restart the timer. Time spent blocked, as on a pager, does not count as silence."""
         self._since = math.inf
         try:
             return stream.write(text)
@@ -94,7 +94,7 @@ class SilenceTimer:
             self._since = self._clock()
 
     def watching(self, stream: TextIO) -> TextIO:
-        """The stream, with each write ending the silence."""
+        """Return a wrapper of the stream whose writes restart the timer."""
         return cast(TextIO, _WatchedStream(stream, self))
 
 

@@ -30,11 +30,9 @@ from replace_etcd.runtime import defects
 
 HEARTBEAT_SECONDS = 2.0
 MONTH = timedelta(days=30)
-"""Temporal requires a timeout. This one is for steps that end by themselves when there is no progress."""
+"""Temporal requires a timeout. Steps that end by themselves when they make no progress use this one."""
 FIRST, BEFORE_OTHERS, IN_TURN = 1, 2, 3
-"""Priorities, which matter when more steps are due than a worker has slots, as with hundreds of replacements.
-
-First come the steps that restore something, and the steps during which the survivors have no PodDisruptionBudget."""
+"""Priorities on a busy worker. Steps come first if they restore something, or if the survivors have no budget."""
 Summary = str | Callable[[Any], str]
 P = ParamSpec("P")
 R = TypeVar("R", bound=StepResult)
@@ -74,7 +72,6 @@ class StepOptions:
     """The options of a step, from which the workflow builds the call of the activity."""
 
     input: type[BaseModel]
-    """The model of the step's input."""
     start_to_close_timeout: Timeout
     """The time for one attempt."""
     schedule_to_close_timeout: Timeout | None = None
@@ -116,8 +113,8 @@ def step(
 ) -> Callable[[Callable[P, Awaitable[R]]], Callable[P, Awaitable[R]]]:
     """Declare a method as an activity that heartbeats, and whose result carries its times and attempts.
 
-    `StepOptions` describes the options. A defect of ours in a step that `only_reads` is not retried, so no compensation
-    may be such a step. A step that changes something is retried all the same, because it may have to finish its change.
+    `StepOptions` describes the options. A step that `only_reads` is not retried after a defect, so a compensation must
+    not set that option. Any other step is retried even then, because it may have to finish its change.
     """
     from temporalio import activity  # noqa: PLC0415
 
@@ -162,7 +159,7 @@ def options_of(declared: Callable[..., Any]) -> StepOptions:
 
 
 def _must_not_be_from_before_a_reset(arguments: tuple[object, ...]) -> None:
-    """Temporal runs a step that was pending at a reset again, with an input whose fence names the earlier run."""
+    """Raise `LockLost` for a step that was pending at a reset: Temporal repeats it with the earlier run's fence."""
     from temporalio import activity  # noqa: PLC0415
 
     info = activity.info()
@@ -209,7 +206,7 @@ async def _heartbeats(name: str) -> AsyncIterator[None]:
 
 
 def _details_of(report: Failure | Checkpoint | TransferProgress | str) -> list[object]:
-    """The details of a heartbeat. Every release reads the first as a string."""
+    """Return a heartbeat's details. All releases read the first as a string, so structure goes into its metadata."""
     from temporalio import common, converter  # noqa: PLC0415
 
     if isinstance(report, Checkpoint):
@@ -223,10 +220,7 @@ def _details_of(report: Failure | Checkpoint | TransferProgress | str) -> list[o
 
 
 def report_progress(report: Failure | Checkpoint | str) -> None:
-    """Report the progress of the current step as a heartbeat, which `watch` and the Web UI show.
-
-    A string is prose. Only the remedies of a `Failure` are offered as commands.
-    """
+    """Send a heartbeat that `watch` and the Web UI show. Only the remedies of a `Failure` are offered as commands."""
     from temporalio import activity  # noqa: PLC0415
 
     _progress.get()[:] = [report]
@@ -235,7 +229,7 @@ def report_progress(report: Failure | Checkpoint | str) -> None:
 
 @contextmanager
 def reporting(report: Report) -> Iterator[None]:
-    """Put this into the heartbeats while the block runs. A short block, or a block outside a step, sends nothing."""
+    """Send `report` with the heartbeats during the block. A short block, or one outside a step, sends nothing."""
     progress = _progress.get([])
     progress.append(report)
     try:

@@ -47,10 +47,7 @@ class _Converting(ActivityInboundInterceptor):
 
 
 def _expected(error: ReplacementError, retry_for: timedelta | None) -> FailureError:
-    """Return the error with its released type, which decides about a retry, and with its `Failure` as its detail.
-
-    An error that is too large is shortened as a value, so that its remedies stay whole.
-    """
+    """Return the error for Temporal, shortened to fit. Its type decides about a retry; its detail is the `Failure`."""
     info = activity.info()
     is_last = retry_for is not None and info.current_attempt_scheduled_time - info.scheduled_time > retry_for
 

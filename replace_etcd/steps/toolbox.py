@@ -22,7 +22,7 @@ class TemporalIdentity:
     cluster_id: str
     namespace: str
     owner: str = ""
-    """`USER@HOST` if this Temporal is the local one of a person's command."""
+    """`USER@HOST` in local mode; empty on a shared worker."""
 
 
 @dataclass(frozen=True)
@@ -48,9 +48,9 @@ class Toolbox:
     has_default_snapshot_dir: bool = False
     """Whether nobody has named the snapshot directory, as in local mode. A removal then need not wait for the copy."""
     database_bytes: dict[str, int] = field(default_factory=dict)
-    """By user cluster, the largest database that a member has reported, or that a volume has."""
+    """By user cluster, the size of the largest known database."""
     hashing: dict[tuple[str, str], asyncio.Task[CommandResult]] = field(default_factory=dict)
-    """By user cluster and StatefulSet, the hash that a member is computing."""
+    """By user cluster and StatefulSet, the running hash command, so that the next hash waits for it."""
 
     def note_database(self, namespace: str, size: int) -> None:
         """Remember the size of a database, with which the time limits for reading it grow."""

@@ -40,14 +40,14 @@ from replace_etcd.steps.toolbox import Toolbox
 
 
 class ContainerTrials:
-    """The trials in a utility container."""
+    """The checks that run in the utility container of a utility Pod or a learner Pod."""
 
     def __init__(self, tools: Toolbox) -> None:
         self._tools = tools
         self._survivors = Survivors(tools)
 
     async def of(self, target: ReplacementTarget, pod: Pod, run: str) -> UtilityPodReady:
-        """Examine the Pod, whose utility container runs; raise if the replacement must not continue."""
+        """Run all checks in this running Pod; raise if the replacement must not continue."""
         name = pod.name
         trial = await self._try_volume(target, pod, run)
         note = f"pod {name} on {target.node}, {target.data_volume} mounted"
@@ -57,10 +57,10 @@ class ContainerTrials:
             note += await check_in_utility_pod(self._tools, target, name)
         if target.client_secret:
             await self._must_administer_etcd(target)
-        keeps_history, of_history = await self._keeps_history(target, pod, trial)
+        keeps_history, history_checks = await self._keeps_history(target, pod, trial)
         for other in [] if target.is_removed or target.source else target.each_replica[1:]:
-            of_history += await self._look_ahead(other)
-        checks = [*trial.checks, *of_history]
+            history_checks += await self._look_ahead(other)
+        checks = [*trial.checks, *history_checks]
         return UtilityPodReady(
             uid=pod.uid,
             member_inode=trial.member_inode,
@@ -75,7 +75,9 @@ class ContainerTrials:
         """Return whether the wipe keeps the old data for good; raise if a person has to say whose data is right."""
         if not mounts_data(target):  # the preflight has warned
             return False, []
-        if not (trial.member_inode or target.log_path):
+        if not (
+            trial.member_inode or target.log_path
+        ):  # the volume has no `member/`, so nothing can be compared
             return False, await self._last_start(target)
         if target.source:
             chosen = history.as_chosen(target, trial)
@@ -100,9 +102,9 @@ class ContainerTrials:
         ]
 
     async def _look_ahead(self, other: ReplacementTarget) -> list[Check]:
-        """Examine a further member's volume in a trial Pod, because its own turn comes only after the removal.
+        """Examine another failed member's volume in a trial Pod, so that a problem shows before the first removal.
 
-        If no trial Pod starts, that turn still keeps data that the survivors lack.
+        If no trial Pod starts, only warn: that member's own replacement still keeps data that the survivors lack.
         """
         settings = self._tools.settings
         report_progress(f"comparing the data of {other.replica} with the survivors' data")

@@ -1,4 +1,7 @@
-"""Runs the rehearsal before the removal, to see how the new member will start."""
+"""Runs the member's start script on an empty directory before the removal, to see how it would start etcd.
+
+In this *rehearsal*, a wrapper (`kubernetes/pods/wrapper.py`) stands in for etcd and only writes down its options.
+"""
 
 import asyncio
 import time
@@ -30,7 +33,7 @@ from replace_etcd.utility.examination import final_error
 
 SCRIPT_SECONDS = 120.0
 MOST_RESTARTS = 3
-"""The back-off before the third restart outlasts a name that DNS has cached as missing."""
+"""Enough restarts for their back-off to outlast a negative DNS cache entry."""
 POLL_SECONDS = 0.5
 READ_SECONDS = 10.0
 READ_FILE = '[ ! -e "$1" ] || while IFS= read -r line; do printf "%s\\n" "$line"; done <"$1"'
@@ -137,7 +140,7 @@ class Rehearsal:
             raise await self._failed_script(pod, f"exits with code {code} before it starts etcd")
 
     async def _others_must_change_no_member(self, pod: Pod) -> None:
-        """In the learner Pod only etcd's container has the wrapper, so other containers' changes would take effect."""
+        """Raise if another container has tried to change the members. In the learner Pod, it would succeed."""
         if changes := [*dict.fromkeys((await self._read(pod, wrapper.CHANGES)).splitlines())]:
             failure = Failure.of(*changes, "nobody else may change the members during the replacement")
             remedy = Remedy.of("take that command out until the end of the replacement", why=KEEP_SURVIVORS)
@@ -146,7 +149,7 @@ class Rehearsal:
             )
 
     async def _has_data(self, pod: Pod, start: RehearsedStart) -> bool:
-        """With data, etcd would ignore the member list, and run a cluster of its own under the member's name."""
+        """Whether the script has created `member/`. etcd would then ignore the member list, and not join."""
         script = '[ ! -e "$1/member" ] || echo yes'
         return bool(await self._output(pod, script, str(start.options.data_directory)))
 
@@ -182,8 +185,8 @@ class Rehearsal:
             remedy = remedy.because(
                 f"the script must not wait for {others}, because a stopped pod has no DNS name"
             )
-        # The plan refuses a template that no pod has run. Further failed pods keep the survivors' template, because
-        # a stopped pod has no log that shows its options.
+        # The plan refuses a template that no pod has run, so the failed pod has to be re-created. The other failed
+        # pods are left alone, because a stopped pod has no log that shows its options.
         if not (target.is_removed or target.trial_claim):
             remedy = remedy.then(
                 f"delete pod {target.replica} if you have edited the pod template, so that it runs the new script"

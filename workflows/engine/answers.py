@@ -1,4 +1,4 @@
-"""Takes what people send to a workflow: its input, and their answers as updates and as signals (`tctl` has no updates).
+"""Validates a workflow's input, and receives people's answers as updates or, because `tctl` has no updates, signals.
 
 The handlers take any data and validate it themselves, because the SDK would reject invalid data with a traceback. A
 signal passes the update's checks. Its sender hears no rejection, so the run shows the rejection and audits it.
@@ -47,7 +47,7 @@ def accept(kind: type[M], submitted: Any) -> M:
 
 
 class _WithoutStackTrace(ApplicationError):
-    """The Web UI would show the stack trace."""
+    """An error that is recorded without a stack trace, which the Web UI would show."""
 
     @property
     def failure(self) -> Failure:
@@ -65,7 +65,7 @@ class Rejections:
         """Why the last signal was rejected; empty once an answer is accepted."""
 
     def note(self, name: str, by: str, why: str, *, is_signal: bool = True) -> None:
-        """Note a rejected answer. The sender of an update hears the reason, so the run does not show that reason."""
+        """Audit a rejected answer. Show the reason only for a signal, because an update's sender already gets it."""
         name, why = name[:LONGEST_NAME], why[:LONGEST_REJECTION]
         if is_signal:
             self.last = f"the signal {name} was rejected: {why}"
@@ -169,7 +169,7 @@ class TakesAnswers:
         """Take signals from now on. The SDK delivers the signals of the first task before the run has its input."""
         self._is_listening = True
         for name, data in self._early_signals:
-            # Not at once: the histories have these signals' commands after those of the workflow's `run`.
+            # Deferred, because recorded histories have these signals' commands after those of the workflow's `run`.
             asyncio.get_running_loop().call_soon(self._take_signal, name, data)
 
     def validate_update(self, name: str, data: Any) -> None:
@@ -186,7 +186,7 @@ class TakesAnswers:
             ) from None
 
     async def _take_update(self, name: str, data: Any) -> None:
-        """Accept a validated update. The proof of a sender's name lies in a database, so it takes an activity."""
+        """Accept a validated update. If required, an activity first verifies its sender in the audit database."""
         answer = self.read_answer(name, data)
         if self._must_be_verified(name, answer):
             if why := await self._asker.why_not_accepted(name, answer):

@@ -43,7 +43,7 @@ ONLY_VERIFIED = (
 
 
 def current_update_id() -> str:
-    """Return the ID of the update whose answer is being handled, or the word that stands for a signal."""
+    """Return the ID of the update that is being handled, or `AS_SIGNAL` for a signal."""
     update = workflow.current_update_info()
     return update.id if update else AS_SIGNAL
 
@@ -100,7 +100,10 @@ class AuditTrail:
         self.begin_about(request, request.user_cluster, request.failed_replica)
 
     def begin_about(self, request: Request, where: str, what: str | None, earlier_events: int = 0) -> None:
-        """Note the start of a run for one replica or many. `earlier_events` precede a continue-as-new."""
+        """Note the start of a run. `where` and `what` fill the events' user cluster and replica.
+
+        After a continue-as-new, `earlier_events` continues the numbering, and no second start is noted.
+        """
         self._subject = {"user_cluster": where, "replica": what, "incident": request.incident}
         self._requested_by = request.requested_by
         self._requested_because = request.reason or ""
@@ -117,7 +120,7 @@ class AuditTrail:
         info = workflow.info()
         versions = {"replace-etcd": __version__, "namespace": info.namespace, "task_queue": info.task_queue}
         self._action = kinds.of_request(request).action_of(request)
-        # The audit and the notices know the kind of a run by its action, also by the default action.
+        # The audit and the notices tell the kind of a run by its action, so a default action is written out.
         if self._action:
             submitted["action"] = self._action
         self.note(
@@ -188,7 +191,7 @@ class AuditTrail:
         self._last_notice = None if self._dry_run else self._notice_of_end(result)
 
     def announce(self, result: ReplacementResult, commands: list[str]) -> None:
-        """Notify people of a dry run's result after all, with the commands that come next."""
+        """Send a notification of a dry run's result, which normally has none, with the commands to run next."""
         self._last_notice = self._notice_of_end(result, dry_run=True, commands=commands)
 
     def _notice_of_end(self, result: ReplacementResult, **fields: Any) -> Notice:
@@ -221,7 +224,7 @@ class AuditTrail:
             self._delivery = asyncio.create_task(self._try_to_deliver())
 
     def deliver_again(self) -> None:
-        """After a reset, the database has the events so far only under the ID of the earlier run."""
+        """Deliver all events again after a reset, because the database has them only under the earlier run's ID."""
         if not self._dry_run:
             self._due = len(self._events)
             self._delivery = asyncio.create_task(self._deliver_all_after(self._delivery))
@@ -260,7 +263,7 @@ class AuditTrail:
         self._changed()
 
     def _undelivered(self) -> Sequence[AuditEvent]:
-        """After a workflow reset all events are delivered again, since the early ones had the previous run's ID."""
+        """Return the events that the database lacks: after a reset, all of them, because the run's ID has changed."""
         info = workflow.info()
         is_reset = self._has_noted_a_reset or info.run_id != info.first_execution_run_id
         return self._events if is_reset else self._events[self._delivered :]

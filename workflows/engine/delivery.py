@@ -1,6 +1,6 @@
 """Delivers audit events and notifications so that a failed delivery never blocks or fails a run.
 
-Both go out through activities. What a run cannot deliver by its end goes to a child workflow that outlives the run.
+Both go out through activities. At a run's end, a child workflow that outlives the run takes over what is undelivered.
 """
 
 import asyncio
@@ -42,7 +42,7 @@ async def hand_over(events: Sequence[AuditEvent], notices: Sequence[Notice]) -> 
 
 async def deliver(part: Undelivered, timeouts: Timeouts | None) -> bool:
     """Deliver events and notifications; returns whether all were delivered."""
-    # `final` are the error types that are not retried; with `ALWAYS_FINAL`, even a denied request is retried.
+    # With `ALWAYS_FINAL`, even a denied request is retried.
     options: dict[str, Any] = {"timeouts": timeouts, "final": ALWAYS_FINAL}
     try:
         if part.events:
@@ -58,16 +58,16 @@ async def deliver(part: Undelivered, timeouts: Timeouts | None) -> bool:
 
 def batches(events: Sequence[AuditEvent]) -> list[list[AuditEvent]]:
     """Split events into batches that each fit into one payload, keeping their order."""
-    found: list[list[AuditEvent]] = []
+    result: list[list[AuditEvent]] = []
     room = 0
     for event in events:
         size = len(event.model_dump_json())
-        if not found or size > room:
-            found.append([])
+        if not result or size > room:
+            result.append([])
             room = MAX_BATCH_BYTES
-        found[-1].append(event)
+        result[-1].append(event)
         room -= size
-    return found
+    return result
 
 
 async def _start_delivery_workflow(part: Undelivered, number: int) -> None:

@@ -52,7 +52,7 @@ class StepFailed(Exception):
         return self.kind in ("LockLost", "RemovalForgotten")
 
     def explaining(self, consequence: str) -> Failure:
-        """Return the failure as the reason for this consequence, which takes the place of the step's name."""
+        """Return the failure with `consequence` as its prefix, in place of the step's name."""
         return changed(self.failure.prefixed(consequence), step="")
 
 
@@ -73,7 +73,7 @@ def failure_of(error: BaseException, step: str = "") -> Failure:
 
 
 def _time_out(error: TimeoutError, step: str) -> Failure:
-    """Temporal's message does not say what to do; the step's last report and its previous attempt may."""
+    """Describe a timeout, with the step's last heartbeat and its previous attempt's error, which may show why."""
     report = str(error.last_heartbeat_details[0]) if error.last_heartbeat_details else ""
     earlier = failure_of(error.cause, step) if error.cause else None
     if error.type is TimeoutType.HEARTBEAT:

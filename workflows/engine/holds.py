@@ -1,4 +1,4 @@
-"""The course of a hold, which is the same for every kind of run: leave a safe state, write the record, and ask people.
+"""Holds a run, the same way for every kind of run: leave a safe state, write the record, and ask people.
 
 A run holds after a step has failed past the point of no return, and for nodes that are not Ready. People answer with
 `retry` or `abandon`, or confirm that the nodes are off. A subclass provides the safe state and the texts.

@@ -23,7 +23,7 @@ class Interruptions:
         self.stops = 0
         """How often somebody has asked the run to stop."""
         self.halted: Halted | None = None
-        """What every step raises from now on."""
+        """The exception that every further step raises, once the run is halted."""
         self.is_reset = is_reset
         self._can_roll_back = can_roll_back
         self._running: workflow.ActivityHandle[Any] | None = None
@@ -33,7 +33,7 @@ class Interruptions:
     async def wait_for(
         self, running: workflow.ActivityHandle[T], *, is_interruptible: bool, is_joined: bool
     ) -> T:
-        """Wait for a step's activity. It `is_joined` if it was started earlier, beside other steps."""
+        """Wait for a step's activity. `is_joined` marks a background step, which a stop may cancel at any time."""
         self._running = running
         self._is_interruptible = is_interruptible
         self._is_joined = is_joined

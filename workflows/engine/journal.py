@@ -34,15 +34,15 @@ class Journal:
 
     @property
     def leftovers(self) -> list[Failure]:
-        """What the steps have deliberately left in place. Of two steps that report the same, the first counts."""
-        found = dict[str, Failure]()
-        for each in chain.from_iterable(self._left.values()):
-            found.setdefault(each.description, each)
-        return [*found.values()]
+        """The objects that the steps have deliberately left in place, without duplicates."""
+        unique = dict[str, Failure]()
+        for leftover in chain.from_iterable(self._left.values()):
+            unique.setdefault(leftover.description, leftover)
+        return [*unique.values()]
 
     @property
     def restoration(self) -> Restoration:
-        """The last statement of a run that has rolled back."""
+        """The closing statement of a rollback. It claims less if etcd lacks its quorum or an expected member."""
         if self.etcd and (self.etcd.tolerance < 0 or self.etcd.missing):
             return Restoration("the changes of this run are rolled back", self.leftovers)
         return Restoration("everything is restored", self.leftovers)
@@ -68,7 +68,7 @@ class Journal:
         # An earlier observation stays valid only in the last phases, in which etcd already serves again.
         self.etcd = result.etcd or (self.etcd if phase in (Phase.VERIFYING, Phase.RESTORING) else None)
         if isinstance(result, LeftInPlace):
-            # A step that restores replaces its earlier report; other steps add to theirs, one volume after another.
+            # A restoring step replaces its earlier leftovers. Other steps run once per volume, and add to theirs.
             earlier = [] if restores else self._left.get(name, [])
             self._left[name] = [*earlier, *(result.leftovers or map(failure_in, result.left))]
             self.kept = result.kept_after(self.kept)
@@ -80,5 +80,5 @@ class Journal:
         self.etcd = etcd
 
     def forget_restored(self, name: str | None = None) -> None:
-        """No longer report that this step, or any step, has restored an object."""
+        """Remove the step `name` from `restored`; without a name, remove every step."""
         self.restored = [each for each in self.restored if name not in (None, each)]

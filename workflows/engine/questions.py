@@ -54,7 +54,7 @@ class Asker:
         self.declined: Approval | None = None
         self._resolved: Resolution | None = None
         self._last_resolution: Resolution | None = None
-        """Unlike `_resolved`, it stays after the hold, for the person who answers a second time."""
+        """Unlike `_resolved`, this outlasts the hold, so that a late second answer can be told who answered first."""
 
     @property
     def choices(self) -> list[str]:
@@ -66,10 +66,7 @@ class Asker:
         raise NotImplementedError
 
     async def why_not_accepted(self, name: str, answer: Input) -> str:
-        """Say why the answer that is arriving does not count as verified; empty if it does.
-
-        An answer is verified if its sender has signed in to the HTTP API.
-        """
+        """Return why the arriving answer is not verified; empty if its sender has signed in to the HTTP API."""
         return await self._audit.why_not_verified(KIND_OF_UPDATE[name], answer, current_update_id())
 
     def approve(self, approval: Approval) -> None:
@@ -162,7 +159,7 @@ class Questions(Asker):
         self.approved = None
 
     def forget_answers_to_holds(self) -> None:
-        """Temporal repeats the answers after a reset, but a hold's answer was for an earlier state of the cluster."""
+        """Drop answers that Temporal repeats after a reset: they were given for an earlier state of the cluster."""
         self._resolved = None
         self._node_down = None
 
@@ -222,7 +219,7 @@ class Questions(Asker):
         return in_time
 
     def _or_stopped(self, answered: Callable[[], bool]) -> Callable[[], bool]:
-        """A halt or a reset also ends a wait, and so does a request to stop that is newer than the question."""
+        """Extend the condition, so that a halt, a reset or a new request to stop also ends the wait."""
         seen = self._steps.interruptions
         before = seen.stops
         return lambda: answered() or seen.stops > before or seen.halted is not None or seen.is_reset()

@@ -138,7 +138,7 @@ class RunReport(Generic[RequestT]):
         )
 
     def situation(self) -> Situation:
-        """Return how etcd is, with the open question or with the end of the run."""
+        """Return etcd's health, together with the open question or the run's ending."""
         question = self._questions.open
         plan = self.plan
         situation = (question and question.situation) or self._ending
@@ -176,9 +176,8 @@ class RunReport(Generic[RequestT]):
     def finish(self, outcome: Outcome, reason: Failure | str = "", *stays: Statement) -> ReplacementResult:
         """Set the outcome. Only this method does, so that the result, the search attributes and the page agree.
 
-        `reason` is the cause of the end, and `stays` says what the run has undone or leaves. If the last
-        observation of etcd contradicts the outcome, the run fails as incomplete instead: `etcd.missing` has those
-        failed pods that ought to serve by now. A success ends with the members that have gone down meanwhile.
+        `reason` is the cause of the end, and `stays` says what the run has undone or leaves. If a pod that should serve
+        does not (`etcd.missing`), the run fails as incomplete instead. A success names other members that are down.
         """
         etcd = self._journal.etcd
         if etcd and etcd.missing and outcome in CLAIM_SERVICE:
@@ -251,7 +250,7 @@ class RunReport(Generic[RequestT]):
 
 
 async def _wait_for_own_cancellation() -> None:
-    """A reset changes the random seed, and forgets a cancellation that was requested."""
+    """Request the cancellation and wait for it. A reset, seen as a new seed, drops the request and ends the wait."""
     seed = workflow.random_seed()
     await request_cancellation()
     await workflow.wait_condition(

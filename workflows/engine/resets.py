@@ -39,15 +39,15 @@ class Resets:
         self.latest: ResetExamined | None = None
 
     def begin(self) -> None:
-        """Notice every reset. A reset to the first task has changed the seed already, so only the run ID shows it."""
+        """Start watching for resets. A reset to the first task precedes this call, so only the run ID shows it."""
         is_reset = _may_be_reset() and versions.first_task_is_reset()
         self._known_seed = None if is_reset else workflow.random_seed()
-        # The SDK checks the conditions of a workflow only if its event loop has something to run.
+        # Wake the event loop at a reset: the SDK checks wait conditions only if the loop has something to run.
         loop = asyncio.get_running_loop()
         workflow.register_random_seed_callback(lambda _: _wake(loop))
 
     def note_approval(self) -> None:
-        """The SDK delivers a repeated approval before the new seed, so only the run ID shows the reset by then."""
+        """Detect a reset by the run ID, because the SDK delivers a repeated approval before the new seed."""
         if not self.latest and _may_be_reset() and versions.approval_follows_a_reset():
             self._known_seed = None
 
@@ -56,26 +56,26 @@ class Resets:
         return self._known_seed != workflow.random_seed() and versions.reset_restarts_the_run()
 
     def note_planned_in(self, run_id: str) -> None:
-        """In a history of release 0.7.0, only the run ID in a plan shows a reset to the first task."""
+        """Detect a reset to the first task by the run ID in a plan, its only sign in a history of release 0.7.0."""
         if not self.latest and run_id not in ("", workflow.info().original_execution_run_id):
             self._known_seed = None
 
     async def examine_new(self, phase: Phase, user_cluster: str = "") -> ResetExamined | None:
         """Examine the reset that has happened since the last call; None if there was no reset."""
-        found = None
+        examined = None
         while self._known_seed != workflow.random_seed() and versions.reset_is_examined():
             self._known_seed = workflow.random_seed()
-            self.latest = found = await _examine(user_cluster)
-            times = found.model_dump(include={"started_at", "finished_at", "attempts"})
+            self.latest = examined = await _examine(user_cluster)
+            times = examined.model_dump(include={"started_at", "finished_at", "attempts"})
             step = Step(
                 name=RunActivities.examine_reset.__name__,
                 summary=SUMMARY,
                 what_was_done=WORDS,
-                note=found.note,
+                note=examined.note,
                 **times,
             )
-            self._audit.note_reset(step, phase, found)
-        return found
+            self._audit.note_reset(step, phase, examined)
+        return examined
 
 
 def _wake(loop: asyncio.AbstractEventLoop) -> None:
@@ -83,13 +83,13 @@ def _wake(loop: asyncio.AbstractEventLoop) -> None:
 
 
 def _may_be_reset() -> bool:
-    """During a replay the run ID proves nothing, so the caller also checks a patch marker that a reset has left."""
+    """Whether the run ID has changed. Always true in a replay, in which the caller's patch marker decides."""
     info = workflow.info()
     return info.run_id != info.original_execution_run_id or workflow.unsafe.is_replaying()
 
 
 async def _examine(user_cluster: str) -> ResetExamined:
-    """A run stops if it cannot find out whether somebody has stopped it before."""
+    """Run `examine_reset`. If that fails, return a stop, because somebody may have stopped the earlier run."""
     began = workflow.now()
     question = ResetQuestion(user_cluster=user_cluster, first_run_id=workflow.info().first_execution_run_id)
     try:

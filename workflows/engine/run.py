@@ -99,7 +99,7 @@ class BaseRun(Planner, Generic[RequestT, StepsT, ReportT_co]):
         self._is_plan_outdated = True
 
     async def confirm_plan(self) -> None:
-        """An approval is for one plan. Every step calls this method, so no procedure can run on an outdated plan."""
+        """Plan again and compare, if the plan is outdated. Every step calls this, as an approval is for one plan."""
         await self.notice_reset()
         while self._is_plan_outdated and versions.plan_is_confirmed():
             self._is_plan_outdated = False
@@ -133,9 +133,9 @@ class BaseRun(Planner, Generic[RequestT, StepsT, ReportT_co]):
         self.questions.forget_answers_to_holds()
 
     async def ask_for_approval(self, limit: timedelta, unchanged: str) -> list[str]:
-        """Wait for `approve`, and return the statements of why the plan is declined; none after an approval or a stop.
+        """Wait for approval. Return why the plan is declined; an empty list after an approval or a stop.
 
-        `unchanged` says that the run has changed nothing, which a person who declines knows already.
+        `unchanged` says that nothing was changed. It is added only if nobody has answered.
         """
         self.steps.enter(Phase.WAITING_FOR_APPROVAL)
         is_answered = await self.questions.wait_for_approval(limit)
@@ -194,7 +194,7 @@ class RunWorkflow(TakesAnswers):
         return self._base.report.progress()
 
     def check_answer(self, name: str, answer: Input) -> None:
-        """`abort` needs no open question."""
+        """Accept `abort` until the run has ended. Every other answer needs its open question."""
         if name != "abort":
             super().check_answer(name, answer)
         elif outcome := self._base.report.outcome:
@@ -215,9 +215,9 @@ class RunWorkflow(TakesAnswers):
         return done.result()
 
     async def _restart_after_resets(self, work: Work) -> ReplacementResult:
-        """The history after the point of a reset is lost, so nothing of the old plan may continue, not even a rollback.
+        """Start the work again from the top after each reset. The record then says what was changed so far.
 
-        The run starts again from the top, and its record says what the workflow has changed so far.
+        The history after the point of a reset is lost, so nothing of the old plan may continue, not even a rollback.
         """
         run = self._base
         unfinished = None
@@ -243,7 +243,7 @@ class RunWorkflow(TakesAnswers):
         return None
 
     async def _end_without_record(self, reset: ResetExamined) -> NoReturn:
-        """A run deletes its record last, so the earlier run has finished or rolled back."""
+        """End a reset run whose record is gone: the earlier run deleted it after finishing or rolling back."""
         report = self._base.report
         if reset.is_unknown:
             report.fail(Outcome.LEFT_INCOMPLETE, reset.note, GIVES_UP)

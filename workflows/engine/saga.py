@@ -9,9 +9,8 @@ A compensation is a function with its own condition and input. Its declaration n
 A step that has failed may have acted all the same, and another run may have made the change. So the activity of a
 compensation reads the current state first, and reverts only a change that it finds.
 
-A *procedure* is the sequence of steps that a run has chosen. Each procedure lists its compensations in the order that
-is safe, which is not the order of the steps in reverse. Replacements, recoveries and the janitor all roll back through
-`roll_back`.
+Each procedure lists its compensations in a safe order, which is not the order of the steps in reverse. Replacements,
+recoveries and the janitor all roll back through `roll_back`.
 """
 
 from collections.abc import Awaitable, Callable, Collection, Iterable, Sequence
@@ -61,7 +60,7 @@ class Saga(Generic[StepsT]):
         *,
         never_rolled_back: Collection[object] = (),
     ) -> None:
-        """Fail the import unless each procedure, given as its functions and its rollback, can undo its own steps."""
+        """Raise at import time if a rollback lacks a compensation. `procedures` has pairs of functions and rollback."""
         listed = set[Compensation[StepsT]]()
         for functions, rollback in procedures:
             names = _names_used_by(functions, set(never_rolled_back))
@@ -92,9 +91,9 @@ def _names(compensations: Iterable[Compensation[Any]]) -> str:
 
 
 def _names_used_by(values: Iterable[object], seen: set[object]) -> set[str]:
-    """Return the names in these functions of `workflows`, and in those that they call. A step is such a name.
+    """Return every name in the bytecode of these functions, and of the `workflows` functions that they call.
 
-    The code is read, because a list of each procedure's steps could be forgotten together with the compensation.
+    That finds a procedure's steps without a list, which somebody could forget together with the compensation.
     """
     names = set[str]()
     for value in values:
@@ -105,10 +104,10 @@ def _names_used_by(values: Iterable[object], seen: set[object]) -> set[str]:
         ):
             seen.add(value)
             function = unwrap(value)
-            own = _names_in(function.__code__)
-            used = [function.__globals__.get(name) for name in own]
-            used += [vars(each).get(name) for each in used if isinstance(each, ModuleType) for name in own]
-            names |= own | _names_used_by(used, seen)
+            direct = _names_in(function.__code__)
+            used = [function.__globals__.get(name) for name in direct]
+            used += [vars(each).get(name) for each in used if isinstance(each, ModuleType) for name in direct]
+            names |= direct | _names_used_by(used, seen)
     return names
 
 

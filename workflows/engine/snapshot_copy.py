@@ -41,12 +41,12 @@ class SnapshotCopy:
         self._source: SnapshotToCopy | None = None
         self._copying: Copying | None = None
         self.warning: Failure | str = ""
-        """Why the result has no snapshot, or one that may be gone."""
+        """Why the result has no snapshot, or why its snapshot may be gone."""
         self._is_pod_gone = False
 
     @property
     def whereabouts(self) -> str:
-        """Where the snapshot is while no copy exists."""
+        """A sentence that says in which Pod the snapshot is; empty once it is copied, or if that Pod is gone."""
         has_other_state = self._report.snapshot or self._is_pod_gone
         return snapshot_in_pod(self._source) if self._source and not has_other_state else ""
 
@@ -74,8 +74,8 @@ class SnapshotCopy:
     def yielding(self) -> Iterator[None]:
         """Stop an unfinished copy while the learner catches up in the block, and begin the copy again afterwards.
 
-        The copy shares a node's CPU, disk and network with the learner, and etcd survives no failure until the learner
-        votes. The copy has begun earlier all the same, because a small snapshot arrives within those seconds.
+        The copy competes with the learner for CPU, disk and network, while etcd may tolerate no failure. It is still
+        started beforehand, because a small snapshot arrives within those seconds.
         """
         source, copying = self._source, self._copying
         if source is None or copying is None or copying.done() or not versions.copy_yields_to_the_learner():
@@ -97,7 +97,7 @@ class SnapshotCopy:
         self._resume(stopped)
 
     def _resume(self, stopped: Copying) -> None:
-        """Begin the copy again, only once, and not if it has arrived before the cancellation has reached it."""
+        """Restart the `stopped` copy, unless it was restarted already or has succeeded before its cancellation."""
         if self._copying is stopped and not _has_succeeded(stopped):
             self.begin(self._source)
 
@@ -124,9 +124,9 @@ class SnapshotCopy:
         self._warn(warning, f"there is no copy: {why.description}")
 
     def note_absence(self, seen: MembersSeen) -> None:
-        """Warn if a step has not found the snapshot on its worker. The result offers no file that is certainly gone.
+        """Warn if a step has not found the snapshot file on its worker.
 
-        `snapshot_loss` says why the file is gone. `snapshot_doubt` says why it may be: another worker has saved it.
+        `snapshot_loss`: the file is gone, and the result omits it. `snapshot_doubt`: another worker may have the file.
         """
         if seen.snapshot_loss:
             self._report.snapshot = None

@@ -42,7 +42,7 @@ AnyCompensation = Callable[[Any], Awaitable[None]]
 
 
 class PointOfNoReturn(Protocol):
-    """Where a run stands towards the one change that no compensation undoes."""
+    """Whether a run has made the one change that no compensation undoes."""
 
     @property
     def can_roll_back(self) -> bool:
@@ -54,7 +54,7 @@ class PointOfNoReturn(Protocol):
 
 
 class Planner:
-    """What the steps ask of the run that has planned them. The janitor has no plan, and uses these defaults."""
+    """The hooks by which the steps ask their run about its plan. The janitor has no plan, and uses the defaults."""
 
     def is_reset(self) -> bool:
         """Whether the workflow was reset since the run has last started."""
@@ -78,7 +78,6 @@ class _Fences:
     def next(
         self, phase: Phase, furthest: Phase, previous_run_ids: list[str], *, restores_all_changes: bool
     ) -> Fence:
-        """Return the fence of the next step."""
         self._generation += 1
         info = workflow.info()
         fence = Fence(
@@ -96,7 +95,6 @@ class _Fences:
         return fence
 
     def settle(self, fence: Fence) -> None:
-        """Note that the step with this fence has returned its result."""
         self._unsettled.remove(fence.generation)
 
 
@@ -250,7 +248,7 @@ class StepRunner:
         """Run the activity of a compensation, or another step that has to succeed although the run has failed.
 
         No stop interrupts the step, and it is retried without limit unless `within` sets one. `phase` replaces the
-        run's phase in the fence. A `summary` names a special case, and also replaces the step's words for people.
+        run's phase in the fence. A `summary` replaces both the declared summary and the step's text in the result.
         """
         input = self._input(activity, fields, phase)
         timeouts = Timeouts(timeouts_of(activity).start_to_close, schedule_to_close=within)

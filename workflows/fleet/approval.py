@@ -36,7 +36,7 @@ class FleetApproval(Asker):
     def choices(self) -> list[str]:
         """The answers that the workflow accepts now.
 
-        If exactly one node is not Ready, it can be confirmed as off also while another question, or none, is open.
+        If exactly one node is not Ready, `confirm_node_down` is accepted at any time, whichever question is open.
         """
         choices = super().choices
         state = self._replicas.state
@@ -100,38 +100,38 @@ class FleetApproval(Asker):
         return self.why_declined(limit, is_answered=is_answered)
 
     async def why_stopped_by_failures(self, why: str) -> str:
-        """Hold until `retry`, or until the children on hold continue; returns why the remaining replicas are left."""
+        """Hold until `retry`, or until the held children continue. Return why the run stops; empty if it goes on."""
         replicas = self._replicas
         state = self._replicas.state
         held = self._replicas.held
         incomplete = state.incomplete
         refused = state.refused
-        left, retried = await self._hold(HELD, why, lambda: not replicas.too_many_failures())
+        why_stopped, retried = await self._hold(HELD, why, lambda: not replicas.too_many_failures())
         if retried:  # failures after the question was asked still count
             state.incomplete -= incomplete
             state.refused -= refused
             for each in held:
                 each.is_held = False  # the child still waits, but no longer counts as a failure
-        return left
+        return why_stopped
 
     async def why_stopped_by_node(self) -> str:
-        """Hold until somebody confirms that the failed node is off; returns why the remaining replicas are left.
+        """Hold until somebody confirms that the node is off. Return why the run stops; empty if it goes on.
 
         After `retry`, which is the answer when the node has recovered, each child checks the node itself.
         """
         replicas = self._replicas
         state = self._replicas.state
         why = f"{', '.join(replicas.lost_nodes())} is not Ready, and may still run etcd"
-        left, retried = await self._hold(NODE_DOWN, why, lambda: state.node_down is not None)
+        why_stopped, retried = await self._hold(NODE_DOWN, why, lambda: state.node_down is not None)
         if retried:
             for each in replicas.at(Stage.PLANNED):
                 each.lost_lease = None  # the replica's node counts as Ready, so its child may start
-        return left
+        return why_stopped
 
     async def _hold(self, waiting_for: str, why: str, until: Callable[[], bool]) -> tuple[str, bool]:
         """Wait for an answer, or for the condition `until`.
 
-        Returns why the remaining replicas are left (empty to continue), and whether somebody answered `retry`.
+        Returns why the run stops (empty if it goes on), and whether somebody answered `retry`.
         """
         limit = self._replicas.request.limits.hold
         planned = len(self._replicas.at(Stage.PLANNED))

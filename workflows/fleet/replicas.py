@@ -1,9 +1,8 @@
 """Finds, plans and replaces the failed replicas of one `ReplaceFailedReplicas`, and counts the failures.
 
-Each etcd with a failed member has one row in the state that the workflow passes to its continue-as-new. That state has
-to fit into one Temporal payload, so the room for each row is counted in bytes.
-
-A row's `lost_lease` is when its node last renewed its Lease, or None if the node is Ready.
+Each etcd with a failed member is one *row* of the state that the workflow passes to its continue-as-new. That state has
+to fit into one Temporal payload, so the bytes of each row are counted. A row's `lost_lease` is when its node last
+renewed its Lease, or None if the node is Ready.
 """
 
 import asyncio
@@ -71,6 +70,7 @@ MOST_REPLICAS = 2_000
 """With very long names, fewer replicas fit into the state that a run passes to its continue-as-new."""
 MOST_NOT_SEEN = 10
 LONGEST_NOT_SEEN = 500
+"""The number and the length of the survey's messages about unreadable objects that the state keeps."""
 
 
 class FailedReplicas:
@@ -89,10 +89,10 @@ class FailedReplicas:
         """List the failed replicas, the most endangered first, and note which already have a running replacement."""
         survey = SurveyRequest(node=self.request.node, failed=True)
         try:
-            found = await start(SurveyActivities.survey_etcd, survey, f"failed replicas {self.request.where}")
+            seen = await start(SurveyActivities.survey_etcd, survey, f"failed replicas {self.request.where}")
             etcds = [
                 etcd
-                for etcd in found.etcds
+                for etcd in seen.etcds
                 if etcd.not_healthy and etcd.replacement is not Replacement.NOT_NEEDED
             ]
             query = RunningQuery(user_clusters=[each.namespace for each in etcds])
@@ -102,8 +102,9 @@ class FailedReplicas:
             raise ApplicationError(str(why), non_retryable=True) from error
         self.state.admin_cluster = running.admin_cluster
         self.state.needs_verified_approval = running.needs_verified_approval
-        self.state.cluster = found.cluster
+        self.state.cluster = seen.cluster
         rows = [self._row(each, running) for each in etcds[:MOST_REPLICAS]]
+        # Count the leading rows that together fit into the payload.
         fitting = sum(size <= ROOM_FOR_REPLICAS for size in accumulate(map(self._room_for, rows)))
         if fitting < len(rows) and versions.state_fits_a_payload():
             rows = rows[:fitting]
@@ -111,8 +112,8 @@ class FailedReplicas:
         self.state.without_quorum = sum(
             each.replacement is Replacement.RESTORE for each in etcds[: len(rows)]
         )
-        self.state.not_seen = [each[:LONGEST_NOT_SEEN] for each in found.not_seen[:MOST_NOT_SEEN]]
-        if (more := len(found.not_seen) - MOST_NOT_SEEN) > 0:
+        self.state.not_seen = [each[:LONGEST_NOT_SEEN] for each in seen.not_seen[:MOST_NOT_SEEN]]
+        if (more := len(seen.not_seen) - MOST_NOT_SEEN) > 0:
             self.state.not_seen.append(f"{more} more could not be read")
         if (left_out := len(etcds) - len(rows)) > 0:
             self.state.not_seen.append(
@@ -122,15 +123,15 @@ class FailedReplicas:
             self._ended(row)
 
     def _row(self, etcd: SurveyedEtcd, running: RunningReplacements) -> FailedReplica:
-        """Return the row of an etcd. It has ended already if the survey shows that no replacement can help now."""
+        """Return an etcd's row: found, already running, or ended if no replacement can help now."""
         failed = [each for each in etcd.not_healthy if self.request.node in (None, each.node)]
         row = FailedReplica(user_cluster=etcd.namespace, stateful_set=etcd.name)
         if len(failed) == 1:
             row.replica = failed[0].pod
             row.node = failed[0].node
-        replaced = running.replicas.get(etcd.namespace, "")
-        if replaced and replaced.rpartition("-")[0] != etcd.name:
-            why = f"{replaced} of the same namespace is being replaced: start again when that has ended"
+        busy_pod = running.replicas.get(etcd.namespace, "")
+        if busy_pod and busy_pod.rpartition("-")[0] != etcd.name:  # a pod of another StatefulSet
+            why = f"{busy_pod} of the same namespace is being replaced: start again when that has ended"
             row.end(Outcome.REFUSED, why, workflow.now())
         elif run_id := running.run_ids.get(etcd.namespace):
             row.stage = Stage.ALREADY_RUNNING
@@ -138,8 +139,8 @@ class FailedReplicas:
             row.workflow_id = running.workflow_ids.get(etcd.namespace) or self._workflow_id_of(row)
         elif etcd.replacement in (Replacement.REFUSED, Replacement.RESTORE):
             row.end(Outcome.REFUSED, etcd.failure or Quotation(etcd.why, None), workflow.now())
-            if advice := etcd.failure:
-                self._explain(row, after(changed(advice, cause=advice.cause or "refused")))
+            if failure := etcd.failure:  # `_explain` keeps only a failure that has a cause
+                self._explain(row, after(changed(failure, cause=failure.cause or "refused")))
         return row
 
     def _workflow_id_of(self, row: FailedReplica) -> str:
@@ -164,7 +165,7 @@ class FailedReplicas:
         return chosen
 
     def _waits_for_node(self, row: FailedReplica) -> bool:
-        """Whether this workflow asks about the replica's failed node. With several failed nodes each child asks."""
+        """Whether the row waits for this workflow's question about its node. If several nodes fail, each child asks."""
         return row.lost_lease is not None and self.state.node_down is None and len(self.lost_nodes()) == 1
 
     @property
@@ -191,7 +192,7 @@ class FailedReplicas:
                 self._ended(row)
 
     def _reserve(self, demand: VolumeDemand) -> Failure | None:
-        """Count one of the free volumes as taken; returns why that is not possible, or None."""
+        """Reserve one of the free volumes that fit a replica's claim. Return why that is not possible, or None."""
         if not has_room(demand, self.state.volume_demands):
             return NO_VOLUME_LEFT
         demands = with_demand(self.state.volume_demands, demand)
@@ -202,14 +203,11 @@ class FailedReplicas:
 
     @cached_property
     def _room_for_demands(self) -> int:
-        """The state has no steps, so the demands also get the room that the result needs for steps."""
+        """The payload's bytes that the rows leave for volume reservations. Only the result needs `ROOM_FOR_STEPS`."""
         return ROOM_FOR_REPLICAS + ROOM_FOR_STEPS - sum(map(self._room_for, self.state.replicas))
 
     async def plan(self, row: FailedReplica) -> list[str]:
-        """Run the preflight for one replica, and return the free volumes of which it needs one.
-
-        A replica whose plan is refused ends here.
-        """
+        """Run one replica's preflight. Return the free volumes that fit its new claim; end the row if it is refused."""
         request = self.request.replacement_of(row)
         request = changed(request, dry_run=self.request.dry_run, procedure=request.wanted_procedure)
         summary = f"preflight for {row.replica or 'the failed replica'} of {row.user_cluster}"
@@ -225,8 +223,8 @@ class FailedReplicas:
         elif target := plan.target:
             row.replica = target.replica
             row.node = target.node
-            # The child plans again, and continues only if one hash matches: that of the whole target, or that of what
-            # the plan does, which stays the same if the node is deleted or the pod is created again.
+            # The child plans again, and continues only if one of these hashes matches. Despite its name, the second
+            # is of the plan's effects, which stay the same if the node is deleted or the pod is created again.
             row.approved_digest = digest(target)
             row.digest_without_node = digest_of_effects(target)
             row.lost_lease = None if target.node_ready else target.node_lease
@@ -270,16 +268,16 @@ class FailedReplicas:
     async def replace(self, row: FailedReplica) -> None:
         """Start the replica's replacement, which refuses any plan but the approved one, and wait until it ends."""
         row.started_at = workflow.now()
-        row.explain("")
+        row.explain("")  # clears the plan's warnings
         if child := await self._start(row):
             try:
                 result = await child
                 await self._end(row, result.outcome_to_act_on, result.quoted_in(result.reason))
             except ChildWorkflowError as error:
-                outcome, reason, failed = _ending(error.cause)
-                self._explain(row, failed.situation if failed else None)
-                quoted = failed.quoted_in(reason) if failed else reason
-                await self._end(row, outcome, quoted, failed.leftovers if failed else [])
+                outcome, reason, details = _ending(error.cause)
+                self._explain(row, details.situation if details else None)
+                quoted = details.quoted_in(reason) if details else reason
+                await self._end(row, outcome, quoted, details.leftovers if details else [])
             self._count(row)
 
     async def follow(self, row: FailedReplica) -> None:
@@ -317,9 +315,9 @@ class FailedReplicas:
             found = await start(SurveyActivities.survey_etcd, survey, f"does {row.user_cluster} serve again?")
         except ActivityError:
             return False
-        for each in found.etcds:
-            if (each.namespace, each.name) == (row.user_cluster, row.stateful_set):
-                return not each.not_healthy
+        for etcd in found.etcds:
+            if (etcd.namespace, etcd.name) == (row.user_cluster, row.stateful_set):
+                return not etcd.not_healthy
         return False
 
     async def _start(
@@ -363,6 +361,7 @@ class FailedReplicas:
         return sorted({each.node for each in rows if each.lost_lease is not None})
 
     def _count(self, row: FailedReplica) -> None:
+        """Count the row's outcome towards the limits of `too_many_failures`."""
         self.state.incomplete += row.outcome in (Outcome.LEFT_INCOMPLETE, Outcome.INTERRUPTED)
         self.state.refused += row.outcome in (Outcome.REFUSED, Outcome.ROLLED_BACK)
 

@@ -55,11 +55,11 @@ async def add(run: Run) -> None:
     addition, patience = addition_of(run.target), run.request.limits.rejoin.total_seconds()
     await run.step(Departed.stop_departed_pods, pods=addition.departed)
     await run.step(Departed.confirm_departed_data)
-    for pod in addition.to_add:                                   # without an earlier run's new voters
-        await run.step(Learners.add_learner, pod=pod)             # and moves the old data aside
+    for pod in addition.to_add:                                   # skips voters that an earlier run added
+        await run.step(Learners.add_learner, pod=pod)             # also moves the old data aside
         await run.step(Learners.start_learner, pod=pod)
         await run.step(Learners.promote_learner, pod=pod, patience_seconds=patience)
-    await _hand_over(run, addition.departed)                      # only now: two voters cannot spare one
+    await _hand_over(run, addition.departed)                      # last, as it stops each voter briefly
 # fmt: on
 
 
@@ -70,4 +70,3 @@ async def _hand_over(run: Run, pods: list[str]) -> None:
 
 
 COMPENSATIONS = (remove_learner, delete_recovery_pods, release_departed_pods, delete_recovery_record)
-"""The rollback."""

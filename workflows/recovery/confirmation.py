@@ -36,7 +36,7 @@ async def confirm_plan(run: Run, reset: ResetExamined | None) -> None:
             run.report.fail(Outcome.REFUSED, "the recovery had ended before the reset", run.unchanged)
         return
     if reset and reset.furthest in IRREVERSIBLE and not run.plan.resume:
-        return  # the run's record shows the switch, and so rejects every step of an earlier phase
+        return  # the record shows the switch, so its fence would reject the confirmation step
     has_begun = has_made_changes(run)
     confirmed = await run.step(
         Confirmation.confirm_recovery_plan,

@@ -73,12 +73,12 @@ async def with_holds(run: Run, steps: Callable[[Run], Awaitable[Success]]) -> Su
 
 
 async def hold_until_paused(run: Run, error: StepFailed) -> None:
-    """Hold for a healer, or after a revert. Returns after `retry`; otherwise the run rolls back."""
+    """Hold while a healer is not paused, or after a reverted edit. Return after `retry`; otherwise raise."""
     run.steps.enter(Phase.HELD)
     failure, stays, target = error.failure, ["the run stops no member"], run.target
     if target.healers and error.kind != NotPaused.type_name:
         failure = changed(failure, remedies=[remedy_to_pause_healers(target.healers)])
-    # The repair is to free a full database, and has not finished that yet.
+    # A repair that has not yet freed a full database leaves the NOSPACE alarm active.
     if target.repair and target.repair.space and not target.repair.is_final:
         stays.append("etcd still refuses writes")
     question = held(failure, stays, [RETRY_STATES_PAUSE])
@@ -94,27 +94,27 @@ async def hold_until_paused(run: Run, error: StepFailed) -> None:
 
 
 async def _observe_members(run: Run) -> None:
-    """Bring the target up to date. A member leaves a node only once somebody has confirmed that the node is off.
+    """Update the target with the members' nodes and volumes. Ask people whether a newly lost node is off.
 
     After the switch the members keep their volumes: a member may have voted, and must not start again without its data.
     """
     while True:
         run.steps.enter(Phase.STARTING if run.is_switched else Phase.SWITCHING)
-        found = await run.step(Members.observe_members)
-        run.observed = found
-        uid = found.stateful_set_uid or run.target.stateful_set_uid
+        observed = await run.step(Members.observe_members)
+        run.observed = observed
+        uid = observed.stateful_set_uid or run.target.stateful_set_uid
         run.target = changed(run.target, stateful_set_uid=uid)
         if run.is_switched:
             return
-        now = run.target.with_members(found.members)
-        nodes = ", ".join(node.name for node in now.lost_nodes if node not in run.target.lost_nodes)
-        if not nodes or await _are_off(run, nodes, ", ".join(found.lost)):
+        updated = run.target.with_members(observed.members)
+        nodes = ", ".join(node.name for node in updated.lost_nodes if node not in run.target.lost_nodes)
+        if not nodes or await _are_off(run, nodes, ", ".join(observed.lost)):
             break
     # A member can leave a claim or a hostPath only while it has no pod. With `keeps_pods`, etcd would be stopped
     # inside its pods; without, the StatefulSet is scaled to 0.
-    if any(each.needs_volume and each.volume.outlives_pod for each in found.members):
-        now = changed(now, keeps_pods=False)
-    run.target = now
+    if any(each.needs_volume and each.volume.outlives_pod for each in observed.members):
+        updated = changed(updated, keeps_pods=False)
+    run.target = updated
 
 
 async def _are_off(run: Run, nodes: str, pods: str) -> bool:

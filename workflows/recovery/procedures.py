@@ -67,8 +67,8 @@ class Definition:
     compensations: Sequence[Compensation[Steps]]
     """The rollback, in its order."""
     changes_in: Phase | None = None
-    """The only phase in which the procedure changes etcd, if it has just one. An earlier run that has ended in another
-    phase has made only its record and its recovery Pods, so only those are rolled back."""
+    """The phase in which the procedure changes etcd, if there is only one. An earlier run that ended in another phase
+    has created only its record and its recovery Pods, so only those are rolled back."""
     lasting: Lasting | None = None
     not_achieved: str = ""
     """What the janitor adds after a rollback."""
@@ -164,9 +164,8 @@ PROCEDURES = {
 }
 saga.close(
     (((each.carry_out, each.examine), each.compensations) for each in PROCEDURES.values()),
-    never_rolled_back=[
-        repair.put_back
-    ],  # a restore calls it past the switch, and a repair has the same steps
+    # A restore calls `put_back` only past the switch, and a repair reaches the same steps through other calls.
+    never_rolled_back=[repair.put_back],
 )
 
 

@@ -147,7 +147,7 @@ async def _raise_quota(run: Run, space: Space) -> None:
 
 
 def _still_full(space: Space, results: Sequence[Defragmented], skipped: Sequence[str]) -> StepFailed:
-    """No step has failed, so the failure names none."""
+    """Return the error for a database that still fills its quota. It names no step, because none has failed."""
     has_no_room = any(member.why_not and not member.is_dangerous for member in results)
     remedy = remedy_for_live_data("expand the volumes" if has_no_room else space.why_not_raised)
     cause = f"the database still fills its quota of {in_mebibytes(space.quota)}, so the alarm stays"

@@ -186,7 +186,7 @@ async def _put_back(run: Run) -> Failure | str:
 
 
 async def _keep_snapshots(run: Run) -> None:
-    """Copy the data of members that still serve, and the source unless its copy can wait until etcd serves again."""
+    """Copy snapshots to the worker. With `copies_later`, copy only the data of a member that still runs."""
     if not run.target.copies_later:
         await run.step(Data.keep_source_snapshot)
     elif run.target.running_pod:
@@ -194,7 +194,7 @@ async def _keep_snapshots(run: Run) -> None:
 
 
 def _pod_with_snapshot(run: Run) -> str:
-    """Return the recovery Pod that stays while the members start."""
+    """Return the recovery Pod that has the snapshot and may stay while the members start; empty if there is none."""
     to_copy = run.examined.to_copy if run.examined else None
     return to_copy.pod if to_copy and not run.target.why_source_pod_must_go else ""
 
@@ -264,14 +264,14 @@ async def _repeat_checks(run: Run) -> bool:
 
 
 def _source_on_new_volume(run: Run) -> list[str]:
-    """A source that has left its volume counts as switched: a rollback would start the members without its data."""
+    """Return the source's pod if it has left its volume. That counts as a switch: no rollback restores its data."""
     source = run.target.source.pod if run.target.source else ""
     has_left = run.observed and source not in run.observed.lost
     return [each.pod for each in run.target.members if has_left and each.pod == source and each.needs_volume]
 
 
 async def _ask_about_new_writes(run: Run, switched: list[str]) -> None:
-    """Hold once if the members that are not switched yet have accepted writes. The next `retry` sets those aside."""
+    """Fail once, and so hold, if unswitched members have accepted writes. After `retry` those writes are set aside."""
     others = [pod for pod in run.with_volume if pod not in switched]
     try:
         await run.step(Source.confirm_lost_quorum)

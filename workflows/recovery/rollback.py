@@ -1,8 +1,7 @@
-"""Rolls a recovery back: its own run after a failure, the next run after an interruption, or the janitor.
+"""Rolls a recovery back: after its own failure, for a run that was interrupted, or for the janitor.
 
-The procedure gives the order of the compensations. This module decides which are due after another run, of which only
-the record is known, and which outcome the run reports. A *lasting* step, such as a compaction, has no compensation, so
-the result says what stays of that step.
+The procedure gives the order of the compensations. This module decides which are due if only another run's record is
+known, and which outcome is reported. A *lasting* step, such as a compaction, has no compensation; the result says so.
 """
 
 from collections.abc import Sequence
@@ -127,7 +126,7 @@ def _restoration(steps: Steps, lasting: str) -> Restoration:
 
 
 async def roll_back_or_close(steps: Steps, taken: RecoveryTakenOver, ended: str) -> list[Statement]:
-    """For the janitor: roll back before the switch; after it, close the record for the next run. Say which.
+    """For the janitor: roll back before the switch; after it, close the record. Return the result's statements.
 
     The janitor never switches data, because that needs an approval.
     """

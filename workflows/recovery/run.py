@@ -103,13 +103,13 @@ class Run(BaseRun[RecoveryRequest, Steps, Report]):
 
     def _forget_findings(self) -> None:
         self.uncured: Failure | None = None
-        """What a verification has found to be left of the cause that the run was to cure."""
+        """The part of the original problem that the verification has still found."""
         self.fingerprints: dict[str, str] = {}
-        """By pod, the write-ahead log that was checked after its member had stopped."""
+        """By pod, the fingerprint of the write-ahead log, taken after the member had stopped."""
         self.sets_writes_aside = False
-        """Whether people were asked about writes that the rest of the switch sets aside."""
+        """Whether the run has held to ask about new writes, which finishing the switch sets aside."""
         self.observed: MembersObserved | None = None
-        """What was found after the last hold or interruption."""
+        """The members' nodes and volumes after the last hold or interruption."""
         self.examined: TargetUpdated | None = None
         """The last examination of this run, which says where the source's snapshot is."""
         self.withheld_checks: list[Check] = []
@@ -177,7 +177,7 @@ class Run(BaseRun[RecoveryRequest, Steps, Report]):
         self.report.plan = changed(self.plan, checks=checks)
 
     def forget_lost_nodes(self) -> None:
-        """Once a volume is switched, a lost node may return, so only the nodes that still have a member count."""
+        """Count as lost only the nodes that still have a member. After a switch, the other nodes may safely return."""
         members = self.observed.members if self.observed else []
         self.target = self.target.without_lost_nodes().with_members(members)
 

@@ -103,7 +103,6 @@ COMPENSATIONS = (
     start_clients,
     delete_recovery_record,
 )
-"""The rollback."""
 
 
 async def _confirm_plan(run: Run) -> None:

@@ -42,14 +42,10 @@ async def carry_out(run: Run) -> Success:
 
 
 COMPENSATIONS = (delete_recovery_pods, restore_service_of_members, delete_recovery_record)
-"""The rollback."""
 
 
 async def _confirm_data(run: Run, pods: list[str]) -> None:
-    """The approval may be hours old, and a voter must not start without the data that was examined.
-
-    The `candidates` are the examined volumes. A fingerprint changes whenever a member writes to its log.
-    """
+    """Refuse if a volume's log has changed since its examination: a voter must start only with examined data."""
     logs = (await run.step(Source.confirm_source, pods=pods)).fingerprints
     changed = [
         each.name for each in run.target.candidates if logs.get(each.name) not in (None, each.fingerprint)

@@ -12,7 +12,6 @@ with workflow.unsafe.imports_passed_through():
     from replace_etcd.models.recovery import RecoveryTarget
 
 saga = Saga["Steps"]()
-"""The compensations of a recovery."""
 
 
 @dataclass
@@ -38,7 +37,7 @@ class Steps(StepRunner):
     # Unlike a replacement, a recovery waits for Pods and learners while it can still roll back, so a lack of progress
     # has to end the step.
     final_errors = (*FINAL, NoProgress.type_name)
-    # etcd is down meanwhile, so past the point of no return the run holds at once if a precondition fails.
+    # Past the point of no return etcd is down, so a failed precondition holds the run at once, without retries.
     final_errors_afterwards = (*ALWAYS_FINAL, PreconditionFailed.type_name)
 
     def __init__(self, changed: Changed, noted: Noted | None = None, planner: Planner | None = None) -> None:

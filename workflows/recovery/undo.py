@@ -35,7 +35,7 @@ async def carry_out(run: Run) -> Success:
 
 
 async def _confirm_old_data(run: Run) -> None:
-    """The approval may be hours old, and covers only the return to this recovery's old data on every volume."""
+    """Refuse unless every volume still has the approved old data. The approval may be hours old."""
     if not versions.undo_confirms_old_data():
         return
     approved = run.target.token
@@ -48,7 +48,7 @@ async def _confirm_old_data(run: Run) -> None:
 
 
 async def _switch_and_start(run: Run) -> Success:
-    """The members stop past the point of no return: with a quorum, nothing undoes what a preStop hook does."""
+    """Switch the volumes and start etcd. Stopping the members is irreversible: a preStop hook may remove them."""
     if not run.is_switched:
         is_repeated = run.steps.furthest is Phase.SWITCHING
         run.pass_point_of_no_return()
@@ -70,6 +70,6 @@ async def _switch_and_start(run: Run) -> Success:
 
 
 async def _stop_clients_again(run: Run) -> None:
-    """Somebody may have started the clients during a hold or an interruption."""
+    """Stop the clients again, because somebody may have started them during a hold or an interruption."""
     if versions.recovery_repeats_its_checks():
         await run.step(Workloads.stop_clients)

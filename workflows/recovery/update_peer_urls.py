@@ -29,4 +29,3 @@ async def carry_out(run: Run) -> Success:
 
 
 COMPENSATIONS = (delete_recovery_record,)
-"""The rollback."""

@@ -67,7 +67,7 @@ def had_same_fields(approved: ReplacementTarget, now: ReplacementTarget) -> bool
 def had_expected_fields(
     approved: ReplacementTarget | None, now: ReplacementTarget, *, pod_was_moved: bool
 ) -> bool:
-    """Like `had_same_fields`, but also with a node that is Ready again, or with a moved pod."""
+    """Whether the targets match, apart from a deleted node, a node that is Ready again, or a pod that was moved."""
     if approved is None:
         return False
     if had_same_fields(approved, now):

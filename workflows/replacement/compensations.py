@@ -37,7 +37,7 @@ async def delete_replacement_record(steps: Steps) -> None:
 
 @saga.compensation(undoes=[Node.take_node, Node.cordon_node, DeadNode.taint_dead_node])
 async def uncordon_node(steps: Steps) -> None:
-    """Remove our lock, cordon and taint. A run in place sets at most a taint, and none if it may not read nodes."""
+    """Remove our lock, cordon and taint. A run in place can have set only a taint, and only if it may read nodes."""
     if steps.target.procedure.cordons_node:
         await steps.run_compensation(Node.uncordon_node)
     elif steps.target.node_uid != UNSEEN:

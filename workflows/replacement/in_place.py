@@ -39,7 +39,7 @@ with workflow.unsafe.imports_passed_through():
 # fmt: off
 async def replace_member(run: Run) -> None:
     """Replace the first failed member. A resumed run skips the parts that the preflight found done."""
-    await lock_record(run)                                        # lock the record
+    await lock_record(run)
     while run.target.volume_to_leave:                             # --new-volume
         run.enter(Phase.DRAINING)
         await try_new_volume(run)
@@ -84,7 +84,7 @@ async def replace_member(run: Run) -> None:
 
 
 async def _start_pod(run: Run) -> None:
-    """A run that release 0.4.0 began starts a separate utility Pod, and the learner Pod only after the removal."""
+    """Start the learner Pod. A run that release 0.4.0 began starts a utility Pod instead."""
     if run.steps.target.has_one_pod:
         await run.step(LearnerPod.create_learner_pod)
     else:
@@ -92,7 +92,7 @@ async def _start_pod(run: Run) -> None:
 
 
 async def _delete_separate_utility_pod(run: Run) -> None:
-    """Free the volume of a utility Pod: this run's own, or a stray one that an earlier run has left."""
+    """Delete a separate utility Pod, which would occupy the volume: this run's own, or an earlier run's."""
     target = run.steps.target
     if not target.has_one_pod or (target.stray_utility_uid and not run.todo.wipe):
         await run.step(Utility.delete_utility_pod)

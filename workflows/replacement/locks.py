@@ -87,9 +87,9 @@ async def _wait_for_usable_node(run: Run) -> None:
 
 
 def _needs_node_lock(run: Run) -> bool:
-    """Only one replacement at a time may drain a node, or delete a pod of that node in spite of its budget.
+    """Whether the run drains the node or deletes a pod in spite of its budget, which only one run at a time may do.
 
-    Replicas that have moved to a new volume do neither on their new node.
+    A replica that has moved to a new volume does neither on its new node.
     """
     if run.has_left_a_volume and run.target.is_removed and versions.new_node_is_shared():
         return False

@@ -50,9 +50,9 @@ class Parent:
         return (is_of_earlier_release or self._has_approved_effects(target)) and is_deleted(target)
 
     async def forget_unverified_node_down(self, audit: AuditTrail) -> None:
-        """Any client can pass a confirmation in a run's input. Without a proof, the replacement asks people itself.
+        """Drop the parent's confirmation that the node is off, unless the audit database verifies its sender.
 
-        The proof is the audit database's entry that the sender has signed in to the HTTP API.
+        Any client can put a confirmation into a run's input. Without a confirmation, this run asks people itself.
         """
         if self._node_down and versions.every_answer_is_verified():
             sent_as = self._approved.node_down_sent_as

@@ -41,7 +41,7 @@ async def make_plan(run: Run) -> None:
 
 
 async def follow_approval_policy(run: Run) -> None:
-    """Treat the request as one for approval if the worker insists, and make the more detailed plan for an approver."""
+    """If the worker requires approval, plan again with `require_approval`, which adds details for the approver."""
     if run.plan.needs_approval and not run.request.require_approval:
         run.report.request = changed(run.request, require_approval=True)
         await make_plan(run)
@@ -86,9 +86,9 @@ async def take_approval_of_parent(run: Run, parent: Parent) -> None:
 
 
 async def plan_again(run: Run, *, locked_node: str | None = None, pod_was_moved: bool = False) -> None:
-    """Check everything again after steps have run. A check that refuses now counts as a failed step.
+    """Plan again after steps have run. Raise `StepFailed` if a check refuses, or the pod has left `locked_node`.
 
-    So does a pod that has left the `locked_node`. `pod_was_moved` if the run itself let the pod start on another node.
+    `pod_was_moved` says that the run itself has let the pod start on another node.
     """
     approved = run.report.plan.target if run.report.plan else None
     plan = await _preflight(run)
@@ -105,10 +105,10 @@ async def plan_again(run: Run, *, locked_node: str | None = None, pod_was_moved:
 
 
 async def confirm_plan(run: Run, reset: ResetExamined | None) -> None:
-    """Check everything again, and continue on the old plan.
+    """Run the preflight again and raise if the target has changed. Otherwise keep the old plan.
 
-    A run comes here once a node is confirmed to be off, before its pod is deleted. So does a history of release 0.7.0
-    after a reset. After any other wait, the run has planned again before its next step.
+    This runs after a node is confirmed to be off, and after a reset in a history of release 0.7.0. After any other
+    wait, the run has already planned again.
     """
     if not run.steps.can_roll_back or (reset and reset.furthest in IRREVERSIBLE):
         return

@@ -62,7 +62,7 @@ async def evict_and_mount_volume(run: Run) -> None:
 
 
 async def _evict_failed_pod(run: Run) -> None:
-    """The strict PodDisruptionBudget comes first, unless the request wants an eviction under the original budget."""
+    """Evict the pod and make the budget strict. The budget comes first only with `--pdb delete` before a removal."""
     deletes = PdbMode.DELETE == run.request.pod_disruption_budget == run.target.pdb_mode
     if not deletes or run.follows_a_removal:
         await run.step(Node.evict_failed_pod, silent_since=run.silent_since)
@@ -94,8 +94,7 @@ async def remove_member(run: Run) -> None:
 async def _remove_after_snapshot(run: Run, *, is_retaken: bool) -> MemberRemoved:
     """Take the snapshot, and remove the member. A snapshot that is still `to_copy` goes to the worker afterwards.
 
-    The removal first checks that the snapshot exists, and tries the wipe with the Pod and the inode that the wipe will
-    get.
+    The removal first checks that the snapshot exists, and tries the wipe with the same Pod and inode as the real wipe.
     """
     run.enter(Phase.SNAPSHOTTING)
     taken = await run.step(
@@ -169,7 +168,7 @@ async def move_to_new_volume(run: Run) -> None:
 
 
 async def _leave_dead_node(run: Run) -> None:
-    """The pod is deleted before the removal, so that nothing starts on the old data if the node returns after all."""
+    """Delete the pod and then remove the member, so that nothing starts on the old data if the node returns."""
     await run.rollback.delete_pod_of_dead_node(run.target)
     if run.todo.remove:
         await remove_member(run)
@@ -179,9 +178,9 @@ async def _leave_dead_node(run: Run) -> None:
 
 
 async def _leave_ready_node(run: Run) -> None:
-    """The pod is deleted only after the removal, because no rollback could bring it back to a cordoned node.
+    """Remove the member and then delete the pod, because no rollback could bring that pod back to a cordoned node.
 
-    It is then deleted at once: a start script that finds its member removed may wipe the old data.
+    The deletion follows at once: a start script that finds its member removed may wipe the old data.
     """
     if run.todo.remove:
         if not run.target.moves_on_request:

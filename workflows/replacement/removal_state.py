@@ -20,8 +20,9 @@ class Removal(StrEnum):
     SENT = "sent"
     """`member remove` may have been sent, and the survivors have not confirmed that it was applied."""
     REMOVED = "removed"
+    """The survivors have confirmed the removal. Unlike `FOUND`, this rules out a rollback."""
     LISTED_AGAIN = "listed_again"
-    """The first member is removed. The member that replaced it has failed, too, and is not removed yet."""
+    """The replica has a listed member again: after the removal, its new member has failed too, and is not removed."""
 
     @property
     def is_removed(self) -> bool:
@@ -84,5 +85,5 @@ class MemberRemoval:
 
     @property
     def has_removed_a_member(self) -> bool:
-        """Whether a removal of this run is confirmed, be it of the current member or of an earlier one."""
+        """Whether a removal of this run is confirmed, of the current member or of an earlier member."""
         return self.state in (Removal.REMOVED, Removal.LISTED_AGAIN)

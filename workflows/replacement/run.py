@@ -43,7 +43,7 @@ class Todo:
     wipe: bool = False
     """Evict the failed pod, and empty its data directory."""
     protect_again: bool = False
-    """Repeat the PodDisruptionBudget and the edit of the StatefulSet, which are otherwise made before the wipe."""
+    """Make the budget strict and edit the StatefulSet again, for a run that resumes after the wipe."""
     add: bool = False
     """Add the new member, and wait until it is a voter."""
 

@@ -51,7 +51,7 @@ with workflow.unsafe.imports_passed_through():
 # fmt: off
 async def replace_member(run: Run) -> None:
     """Replace the failed member. A resumed run skips the parts that the preflight found done."""
-    await lock_record(run)                                                # lock the record
+    await lock_record(run)
     await lock_node_and_back_up(run)                                      # lock the node; 1: back up the PDB
     while run.target.volume_to_leave:                                     # --new-volume
         await _leave_volume(run)

@@ -31,7 +31,6 @@ with workflow.unsafe.imports_passed_through():
     from replace_etcd.steps.step import options_of
 
 saga = Saga["Steps"]()
-"""The compensations of a replacement."""
 
 
 class Steps(StepRunner):
@@ -83,7 +82,7 @@ class Steps(StepRunner):
     def enter(self, phase: Phase) -> None:
         """Begin a phase.
 
-        A run that evicts the pod again after the removal reports `cleaning`: the earlier phases promise a rollback.
+        After the removal, an earlier phase is reported as `cleaning`, because the earlier phases promise a rollback.
         """
         repeats_early_phase = phase in BEFORE_THE_REMOVAL and not self.can_roll_back
         super().enter(Phase.CLEANING if repeats_early_phase else phase)
@@ -100,7 +99,7 @@ class Steps(StepRunner):
             raise Stopped
         self.member_removal.note_sent()
         is_second = self.target.follows_earlier_removal
-        # The activity writes `removing` itself, right before the command; a retry must not write a later phase.
+        # The activity itself records `removing` just before the command, so the fence must carry an earlier phase.
         input = self._input(activity, fields, Phase.SNAPSHOTTING if is_second else None)
         self.enter(Phase.REMOVING)
         try:

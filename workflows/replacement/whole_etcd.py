@@ -1,7 +1,7 @@
 """What a replacement in place does beside its steps: it creates held-back pods, and releases a deleted etcd.
 
 Our finalizer keeps the failed pod stopped. Under `OrderedReady`, the StatefulSet may then create no pod for a survivor
-that loses its own. So a background activity creates such pods. That activity returns only if somebody deletes the
+that loses its pod. So a background activity creates such pods. That activity returns only if somebody deletes the
 namespace or the StatefulSet. The run then removes its finalizers, which would block the deletion.
 """
 
