@@ -149,7 +149,6 @@ class TokenFile:
 
 
 def _read(path: Path) -> tuple[list[Token], str | None]:
-    """The valid tokens of the file, and its first problem."""
     remedy = "set REPLACE_ETCD_API_TOKENS_FILE, and add a token with: replace-etcd api token NAME --role read"
     try:
         text, encoding_problem = _text_of(path)

@@ -1,4 +1,4 @@
-"""Notes in the result of each step as which Kubernetes user the step has acted.
+"""Records in each step's result the Kubernetes user as whom the worker has run that step.
 
 The workers of one task queue may have different credentials, and a person may continue a run with another kubeconfig.
 """

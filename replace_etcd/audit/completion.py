@@ -23,10 +23,9 @@ async def complete_audit(
 ) -> None:
     """Record in the audit the end of runs for which nothing else will record it.
 
-    These are runs that were terminated or timed out before they had written a replacement record, and runs whose input
-    was invalid, if the API has recorded the request. If a run has or had a replacement record, the janitor records its
-    end. `recorded` holds the ids of the runs that have a record now. Runs of another admin cluster are left to its own
-    workers, which can read its records.
+    These are runs that were terminated or timed out before they wrote a record, and runs with invalid input that the
+    API has started. Runs in `recorded` have a record now, so the janitor records their end. Runs of another admin
+    cluster are left to its own workers, which can read its records.
 
     An error is only logged, because the janitor's next sweep tries again.
     """

@@ -59,7 +59,7 @@ def leftovers_of(details: ReplacementDetails) -> list[str]:
 
 
 def _may_lack_steps(details: ReplacementDetails) -> bool:
-    """A run delivers its events before the point of no return, with each question, and at its end."""
+    """Whether steps may be undelivered. A run delivers all its events when it asks a question, and when it ends."""
     has_ended = any(event.kind is EventKind.FINISHED for event in details.events)
     return not (has_ended or details.replacement.waiting_for)
 

@@ -50,10 +50,7 @@ def _append_head(connection: Connection, run_id: str, number: int, newest: str) 
 
 
 def _columns(event: AuditEvent) -> dict[str, object]:
-    """The column values of an event.
-
-    The admin cluster is stored in the body instead of a column, so that the schema stays that of the first release.
-    """
+    """Return an event's columns. The admin cluster goes into the body, so that the released schema can stay."""
     fields = event.model_dump(mode="json")
     data = fields.pop("data")
     if name := fields.pop(ADMIN_CLUSTER, ""):
@@ -68,7 +65,7 @@ def events_of(connection: Connection, run_id: str) -> list[AuditEvent]:
 
 
 def events_of_runs(connection: Connection, run_ids: Sequence[str]) -> dict[str, list[AuditEvent]]:
-    """The events of several runs without the plans and the steps, which are the largest ones."""
+    """The events of several runs, without the large events of plans and steps."""
     return _by_run(connection, run_ids, events.c.kind.not_in([EventKind.STEP, EventKind.PLANNED]))
 
 
@@ -92,7 +89,7 @@ def _by_run(
 
 
 def _in_order(stored: list[AuditEvent]) -> list[AuditEvent]:
-    """A run numbers its own events. After a reset of its workflow, it delivers the early events late."""
+    """Sort the events that the run has numbered itself, and leave the others in place. A reset delivers some late."""
     own = iter(sorted((event for event in stored if event.key.isdecimal()), key=lambda event: int(event.key)))
     return [next(own) if event.key.isdecimal() else event for event in stored]
 

@@ -1,4 +1,4 @@
-"""Rebuilds the plan that a recovery's approver was shown. The workflow completes that plan, so no step returns it."""
+"""Rebuilds from a history the plan that a recovery's approver saw. No step returns it: the workflow assembles it."""
 
 from collections.abc import Sequence
 from itertools import takewhile
@@ -10,9 +10,9 @@ from replace_etcd.models.shown import to_show
 
 
 def with_examined_plan(events: Sequence[AuditEvent], final: Plan | None) -> list[AuditEvent]:
-    """Add that plan to the events of a history. `final` is the plan in the run's result, if the run has a result."""
+    """Insert the examined plan after the last examination. `final` is the plan in the run's result, if any."""
     plan, position = None, 0
-    # After a reset of the workflow, a run plans again.
+    # After a reset of the workflow a run plans again, so only the last plan counts.
     start = max((number for number, event in enumerate(events) if event.kind is EventKind.PLANNED), default=0)
     until_approval = takewhile(lambda event: event.kind is not EventKind.APPROVED, events[start:])
     for number, event in enumerate(until_approval, start):

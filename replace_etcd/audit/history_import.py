@@ -74,8 +74,6 @@ def events_of(text: str, encryption: Encryption | None = None) -> list[AuditEven
 
 
 class _HistoryReader:
-    """Reads one history."""
-
     def __init__(self, events: list[HistoryEvent], kind: kinds.RunKind) -> None:
         self._events = events
         self._kind = kind
@@ -91,7 +89,6 @@ class _HistoryReader:
         self._started: dict[int, HistoryEvent] = {}
 
     def read(self) -> Iterator[AuditEvent]:
-        """The audit events, in their order."""
         for event in self._events:
             kind = EventType.Name(event.event_type).removeprefix("EVENT_TYPE_").lower()
             if kind.startswith(("activity_task_", "workflow_execution_")):
@@ -125,7 +122,7 @@ class _HistoryReader:
                 yield self._event(event, EventKind.INTERRUPTED, Outcome.INTERRUPTED, reason=reason)
 
     def _of_update(self, event: HistoryEvent, request: Any) -> Iterator[AuditEvent]:
-        """Temporal accepts an update before the run has checked whether its sender is verified."""
+        """Yield an answer, or its rejection: a run may reject an unverified sender of an accepted update."""
         name = request.input.name
         if name not in KIND_OF_UPDATE:
             return
@@ -224,7 +221,10 @@ def _why_rejected(events: list[HistoryEvent], update_id: str) -> str:
 
 
 def _approving_signal(events: list[HistoryEvent]) -> HistoryEvent | None:
-    """A history also has the signals that the run has rejected. An accepted approval cancels the timer of the wait."""
+    """Return the signal that approved the run, if any: the approver's last one before the wait's timer was cancelled.
+
+    A history also has the signals that the run has rejected.
+    """
     approver = _result_in(events[-1]).get("approved_by")
     latest = None
     for event in events if approver else []:
@@ -239,10 +239,7 @@ def _approving_signal(events: list[HistoryEvent]) -> HistoryEvent | None:
 
 
 def _run_id(events: list[HistoryEvent]) -> str:
-    """The run id of a history.
-
-    The history of a reset run begins with the events of the original run, so its own id is taken from the reset event.
-    """
+    """Return the run id. A reset run's history begins with the original run's events, so the reset event decides."""
     run_id = events[0].workflow_execution_started_event_attributes.original_execution_run_id
     for event in events:
         failed = event.workflow_task_failed_event_attributes

@@ -47,8 +47,8 @@ class AuditKeeper:
 
     async def append(self, events: Sequence[AuditEvent]) -> int:
         """Append the events that are not stored yet, marked with the worker's admin cluster."""
-        ours = [event.model_copy(update={"admin_cluster": self._admin_cluster}) for event in events]
-        return await self.ask(lambda store: store.append(ours))
+        marked = [event.model_copy(update={"admin_cluster": self._admin_cluster}) for event in events]
+        return await self.ask(lambda store: store.append(marked))
 
     async def why_unwritable(self) -> str:
         """Why no event can be appended now, with the remedy; empty if a trial succeeds."""
@@ -74,19 +74,14 @@ class AuditKeeper:
             await asyncio.to_thread(self._store.close)
 
     async def _opened(self) -> AuditStore:
-        """Return the store; it is opened only once, even if several callers are waiting."""
         async with self._opening:
             if self._store is None:
                 self._store = await asyncio.to_thread(self._open)
             return self._store
 
     def _open(self) -> AuditStore:
-        """Open the store.
-
-        For `RETRY_SECONDS` after an error, raise that error again immediately, so that callers do not each wait for the
-        same timeout.
-        """
-        # SQLAlchemy takes a third of the worker's imports. Here it loads while the first checks wait for etcd.
+        """Open the store. An error is repeated for `RETRY_SECONDS`, so that not every caller waits for a timeout."""
+        # SQLAlchemy takes a third of the worker's import time. Here it loads while the first checks wait for etcd.
         from replace_etcd.audit.store import AuditStore, AuditUnavailable  # noqa: PLC0415
 
         if not self._url:

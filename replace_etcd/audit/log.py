@@ -17,7 +17,7 @@ class DeliveryResult:
     taken: list[str]
     refused: dict[str, str]
     final: frozenset[str] = frozenset()
-    """Those of `refused` that reject the notice or no longer exist, so that a retry would get the same response."""
+    """The receivers in `refused` that reject the notice or no longer exist, so that a retry cannot help."""
 
 
 @dataclass(frozen=True)

@@ -113,7 +113,7 @@ def _prose(text: str) -> Markup:
 
 
 def _with_whole_flags(text: str) -> Markup:
-    """A browser would break a line at each hyphen of a flag."""
+    """Wrap each flag in a span, because a browser would otherwise break the line at its hyphens."""
     parts = re.split(r"(?<!\S)(--\w[\w=-]*)", text)
     return Markup().join(
         Markup('<span class="flag">{}</span>').format(part) if number % 2 else part

@@ -50,7 +50,7 @@ class Queries(AuditDatabase):
     def find(self, *names: str) -> str | None:
         """The id of the newest run of one of these workflow ids, or of the only run whose id starts with `names[0]`.
 
-        An id begins with the time, so a plan and the replacement after it share eight characters: the replacement wins.
+        A run id begins with the time, so a plan and its replacement may share a prefix. The replacement then wins.
         """
         if found := next(filter(None, map(self._newest_with_id, names)), None):
             return found
@@ -81,7 +81,6 @@ class Queries(AuditDatabase):
 
 
 def _views(connection: Connection, run_ids: Sequence[str]) -> list[ReplacementView]:
-    """One view for each run, in the same order."""
     steps = (
         select(events.c.run_id, func.count().label("steps"))
         .where(events.c.run_id.in_(run_ids), events.c.kind == EventKind.STEP)
@@ -107,7 +106,7 @@ def _newest_first(*conditions: ColumnElement[bool]) -> Select[tuple[str, str]]:
 
 def _conditions(filters: Filters) -> Iterator[ColumnElement[bool]]:
     if filters.admin_cluster:
-        beginning = f'{{"{ADMIN_CLUSTER}":"{filters.admin_cluster}"'  # `chain.canonical` sorts the fields
+        beginning = f'{{"{ADMIN_CLUSTER}":"{filters.admin_cluster}"'  # the body's keys are sorted
         yield first.c.body.startswith(beginning, autoescape=True)
     if filters.user_cluster:
         yield func.coalesce(first.c.user_cluster, _user_cluster()) == filters.user_cluster
@@ -128,22 +127,18 @@ def _conditions(filters: Filters) -> Iterator[ColumnElement[bool]]:
 
 
 def _is_plan() -> ColumnElement[bool]:
-    """The SQL condition that the run is a dry run, whatever its outcome. Quotes in free text are escaped."""
+    """The SQL condition that the run is a dry run. Free text cannot match, because its quotes are escaped."""
     is_request = events.c.kind.in_((EventKind.STARTED, EventKind.REQUESTED))
     is_dry_run = is_request & events.c.body.contains('"dry_run":true', autoescape=True)
     return _has(is_dry_run | (events.c.outcome == Outcome.PLANNED.value))
 
 
 def _has(*conditions: ColumnElement[bool]) -> ColumnElement[bool]:
-    """The SQL condition that the run has an event which meets the conditions."""
     return exists().where(events.c.run_id == first.c.run_id, *conditions)
 
 
 def _names(person: str) -> ColumnElement[bool]:
-    """The SQL condition that an event is this person's request or answer.
-
-    Free text cannot match by accident, because its quotes are escaped in the JSON.
-    """
+    """The SQL condition that an event is this person's request or answer. Free text has escaped quotes."""
     named = json.dumps(person, ensure_ascii=False)  # as in `chain.canonical`
     fields = (f'"{field}":{named}' for field in ("requested_by", "started_by", "by"))
     return or_(*(events.c.body.icontains(field, autoescape=True) for field in fields))

@@ -17,7 +17,7 @@ from replace_etcd.models.channel import Channel, claimed_channel
 from replace_etcd.temporal.runs import ReplacementRuns
 
 VALID_FOR = timedelta(minutes=10)
-"""Allows for the clocks of the API and of Temporal. After a workflow reset, an old ID cannot approve a new plan."""
+"""Long enough for the clock skew between API and Temporal; short, so that an old ID cannot approve after a reset."""
 ONLY_OF_THE_API = (EventKind.REQUESTED, EventKind.ALERT)
 """The API writes these events into the database itself. Such an event that arrives through Temporal is forged."""
 
@@ -51,7 +51,7 @@ async def with_provenance(event: AuditEvent, audit: AuditLog, runs: ReplacementR
 
 
 async def _is_for_run(receipt: Receipt, event: AuditEvent, runs: ReplacementRuns) -> bool:
-    """The approval of many replicas also holds for each replacement that their run starts, however much later."""
+    """Whether the receipt is for this run and recent, or for the fleet that has started this run, at any time."""
     is_recent = abs(event.at - receipt.at) <= VALID_FOR
     if event.run_id == receipt.first_run_id:
         return is_recent

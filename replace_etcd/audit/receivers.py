@@ -39,7 +39,7 @@ SEVERITIES = {
     Outcome.REFUSED: "warning",
 }
 OWN_ALERT = (WaitReason.HELD, Outcome.ROLLED_BACK, Outcome.LEFT_INCOMPLETE, Outcome.INTERRUPTED)
-"""PagerDuty does not page again for an alert that somebody has acknowledged, so each of these has a key of its own."""
+"""Each of these events has its own dedup key, because PagerDuty does not page again for an acknowledged alert."""
 FINAL_STATUSES = (400, 404, 405, 410, 413, 415, 422)
 PLAN_SEVERITY = "warning"
 PLAN_ALERTS: dict[WaitReason | Outcome, str] = {Outcome.PLANNED: "planned", Outcome.REFUSED: "plan_refused"}
@@ -151,13 +151,13 @@ def chat(notice: Notice) -> tuple[bytes, Headers]:
 
 
 def _with_statements_apart(notice: Notice) -> Notice:
-    """A chat has room for the tool's words as a quotation, and for a line for each finding."""
-    told = notice.situation
-    if told is None or (failure := told.failure) is None or not failure.description:
+    """Return the notice with the tool's words as a quotation, and with each finding on a line of its own."""
+    situation = notice.situation
+    if situation is None or (failure := situation.failure) is None or not failure.description:
         return notice
     quotation = [f"> {line}" for line in failure.said.splitlines()]
-    apart = {"cause": failure.cause, "stays": [*quotation, *failure.findings, *told.stays]}
-    return notice.model_copy(update={"situation": told.model_copy(update=apart)})
+    apart = {"cause": failure.cause, "stays": [*quotation, *failure.findings, *situation.stays]}
+    return notice.model_copy(update={"situation": situation.model_copy(update=apart)})
 
 
 def pagerduty(notice: Notice, routing_key: str, admin_cluster: str = "") -> dict[str, Any]:
@@ -188,20 +188,20 @@ def _dedup_key(workflow_id: str, event: WaitReason | Outcome) -> str:
 
 
 def _usual_id(notice: Notice, admin_cluster: str) -> str:
-    """The run's workflow id, unless a person chose it: the user cluster's next run has to resolve the alert."""
+    """Return the usual workflow id, even if a person chose another, so that the next run can resolve the alert."""
     if kinds.of_usual_id(notice.workflow_id):
         return notice.workflow_id
     return usual_id(kinds.of_action(notice.action), notice.user_cluster, admin_cluster)
 
 
 def _plan_keys(notice: Notice, admin_cluster: str) -> dict[WaitReason | Outcome, str]:
-    """Each plan has a workflow id of its own, so its alert is named after the replacement, whose end resolves it."""
+    """Return the dedup keys of a plan's alerts. They have the replacement's id, so that its end can resolve them."""
     replacement = usual_id(kinds.REPLACEMENT, notice.user_cluster, admin_cluster)
     return {event: f"replace-etcd/{replacement}/{name}" for event, name in PLAN_ALERTS.items()}
 
 
 def _further_resolutions(notice: Notice, routing_key: str, admin_cluster: str) -> list[dict[str, Any]]:
-    """A good outcome resolves every alert of the user cluster; PagerDuty ignores a key that has no open alert."""
+    """After a good outcome, return events that resolve all other alerts of the etcd. PagerDuty ignores unknown keys."""
     if not notice.has_ended_well:
         return []
     usual = _usual_id(notice, admin_cluster)

@@ -48,7 +48,7 @@ events = sa.Table(
     sa.UniqueConstraint("run_id", "number", name="audit_events_in_order"),
 )
 
-# A database uses a partial index only for a query with the same condition, written out instead of as a parameter.
+# These are SQL literals, not parameters: a database uses a partial index only if the query repeats its condition.
 FIRST: sa.ColumnElement[int] = sa.literal_column("1")
 OF_PEOPLE: list[sa.ColumnElement[str]] = [
     sa.literal_column(f"'{kind}'")
@@ -165,7 +165,7 @@ def _sqlite(url: URL) -> sa.Engine:
             ) from None
     engine = sa.create_engine(url, connect_args={"timeout": TIMEOUT_SECONDS})
 
-    # By itself the driver begins no transaction for reads and DDL (SQLAlchemy, dialects/sqlite).
+    # The driver begins no transaction for reads and DDL, so we begin them (SQLAlchemy, dialects/sqlite).
     @sa.event.listens_for(engine, "connect")
     def _disable_transactions_of_driver(connection: object, _: object) -> None:
         connection.isolation_level = None  # type: ignore[attr-defined]

@@ -27,7 +27,7 @@ COLUMNS = (
     *ADDED,
     *OF_DETAILS,
 )
-"""Released columns keep their positions."""
+"""Newer columns come last, so that released columns keep their positions."""
 LONGEST_CELL = 32_000
 """Excel breaks a longer cell into a further row."""
 

@@ -36,7 +36,7 @@ class AuditStore(queries.Queries, idempotency.IdempotencyKeys):
             return events.append(connection, batch)
 
     def try_append(self) -> None:
-        """Append an event and roll it back. A role or a file that allows only reading passes every other check."""
+        """Append an event and roll it back. Only such a trial reveals a role or a file that is read-only."""
         name = f"trial-{uuid.uuid4().hex}"
         event = AuditEvent(run_id=name, workflow_id=name, key=name, kind=EventKind.STEP, at=datetime.now(UTC))
         with self._write() as connection:
@@ -79,7 +79,7 @@ class AuditStore(queries.Queries, idempotency.IdempotencyKeys):
     def newest_of(
         self, user_cluster: str, admin_cluster: str, workflow_ids: Sequence[str], *, kinds: Sequence[RunKind]
     ) -> str | None:
-        """The newest run that has one of the user cluster's usual workflow ids, or is of these kinds and no plan."""
+        """Return the user cluster's newest run that has one of `workflow_ids`, or is of `kinds` and not a dry run."""
         usual = map(self._newest_with_id, workflow_ids)
         others = (
             view.run_id

@@ -1,4 +1,4 @@
-"""Answers an auditor's eight questions about one run. The terminal, the page and the export all show these. No I/O."""
+"""Answers an auditor's questions (`LABELS`) about one run, for the terminal, the page and the export. No I/O."""
 
 from collections.abc import Sequence
 from datetime import datetime
@@ -71,16 +71,16 @@ def with_summary(details: ReplacementDetails) -> SummarisedDetails:
 def summary_of(details: ReplacementDetails) -> Summary:
     """Return the answers for a run of any kind and release. What the audit lacks is called not recorded."""
     is_of_many = kinds.of_audited(details.request, details.replacement.action).has_children
-    unknown = [IN_EACH_RUN if is_of_many else NOT_RECORDED]
+    placeholder = [IN_EACH_RUN if is_of_many else NOT_RECORDED]
     return Summary(
         cluster=_cluster(details, is_of_many=is_of_many),
-        cause=_cause(details) or unknown,
-        evidence=_evidence(details) or unknown,
+        cause=_cause(details) or placeholder,
+        evidence=_evidence(details) or placeholder,
         requested=_requested(details),
         approved=[_approved(details), *_four_eyes(details), *_other_answers(details)],
-        acted_as=[*dict.fromkeys(step.acted_as for step in details.steps if step.acted_as)] or unknown,
+        acted_as=[*dict.fromkeys(step.acted_as for step in details.steps if step.acted_as)] or placeholder,
         changed=changes_of(details),
-        lost=unknown if is_of_many else losses_of(details),
+        lost=placeholder if is_of_many else losses_of(details),
         left=leftovers_of(details),
     )
 
@@ -119,28 +119,28 @@ def _cause(details: ReplacementDetails) -> list[str]:
 def _evidence(details: ReplacementDetails) -> list[str]:
     """What Kubernetes and etcd said of each failed member, and for a recovery what each volume had."""
     diagnosis = details.first_diagnosis
-    found = []
+    evidence = []
     for member in diagnosis.failed if diagnosis else []:
-        found += [
+        evidence += [
             f"{member.pod} ({member.cause.value}): {member.finding}",
             *(f"log of {member.pod}: {line}" for line in member.log),
         ]
-    found += [f"{each.pod} {each.finding}" for each in diagnosis.doubts] if diagnosis else []
+    evidence += [f"{each.pod} {each.finding}" for each in diagnosis.doubts] if diagnosis else []
     recovery = details.plan.recovery if details.plan else None
-    found += [_of_volume(each) for each in recovery.candidates] if recovery else []
+    evidence += [_of_volume(each) for each in recovery.candidates] if recovery else []
     if (
         recovery
         and diagnosis
-        and (diagnosis.cluster_cause is ClusterCause.DATABASE_FULL or diagnosis.root_cause or not found)
+        and (diagnosis.cluster_cause is ClusterCause.DATABASE_FULL or diagnosis.root_cause or not evidence)
     ):
-        found = [*_of_whole_etcd(diagnosis), *found]
+        evidence = [*_of_whole_etcd(diagnosis), *evidence]
     if recovery and recovery.repair and recovery.repair.sentence:
-        found.append(f"reason for the repair: {recovery.repair.sentence}")
-    return found or _of_checks(details.plans[0].plan) if details.plans else []
+        evidence.append(f"reason for the repair: {recovery.repair.sentence}")
+    return evidence or _of_checks(details.plans[0].plan) if details.plans else []
 
 
 def _of_whole_etcd(diagnosis: EtcdDiagnosis) -> list[str]:
-    """A cause such as an alarm belongs to no member."""
+    """Return the evidence of a cause that belongs to no member, such as an alarm."""
     return [" ".join([cause.text, *cause.evidence]) for cause in diagnosis.causes] or [diagnosis.summary]
 
 
@@ -152,7 +152,7 @@ def _of_volume(data: Candidate) -> str:
 
 
 def _of_checks(plan: Plan) -> list[str]:
-    """A plan of release 0.1.0 has no diagnosis, and neither has a plan that was refused early."""
+    """Return evidence from the checks, for a plan without a diagnosis: of release 0.1.0, or refused early."""
     about_member = [check for check in plan.checks if check.name in CHECKS_OF_THE_FAILURE]
     return [f"{check.name}: {check.evidence}" for check in about_member or plan.refusals]
 
@@ -226,7 +226,7 @@ def _other_answers(details: ReplacementDetails) -> list[str]:
 
 
 def _time_of(answer: AuditEvent, details: ReplacementDetails) -> datetime:
-    """A run that was reset notes an earlier answer again, so the examination of the reset has the true time."""
+    """Return when an answer was first sent. After a reset, its event has a later time than the reset's examination."""
     name = next((name for name, kind in KIND_OF_UPDATE.items() if kind is answer.kind), "")
     for reset in details.resets:
         at = reset.evidence.get("sent_at", {}).get(name) if answer.at <= reset.finished_at else None

@@ -17,7 +17,7 @@ WIDTH = 1000.0
 ROW = 24.0
 TOP = 26.0
 THINNEST = 3.0
-LONGEST_GAP = 0.12  # longer gaps are shortened; a fraction of the time that all steps took
+LONGEST_GAP = 0.12  # as a fraction of the time that all steps took; longer gaps are shortened
 GAP_WIDTH = 46.0
 NO_ANSWERS = (EventKind.REJECTED, EventKind.ALERT)  # these events do not end a wait
 TICK_SECONDS = (1, 2, 5, 10, 15, 30, 60, 120, 300, 600, 900, 1800, 3600, 7200, 21600, 43200, 86400)
@@ -81,8 +81,6 @@ class Window:
 
 
 class _Scale:
-    """Converts times to x coordinates."""
-
     def __init__(self, begin: datetime, end: datetime, busy: Sequence[tuple[datetime, datetime]]) -> None:
         self.gaps = _gaps(begin, end, busy)
         self._begin = begin
@@ -92,7 +90,6 @@ class _Scale:
         self._unit = (WIDTH - LEFT - 14 - GAP_WIDTH * len(self.gaps)) / self.seconds_shown
 
     def x(self, moment: datetime) -> float:
-        """The x coordinate of a time."""
         moment = min(max(moment, self._begin), self._end)
         shown = (moment - self._begin).total_seconds()
         gaps = 0.0

@@ -106,12 +106,12 @@ class ReplacementView(Message):
         """
         if self.outcome is None:
             return ""
-        of_plan = self.dry_run and self.outcome is not Outcome.PLANNED
-        return f"plan {self.outcome.value}" if of_plan else self.outcome.value
+        is_failed_plan = self.dry_run and self.outcome is not Outcome.PLANNED
+        return f"plan {self.outcome.value}" if is_failed_plan else self.outcome.value
 
     @property
     def state(self) -> str:
-        """The outcome for people, for whom the end of `--undo` is no recovery; or what the run waits for."""
+        """The outcome in words, such as "undone" or "repaired" for `recovered`; or what the run waits for."""
         if self.outcome is Outcome.RECOVERED:
             return event_in_words(self.outcome, self.procedure or self.action)
         return (self.outcome_in_words or self.waiting_for or "no end recorded").replace("_", " ")
@@ -185,19 +185,19 @@ class ReplacementDetails(Message):
 
     @property
     def resets(self) -> list[StepView]:
-        """The examinations of the resets of the run's workflow."""
+        """The steps that have examined a reset of the run's workflow."""
         return [step for step in self.steps if step.name == EXAMINE_RESET]
 
     @property
     def snapshot(self) -> Snapshot | None:
-        """The run's snapshot. A recovery without a result may have discarded what only its snapshot has now."""
+        """The run's snapshot. Without a result, a recovery's steps are searched: it may be the only copy."""
         if self.result:
             return self.result.snapshot
         return None if self.replacement.kind.replaces_members else snapshot_in(self.steps)
 
     @property
     def janitors_failure(self) -> Failure | None:
-        """What the reason of a run that the janitor has ended was rendered from, if the audit has that value."""
+        """The failure behind the reason of a run that the janitor has ended, if the audit has it."""
         end = _last(self.events, *ENDS)
         stored = end and end.data.get("found", {}).get("typed_failure")
         with suppress(ValidationError):  # a newer release may have further kinds of command
@@ -308,7 +308,6 @@ def _occasion_after(plan: Plan) -> str:
 
 
 def _members_after(steps: Sequence[StepView], end: AuditEvent | None) -> list[Member]:
-    """The last recorded member list."""
     listed = (end.data.get("result") or {}).get("members") if end else None
     for step in reversed(steps):
         listed = listed or step.evidence.get("members")

@@ -110,7 +110,7 @@ def state_of(view: ReplacementView) -> str:
 
 
 def tone_of(view: ReplacementView) -> str:
-    """The CSS class of one run's badge. Unlike a day of the calendar, a badge tells what a person is asked or chose."""
+    """The CSS class of a run's badge: `state_of`, with further classes for a waiting run and for a stopped run."""
     if view.waiting_for:
         return "asks" if view.waiting_for == Phase.WAITING_FOR_APPROVAL else "bad"
     return "stopped" if view.outcome in STOPPED_BY_PERSON else state_of(view)

@@ -1,7 +1,7 @@
 """Compares the cluster of the person's kubeconfig with the cluster of a shared worker.
 
-The two are the same only if an object has the same UID in both. Names prove nothing, and neither do addresses: tunnels
-give one cluster many, and the Pods of many clusters reach their API server at one.
+The two are the same only if an object has the same UID in both. Names and addresses prove nothing: tunnels give one
+cluster many addresses, and the Pods of many clusters reach their API servers at the same address.
 """
 
 import asyncio

@@ -1,4 +1,7 @@
-"""Starts the Temporal server of a cluster's state directory, or joins the server that another command has started."""
+"""Starts the Temporal server of a cluster's state directory, or joins the server that another command has started.
+
+The *host* is the process of `server_host.py`, which runs the server.
+"""
 
 import asyncio
 import os
@@ -60,7 +63,7 @@ class Server:
         """Start a host, without waiting for it. It exits at once if another host runs already."""
         arguments = ["private" if private else "shared", self._version, str(self._program), *ARGUMENTS]
         with (self._directory / LOG).open("ab") as log:
-            self._host = subprocess.Popen(  # not asyncio's, which would kill a host that others use
+            self._host = subprocess.Popen(  # asyncio would kill the host at exit, although others may use it
                 [sys.executable, "-IS", server_host.__file__, *arguments],
                 cwd=self._directory,
                 env=_environment(),
@@ -85,7 +88,7 @@ class Server:
             ) from None
 
     def take_news_of_drop(self) -> bool:
-        """Whether the database of another `temporal` was deleted. Only the first command that asks gets True."""
+        """Whether the database was deleted because `temporal` had changed. Only the first call returns True."""
         try:
             (self._directory / server_host.DROPPED).unlink()
         except FileNotFoundError:
@@ -108,7 +111,7 @@ class Server:
         return False
 
     def _needs_host(self) -> bool:
-        """Whether no host of this command runs; raises `LocalError` if its host has failed."""
+        """Whether this command has to start a host; raises `LocalError` if the host that it started has failed."""
         code = 0 if self._host is None else self._host.poll()
         if code in (None, 0, server_host.ANOTHER_HOST):
             return code is not None
@@ -125,15 +128,14 @@ class Server:
 
 
 def _environment() -> dict[str, str]:
-    """A version manager's shim needs the person's variables. Those for another Temporal must not reach this one."""
+    """Return the person's variables, which a version manager's shim needs, except those for Temporal and tracing."""
     return {k: v for k, v in os.environ.items() if not k.startswith(("TEMPORAL_", "OTEL_"))} | {"GOGC": "400"}
 
 
 def version_of(program: Path) -> str:
-    """What `temporal --version` says where the server will run; `LocalError` if it fails, or is too old."""
-    nearest = next(
-        filter(os.path.isdir, state_directory().parents)
-    )  # a shim's choice depends on the directory
+    """Return the output of `temporal --version`; raise `LocalError` if it fails, or if the server is too old."""
+    # Run it near the state directory, because a version manager's shim chooses the version by the directory.
+    nearest = next(filter(os.path.isdir, state_directory().parents))
     try:
         ended = subprocess.run(
             [program, "--version"],

@@ -26,7 +26,8 @@ from pathlib import Path
 
 SOCKET, LOCK, DATABASE, MADE_BY, QUEUES = "temporal.sock", "server.lock", "temporal.db", "made-by", "queues"
 BEING_MADE_BY = "being-made-by"
-"""Becomes `MADE_BY` once the server listens: `temporal` never completes a schema that it has begun to create."""
+"""`MADE_BY` names the `temporal` that made the database. It has this name until the server listens, because
+`temporal` never completes a half-made schema."""
 DROPPED = "database-dropped"
 """Exists from the deletion of a database until a command has reported that."""
 ATTACH, READY = b"HOLD\r\n\r\n", b"ready\n"
@@ -35,7 +36,7 @@ NO_NAMESPACE, ANOTHER_HOST = 3, 4
 FIRST_ATTACHMENT_SECONDS = 120.0
 POLL_SECONDS = 0.02
 PORTS = range(20_000, 32_000)
-"""Below the ephemeral range, from which the kernel gives the server its other ports before this port is bound."""
+"""Below the ephemeral range, so that the server's other ports cannot take the chosen port before it is bound."""
 CLONE_NEWUSER, CLONE_NEWNET, PR_SET_PDEATHSIG = 0x10000000, 0x40000000, 1
 SIOCSIFFLAGS, IFF_UP = 0x8914, 1
 LIBC = ctypes.CDLL(None, use_errno=True)
@@ -59,7 +60,7 @@ def enter_private_network() -> None:
 def drop_database_of_another_program(program: str, version: str) -> None:
     """Start a new database after an upgrade of `temporal`, which migrates no schema, unless a run is unfinished.
 
-    A version manager's shim stays the same file in an upgrade. Release 0.3.0 noted only the file.
+    The stamp includes the version, because a version manager's shim stays the same file. Release 0.3.0 wrote none.
     """
     found, made_by = os.stat(program), Path(MADE_BY)
     stamp = f"{os.path.realpath(program)} {found.st_size} {int(found.st_mtime)}"
@@ -104,7 +105,7 @@ class Host:
         ends = [asyncio.create_task(server.wait()), asyncio.create_task(self._released.wait())]
         await asyncio.wait(ends, return_when=asyncio.FIRST_COMPLETED)
         probe.cancel()
-        # Every acknowledged write is on the disk, and a graceful stop takes seconds. A shim's server is its child.
+        # Kill, because a graceful stop takes seconds and every write is synced. The group includes a shim's child.
         with suppress(ProcessLookupError, PermissionError):
             os.killpg(server.pid, signal.SIGKILL)
         await server.wait()

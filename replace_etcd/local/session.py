@@ -65,7 +65,7 @@ class Session:
 
     async def lock_queue(self, task_queue: str) -> bool:
         """Become the one command that attends the runs of a task queue; False if another command does."""
-        for _ in range(LOCK_TRIES):  # `is_attended` of another command has the lock for a moment
+        for _ in range(LOCK_TRIES):  # another command's `is_attended` may hold the lock for a moment
             if lock := self.state.lock_queue(task_queue):
                 self._locks.append(lock)
                 return True
@@ -80,7 +80,7 @@ class Session:
 
     async def start_worker(self, task_queue: str) -> None:
         """Run the worker for a task queue, until `stop_worker` or the end of the session."""
-        import worker  # noqa: PLC0415 - slow to import, and `status` needs none
+        import worker  # noqa: PLC0415 - slow to import, and `status` needs no worker
 
         settings = self._settings.model_copy(update={"task_queue": task_queue})
         try:
@@ -120,7 +120,7 @@ class Session:
             shutil.rmtree(directory / workflow_id, ignore_errors=True)
 
     async def remove_old_snapshots(self) -> list[Path]:
-        """Apply the rule for old snapshots. A namespace has a record until its replacement or recovery is finished."""
+        """Delete old snapshots, except in namespaces that have a record, or whose record cannot be read."""
 
         async def is_unfinished(namespace: str) -> bool:
             names = [self._settings.record + kind.record_suffix for kind in kinds.OF_ONE_ETCD]
@@ -238,7 +238,7 @@ async def open_session(
 
 async def _client_of(server: Server) -> Client:
     """Connect, and wait for the namespace: the server listens before it is ready."""
-    service.encryption_keys()  # a bad key file is not worth waiting for
+    service.encryption_keys()  # raises now for a bad key file, which the loop would retry
     runtime = logs.temporal_runtime()
     deadline = asyncio.get_running_loop().time() + START_SECONDS
     while True:

@@ -84,8 +84,8 @@ class State:
 async def state_of(cluster: AdminCluster, address: str) -> State:
     """Find or create the state of a cluster. `address` is its server and certificate authority in the kubeconfig.
 
-    The UID of `kube-system` names the directory, since names of contexts and addresses of tunnels change. The address
-    names it for a person who may not read that namespace, and finds it again while the API server is down.
+    The directory is named after the UID of `kube-system`, since names of contexts and addresses of tunnels change. If
+    that namespace may not be read, or the API server is down, a hash of the address finds the directory instead.
     """
     root, digest = state_directory() / "local", hashlib.sha256(address.encode()).hexdigest()[:32]
     try:

@@ -99,18 +99,18 @@ def figures(runs: Sequence[Run], reported: Iterable[Progress], now: datetime) ->
     today = [run for run in runs if run.ended_at and now - run.ended_at < DAY]
     oldest_first = sorted(runs, key=lambda run: run.started_at)
     newest = {run.user_cluster or run.workflow_id: run for run in oldest_first}
-    either = {"running": running, "ended": today}
+    groups = {"running": running, "ended": today}
     return {
         RUNNING: Counter(run.phase for run in running),
         ENDED: Counter(run.outcome for run in today if run.outcome),
         UNFINISHED: {"": sum(run.outcome in UNFINISHED_OUTCOMES for run in newest.values())},
         WAITING: _waiting(reported, now),
         WITHOUT_BUDGET: {
-            key: _longest(span for run in some for span in run.without_budget) for key, some in either.items()
+            key: _longest(span for run in some for span in run.without_budget) for key, some in groups.items()
         },
         WITHOUT_FAULT_TOLERANCE: {
             key: _longest(span for run in some for span in run.without_fault_tolerance)
-            for key, some in either.items()
+            for key, some in groups.items()
         },
     }
 
@@ -140,9 +140,9 @@ class ReplacementMetrics:
 
     async def read(self) -> Reading:
         """List the running and the ended replacements, and compute their metrics."""
-        of_one = f"{of_kinds([kinds.REPLACEMENT])} AND {NO_PLAN}"
-        running = await self._list(f"{of_one} AND ExecutionStatus = 'Running'")
-        ended = await self._list(f"{of_one} AND ExecutionStatus != 'Running'", most=MAX_ENDED)
+        replacement_query = f"{of_kinds([kinds.REPLACEMENT])} AND {NO_PLAN}"
+        running = await self._list(f"{replacement_query} AND ExecutionStatus = 'Running'")
+        ended = await self._list(f"{replacement_query} AND ExecutionStatus != 'Running'", most=MAX_ENDED)
         # These are not counted as replacements, but they may wait for an operator, too.
         others = await self._list(
             f"{of_kinds([kinds.FLEET, kinds.RECOVERY])} AND ExecutionStatus = 'Running'"
@@ -150,13 +150,12 @@ class ReplacementMetrics:
         asked = sorted((*running, *others), key=lambda run: run.start_time)[:MAX_QUERIED]
         answers = await asyncio.gather(*map(self._progress, asked))
         reported = {run.run_id: answer for run, answer in zip(asked, answers, strict=True) if answer}
-        of_ended = await self._steps_of(ended)
-        steps = {run_id: progress.steps for run_id, progress in reported.items()} | of_ended
+        ended_steps = await self._steps_of(ended)
+        steps = {run_id: progress.steps for run_id, progress in reported.items()} | ended_steps
         runs = [_run(run, steps.get(run.run_id, ())) for run in (*running, *ended)]
         return figures(runs, reported.values(), datetime.now(UTC))
 
     async def _list(self, which: str, most: int | None = None) -> list[WorkflowExecution]:
-        """The runs on this task queue that match the query, the newest first."""
         query = f"TaskQueue = {literal(self._task_queue)} AND {which}"
         return [run async for run in self._client.list_workflows(query, limit=most)]
 

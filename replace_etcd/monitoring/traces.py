@@ -43,7 +43,7 @@ def sending_traces() -> Iterator[list[Interceptor]]:
 
 
 def _session() -> Session | None:
-    """None if a variable names a plug-in that makes the session: the exporter would prefer ours."""
+    """Return the exporter's HTTP session; None if a credential plug-in is configured, which ours would override."""
     if any(os.environ.get(name) for name in CREDENTIAL_PROVIDERS):
         return None
     session = Session()
@@ -52,7 +52,7 @@ def _session() -> Session | None:
 
 
 class _VerifyingLikeGo(HTTPAdapter):
-    """The TLS context trusts no authority at first; `requests` loads those that the exporter's variables name."""
+    """Verifies certificates as Go does. `requests` adds the authorities that the exporter's variables name."""
 
     def __init__(self) -> None:
         super().__init__()

@@ -41,7 +41,7 @@ OLDER_KUBERNETES = {
 }
 """The releases that only the tests of the supported platforms run."""
 ONLY_BY_NAME = (Program.ARGO_CD, *OLDER_KUBERNETES.values())
-"""Neither the demo nor `make test` needs these programs."""
+"""The programs that `fetch` downloads only if they are named. Neither the demo nor `make test` needs them."""
 
 # What `make lock-programs` asks the solver for. The first package gives the program its version.
 REQUIREMENTS = {

@@ -19,13 +19,13 @@ BY_AN_EARLIER_RUN = "as an earlier run left it"
 
 @dataclass
 class AuditedChanges:
-    """What a run has changed, and which data that has cost."""
+    """The objects that a run has changed, and the data that was lost."""
 
     states: dict[str, list[str]] = field(default_factory=dict)
     """The states of each object, from the first to the last."""
     lost: list[str] = field(default_factory=list)
     unknown_steps: list[StepView] = field(default_factory=list)
-    """The steps of a newer release, and the replicas in a run of many."""
+    """The steps without known effects: those of a newer release, and a fleet's replicas."""
 
     @property
     def lines(self) -> list[str]:
@@ -45,22 +45,21 @@ class AuditedChanges:
             self.lost.append(perhaps.format(effect.lost))
 
     def restore(self, restoration: RestoringStep, *, is_whole: bool, follows_earlier_run: bool) -> None:
-        """Add a restoration, if there is something to restore."""
+        """Add the restoration of an object, if this run or an earlier run may have changed the object."""
         if follows_earlier_run or restoration.subject in self.states:
             self._add(restoration.subject, BY_AN_EARLIER_RUN, restoration.after if is_whole else NOT_RESTORED)
 
 
 def changes_in(details: ReplacementDetails) -> AuditedChanges:
-    """Go through the steps of a run, each with the plan that was the latest at its time."""
+    """Collect the effects of a run's steps. Each step is read against the plan that was the latest at its time."""
     changes, earlier = AuditedChanges(), list[StepView]()
     follows_earlier_run = bool(details.plans and details.plans[0].plan.resume)
     for step, plan in _steps_with_plans(details):
         if step.name == EXAMINE_RESET and step.evidence.get("furthest"):
             follows_earlier_run = True
         elif step.name == EXAMINE_RESET and not step.evidence.get("is_unknown"):
-            changes = (
-                AuditedChanges()
-            )  # the run before the reset had ended, and its own audit has its changes
+            # The run before the reset had ended, and its own audit has its changes.
+            changes = AuditedChanges()
         elif step.name not in KNOWN_STEPS:
             changes.unknown_steps.append(step)
         elif plan and not _had_no_lasting_effect(step, details):
@@ -89,14 +88,14 @@ def _steps_with_plans(details: ReplacementDetails) -> list[tuple[StepView, Plan 
 
 
 def _had_no_lasting_effect(step: StepView, details: ReplacementDetails) -> bool:
-    """A failed step may have been repeated. And a run rolls back only if it knows that no member was removed."""
+    """Whether a failed step can be ignored: it was repeated, or it is a removal that the rollback has disproved."""
     later = (each for each in details.steps if each.name == step.name and each.started_at > step.started_at)
     is_not_removed = step.name == "remove_member" and details.replacement.outcome in ROLLED_BACK
     return bool(step.error) and (is_not_removed or any(later))
 
 
 def _has_left_something(step: StepView, details: ReplacementDetails) -> bool:
-    """The janitor's steps have no evidence. Its last event lists the steps that have restored everything."""
+    """Whether a step has left a change in place. A janitor's step has no evidence, so the run's end event decides."""
     if not step.by:
         return bool(step.evidence.get("left"))
     ends = (each.data.get("found", {}) for each in details.events if each.kind is EventKind.INTERRUPTED)

@@ -33,12 +33,12 @@ Effects = Iterator[Effect | RestoringStep]
 
 
 def widening_of_service(target: Target) -> Effects:
-    """The Service lets the members resolve a pod that is not Ready."""
+    """Yield the effect of widening the headless Service, if the target has one to widen."""
     if target.service_to_widen:
         yield Effect(f"Service {target.service_to_widen}", ONLY_READY, "publishes all pods")
 
 
 def restoration_of_service(target: Target) -> Effects:
-    """The Service is restored."""
+    """Yield the restoration of the headless Service, if the target has one to widen."""
     if target.service_to_widen:
         yield RestoringStep(f"Service {target.service_to_widen}", ONLY_READY)

@@ -19,7 +19,7 @@ DATA = "etcd's data"
 
 
 def effects_of(step: StepView, plan: Plan, earlier: Sequence[StepView]) -> Effects:
-    """Yield what a step does when it succeeds. A step may have examined the data again since the plan."""
+    """Yield what a step does when it succeeds, given the latest target: a step may have updated the plan's."""
     updated = next((each.evidence["target"] for each in reversed(earlier) if "target" in each.evidence), None)
     if target := plan.recovery and (to_show(RecoveryTarget, updated) if updated else plan.recovery):
         yield from _on_workloads(step, target)
@@ -106,7 +106,7 @@ def _restored(target: RecoveryTarget) -> str:
 
 
 def _lost_by_restore(target: RecoveryTarget) -> str:
-    """The old data stays on each volume, except in an `emptyDir` whose pod is deleted."""
+    """Return the data that is gone for good. Old data stays on each volume, except in a deleted pod's `emptyDir`."""
     loss = target.loss
     gone = [each.pod for each in target.members if not (each.volume.outlives_pod or target.keeps_pods)]
     lost = [f"the old data of {', '.join(gone)}, with the pods" if gone else ""]
@@ -118,7 +118,7 @@ def _lost_by_restore(target: RecoveryTarget) -> str:
 
 
 def _on_members(step: StepView, target: RecoveryTarget, earlier: Sequence[StepView]) -> Effects:
-    """The steps for the departed members run once for each pod, in the order of the plan."""
+    """These steps run once for each departed pod, in the order of the plan, so counting them gives the pod."""
 
     def done(name: str) -> int:
         return sum(each.name == name and not each.error for each in earlier)

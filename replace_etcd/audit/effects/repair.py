@@ -1,4 +1,4 @@
-"""The effects of the steps of a repair. A step that has succeeded has in its result what it has done."""
+"""The effects of the steps of a repair, read from each step's result, or from the plan if the step has failed."""
 
 import json
 import re
@@ -48,7 +48,7 @@ def _edits_in(step: StepView) -> list[Edit]:
 
 
 def _next_edits(repair: Repair, earlier: Sequence[StepView]) -> list[Edit]:
-    """A failed step has no result, so its edits are those that the plan has at this point."""
+    """Return the edits that the plan has next, for a step that has failed and so has no result."""
     done = {step.name for step in earlier if not step.error}
     if repair.space and "compact_history" in done and "disarm_space_alarm" not in done:
         return [*repair.space.edits, *repair.space.suspended]
@@ -66,9 +66,9 @@ def changes_of_fields(edits: Sequence[Edit]) -> Iterator[Effect]:
     for edit in edits:
         option = OPTION.match(edit.path[-1])
         by_field[f"{option[0]} in {edit.field}" if option else edit.field].append(edit)
-    for field, of_field in by_field.items():
-        before = [line for edit in of_field for line in _lines(edit.before)]
-        after = [line for edit in of_field for line in _lines(edit.after)]
+    for field, field_edits in by_field.items():
+        before = [line for edit in field_edits for line in _lines(edit.before)]
+        after = [line for edit in field_edits for line in _lines(edit.after)]
         yield Effect(field, _only_in(before, after), _only_in(after, before))
 
 
@@ -99,7 +99,7 @@ def _on_pods(step: StepView, repair: Repair, earlier: Sequence[StepView]) -> Eff
 
 
 def _on_database(step: StepView, earlier: Sequence[StepView]) -> Effects:
-    found = step.evidence
+    evidence = step.evidence
     match step.name:
         case "compact_history":
             lost = "etcd's history of earlier revisions, of which no snapshot was taken"
@@ -109,8 +109,8 @@ def _on_database(step: StepView, earlier: Sequence[StepView]) -> Effects:
             yield Effect("etcd's data", "with its history", "compacted", lost)
         case "defragment_member" if step.error:
             yield Effect("database of one member", "fragmented", "defragmented")
-        case "defragment_member" if not (found.get("why_not") or found.get("is_needless")):
-            size = size_in_words(found["size"])
-            yield Effect(f"database of {found['pod']}", "fragmented", f"defragmented to {size}")
+        case "defragment_member" if not (evidence.get("why_not") or evidence.get("is_needless")):
+            size = size_in_words(evidence["size"])
+            yield Effect(f"database of {evidence['pod']}", "fragmented", f"defragmented to {size}")
         case "disarm_space_alarm":
             yield Effect("alarm NOSPACE", "raised", "disarmed")

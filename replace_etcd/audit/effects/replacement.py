@@ -119,7 +119,7 @@ def _on_pod(step: StepView, target: ReplacementTarget) -> Effects:
 
 def _on_members(step: StepView, target: ReplacementTarget, earlier: Sequence[StepView]) -> Effects:
     member = f"member {target.replica}"
-    new = _latest_evidence([*earlier, step], "member_id") or ""
+    new_member_id = _latest_evidence([*earlier, step], "member_id") or ""
     match step.name:
         case "remove_member":
             yield Effect(member, f"voter {target.member_id}", "removed")
@@ -128,10 +128,12 @@ def _on_members(step: StepView, target: ReplacementTarget, earlier: Sequence[Ste
                 yield Effect(f"member {each.replica}", f"voter {each.member_id}", "removed")
         case "add_member":
             yield Effect(
-                member, "removed", f"{'learner' if target.join_as_learner else 'voter'} {new}".strip()
+                member,
+                "removed",
+                f"{'learner' if target.join_as_learner else 'voter'} {new_member_id}".strip(),
             )
         case "promote_member" | "run_learner" | "wait_for_voter":
-            yield Effect(member, "added by an earlier run", f"voter {new}".strip())
+            yield Effect(member, "added by an earlier run", f"voter {new_member_id}".strip())
         case "move_leadership" if target.was_leader:
             yield Effect("the leader", target.replica, "another member")
         case "disarm_alarm_of_removed_member":
@@ -159,12 +161,12 @@ def _on_volume(step: StepView, target: ReplacementTarget, earlier: Sequence[Step
 
 
 def _has_set_aside(wipe: StepView) -> bool:
-    """Releases up to 0.5.0 report kept data as a leftover."""
+    """Whether the wipe has kept the old data. Releases up to 0.5.0 report that in `left`."""
     return bool(wipe.evidence.get("kept") or wipe.evidence.get("left"))
 
 
 def _has_deleted(step: StepView, earlier: Sequence[StepView]) -> bool:
-    """Since release 0.6.0 the step names what it has deleted. Before, it named what it has left."""
+    """Whether the step has deleted the kept data. Before release 0.6.0, it reported only what it had left."""
     deleted = {each["path"] for each in step.evidence.get("no_longer_kept", [])}
     if kept := _latest_evidence(earlier, "kept"):
         return any(each["path"] in deleted for each in kept)
