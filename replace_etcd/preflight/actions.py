@@ -20,7 +20,7 @@ Line = str | RemovalLine
 
 
 def actions_of(changes: list[Line], target: ReplacementTarget, *, takes_snapshot: bool) -> list[str]:
-    """Return the actions of the replacement: the procedure's `changes` that are not skipped, and the snapshot."""
+    """Return the plan's lines: the non-empty `changes`, with the snapshot's line before the removal's line."""
     snapshot = TAKE_SNAPSHOT if takes_snapshot and not target.is_removed else ""
     actions = list[str]()
     for change in changes:
@@ -29,7 +29,7 @@ def actions_of(changes: list[Line], target: ReplacementTarget, *, takes_snapshot
 
 
 def with_new_volume(target: ReplacementTarget, edits: Iterable[str] = (), cordon: str = "") -> list[Line]:
-    """Return the actions if the replica leaves its volume. Once the pod has the new volume, a new plan is made."""
+    """Return the lines for a move to a new volume. `edits` and `cordon` are the runbook's additional text."""
     replica = target.replica
     trial = target.trial_claim and (
         f"create claim {target.trial_claim} from the template, and try its volume in a Pod where {replica} may run"

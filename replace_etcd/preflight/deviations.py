@@ -1,4 +1,4 @@
-"""The checks of the recheck: how etcd and its objects deviate from a plan. The class of an error says for how long."""
+"""The checks of `recheck.py`. A lasting deviation from the plan is `PreconditionFailed`; a passing one is `NotYet`."""
 
 from collections.abc import Callable
 from enum import StrEnum
@@ -65,21 +65,21 @@ def _changes_of_members(members: list[Member], target: ReplacementTarget) -> lis
     failed = {each.member_id for each in target.other_members}
     members = [each for each in members if each.id not in failed and not is_planned_new_member(each, target)]
     listed = {member.id for member in members if member.id != target.member_id}
-    wrong = []
+    changes = []
     if listed != planned:
         found, expected = (", ".join(sorted(ids)) or "none" for ids in (listed, planned))
-        wrong.append(f"the members other than {target.member_id} are {found}, not {expected}")
-    wrong += [
+        changes.append(f"the members other than {target.member_id} are {found}, not {expected}")
+    changes += [
         f"member {member.id} is a learner"
         for member in members
         if member.learner and member.id != target.member_id
     ]
-    wrong += [
+    changes += [
         f"member {member.id} has the name or a peer URL of {target.member_id}"
         for member in members
         if member.id != target.member_id and same_member(member, target.member_name, target.peer_urls)
     ]
-    return wrong
+    return changes
 
 
 def temporary_changes(
@@ -103,7 +103,7 @@ def temporary_changes(
 
 
 def _without_status(pod: str, answer: CommandOutcome[MemberStatus]) -> str:
-    """Describe a survivor without a status. A refused exec is not reported as a member that does not answer."""
+    """Describe a survivor without a status. If the exec failed, say that the survivor could not be asked."""
     asked = answer.kind is OutcomeKind.NOT_REACHABLE
     return f"survivor {pod} {'does not answer' if asked else 'could not be asked'}: {answer.words}"
 
@@ -131,7 +131,7 @@ def deviations_of_objects(
 def must_protect_quorum(
     target: ReplacementTarget, procedure: PlannedProcedure, budget: DisruptionBudget | None
 ) -> None:
-    """Raise `NotYet` if the target relies on its PDB as it is, and the PDB does not protect the quorum."""
+    """Raise `NotYet` if the run depends on a PDB that it cannot edit, and that PDB does not protect the quorum."""
     if procedure.relies_on_budget(target) and not keeps_quorum(budget, target.voters):
         raise NotYet(
             f"PodDisruptionBudget {target.pdb} does not keep {quorum(target.voters)} pods of etcd Ready"
@@ -144,7 +144,6 @@ def _must_be_allowed(reason_of_stop: str | None) -> None:
 
 
 def _must_have_claim(target: ReplacementTarget, procedure: PlannedProcedure, seen: PlannedObjects) -> None:
-    """The claim has the planned UID, and is not being deleted."""
     claim: Claim | None = known(seen.claim)
     if target.claim and (claim is None or claim.uid != target.claim_uid):
         raise PreconditionFailed(f"claim {target.claim} was deleted or re-created since the plan")
@@ -156,7 +155,6 @@ def _must_have_claim(target: ReplacementTarget, procedure: PlannedProcedure, see
 def _must_have_node(
     target: ReplacementTarget, procedure: PlannedProcedure, node: Node | None, moment: Moment
 ) -> None:
-    """The node has the planned UID, is as the procedure needs it, and is still Ready if it was."""
     if target.node_uid != UNSEEN and not is_planned_node(node, target):
         raise PreconditionFailed(f"node {target.node} was deleted or re-created since the plan")
     if node is None:
@@ -170,18 +168,15 @@ def _must_have_node(
 def _must_have_pods(
     target: ReplacementTarget, procedure: PlannedProcedure, pods: list[Pod], utility: str, moment: Moment
 ) -> None:
-    """No survivor was recreated or is being deleted, and no other pod uses the data.
-
-    A stopped replica has no pod that can run, and a pod without a claim is still the pod of the plan.
-    """
+    """Raise if the replica's pod is not as planned, a survivor's pod has changed, or a foreign pod uses the data."""
     pod = next((pod for pod in pods if pod.name == target.replica), None)
     if is_stopped(target, moment):
         procedure.must_be_stopped(target, pod)
     elif not target.data_volume.follows_replica and (pod is None or pod.uid != target.pod_uid):
         raise PreconditionFailed(f"pod {target.replica} was deleted or re-created since the plan")
-    ours = (target.replica, learner_pod_name(target.replica), utility)
+    expected = (target.replica, learner_pod_name(target.replica), utility)
     users = [user for user in pods if uses_data(user, target)]
-    strangers = [user for user in users if user.name not in ours and user.uid != target.stray_utility_uid]
+    strangers = [user for user in users if user.name not in expected and user.uid != target.stray_utility_uid]
     others = [f"pod {stranger.name} uses {target.data_volume}" for stranger in strangers]
     if wrong := [*_changed_survivors(pods, target), *others]:
         raise PreconditionFailed(Failure.of(*wrong))
@@ -200,13 +195,13 @@ def _changed_survivors(pods: list[Pod], target: ReplacementTarget) -> list[str]:
 
 
 def problems_of_new_pod(seen: PlannedObjects, pod: Pod, others: list[Pod], refused: str) -> list[str]:
-    """Return why the new pod could not start beside the `others`; `refused` is the answer to its dry run."""
+    """Return why the new pod could not start beside the pods `others`. `refused` is its dry run's error, if any."""
     node: Node | None = known(seen.node)
     volume = None if isinstance(seen.volume, FailedRead) else seen.volume
     is_read = seen.volume_name and not isinstance(seen.volume, FailedRead)
     problems = [volume_problem(seen.volume_name, volume)] if is_read else []
     problems += [f"the new pod is not admitted: {refused}"] if refused else []
     if node and node.is_ready:
-        found = obstacles_on(node, pod, others=others, nodes=[node], volume=volume)
-        problems += [f"the new pod cannot be scheduled: {each.reason}" for each in found]
+        obstacles = obstacles_on(node, pod, others=others, nodes=[node], volume=volume)
+        problems += [f"the new pod cannot be scheduled: {obstacle.reason}" for obstacle in obstacles]
     return problems

@@ -35,7 +35,7 @@ TOO_SLOW = Remedy.of(
 
 
 def what_to_await(observed: Observation, limits: WaitLimits, *, is_resumed: bool) -> tuple[float, str]:
-    """Return for how long further queries may change the diagnosis, and what is awaited.
+    """Return for how many seconds to keep observing, and the event to wait for; 0 if the diagnosis is final.
 
     A resumed run does not wait for the failed replica, because the replacement itself stopped or started its pod.
     """
@@ -47,8 +47,8 @@ def what_to_await(observed: Observation, limits: WaitLimits, *, is_resumed: bool
         may_answer = any(each.is_running and each.answer and not each.status for each in observed.members)
         is_denied = observed.health.denied and diagnosis.cure is Cure.UNKNOWN
         seconds = limits.start if may_answer else limits.election
-        cannot_come = is_denied or (not may_answer and held_back_by_replacement(observed))
-        waits = [] if cannot_come else [(seconds, "a majority that follows one leader")]
+        is_hopeless = is_denied or (not may_answer and held_back_by_replacement(observed))
+        waits = [] if is_hopeless else [(seconds, "a majority that follows one leader")]
     elif replace(observed.health, statuses=observed.following).leader is None:
         waits = [(limits.election, "an election")]
     else:
@@ -62,7 +62,7 @@ def _until_conclusive(failed: MemberDiagnosis, observed: Observation, limits: Wa
     member = observed.member(failed.pod)
     case = Case(member, observed.now)
     size = observed.health.database_size
-    # The wait would end before the member has read its database again, and so would decide nothing.
+    # Do not wait if the member needs longer to open its damaged database than the wait would last.
     if case.is_opening_damaged_data and usual_seconds(size) - case.seconds_running > limits.start:
         return 0.0
     # A member is not replaced for the error of its previous run while the present run may still succeed.
@@ -80,7 +80,7 @@ def _until_conclusive(failed: MemberDiagnosis, observed: Observation, limits: Wa
 
 
 def check_defragmentation(observed: Observation) -> Check:
-    """Refuse while a member's database is locked: that member looks failed, and is not."""
+    """Refuse while a member's database is locked, because that member only appears to have failed."""
     if not observed.locked:
         return Check.ok("defragmentation", "no member is defragmenting")
     evidence = (
@@ -153,15 +153,14 @@ def check_access(access: EtcdctlAccess | None) -> list[Check]:
 
 
 def refuse_unusable_list(members: Members) -> Check | None:
-    """Refuse unless the voters have listed the members, and every member has a pod. An unexplained error is raised."""
+    """Refuse unless the member list was read and every member has a pod. Raise any unexpected error of that read."""
     observed = members.observed
     error = observed.majority.why_no_members
     if isinstance(error, CommandFailed) and denial_in(str(error)):
         return Check.refuse("authentication", str(error), remedy_to_ask([str(error)]))
     if isinstance(error, CommandFailed) and ClusterHealth(members.statuses).leader is None:
-        return Check.refuse(
-            "leader", _without_leader(observed), remedy_to_diagnose(observed.namespace)
-        )  # the list needs a quorum
+        # Listing the members needs a quorum.
+        return Check.refuse("leader", _without_leader(observed), remedy_to_diagnose(observed.namespace))
     if error:
         raise error
     if observed.members_without_pod:

@@ -53,11 +53,11 @@ class Unfinished:
 
     @property
     def is_past_the_removal(self) -> bool:
-        """Whether the record says that the member may be removed."""
+        """Whether the record says that the member was removed, or that its removal was begun."""
         return self.record is not None and self.record.furthest in PAST_THE_REMOVAL
 
     def target_for(self, replica: str) -> ReplacementTarget | None:
-        """Return what the unfinished replacement knows about this replica."""
+        """Return the unfinished replacement's target for this replica; None if that run does not replace it."""
         each_replica = self.target.each_replica if self.target else []
         return next((each for each in each_replica if each.replica == replica), None)
 
@@ -153,7 +153,7 @@ class PodNeeds:
     image_has_tools: bool = False
 
     def target_fields(self, manifest: Manifest, running: Iterable[Pod], settings: Settings) -> dict[str, Any]:
-        """Return the target's fields that describe our Pods. etcd has run in the pods `running`."""
+        """Return the target's fields that describe our Pods. `running` are pods in which etcd has run."""
         return utility_image_fields(
             manifest.stateful_set,
             manifest.etcd_container,
@@ -186,7 +186,7 @@ class Members:
 
     @property
     def advice(self) -> Remedy:
-        """The next action, as every command gives it."""
+        """The remedy of the diagnosis's next action, which `diagnose` prints too."""
         assert self.diagnosis.next is not None  # noqa: S101 - `assess` sets it
         return self.diagnosis.next.remedy
 
@@ -265,11 +265,11 @@ class Resumption:
         return self.resume is not None and self.resume.step is Phase.RESTORING
 
     def refuse_unless_removed(self, name: str, evidence: Evidence, remedy: Remedy | str) -> Check:
-        """Refuse to remove a member whose successor would not start. After the removal, a refusal helps nobody."""
+        """Return a refusal; only a warning if the member is already removed, because etcd then needs the new member."""
         return Check.of(name, Verdict.WARN if self.is_removed else Verdict.REFUSE, evidence, remedy)
 
     def could_not_check(self, name: str, error: Exception) -> Check:
-        """Return the verdict of a check of the successor that has ended with an error."""
+        """Return the verdict for a check of the new member that could not be made because of `error`."""
         remedy = remedy_for_failed_check(error)
         return self.refuse_unless_removed(name, f"could not be checked: {error}", remedy)
 
@@ -322,7 +322,7 @@ class ReplicaVolume:
 
 @dataclass(frozen=True)
 class ReplicaNode:
-    """The node of the failed pod. For a node that is deleted or may not be read, `found` has little but the name."""
+    """The node of the failed pod. If the node is deleted or may not be read, `found` is a stub with its name."""
 
     found: Node
     is_ready: bool = True

@@ -16,7 +16,7 @@ from replace_etcd.models.remedy import Remedy
 READY = kubectl("", "get", "--raw=/readyz")
 OF_WEBHOOK = "failed calling webhook"
 OF_KUBELET = re.compile("error dialing backend|/containerLogs/")
-"""The API server reports the failure of a webhook or of a kubelet as a server error, although it is ready itself."""
+"""The API server reports a failing webhook or kubelet as its own error, so these two are told by their text."""
 BUSY_FOR_EXEC = re.compile(r"exec was refused with (429|5\d\d)")
 
 

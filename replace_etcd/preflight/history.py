@@ -1,4 +1,7 @@
-"""Decides from the comparison of a volume with the survivors whether its data is wiped, kept, or a person's matter."""
+"""Decides whether the wipe deletes the failed member's data, keeps it, or leaves that decision to a person.
+
+The data is *proved* if a comparison shows that the survivors have all of it.
+"""
 
 from dataclasses import dataclass
 
@@ -29,8 +32,8 @@ class OldHistory:
 def announce(
     target: ReplacementTarget, *, has_room: bool | None, awaits_approval: bool = False
 ) -> list[Check]:
-    """Say in the plan what becomes of old data without a proof. `has_room` is None if the volume was not measured."""
-    if target.source:  # the check of the source says so
+    """Say in the plan what becomes of unproved data. `has_room` is None if the volume was not measured."""
+    if target.source:  # `warn_of_chosen_source` reports what becomes of the data
         return []
     unproved = f"if the survivors cannot be proved to have the data of {target.replica}"
     if has_room is False or not _has_place(target):
@@ -45,7 +48,7 @@ def announce(
 
 
 def as_chosen(target: ReplacementTarget, trial: VolumeTrial) -> OldHistory:
-    """A person has chosen the survivors' data, and was told that the other data is kept only if there is room."""
+    """Decide after a person has chosen the survivors' data with `--source`: keep the old data if there is room."""
     evidence = f"the data of {target.source} is chosen over that of {target.replica}"
     if trial.has_room_to_keep and _has_place(target):
         return _kept(target, evidence)
@@ -53,7 +56,11 @@ def as_chosen(target: ReplacementTarget, trial: VolumeTrial) -> OldHistory:
 
 
 def as_compared(target: ReplacementTarget, trial: VolumeTrial, compared: Compared) -> OldHistory:
-    """Raise `PreconditionFailed` with both choices if a person has to decide; `NoProgress` after a removal."""
+    """Delete proved data, and keep other data if there is room.
+
+    If the volume has writes that the survivors lack, a person has to decide: raise `PreconditionFailed`. After a
+    removal such data is kept instead, and `NoProgress` is raised if it cannot be kept.
+    """
     comparison = compared.comparison
     replica = target.replica
     if comparison.has_more(replica):
@@ -93,7 +100,7 @@ def _deleted(evidence: str) -> OldHistory:
 
 
 def _question(target: ReplacementTarget, evidence: str, compared: Compared) -> Failure:
-    """The next start keeps this run's procedure, because the default may drain a node."""
+    """Ask whose data is right. The printed command names this run's procedure, as the default may drain a node."""
     remedy = remedy_to_decide(
         target.user_cluster,
         stateful_set_name(target),

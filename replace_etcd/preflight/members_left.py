@@ -1,4 +1,4 @@
-"""Preflight: refuses a cluster that most of its members have left, and says how they come back.
+"""Preflight: refuses an etcd in which most pods have no member any more, and says how to add the members again.
 
 Where `recover` cannot add them, as with data in an emptyDir, the refusal has the commands for one member. The start
 scripts of an image cannot add it: they wait for a majority of the pods, or add a voter, which takes the quorum from a
@@ -82,7 +82,8 @@ def _is_listed(pod: str, listed: list[Member]) -> bool:
 
 
 def _start_script(manifest: Manifest, members: Members, first: ReplacedMember) -> str:
-    """Return a script that starts the one pod on an empty directory, once, and any other pod as before."""
+    """Return a script that starts the returning pod's etcd on an empty directory, and every other pod as before."""
+    # The index makes the old directory's name unique, so that a restart of the container does not move the new data.
     index = max(status.raft_index for status in members.statuses.values())
     initial_cluster = initial_cluster_then(members.listed, first)
     return "; ".join(

@@ -84,9 +84,9 @@ def check_alone_on_claim(
     manifest: Manifest, replica: str, claim: str, pods: list[Pod], utility: str
 ) -> Check:
     """Refuse if a pod other than the failed pod, the utility Pod or a trial Pod mounts the claim."""
-    own = (replica, learner_pod_name(replica), utility)
+    expected = (replica, learner_pod_name(replica), utility)
     users = [pod for pod in pods if claim in pod.claim_names and not is_trial(pod)]
-    others = [pod.name for pod in users if pod.name not in own]
+    others = [pod.name for pod in users if pod.name not in expected]
     evidence = f"{', '.join(others)} mount {claim}" if others else f"only {replica} mounts {claim}"
     commands = [delete_pod(manifest.namespace, pod) for pod in others if pod not in manifest.pods]
     remedy = Remedy.of("delete those pods first", *commands)
@@ -104,7 +104,7 @@ def find_node(
 ) -> Judged[ReplicaNode | None]:
     """Find the failed pod's node, which may have been deleted; None if the pod is on no node.
 
-    If the replica `may_move` to a new volume, its node need not take a pod any more.
+    If the replica `may_move` to a new volume, an unscheduled pod or a cordoned node is no reason to refuse.
     """
     replica = pod.name
     name = around.node_name or (_any_node_of_volumes(around) if may_move else "")
@@ -125,7 +125,7 @@ def find_node(
     if node is None:
         unseen = Node({"metadata": {"name": name, "uid": UNSEEN}, "spec": {}})
         return Judged(ReplicaNode(deleted_node(name) if around.sees_nodes else unseen), checks)
-    # The runbook has to cordon a dead node itself.
+    # Somebody else's cordon does not hinder a move, except on a dead node that the runbook has to cordon itself.
     if may_move and has_foreign_cordon(node) and (node.is_ready or not procedure.model.cordons_node):
         return Judged(ReplicaNode(node), checks)
     may_be_ours = procedure.model.cordons_node and resumption.is_half_done and not is_scheduled
@@ -134,7 +134,7 @@ def find_node(
 
 
 def _any_node_of_volumes(around: Surroundings) -> str:
-    """Return one of several nodes that can use the volumes of a pod that is not scheduled."""
+    """Return a node that can use an unscheduled pod's volumes, a Ready node if possible."""
     fitting = [
         node for node in around.nodes if all(volume_fits(each, node) for each in around.volumes.values())
     ]
@@ -161,7 +161,7 @@ def check_cordon(node: Node, *, may_be_ours: bool) -> Judged[ReplicaNode]:
 def check_utility_pod(
     namespace: str, name: str, pods: list[Pod], volume: ReplicaVolume, resumption: Resumption
 ) -> Judged[str | None]:
-    """Refuse if a pod has the utility Pod's name, unless an unfinished replacement has left it; then return its UID."""
+    """Refuse if a pod has the utility Pod's name. If an unfinished replacement has left that pod, return its UID."""
     pod = next((pod for pod in pods if pod.name == name), None)
     if pod is None:
         return Judged(None, [Check.ok("utility Pod", f"the pod name {name} is available")])

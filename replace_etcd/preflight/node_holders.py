@@ -1,4 +1,4 @@
-"""Reports the holders of a node: for the failed pod's node in the plan, and for every node in `doctor`."""
+"""Reports a node's *holders*: the replacements that have locked, cordoned or tainted it. For `plan` and `doctor`."""
 
 from replace_etcd.kubernetes.edits import cordon
 from replace_etcd.kubernetes.edits.out_of_service import KEY, TAINT_PREFIX, taint_holders, taint_removal
@@ -23,7 +23,7 @@ REMEDIES = {
 
 
 def check_node_holders(holders: list[tuple[Node, Holder]], resumption: Resumption) -> list[Check]:
-    """Report the node's other holders. Refuse if a cordon stays that the new pod would wait for."""
+    """Warn of each other holder. Refuse if an unfinished replacement's cordon would block the new pod."""
     checks = []
     for node, holder in holders:
         blocks = holder.state is HolderState.UNFINISHED and node.is_ready

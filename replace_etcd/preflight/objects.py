@@ -1,4 +1,4 @@
-"""Preflight, first part: checks the admin cluster, the user cluster, and the Kubernetes objects of its etcd."""
+"""The checks of `stages/objects.py`: the Kubernetes version, the fleet-wide stop, the StatefulSet and its flag."""
 
 from replace_etcd.kubernetes import kubectl_commands
 from replace_etcd.kubernetes.objects import ConfigMap, NotFound, Object
@@ -39,7 +39,7 @@ def check_version(version: str) -> list[Check]:
 
 
 def check_fleet_stop(stopped: str | None, unfinished: Unfinished, place: str) -> Check:
-    """Refuse during a fleet-wide stop, unless the member is already removed and one more failure could lose quorum."""
+    """Refuse during a fleet-wide stop. Only warn if the member is already removed, as etcd needs the new member."""
     name = "fleet-wide stop"
     if stopped is None:
         return Check.ok(name, f"there is no ConfigMap {place} that this identity may read")
@@ -52,7 +52,7 @@ def check_fleet_stop(stopped: str | None, unfinished: Unfinished, place: str) ->
 
 
 def refuse_stateful_set(found: FoundEtcd, unfinished: Unfinished, namespace: str, record_name: str) -> Check:
-    """Say why no StatefulSet was found. Another one may have an unfinished replacement: a namespace has one record."""
+    """Refuse because no StatefulSet was found, or because the namespace's one record is for another StatefulSet."""
     name = "StatefulSet"
     if found.begun_exists is None or unfinished.record is None or unfinished.target is None:
         return Check.refuse(name, found.why_not, found.remedy)
@@ -97,12 +97,12 @@ def refuse_flag(manifest: Manifest, error: NotFound) -> Check:
 
 def remedy_to_set_flag(manifest: Manifest, error: NotFound) -> Remedy:
     """Return the remedy if `--initial-cluster-state` cannot be edited. A variable in `env` overrides a ConfigMap."""
-    found = manifest.stateful_set
+    stateful_set = manifest.stateful_set
     if not manifest.container:
         return Remedy.of("set REPLACE_ETCD_CONTAINER to the etcd container")
     if isinstance(error, WrongConfigMap):
         sentence = "write `new` into that ConfigMap, which no running member reads"
-        commands = kubectl_commands.edit_config_map(found, error.config_map)
+        commands = kubectl_commands.edit_config_map(stateful_set, error.config_map)
     elif isinstance(error, FlagNotSet):
         sentence = f"set {VARIABLE} as a variable of the container, which overrides any other source"
         if manifest.config_maps.forbidden:
@@ -110,10 +110,10 @@ def remedy_to_set_flag(manifest: Manifest, error: NotFound) -> Remedy:
         variable: Object = {"name": VARIABLE, "value": "new"}
         if VARIABLE in in_template(manifest.stateful_set.template.container_spec(manifest.container)):
             variable["valueFrom"] = None
-        commands = [kubectl_commands.edit_container(found, manifest.container, env=[variable])]
+        commands = [kubectl_commands.edit_container(stateful_set, manifest.container, env=[variable])]
     else:
         sentence = "set --initial-cluster-state=new exactly once in the args, and use no --config-file"
-        commands = kubectl_commands.edit_by_hand(found)
+        commands = kubectl_commands.edit_by_hand(stateful_set)
     return manifest.remedy_to_edit(sentence, *commands)
 
 

@@ -86,6 +86,7 @@ async def _plan_for(attempt: PreflightAttempt, objects: ExaminedObjects) -> Plan
 def _with_copy(
     attempt: PreflightAttempt, etcd: ConfirmedEtcd, target: ReplacementTarget, checks: list[Check]
 ) -> list[Check]:
+    """Add to the snapshot's check where the snapshot is copied to."""
     tools, directory = attempt.tools, attempt.settings.snapshot_dir
     if directory is None or target.is_removed:
         return checks
@@ -109,9 +110,10 @@ async def _refused(
     site: Site | None = None,
     placement: Placement | None = None,
 ) -> Plan:
-    of_full_volume = await name_files_of_full_volume(attempt, objects, etcd, site)
+    file_checks = await name_files_of_full_volume(attempt, objects, etcd, site)
     plan = _plan(etcd, checks, placement or Placement())
-    checks = plan.checks + of_full_volume
+    checks = plan.checks + file_checks
+    # While a starting pod could delete its data, one safe first step replaces every remedy that has commands.
     if etcd.members and (first := first_step(incident_of(etcd.members.observed), etcd.members.diagnosis)):
         checks = [
             Check.of(each.name, each.verdict, each.statements, first) if each.commands else each
@@ -122,7 +124,6 @@ async def _refused(
 
 
 def _plan(etcd: ConfirmedEtcd | Unidentified, checks: list[Check], placement: Placement) -> Plan:
-    """Return the plan without a target."""
     plan = Plan(
         diagnosis=etcd.members.diagnosis if etcd.members else None,
         checks=checks,
@@ -154,7 +155,7 @@ def _actions(attempt: PreflightAttempt, objects: ExaminedObjects, target: Replac
 
 
 def with_target(plan: Plan, target: ReplacementTarget, actions: list[str]) -> Plan:
-    """Return the accepted plan. The fields that no approval covers are kept beside the target."""
+    """Return the accepted plan. Fields that no approval covers move from the target into `Plan.for_steps`."""
     for_steps = _for_steps(target)
     unset = {name: ReplacementTarget.model_fields[name].default for name in for_steps}
     return plan.model_copy(

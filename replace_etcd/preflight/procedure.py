@@ -65,10 +65,11 @@ class NewMemberStart:
 
     procedure: "PlannedProcedure"
     corrections: dict[str, str] = field(default_factory=dict)
-    """By name, new evidence for earlier checks, which knew only the template."""
+    """By the name of a check, evidence that replaces what the check concluded from the template alone."""
     has_start_scripts: bool = False
     removal_marker: str = ""
     member_id_file: str = ""
+    """These two are files of the image's start scripts: the marker of a removed member, and the member's ID."""
 
     def corrected(self, checks: list[Check]) -> list[Check]:
         """Return the earlier checks with their new evidence."""
@@ -80,13 +81,13 @@ class NewMemberStart:
 
 @dataclass(frozen=True)
 class PlannedProcedure(ABC):
-    """A procedure for one etcd: with what its product does, and with the place of `--initial-cluster-state`."""
+    """A procedure, bound to one etcd's product and flag. `PlannedInPlace` and `PlannedRunbook` implement it."""
 
     product: Product = field(default_factory=Product)
     flag: FlagPlace = NO_FLAG
 
     model: ClassVar[ReplacementProcedure]
-    """What the procedure does to the cluster, as the steps know it."""
+    """The same procedure as the steps see it (`models/procedures.py`)."""
     title: ClassVar[str]
 
     @property
@@ -95,7 +96,7 @@ class PlannedProcedure(ABC):
         return joining_for(joins_by_itself=self.product.joins_by_itself, flag=self.flag)
 
     def with_joining(self, flag: FlagPlace, *, by_image: bool) -> Self:
-        """Return the procedure with another party that adds the new member."""
+        """Return a copy in which the image adds the new member if `by_image`, and otherwise replace-etcd does."""
         return replace(self, flag=flag, product=replace(self.product, joins_by_itself=by_image))
 
     @property
@@ -109,7 +110,7 @@ class PlannedProcedure(ABC):
         return self.model.runs_learner_pod and self.joining.workflow_adds_member
 
     def has_learner_pods(self, observed: Observation) -> bool:
-        """Whether learner Pods can add this etcd's members: several in one run, and whatever the template lists."""
+        """Whether learner Pods add the members. They can add several in one run, and ignore `--initial-cluster`."""
         return self.model.runs_learner_pod and runs_learners(observed)
 
     def members_of(self, observed: Observation) -> Members:
@@ -120,7 +121,7 @@ class PlannedProcedure(ABC):
 
     @abstractmethod
     def find_flag(self, manifest: Manifest, copy: str) -> Judged[FlagPlace]:
-        """Find `--initial-cluster-state`, if the procedure needs it; `copy` names a ConfigMap. Raises `NotFound`."""
+        """Find the flag, or raise `NotFound`. `copy` is the name for an edited copy of the flag's ConfigMap."""
 
     @abstractmethod
     def original_flag(
@@ -141,13 +142,13 @@ class PlannedProcedure(ABC):
     def check_budget(
         self, manifest: Manifest, budget: Budget, unfinished: Unfinished, usual_name: str
     ) -> Check:
-        """Check that the survivors are protected from evictions. `usual_name` is that of the vendor's StatefulSet."""
+        """Check that the survivors are protected from evictions. `usual_name` is the vendor's StatefulSet name."""
 
     @abstractmethod
     def rights(
         self, settings: Settings, request: ReplacementRequest, *, is_vendors: bool, is_shared: bool
     ) -> ProcedureRights:
-        """Return the permissions of the procedure's steps, on a worker that `is_shared` or in local mode."""
+        """Return the permissions of the procedure's steps. `is_shared` is false in local mode."""
 
     # The members
 
@@ -169,7 +170,7 @@ class PlannedProcedure(ABC):
     def departure(
         self, volume: ReplicaVolume, node: ReplicaNode, resumption: Resumption, *, serves: bool
     ) -> Departure:
-        """Return how the replica's pod leaves its node. In a resumed run, the new member `serves` already."""
+        """Return how the replica's pod leaves its node. `serves` is true if that pod has a healthy member."""
 
     @abstractmethod
     def drains_node(self, mode: DrainMode, *, is_vendors: bool) -> bool:
@@ -201,13 +202,13 @@ class PlannedProcedure(ABC):
         volume: PodVolume,
         is_refused: bool,
     ) -> list[Check]:
-        """Check that a failed pod without a claim adds no member, if the pod runs until after the removal."""
+        """For data without a claim: refuse if the failed pod's image could add a member before the pod is deleted."""
 
     # The new pod
 
     @abstractmethod
     def needs_service(self, resumption: Resumption) -> bool:
-        """Whether a pod that is not Ready has yet to be reached by its DNS name."""
+        """Whether the new member still has to join, and so needs a DNS name before its pod is Ready."""
 
     @abstractmethod
     def choose_who_adds(
@@ -221,7 +222,7 @@ class PlannedProcedure(ABC):
 
     @abstractmethod
     def excuses_refusal(self, refusal: str, failed_pod: Pod) -> bool:
-        """Whether a Pod of ours that a dry run refuses will be admitted when the run creates that Pod."""
+        """Whether a dry run's `refusal` of our Pod can be ignored, because stopping the failed pod frees the quota."""
 
     # The plan
 
@@ -253,11 +254,11 @@ class PlannedProcedure(ABC):
 
     @abstractmethod
     def relies_on_budget(self, target: ReplacementTarget) -> bool:
-        """Whether the PDB cannot be edited and has to protect the quorum as it is, as the member is not yet removed."""
+        """Whether the coming removal depends on a PDB that the run cannot edit."""
 
     @abstractmethod
     def must_know_volume(self, volume: PersistentVolume | FailedRead | None) -> None:
-        """Raise the error of the PersistentVolume's read, unless the procedure can do without that object."""
+        """Raise the error of a failed read of the PersistentVolume, unless the procedure does not need that object."""
 
     @abstractmethod
     def must_have_node(self, target: ReplacementTarget, node: Node, *, before_removal: bool) -> None:

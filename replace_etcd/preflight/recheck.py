@@ -52,16 +52,13 @@ __all__ = ["Moment", "must_keep_quorum", "recheck_before_change"]
 FRESH_SECONDS = 10.0
 """If the comparison of the data takes longer, everything else is read again before the change."""
 LASTING = (PreconditionFailed, Forbidden, Invalid)
-"""Any other failed request is temporary."""
+"""The errors that count as permanent deviations. Any other error is retried."""
 
 
 async def recheck_before_change(
     tools: Toolbox, survivors: Survivors, target: ReplacementTarget, *, moment: Moment
 ) -> list[Alarm]:
-    """Verify that etcd and the Kubernetes objects still match the plan, and return the failed member's alarms.
-
-    Raises `PreconditionFailed` with all permanent deviations, or else `NotYet` with all that may be temporary.
-    """
+    """Raise unless etcd and the Kubernetes objects still match the plan. Return the failed member's alarms."""
     health, errors = await _read_and_compare(tools, survivors, target, moment)
     permanent: list[Failure | str] = [
         *(_failure_of(each) for each in errors if isinstance(each, LASTING)),
@@ -81,7 +78,7 @@ async def recheck_before_change(
 async def _read_and_compare(
     tools: Toolbox, survivors: Survivors, target: ReplacementTarget, moment: Moment
 ) -> tuple[ClusterHealth, list[Exception]]:
-    """Return the survivors' health and the objects' deviations."""
+    """Return the survivors' health with the comparison of their data, and the objects' deviations."""
     names = pods_of_survivors(target)
     read = partial(read_health, survivors, target, names, listed_by=names, with_data=False)
     began = time.monotonic()
@@ -140,7 +137,7 @@ async def _recheck_objects(tools: Toolbox, target: ReplacementTarget, moment: Mo
 
 
 async def _try_new_volume(tools: Toolbox, target: ReplacementTarget, seen: PlannedObjects) -> None:
-    """The trial still has its volume mounted, on a node that takes the new pod, and that pod is still admitted."""
+    """Raise unless the trial Pod still mounts the new volume, and the new pod is admitted and fits on its node."""
     if not target.trial_claim:
         return
     pods = {pod.name: pod for pod in known(seen.pods)}
@@ -151,8 +148,8 @@ async def _try_new_volume(tools: Toolbox, target: ReplacementTarget, seen: Plann
     if claim is None or trial is None or not has_started(trial):
         raise PreconditionFailed(f"the new volume of claim {target.trial_claim} is no longer mounted")
     pod = new_pod(stateful_set, target.replica)
-    ours = (target.replica, utility_pod_name(target, tools.settings))
-    ending = [trial, *(pods[name] for name in ours if name in pods)]
+    old_pods = (target.replica, utility_pod_name(target, tools.settings))
+    ending = [trial, *(pods[name] for name in old_pods if name in pods)]
     admitted, admission = await gather(
         as_admitted(tools.cluster, pod), try_admission(tools.cluster, pod, ending)
     )
@@ -171,7 +168,10 @@ async def _try_new_volume(tools: Toolbox, target: ReplacementTarget, seen: Plann
 async def _try_new_pod(
     tools: Toolbox, target: ReplacementTarget, seen: PlannedObjects, moment: Moment
 ) -> None:
-    """A trial: a dry run of the new pod. After an eviction, that pod is Pending, and is checked instead."""
+    """Raise if the old pod would not terminate or the new pod could not start.
+
+    The new pod is tried in a dry run. After an eviction it already exists, Pending, and is checked as it is.
+    """
     pods = {pod.name: pod for pod in known(seen.pods)}
     pod = pods.pop(target.replica, None)
     utility = pods.pop(pod_with_utility_container(target, tools.settings), None)

@@ -33,7 +33,7 @@ from replace_etcd.steps.toolbox import Toolbox
 
 @dataclass(frozen=True)
 class Judgement:
-    """An etcd with the reason why no member can be replaced, and the checks that have led there."""
+    """The description of an etcd, with any reason why no member can be replaced, and the checks behind it."""
 
     etcd: HostedEtcd
     objects: ExaminedObjects
@@ -52,9 +52,9 @@ async def judge(
 ) -> Judgement | None:
     """Judge a StatefulSet with the preflight's checks of the manifest and the template; None if it does not run etcd.
 
-    A search of hundreds of StatefulSets cannot read all their pods. So the pods are read only to confirm a refusal, and
-    the checks are skipped if the description has a reason to refuse already, unless `with_remedy`. With
-    `may_be_hidden`, a pod is asked whether it runs etcd, whatever the manifest shows.
+    Reading the pods of hundreds of StatefulSets is too slow, so pods are read only to confirm a refusal. If the etcd's
+    description already has a reason to refuse, the checks run only `with_remedy`. With `may_be_hidden`, a pod is asked
+    whether it runs etcd, whatever the manifest shows.
     """
     if (etcd := await (hidden_etcd if may_be_hidden else confirmed_etcd)(tools, stateful_set)) is None:
         return None

@@ -50,7 +50,6 @@ def check_user_cluster(owner: UserCluster | Unread | None) -> list[Check]:
 
 
 def _check_no_upgrade(owner: UserCluster) -> Check:
-    """Refuse during an upgrade, when the user cluster's controllers would overwrite every edit of the StatefulSet."""
     if signs := work_under_way(owner):
         return Check.refuse(
             "no upgrade", signs, Remedy.of("wait until the upgrade or update has ended").then_start_again()
@@ -108,9 +107,9 @@ def work_under_way(owner: UserCluster) -> list[str]:
     signs = []
     if owner.is_terminating:
         signs.append(f"it is being deleted since {owner.deletion_timestamp}")
-    seen = owner.observed_generation
-    if seen is not None and seen < owner.generation:
-        signs.append(f"its controller has observed generation {seen}, not yet {owner.generation}")
+    observed = owner.observed_generation
+    if observed is not None and observed < owner.generation:
+        signs.append(f"its controller has observed generation {observed}, not yet {owner.generation}")
     return signs + [_text(condition) for condition in owner.conditions if _is_work(condition)]
 
 

@@ -55,16 +55,16 @@ def needed_rights(
 ) -> list[RightsGroup]:
     """Return each group of permissions that this replacement uses. The settings have the names of its objects."""
     namespace = request.user_cluster
-    of_procedure = procedure.rights(settings, request, is_vendors=is_vendors, is_shared=is_shared)
-    required = [*of_procedure.required, *(new_volume_rights(namespace) if request.new_volume else [])]
+    specific = procedure.rights(settings, request, is_vendors=is_vendors, is_shared=is_shared)
+    required = [*specific.required, *(new_volume_rights(namespace) if request.new_volume else [])]
     if copy_name(settings) in (procedure.flag.original, procedure.flag.existing):
         required += copy_rights(settings, namespace)
     return [
         RightsGroup(REQUIRED, required, GRANT),
         RightsGroup("permissions, for people", event_rights(namespace), WITHOUT_EVENTS),
         RightsGroup("permissions, for the diagnosis", log_rights(namespace), WITHOUT_LOGS),
-        RightsGroup("permissions, for node locks", of_procedure.for_node_locks, WITHOUT_NAMESPACES),
-        RightsGroup("not visible", of_procedure.for_visibility, ""),
+        RightsGroup("permissions, for node locks", specific.for_node_locks, WITHOUT_NAMESPACES),
+        RightsGroup("not visible", specific.for_visibility, ""),
         RightsGroup("permissions, for checks", template_rights(namespace), GRANT_READING),
         RightsGroup("permissions, for names", [] if is_vendors else name_rights(namespace), GRANT_NAMES),
     ]
@@ -112,13 +112,14 @@ def rights(
 def in_place_rights(
     settings: Settings, namespace: str, *, is_shared: bool
 ) -> tuple[list[Right], list[Right]]:
-    """Return the permissions that the procedure in place requires, and those with which it checks more.
+    """Return the required and the optional permissions of a replacement in place.
 
-    The role `admin` of the namespace has the first. A worker that `is_shared` also has to read the fleet-wide stop.
+    The namespace's `admin` role grants the required ones. Reading the fleet-wide stop is required only if `is_shared`.
     """
     lease, stop = _shared_rights(settings)
-    of_runbook = (*_namespace_rights(settings, namespace), *pod_volume_rights(namespace))
-    without_eviction = [right for right in of_runbook if right.subresource != "eviction"]
+    namespaced = (*_namespace_rights(settings, namespace), *pod_volume_rights(namespace))
+    without_eviction = [right for right in namespaced if right.subresource != "eviction"]
+    # In place, StatefulSets and budgets are only read. Both are outside the core API group "".
     required = [right for right in without_eviction if right.group == "" or right.verb == "get"]
     nodes = [Right(verb, "", "nodes") for verb in ("get", "list")]
     further = [*nodes, Right("get", "", "persistentvolumes"), lease]
@@ -141,10 +142,7 @@ def lock_rights() -> list[Right]:
 
 
 def template_rights(user_cluster: str) -> list[Right]:
-    """Return the optional permissions to read any Service and ConfigMap that the pod template may refer to.
-
-    Without these permissions the replacement continues, and the preflight warns about each object that it cannot read.
-    """
+    """Return the optional permissions to read any Service and ConfigMap that the pod template may refer to."""
     return [Right("get", "", resource, namespace=user_cluster) for resource in ("services", "configmaps")]
 
 
@@ -173,7 +171,7 @@ def new_volume_rights(user_cluster: str) -> list[Right]:
 
 
 def volume_trial_rights(user_cluster: str) -> list[Right]:
-    """Return the permission to try a new volume before the removal. A member leaves a dead node without it, too."""
+    """Return the permission to try a new volume before the removal. It is optional if the node is dead."""
     return [Right("create", "", "persistentvolumeclaims", namespace=user_cluster)]
 
 
@@ -208,10 +206,7 @@ def janitor_rights(settings: Settings) -> list[Right]:
 
 
 def _namespace_rights(settings: Settings, namespace: str) -> Iterable[Right]:
-    """Yield the permissions in the user cluster's namespace.
-
-    RBAC cannot restrict `create` to a name. The pods concerned are the failed pod, the survivors and the utility Pod.
-    """
+    """Yield the permissions in etcd's namespace. RBAC cannot restrict `create` to a name."""
     for verb in ("get", "list", "watch", "create", "delete"):
         yield Right(verb, "", "pods", namespace=namespace)
     yield Right("create", "", "pods", "eviction", namespace)

@@ -87,7 +87,7 @@ def refuse_without_secret(health: ClusterHealth, remedy: Remedy) -> Check:
 
 
 def refuse_without_client_pod(health: ClusterHealth, client: RootClient, *problems: str) -> Check:
-    """Refuse because members deny their status, and the client Pod has `problems`, or may not be created by a plan."""
+    """Refuse because members deny their status and the client Pod has `problems`; a dry run passes no problems."""
     pod = f"a client Pod with Secret {client.secret}"
     denial = _describe_denial(health)
     if not problems:
@@ -103,7 +103,7 @@ def _describe_denial(health: ClusterHealth) -> str:
 
 
 def running_client(observed: Observation, chosen: RootClient | Remedy) -> RootClient:
-    """Return the client through which the members were observed; without a Secret if no client Pod was needed."""
+    """Return the credentials of the preflight's client Pod; an empty `RootClient` if no such Pod runs."""
     if observed.trial_client is None or isinstance(chosen, Remedy):
         return RootClient()
     return replace(chosen, endpoint=observed.trial_client.access.endpoint, is_running=True)
@@ -148,8 +148,8 @@ def endpoint_of_each(survivors: list[Survivor]) -> str:
 
 def client_url_patterns(survivors: list[Survivor]) -> list[str]:
     """Return the client URLs that every survivor advertises with the name of its own pod."""
-    of_each = [
+    patterns = [
         [url.replace(each.pod, POD) for url in each.client_urls] for each in survivors if each.client_urls
     ]
-    first = of_each[0] if of_each else []
-    return [pattern for pattern in first if POD in pattern and all(pattern in other for other in of_each)]
+    first = patterns[0] if patterns else []
+    return [pattern for pattern in first if POD in pattern and all(pattern in other for other in patterns)]

@@ -28,7 +28,7 @@ GRANT_LOGS = Remedy.of("grant get on pods/log").otherwise("until that is granted
 
 
 def needs_probe(members: Members, replaced: ReplacedMember, resumption: Resumption) -> bool:
-    """Whether a survivor has to confirm the silence: a member may be serving although an exec into its pod fails."""
+    """Whether a survivor has to probe the failed member, which may be serving although the exec into its pod fails."""
     return not resumption.is_removed and not members.has_answered(replaced.replica)
 
 
@@ -38,7 +38,7 @@ def check_silence(
     replaced: ReplacedMember,
     probes: dict[str, CommandOutcome[MemberStatus]],
 ) -> Judged[Members]:
-    """Refuse if the failed member has answered a survivor at a client URL; return the members with what was learnt."""
+    """Refuse if the failed member has answered a survivor's probe. Return the members, updated with the probes."""
     replica = replaced.replica
 
     def with_answer(answer: ClusterHealth) -> Members:
@@ -61,26 +61,23 @@ def check_silence(
 def check_cause(
     manifest: Manifest, members: Members, replica: str, resumption: Resumption, *, may_move: bool = False
 ) -> list[Check]:
-    """Refuse if the failed member's data may be intact and a new member would have the same problem.
-
-    Once the member is removed, this check only warns, because the cluster needs the new member in any case.
-    """
-    found = members.diagnosis.of(replica)
-    if found is None:
+    """Refuse if the data may be intact and a new member would fail in the same way. After the removal, only warn."""
+    failed = members.diagnosis.of(replica)
+    if failed is None:
         return []
-    if found.cause is Cause.UNKNOWN_ERROR:
+    if failed.cause is Cause.UNKNOWN_ERROR:
         is_lost = data_ends_with_pod(manifest.pods.get(replica), manifest.container)
-        verdict = Check.warn(NAME, str(found), LOSES_DATA if is_lost else KEEPS_DATA)
-    elif found.cause.cure is Cure.REPLACE:
-        verdict = Check.ok(NAME, str(found))
-    elif _is_explained(found.cause, resumption):
-        verdict = Check.ok(NAME, f"{found}, which is expected during an unfinished replacement")
-    elif may_move and is_cured_by_move(members.observed.member(replica), found.cause):
-        verdict = Check.ok(NAME, f"{found}, so the member needs a new volume")
+        verdict = Check.warn(NAME, str(failed), LOSES_DATA if is_lost else KEEPS_DATA)
+    elif failed.cause.cure is Cure.REPLACE:
+        verdict = Check.ok(NAME, str(failed))
+    elif _is_explained(failed.cause, resumption):
+        verdict = Check.ok(NAME, f"{failed}, which is expected during an unfinished replacement")
+    elif may_move and is_cured_by_move(members.observed.member(replica), failed.cause):
+        verdict = Check.ok(NAME, f"{failed}, so the member needs a new volume")
     else:
         which = {"user_cluster": manifest.namespace}
-        remedy = with_offer(found.remedy or NOT_REACHED, members.observed, members.diagnosis, which)
-        verdict = resumption.refuse_unless_removed(NAME, str(found), remedy)
+        remedy = with_offer(failed.remedy or NOT_REACHED, members.observed, members.diagnosis, which)
+        verdict = resumption.refuse_unless_removed(NAME, str(failed), remedy)
     if resumption.is_removed:
         return [verdict]
     # The permissions check already reports a missing permission to read logs.
@@ -92,28 +89,30 @@ def check_cause(
 
 def diagnosis_for_plan(diagnosis: EtcdDiagnosis, replica: str, resumption: Resumption) -> EtcdDiagnosis:
     """Return the diagnosis that the plan shows: an unfinished replacement is cured by its resumption."""
-    found = diagnosis.of(replica)
-    if found is None or found.cause.cure is Cure.REPLACE:
+    failed = diagnosis.of(replica)
+    if failed is None or failed.cause.cure is Cure.REPLACE:
         return diagnosis
-    if not (_is_explained(found.cause, resumption) or resumption.is_removed):
+    if not (_is_explained(failed.cause, resumption) or resumption.is_removed):
         return diagnosis
-    summary = f"The replacement of {replica} is not finished, and {found}. A new run resumes the replacement."
+    summary = (
+        f"The replacement of {replica} is not finished, and {failed}. A new run resumes the replacement."
+    )
     return diagnosis.with_summary(summary, cure=Cure.REPLACE, next=None)
 
 
 def diagnosis_for_move(diagnosis: EtcdDiagnosis, replica: str) -> EtcdDiagnosis:
     """Return the diagnosis that the plan of a move shows, without advice to repair or to change nothing."""
-    found = diagnosis.of(replica)
-    if found and found.cause.cure is Cure.REPLACE:
+    failed = diagnosis.of(replica)
+    if failed and failed.cause.cure is Cure.REPLACE:
         return diagnosis
     doubts = [f"{each.pod} {each.finding}." for each in diagnosis.doubts]
-    state = [f"{found}."] if found else doubts or [diagnosis.summary]
+    state = [f"{failed}."] if failed else doubts or [diagnosis.summary]
     summary = " ".join([*state, f"{replica} moves to a new volume, as requested."])
     return diagnosis.with_summary(summary, cure=Cure.REPLACE, remedy=None, next=None)
 
 
 def _is_explained(cause: Cause, resumption: Resumption) -> bool:
-    """Such a cause hides why the member originally failed, and the resumed run repairs it."""
+    """Whether the unfinished replacement has itself produced this cause, such as by stopping the pod."""
     return resumption.resume is not None and cause.has(Trait.OF_REPLACEMENT)
 
 

@@ -38,7 +38,7 @@ class Identification:
 
 @dataclass(frozen=True)
 class _Suspects:
-    """The listed members and the pods that did not answer, without those whose turn comes later."""
+    """The members and pods that did not answer. `members` and `pods` leave out those that are replaced later."""
 
     members: list[Member]
     pods: list[str]
@@ -113,7 +113,7 @@ def _suspects(
 
 
 def _are_replaced_together(members: Members, failed: list[Member], unfinished: Unfinished) -> bool:
-    """A resumed run replaces only the members of its approval, whose causes its own steps have hidden."""
+    """Whether one run replaces all silent members. A resumed run asks its target, as its steps hide the causes."""
     if unfinished.target is None:
         return are_replaced_together(members.observed, members.diagnosis, failed)
     return set(members.silent) <= set(unfinished.target.replicas) and all(
@@ -160,6 +160,7 @@ def _failure_among(
     *,
     new_volume: bool,
 ) -> tuple[ReplacedMember, Resumption] | None:
+    """Pair the suspects with a replica and the point to resume at; None if there is nothing to replace."""
     if suspects.members and not suspects.pods:
         return None
     if suspects.members:
@@ -228,7 +229,7 @@ def _survivors(manifest: Manifest, members: Members, replica: str) -> list[Survi
 def _refuse_several(
     manifest: Manifest, members: Members, suspects: _Suspects, unfinished: Unfinished
 ) -> Check:
-    """Refuse several failed members. The remedy leaves an unfinished replacement its own member."""
+    """Refuse several failed members. During an unfinished replacement, advise removing only the other members."""
     voters = manifest.replicas - len(suspects.pods_for_later)
     evidence = f"{describe_members(suspects.members)} have failed; {len(members.statuses)} of {voters} answer"
     if unfinished.record is None:

@@ -1,6 +1,6 @@
-"""Preflight: whether a crash of unknown cause also happens without the member's data.
+"""Judges a trial Pod that starts etcd without the member's data, to see whether the data causes an unexplained crash.
 
-The survivors prove only the Secrets and ConfigMaps with which they have started.
+Healthy survivors do not show that: they may have started before a Secret or ConfigMap was changed.
 """
 
 import re
@@ -40,7 +40,7 @@ class IsolatedStart:
 
 
 def pods_to_try(observed: Observation, diagnosis: EtcdDiagnosis) -> list[str]:
-    """Return the pods whose crash is not known to come from the data. A kubelet that sends no log gets no trial Pod."""
+    """Return the pods whose crash is unexplained. Skip a pod if its kubelet sends no log, as the trial needs one."""
     pods = []
     for failed in diagnosis.failed:
         if failed.is_symptom and failed.cause in (Cause.UNKNOWN_ERROR, Cause.UNEXPLAINED):
@@ -51,7 +51,7 @@ def pods_to_try(observed: Observation, diagnosis: EtcdDiagnosis) -> list[str]:
 
 
 def announce(pod: str) -> Check:
-    """A dry run creates no Pod."""
+    """Announce the trial in the plan of a dry run, which creates no Pod."""
     return Check.warn(
         NAME, f"before any change, a trial Pod shows whether etcd starts without the data of {pod}"
     )
@@ -60,7 +60,11 @@ def announce(pod: str) -> Check:
 def check_isolated_start(
     observed: Observation, pod: str, start: IsolatedStart, sources: list[str], *, is_named: bool = False
 ) -> Check:
-    """Refuse if etcd fails without the data. Another error may come from the trial, so `is_named` overrules that."""
+    """Refuse if the trial's etcd fails as the member does, and pass if it serves. Any other result is a doubt.
+
+    A doubt refuses if a Secret or ConfigMap has changed, or if the trial does not explain its own error. It only
+    warns otherwise, or if the request names the replica (`is_named`).
+    """
     if not (start.error or start.why_unknown):
         return Check.ok(NAME, f"etcd serves in a trial Pod with the options of {pod}, and without its data")
     if start.error and _fails_alike(start, Case(observed.member(pod), observed.now).error):

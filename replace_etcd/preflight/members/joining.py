@@ -88,10 +88,7 @@ def check_joining(
 def _identity_problem(
     manifest: Manifest, procedure: PlannedProcedure, replaced: ReplacedMember, listed: list[Member]
 ) -> str:
-    """Return the problem with the new member's name or peer URL; empty if there is none.
-
-    etcd looks up its `--name` in `--initial-cluster`, and takes the ID of the member that has this peer URL.
-    """
+    """Check the name and the peer URL: etcd takes the ID of the member that has its URL in `--initial-cluster`."""
     name = _option(manifest, replaced.replica, "name")
     cluster = _option(manifest, replaced.replica, "initial-cluster")
     entries = [entry.strip().partition("=") for entry in cluster.split(",")] if name and cluster else []

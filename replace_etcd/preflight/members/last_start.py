@@ -1,4 +1,4 @@
-"""The hint that remains where the failed member's history cannot be compared with the survivors' history. No I/O.
+"""Warns of survivors that started recently, for cases in which the old data cannot be compared with theirs. No I/O.
 
 A survivor that was wiped and has rejoined with its old ID looks healthy, with an equal `hashkv`. Writes that only this
 survivor and the failed member had acknowledged may then be missing from the cluster.

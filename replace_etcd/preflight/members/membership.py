@@ -17,7 +17,7 @@ NAME = "--initial-cluster"
 
 
 def listed_by_template(manifest: Manifest, listed: list[Member], pod: str) -> Member:
-    """Return the member, without an id, as this pod would name it."""
+    """Return the member that this pod's options describe. Its ID is empty."""
     objects = manifest.objects
     name = objects.option_of(pod, "name") or pod
     client_urls = objects.option_of(pod, "advertise-client-urls")
@@ -66,13 +66,13 @@ def check_initial_cluster(
 
 def remedy_to_set_initial_cluster(manifest: Manifest, value: str) -> Remedy:
     """Return the remedy that corrects `--initial-cluster` where it is set. Members with data ignore the option."""
-    found = manifest.stateful_set
-    index = found.template.container_index(manifest.container)
+    stateful_set = manifest.stateful_set
+    index = stateful_set.template.container_index(manifest.container)
     old = etcd_options(manifest.etcd_container).stated("initial-cluster")
     in_command_line = [
         [tested(path, word), replaced(path, word.replace(old, value))]
         for field in ("command", "args")
-        for position, word in enumerate(found.template.containers[index].words(field))
+        for position, word in enumerate(stateful_set.template.containers[index].words(field))
         if old in word and (path := f"/spec/template/spec/containers/{index}/{field}/{position}")
     ]
     variable = next(
@@ -80,22 +80,21 @@ def remedy_to_set_initial_cluster(manifest: Manifest, value: str) -> Remedy:
     )
     if variable and (origin := origin_of(variable)):
         change = None if origin.is_file else {"data": {origin.key: value}}
-        commands = kubectl_commands.edit_config_map(found, origin.config_map, change)
+        commands = kubectl_commands.edit_config_map(stateful_set, origin.config_map, change)
     elif variable:
         commands = [
             kubectl_commands.edit_container(
-                found, manifest.container, env=[{"name": _VARIABLE, "value": value}]
+                stateful_set, manifest.container, env=[{"name": _VARIABLE, "value": value}]
             )
         ]
     elif len(in_command_line) == 1:
-        commands = [kubectl_commands.edit_template(found, in_command_line[0])]
+        commands = [kubectl_commands.edit_template(stateful_set, in_command_line[0])]
     else:
-        commands = kubectl_commands.edit_by_hand(found)
+        commands = kubectl_commands.edit_by_hand(stateful_set)
     return manifest.remedy_to_edit(f"set --initial-cluster={value}", *commands)
 
 
 def _members_after_adding(listed: list[Member], replaced: ReplacedMember) -> list[tuple[str, str]]:
-    """Return the name and peer URL of every member that will be listed once the new member is added."""
     own = replaced.member
     others = [member for member in listed if member.id != own.id and not belongs_to(member, replaced.replica)]
     members = [*others, own.model_copy(update={"name": own.name or replaced.replica})]

@@ -1,4 +1,4 @@
-"""Preflight: whether a request lets a member leave its volume, and whether a member that serves may do so."""
+"""Preflight: decides whether a member moves to a new volume (`--new-volume`), also if that member is healthy."""
 
 from contextlib import suppress
 
@@ -19,7 +19,7 @@ FEWEST_VOTERS = 3
 
 
 def serving_member_to_move(members: Members, unfinished: Unfinished, request: ReplacementRequest) -> str:
-    """Return the pod of the voter that is to move although it serves: the named one, or the one with a slow disk."""
+    """Return the pod of a healthy voter that is to move: the named pod, or the only pod with a slow disk; else ""."""
     if not request.new_volume or request.only_if_failed:
         return ""
     slow = [each.name for each in members.observed.members if has_slow_disk(each)]
@@ -57,14 +57,14 @@ def check_serving_member(manifest: Manifest, members: Members, pod: str) -> Chec
     if voters < FEWEST_VOTERS:
         evidence = f"without {pod}, this etcd would have {'no member' if voters == 1 else 'only one member'}"
         return Check.refuse(NAME, evidence, f"grow etcd to {FEWEST_VOTERS} members first")
-    now = (voters - 1) // 2
+    tolerated = (voters - 1) // 2
     meanwhile = (voters - 2) // 2
     evidence = f"{pod} serves, and is removed first; until it is back, etcd tolerates one failure less"
-    if meanwhile == now:  # an even number of voters
+    if meanwhile == tolerated:  # an even number of voters
         return Check.warn(
             NAME, f"{pod} serves, and is removed first; until it is back, etcd has one voter less"
         )
-    return Check.warn(NAME, f"{evidence}: {meanwhile} instead of {now}")
+    return Check.warn(NAME, f"{evidence}: {meanwhile} instead of {tolerated}")
 
 
 def only_slow_disk_is_locked(observed: Observation) -> bool:
@@ -73,7 +73,7 @@ def only_slow_disk_is_locked(observed: Observation) -> bool:
 
 
 def too_slow_to_ask(members: Members, unfinished: Unfinished, request: ReplacementRequest) -> str:
-    """Return the pod that is to move if its member may have kept the majority from answering. Its data stays safe."""
+    """Return the pod that is to move, if its slow member may be why the majority's queries have failed; else ""."""
     observed = members.observed
     if request.new_volume and only_slow_disk_is_locked(observed):
         return next(iter(observed.locked))

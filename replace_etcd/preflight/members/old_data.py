@@ -26,9 +26,9 @@ UNPROVED = "unproved data"
 def with_decision(
     observed: Observation, container: str, source: str | None, unfinished: Unfinished
 ) -> Observation:
-    """Mark the pods about whose data nobody is asked.
+    """Mark the pods whose data needs no decision: all pods if a `source` is chosen, else the removed replicas.
 
-    After its removal, a run can only finish. It then keeps the data, unless that would end with the pod.
+    A run that has removed a member can only finish, and keeps the old data. Data that ends with its pod cannot be kept.
     """
     if source in observed.following:
         return replace(observed, given_up=frozenset(each.name for each in observed.members))
@@ -61,7 +61,7 @@ def is_proved_wrong(members: Members, replaced: ReplacedMember, resumption: Resu
 
 
 def chosen_source(requested: str | None, replica: str, resumption: Resumption) -> str:
-    """Return the survivor whose data a person has declared right. An earlier choice counts only after its removal."""
+    """Return the pod named by `--source`. An earlier run's choice counts only if that run has removed the member."""
     earlier = resumption.unfinished.target_for(replica) if resumption.is_removed else None
     return requested or (earlier.source if earlier else "")
 
@@ -92,7 +92,10 @@ def check_uncompared_data(
     volume: ReplicaVolume,
     placement: Placement,
 ) -> list[Check]:
-    """Show the survivors' last start where no step will compare the old data with the survivors' data."""
+    """If the old data is lost, or no step can compare it with the survivors' data, report their last start.
+
+    Unproved data in an emptyDir also gets a warning, or a refusal if only the database's size prevents the proof.
+    """
     compared = members.observed.member(replaced.replica).compared
     is_hashed = replaced.serves and replaced.replica in (members.observed.majority.hashes or {})
     is_compared = is_hashed or (compared is not None and compared.comparison.is_one_history)

@@ -1,4 +1,4 @@
-"""Compares the options that a start script has given etcd in a rehearsal with those that the member needs. No I/O."""
+"""Checks the options that a start script passed to etcd in a rehearsal (see `kubernetes/pods/wrapper.py`). No I/O."""
 
 from dataclasses import dataclass
 from typing import Self
@@ -23,15 +23,18 @@ _LOOPBACK = ("localhost", "127.0.0.1", "::1")
 
 @dataclass(frozen=True)
 class RehearsedStart:
-    """What the wrapper has seen."""
+    """The options with which the start script called the wrapper that stands in for etcd."""
 
     options: EtcdOptions
     set_twice: list[str]
-    """The options that are a flag and a variable, and that the wrapper leaves so."""
+    """The options given both as a flag and as a variable, which etcd refuses, unless the wrapper overrides them."""
 
     @classmethod
     def of(cls, seen: str) -> Self | None:
-        """Parse the wrapper's file; None until the wrapper has written all of it."""
+        """Parse the wrapper's file; None until the file is complete.
+
+        Its fields: the working directory, the argument count, the arguments, the variables, the config file, `end`.
+        """
         *fields, end = seen.split(SEPARATOR)
         if end.strip() != "end":
             return None
@@ -51,28 +54,28 @@ class RehearsedStart:
         options = self.options
         if options.name is UNKNOWN:
             return [f"its config file {options.stated(CONFIG_FILE)} is not valid YAML"]
-        found = [
+        problems = [
             f"--{name} is also set as {variable_of(name)}, which etcd refuses" for name in self.set_twice
         ]
         if options.name != target.member_name:
-            found.append(f"its name is {options.name} instead of {target.member_name}")
+            problems.append(f"its name is {options.name} instead of {target.member_name}")
         if options.is_on("force-new-cluster"):
-            found.append("it has --force-new-cluster")
-        return [*found, *self._of_urls(target.peer_urls, addresses), *self._of_volume(target, own)]
+            problems.append("it has --force-new-cluster")
+        return [*problems, *self._of_urls(target.peer_urls, addresses), *self._of_volume(target, own)]
 
     def _of_urls(self, listed: list[str], addresses: list[str]) -> list[str]:
-        """The wrapper sets the advertised URLs, so a script may omit them, or use another name of the same pod."""
-        found = []
+        """Check the peer URLs. The wrapper sets the advertised URL, so a script may omit it or use another name."""
+        problems = []
         advertised = self.options.listed("initial-advertise-peer-urls")
         if not all(any(_is_same_pod(url, own, addresses) for own in listed) for url in advertised):
-            found.append(f"its peer URL is {', '.join(advertised)} instead of {', '.join(listed)}")
+            problems.append(f"its peer URL is {', '.join(advertised)} instead of {', '.join(listed)}")
         listening = self.options.listed("listen-peer-urls") or [DEFAULT_PEER_URL]
         schemes = {urlsplit(url).scheme for url in listening if urlsplit(url).hostname not in _LOOPBACK}
         if not schemes & {urlsplit(url).scheme for url in listed}:
-            found.append(
+            problems.append(
                 f"it listens for its peers at {', '.join(listening)}, and not at {', '.join(listed)}"
             )
-        return found
+        return problems
 
     def _of_volume(self, target: ReplacementTarget, own: Pod) -> list[str]:
         etcd = own.container_spec(target.container).with_fields({OBSERVED: self.options})

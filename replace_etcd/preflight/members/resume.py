@@ -144,10 +144,10 @@ def is_half_done(
 
 def only_the_flag_differs(manifest: Manifest, pod: str, original: FlagPlace) -> bool:
     """Whether the pod differs from the template only in initial-cluster flags, which a member with data ignores."""
-    of_pod = manifest.pods[pod].container_spec(manifest.container)
-    of_template = manifest.stateful_set.template.container_spec(manifest.container)
+    in_pod = manifest.pods[pod].container_spec(manifest.container)
+    in_template = manifest.stateful_set.template.container_spec(manifest.container)
     return all(
-        _without_state(of_pod.only(field), original) == _without_state(of_template.only(field), original)
+        _without_state(in_pod.only(field), original) == _without_state(in_template.only(field), original)
         for field in ("image", "command", "args", "env")
     )
 
@@ -170,7 +170,7 @@ def just_removed(members: Members, unfinished: Unfinished) -> list[str]:
 def resume_from_removed(
     manifest: Manifest, members: Members, replaced: ReplacedMember, start: Resumption
 ) -> Resumption | None:
-    """Resume at `cleaning` if the member of the one pod that does not answer is removed."""
+    """Resume at `cleaning` if the silent pod's member is no longer listed, and all other members answer."""
     answered = {status.member_id for status in members.statuses.values()}
     others = {member.id for member in members.listed} - {other.member_id for other in replaced.other_members}
     if len(others) != replaced.voters(manifest) - 1 or others != answered:
@@ -238,7 +238,7 @@ def _has_started_wrongly(
 
 
 def _may_be_kept(manifest: Manifest, procedure: PlannedProcedure) -> bool:
-    """Whether the pod can start as a member that is listed already: start scripts that add the member cannot."""
+    """Whether a member that was added but never started can be reused. Scripts that add the member cannot reuse it."""
     return procedure.runs_learner or not expects_entrypoint(manifest.stateful_set, manifest.etcd_container)
 
 

@@ -10,7 +10,7 @@ from replace_etcd.models.target import ReplacementTarget
 
 
 def describe_copy(size: int, directory: Path, *, is_local: bool, may_be_later: bool) -> str:
-    """Return a clause that follows "will"."""
+    """Describe the copy as a clause for the plan, such as "copy the snapshot (…) to /backups on the worker; …"."""
     machine = "this machine" if is_local else "the worker"
     when = "waits for that only if no Pod can keep the snapshot" if may_be_later else "waits for that copy"
     what = f"the snapshot (all of etcd's data, {size_in_words(size)})"

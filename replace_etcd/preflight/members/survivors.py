@@ -49,13 +49,13 @@ def check_statuses(members: Members, replaced: ReplacedMember, resumption: Resum
     )
 
     evidence = f"cluster ids: {', '.join(survivors.clusters)}"
-    of_clusters = Remedy.of(
+    find_out = Remedy.of(
         "find out which cluster has the right data", why="the survivors belong to different etcd clusters"
     )
     return [
         no_learner,
         leader,
-        Check.require("one cluster", len(survivors.clusters) == 1, evidence, of_clusters),
+        Check.require("one cluster", len(survivors.clusters) == 1, evidence, find_out),
     ]
 
 
@@ -86,7 +86,7 @@ def _health_of_survivors(members: Members, replaced: ReplacedMember) -> ClusterH
 def check_alarms(
     alarms: list[Alarm], members: Members, replaced: ReplacedMember, resumption: Resumption
 ) -> Judged[bool]:
-    """Refuse if an alarm is active, unless it is disarmed after the removal; return whether there is such an alarm."""
+    """Refuse an alarm of a survivor. Return whether the failed member has an alarm, which the run disarms."""
     own = [alarm for alarm in alarms if _is_of_failed_member(alarm, members, replaced, resumption)]
     others = [str(alarm) for alarm in alarms if alarm not in own]
     checks = []
@@ -103,7 +103,7 @@ def check_alarms(
 
 
 def with_standing_alarm(resumption: Resumption) -> Resumption:
-    """Return the resumption of a run whose failed member has an alarm. If that member is removed, the alarm stands."""
+    """Note in the resumption that an alarm of the removed member is still active; no change before the removal."""
     if resumption.resume is None or not resumption.is_removed:
         return resumption
     return replace(resumption, resume=resumption.resume.model_copy(update={"alarm_stands": True}))

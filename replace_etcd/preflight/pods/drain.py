@@ -69,7 +69,7 @@ def refuse_unlisted_pods(on_node: Unread) -> Check:
 def check_drain(
     drained: list[DrainedPod], forbidden: list[str], dry_runs: dict[str, Eviction], own_pod: str | None
 ) -> Check:
-    """Report which pods the drain would evict. `forbidden` are the pods that stop it, and `dry_runs` are by UID."""
+    """Report which pods the drain would evict. `forbidden` pods make it refuse; `dry_runs` has evictions by UID."""
     evicted = [row for row in drained if row.evict]
     blocked = [(row, dry_runs[row.uid]) for row in evicted if not dry_runs[row.uid].admitted]
     obstacles = [

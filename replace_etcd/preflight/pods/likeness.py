@@ -14,18 +14,18 @@ IDENTITY = ("hostname", "subdomain", "serviceAccountName")
 
 
 def differences_of_user(ours: Pod, own: Pod, container: str) -> list[str]:
-    """Describe how the owner of etcd's files would differ between two admitted pods."""
+    """Describe how the user and groups of the learner Pod (`ours`) differ from those of the member's `own` pod."""
     return _differences(_user_of(ours, container), _user_of(own, container))
 
 
 def differences_of_setting(ours: Pod, own: Pod, container: str) -> list[str]:
-    """Describe another name, account or image, and the containers and mounts that only the member's own pod gets."""
-    found = _differences(_identity_of(ours, container), _identity_of(own, container))
+    """Describe how the learner Pod (`ours`) differs from the `own` pod in identity, image, containers and mounts."""
+    differences = _differences(_identity_of(ours, container), _identity_of(own, container))
     names = {present.name for present in ours.all_containers}
     lacking = [name for name in own.container_names if name not in names]
-    found += [f"it has no container {name}" for name in lacking]
+    differences += [f"it has no container {name}" for name in lacking]
     unmounted = _mount_paths(own, container) - _mount_paths(ours, container)
-    return found + [f"nothing is mounted at {path}" for path in sorted(unmounted)]
+    return differences + [f"nothing is mounted at {path}" for path in sorted(unmounted)]
 
 
 def differences_of_certificate(pem: str, file: str, peer_urls: list[str]) -> list[str]:
@@ -38,8 +38,8 @@ def differences_of_certificate(pem: str, file: str, peer_urls: list[str]) -> lis
 
 
 def _user_of(pod: Pod, container: str) -> Object:
-    of_container = pod.container_spec(container).security_context
-    return dict.fromkeys(USER) | pod.security_context.only(*USER) | of_container.only(*USER)
+    context = pod.container_spec(container).security_context
+    return dict.fromkeys(USER) | pod.security_context.only(*USER) | context.only(*USER)
 
 
 def _identity_of(pod: Pod, container: str) -> Object:

@@ -57,23 +57,23 @@ def check_old_pod(
     replica = replaced.replica
     pod = manifest.pods[replica]
     stateful_set = manifest.stateful_set
-    of_template = stateful_set.template.finalizers
+    in_template = stateful_set.template.finalizers
     is_overdue = not is_kept_stopped(pod) and overdue_seconds(pod, now) > OVERDUE_SECONDS
     # No controller is expected to remove a finalizer that the template sets, or that is still on an overdue pod.
-    peers = [] if of_template or is_overdue else [*manifest.pods_of(replaced.survivors).values()]
+    peers = [] if in_template or is_overdue else [*manifest.pods_of(replaced.survivors).values()]
     lasting = lasting_finalizers(pod, peers)
-    if finalizers := list(dict.fromkeys([*lasting, *of_template])):
+    if finalizers := list(dict.fromkeys([*lasting, *in_template])):
         change = {"metadata": {"$deleteFromPrimitiveList/finalizers": finalizers}}
         commands = [patch(manifest.namespace, "pod", replica, change)] if lasting else []
-        if of_template:  # the new pod is restarted once, too
+        if in_template:  # the new pod is restarted once, too
             operation = {"op": "remove", "path": "/spec/template/metadata/finalizers"}
             commands.insert(0, kubectl_commands.edit_template(stateful_set, [operation]))
         remedy = (
             Remedy.of("make sure that the finalizer's controller has finished its work")
             .then("remove the finalizer", *commands)
-            .then(kubectl_commands.strategy_afterwards(stateful_set) if of_template else "")
+            .then(kubectl_commands.strategy_afterwards(stateful_set) if in_template else "")
         )
-        whose = "the pod template" if of_template else replica
+        whose = "the pod template" if in_template else replica
         evidence = (
             f"{whose} has the finalizer {', '.join(finalizers)}, which keeps a deleted pod from terminating"
         )
@@ -110,7 +110,7 @@ def check_creation(
     *,
     has_own_alarm: bool = False,
 ) -> Check:
-    """Check that the StatefulSet will create the new pod. An alarm keeps the survivors from being Ready."""
+    """Check that the StatefulSet will create the new pod. Only warn if the failed member's alarm blocks that."""
     name = "creation of the new pod"
     if since := manifest.stateful_set.deletion_timestamp:
         evidence = f"StatefulSet {manifest.name} has been terminating since {since}, and creates no pods"
@@ -217,12 +217,12 @@ def check_references(
     """Check that the pod's Secrets and ConfigMaps exist; return those that cannot be verified before the removal."""
     name = "Secrets and ConfigMaps of the new pod"
     needed = required_keys(pod)
-    of_utility_pod = {*secrets_of(certificates.volumes), certificates.secret}
+    mounted_first = {*secrets_of(certificates.volumes), certificates.secret}
     missing = []
     unread = []
     for (kind, source), found in seen.items():
         if isinstance(found, Unread):
-            unread += [] if kind == SECRET.kind and source in of_utility_pod else [found.what]
+            unread += [] if kind == SECRET.kind and source in mounted_first else [found.what]
         elif found is None:
             missing.append(f"{kind} {source} does not exist")
         elif lacking := needed[kind, source].difference(found.data, found.binary_data):

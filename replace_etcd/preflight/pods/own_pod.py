@@ -19,7 +19,7 @@ from replace_etcd.observation.value import Unread
 from replace_etcd.preflight.pods.new_pod import DEFAULT_SCHEDULER, IF_TEMPLATE_CHANGES, remedy_to_fit_node
 
 NO_ROOM_FOR_TRIAL = "Too many pods"
-"""The scheduler's words if only the learner Pod is in the way, whose place the member's own pod gets."""
+"""The scheduler's reason if a node lacks only a slot for one more pod. The learner Pod will free that slot."""
 FIX = Remedy.of("remove the cause").otherwise(IF_TEMPLATE_CHANGES)
 CLAIM_LASTS = "a claim that is being deleted lasts only as long as a pod uses it"
 CLAIM_GOES = Remedy.of("keep the learner Pod", why=CLAIM_LASTS)
@@ -32,7 +32,7 @@ UNTRIED = Remedy.of(
 
 
 def why_not_created(seen: Succession, refusal: str) -> Failure | None:
-    """Return why the StatefulSet would not create the pod; `refusal` is the answer to a dry run."""
+    """Return why the StatefulSet would not create the pod; `refusal` is the error of its dry run, if any."""
     if seen.replica not in seen.stateful_set.pod_names:
         back = Remedy.of("scale the StatefulSet back")
         return Failure(cause=f"StatefulSet {seen.target.stateful_set} is scaled down", remedies=[back])
@@ -53,7 +53,7 @@ def why_not_created(seen: Succession, refusal: str) -> Failure | None:
 def why_quota_is_exceeded(
     admitted: Sequence[Pod], leaving: Sequence[Pod], quotas: Sequence[ResourceQuota], refusal: str
 ) -> Failure | None:
-    """Judge all pods together. `refusal` is the answer to a dry run, which names only the first exceeded quota."""
+    """Return why the new pods together exceed a quota. A dry run's `refusal` names only one quota, so it is last."""
     together = f"the new pods of {enumerated([pod.name for pod in admitted])} together"
     for quota in quotas:
         if limits := exceeded_in(quota, admitted, leaving):
@@ -65,7 +65,7 @@ def why_quota_is_exceeded(
 
 
 def why_not_scheduled(successions: Sequence[Succession], admitted: Sequence[Pod]) -> Iterator[Failure | None]:
-    """Place one pod after the other, and yield for each pod why no node takes it beside the earlier pods."""
+    """Simulate scheduling the pods in order. Yield, for each pod, why no node takes it, or None."""
     placed, gone = list[Pod](), set[str]()
     for seen, pod in zip(successions, admitted, strict=True):
         staying = [other for other in seen.others if other.uid not in gone]
@@ -77,7 +77,7 @@ def why_not_scheduled(successions: Sequence[Succession], admitted: Sequence[Pod]
 
 
 def why_trial_not_scheduled(seen: Succession, verdict: StatusCondition) -> Failure | None:
-    """Judge the condition `PodScheduled` of a trial Pod."""
+    """Return a failure if the trial Pod's `PodScheduled` condition (`verdict`) shows that no node takes it."""
     said = verdict.message
     if verdict.status != "False" or NO_ROOM_FOR_TRIAL in said:
         return None
@@ -103,7 +103,7 @@ def missing_references(pod: Pod, references: References) -> list[str]:
 
 
 def is_start_proved(seen: Succession, admitted: Pod) -> bool:
-    """Whether the running pod has the own pod's images, with all the keys of its Secrets and ConfigMaps."""
+    """Whether the member's present pod already runs the next pod's images, and uses all keys that it needs."""
     if seen.present is None:
         return False
     proved = required_keys(seen.present)
@@ -118,14 +118,17 @@ def why_not_started(problems: list[str]) -> Failure | None:
 
 
 def why_untried(seen: Succession) -> Failure | None:
-    """Only a member can try etcd's options. So a person confirms new options, unless a survivor runs with them."""
+    """Return a failure if etcd's options have changed since the plan, and no Ready member runs with the new ones.
+
+    No trial Pod can test the options, because it starts no member. So a person has to confirm them.
+    """
     target = seen.target
     if seen.has_planned_template:
         return None
     wanted = seen.own.container_spec(target.container)
     members = [pod for pod in seen.others if pod.name in target.member_pods and pod.is_ready]
-    own = [pod for pod in members if pod.namespace == target.user_cluster]
-    if any(_has_options(pod.container_spec(target.container), wanted) for pod in own):
+    peers = [pod for pod in members if pod.namespace == target.user_cluster]
+    if any(_has_options(pod.container_spec(target.container), wanted) for pod in peers):
         return None
     cause = "etcd's options in the pod template have changed since the plan, and no member has run with them"
     return Failure(cause=cause, remedies=[UNTRIED])
@@ -137,7 +140,7 @@ def remedy_to_uncordon(node: str) -> Remedy:
 
 
 def _has_options(container: Container, wanted: Container) -> bool:
-    """A webhook may have added variables to the running container."""
+    """Whether the container has the wanted options. Further variables are allowed, as a webhook may add some."""
     has_variables = all(variable in container.env for variable in wanted.env)
     fields = ("command", "args", "envFrom")
     return has_variables and container.only(*fields) == wanted.only(*fields)
@@ -170,7 +173,7 @@ def _has_volume(node: Node, seen: Succession) -> bool:
 
 
 def _for_the_kubelet(pod: Pod) -> Pod:
-    """Return a pod that names its node without the rules that only the scheduler applies."""
+    """Drop the scheduler's rules from a pod with `nodeName`, which bypasses the scheduler."""
     tolerations = [toleration.json for toleration in pod.tolerations]
     relaxed = {
         "tolerations": [*tolerations, {"operator": "Exists", "effect": "NoSchedule"}],

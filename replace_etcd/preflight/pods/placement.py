@@ -59,7 +59,7 @@ def check_readiness(node: ReplicaNode, lease: Lease | Unread | None, now: dateti
 
 
 def check_unseen_node(node: str, logs: Logs) -> list[Check]:
-    """Refuse if the kubelet does not answer: the machine may be off, or may still run the member."""
+    """For a node that may not be read: refuse if its kubelet sends no log, as the machine may still run the member."""
     if not re.search(r"dial tcp|error dialing|has not sent|no route to host|No agent available", logs.unread):
         return []
     evidence = f"the kubelet of {node} does not answer, and this identity may not read nodes: {logs.unread}"
@@ -75,7 +75,7 @@ def describe_lease(lease: Lease | None, now: datetime) -> str:
 
 
 def next_pod(manifest: Manifest, replica: str) -> Pod:
-    """Return a model of the new pod: the failed pod, with its defaults from admission, unless the template is newer."""
+    """Predict the new pod: the failed pod as admitted, or a pod from the template if the revisions differ."""
     pod = manifest.pods[replica]
     return new_pod(manifest.stateful_set, replica) if has_other_revision(pod, manifest.stateful_set) else pod
 

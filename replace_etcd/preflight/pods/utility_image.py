@@ -1,4 +1,4 @@
-"""Preflight: judges the image of the utility Pod where no trial Pod has run that image."""
+"""Preflight: checks whether the node has the utility Pod's image, if no trial Pod has run that image."""
 
 from replace_etcd.kubernetes.pods.utility_pod import where_to_copy
 from replace_etcd.models.plan import Check

@@ -34,9 +34,10 @@ def procedure_of(target: ReplacementTarget) -> PlannedProcedure:
 def choose_by_manifest(
     manifest: Manifest, product: Product, wanted: Procedure | None, unfinished: Unfinished
 ) -> Judged[PlannedProcedure] | None:
-    """Choose the procedure, or return None if that depends on the `InPlaceLimits`. A refusal comes with the runbook.
+    """Choose the procedure, or return None if `choose_by_limits` has to decide. A refusal's value is the runbook.
 
-    A workflow of release 0.3.0 or older names none, and knows only the runbook. A survey reads no pods, and no limits.
+    `wanted` is None for a workflow of release 0.3.0 or older, which knows only the runbook. A manifest without pods,
+    as in a survey, is decided here.
     """
     begun = _begun(manifest, unfinished)
     if wanted is None:

@@ -54,7 +54,7 @@ class PlannedInPlace(PlannedProcedure):
 
     @classmethod
     def of(cls, manifest: Manifest, product: Product) -> Self:
-        """Return the procedure for this etcd. The learner Pod skips start scripts that would add the member."""
+        """Return the procedure for this etcd. The run adds the member if a learner Pod can skip the scripts."""
         if accepts_learners(manifest.stateful_set, manifest.etcd_container):
             return cls(replace(product, joins_by_itself=False))
         return cls(product)
@@ -100,7 +100,7 @@ class PlannedInPlace(PlannedProcedure):
         return unfinished.target_for(replica)
 
     def must_see(self, around: Surroundings) -> None:
-        """The admin of one namespace sees enough."""
+        """Raise nothing: a replacement in place works without reading nodes and PersistentVolumes."""
 
     def departure(
         self, volume: ReplicaVolume, node: ReplicaNode, resumption: Resumption, *, serves: bool
@@ -133,7 +133,7 @@ class PlannedInPlace(PlannedProcedure):
         volume: PodVolume,
         is_refused: bool,
     ) -> list[Check]:
-        return []
+        return []  # the failed pod is stopped before the removal
 
     def needs_service(self, resumption: Resumption) -> bool:
         return True
@@ -148,7 +148,7 @@ class PlannedInPlace(PlannedProcedure):
         return new_pod(manifest.stateful_set, replica)
 
     def excuses_refusal(self, refusal: str, failed_pod: Pod) -> bool:
-        """Our Pods run only while the failed pod is stopped."""
+        # Our Pods run only while the failed pod is stopped, so its share of the quota is free.
         return fits_quota_without(refusal, [failed_pod], only_stop=True)
 
     def conditions_of_budget(self) -> list[str]:
@@ -177,7 +177,7 @@ class PlannedInPlace(PlannedProcedure):
         return {"procedure": "in-place"}
 
     def relies_on_budget(self, target: ReplacementTarget) -> bool:
-        return False
+        return False  # nothing is evicted
 
     def must_know_volume(self, volume: PersistentVolume | FailedRead | None) -> None:
         with suppress(Forbidden):
@@ -195,9 +195,9 @@ class PlannedInPlace(PlannedProcedure):
 
 
 def _check_rollouts(manifest: Manifest) -> Check:
-    """Nothing is edited in place, so nothing keeps a rollout that somebody starts from the survivors.
+    """Say whether a rollout that somebody starts during the run could restart a survivor.
 
-    That holds for most StatefulSets, so it is no warning, but a line of the plan's changes.
+    That is possible for most StatefulSets, so the plan shows it among its changes, and not as a warning.
     """
     name = TEMPLATE_CHANGE
     strategy = manifest.stateful_set.update_strategy

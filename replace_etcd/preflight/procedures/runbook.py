@@ -44,7 +44,11 @@ from replace_etcd.settings import Settings
 
 @dataclass(frozen=True)
 class PlannedRunbook(PlannedProcedure):
-    """The next pod waits for a cordoned node while its volume is emptied, and then starts as the new member."""
+    """The next pod waits for a cordoned node while its volume is emptied, and then starts as the new member.
+
+    The methods branch on two variants. `edit_policy.allows_edits` is false if a controller would revert edits of the
+    StatefulSet and the budget. `joining` says whether the run or the image adds the member, and if the flag is edited.
+    """
 
     title = "the runbook"
     model = Runbook()
@@ -89,10 +93,10 @@ class PlannedRunbook(PlannedProcedure):
         return ProcedureRights(required, for_node_locks=lock_rights())
 
     def has_approved(self, unfinished: Unfinished, replica: str) -> bool:
-        return False
+        return False  # a run replaces one replica, so the replica that a request names is always compared
 
     def earlier_target(self, unfinished: Unfinished, replica: str) -> ReplacementTarget | None:
-        return unfinished.target
+        return unfinished.target  # there is only one replica in the record
 
     def must_see(self, around: Surroundings) -> None:
         if not (around.sees_nodes and around.sees_volumes):
@@ -103,7 +107,7 @@ class PlannedRunbook(PlannedProcedure):
     ) -> Departure:
         if volume.pod_volume:  # the pod is deleted after the removal, and the template selects its node
             return Departure(affects_neighbours=not resumption.joins_only)
-        if resumption.joins_only:
+        if resumption.joins_only:  # the old pod is already gone
             return Departure(may_move=not (node.is_ready or serves))
         return Departure(may_move=True, is_evicted=True, affects_neighbours=True)
 
@@ -119,7 +123,7 @@ class PlannedRunbook(PlannedProcedure):
         missing: list[str],
     ) -> list[Check]:
         checks = [pod_volume.refuse_undone_pin(volume, node.name)]
-        if self.edit_policy.allows_edits:
+        if self.edit_policy.allows_edits:  # only an edit of the template keeps the new pod on the data's node
             checks = [pod_volume.check_same_node(manifest, volume, node, missing)]
         if self.joining.edits_flag:
             checks += pod_volume.warn_of_later_start(volume, original)
@@ -146,6 +150,7 @@ class PlannedRunbook(PlannedProcedure):
             return []
         original = self.original_flag(manifest, resumption.unfinished, members.statuses)
         in_failed_pod = flag_text_in(manifest.pods[replaced.replica], manifest.container)
+        # If the flag has to be edited, the image adds a member only in a pod that has `existing`.
         if self.joining.edits_flag and in_failed_pod != original.existing:
             return []
         return [
@@ -159,6 +164,7 @@ class PlannedRunbook(PlannedProcedure):
         self, manifest: Manifest, members: Members, resumption: Resumption, entrypoint: Entrypoint, copy: str
     ) -> Judged[NewMemberStart | None]:
         start = NewMemberStart(self)
+        # The template suggests who adds the member. The image's scripts may correct that, in either direction.
         if not self.joining.workflow_adds_member:
             switched, checks = image_scripts.check_image_adds(start, manifest, resumption, entrypoint, copy)
             if switched is None or not switched.procedure.joining.workflow_adds_member:
@@ -170,7 +176,7 @@ class PlannedRunbook(PlannedProcedure):
         return with_existing(new_pod(manifest.stateful_set, replica), self.flag)
 
     def excuses_refusal(self, refusal: str, failed_pod: Pod) -> bool:
-        return False
+        return False  # the utility Pod starts while the failed pod still runs
 
     def conditions_of_budget(self) -> list[str]:
         return [] if self.edit_policy.allows_edits else ["its PodDisruptionBudget keeps a quorum Ready"]
@@ -198,7 +204,7 @@ class PlannedRunbook(PlannedProcedure):
         return not (self.edit_policy.allows_edits or target.is_removed)
 
     def must_know_volume(self, volume: PersistentVolume | FailedRead | None) -> None:
-        known(volume)
+        known(volume)  # raises the error of a failed read
 
     def must_have_node(self, target: ReplacementTarget, node: Node, *, before_removal: bool) -> None:
         if before_removal:

@@ -17,7 +17,7 @@ CORRECT = Remedy.of("correct the name of the namespace")
 
 
 async def refuse_closed_namespace(tools: Toolbox, namespace: str) -> Check | None:
-    """Refuse a namespace without any permission, unless it is known to exist: then permissions are what is missing."""
+    """Refuse a namespace in which this identity has no basic permission, unless the namespace is known to exist."""
     basic = [
         Right("get", "apps", "statefulsets", namespace=namespace, name=tools.settings.stateful_set),
         Right("get", "", "pods", namespace=namespace),

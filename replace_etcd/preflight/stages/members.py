@@ -97,12 +97,12 @@ class Unidentified:
 async def examine_members(
     attempt: PreflightAttempt, objects: ExaminedObjects, until_the_end: AsyncExitStack
 ) -> IdentifiedEtcd | Unidentified:
-    """Observe the etcd, and identify the one member to replace. A client Pod may have to run `until_the_end`."""
+    """Observe the etcd, and identify the member to replace. `until_the_end` deletes a client Pod, if one starts."""
     report_progress(NAME)
     patience = partial(_patience, is_resumed=objects.unfinished.record is not None)
     as_root = partial(_start_client_pod, attempt, objects, until_the_end)
     try:
-        of_survivors = await bring_back_held_back(attempt, objects.manifest, objects.unfinished)
+        held_checks = await bring_back_held_back(attempt, objects.manifest, objects.unfinished)
         manifest = objects.manifest.with_pods(await await_missing_pods(attempt.tools, objects.manifest))
         observed = await observe(attempt.tools, manifest.objects, LIMITS, patience=patience, as_root=as_root)
         if slow := move.too_slow_to_ask(
@@ -112,11 +112,11 @@ async def examine_members(
     except ReplacementError as error:
         return Unidentified([attempt.refusal_for(NAME, error)])
     if refusal := etcd.refuse_needed_learner_pod(observed):
-        return Unidentified([*of_survivors, refusal], objects.procedure.members_of(observed))
-    # The member of a stopped pod is the one whose replacement continues, wherever that member runs.
+        return Unidentified([*held_checks, refusal], objects.procedure.members_of(observed))
+    # Ignore members in learner Pods, so that their stopped replica counts as failed and its replacement resumes.
     observed = observed.without_learner_pods()
     found = await judge_members(attempt, manifest, objects.procedure, objects.unfinished, observed)
-    return replace(found, checks=[*of_survivors, *found.checks])
+    return replace(found, checks=[*held_checks, *found.checks])
 
 
 def _patience(observed: Observation, limits: WaitLimits, *, is_resumed: bool) -> float:
@@ -129,7 +129,7 @@ def _patience(observed: Observation, limits: WaitLimits, *, is_resumed: bool) ->
 async def _start_client_pod(
     attempt: PreflightAttempt, objects: ExaminedObjects, until_the_end: AsyncExitStack, observed: Observation
 ) -> TrialClient | Check:
-    """Return a Pod that gets a member's status as root, or else the refusal."""
+    """Start a client Pod that can read the members' status as root; return a refusal if that fails."""
     manifest = objects.manifest.with_pods(observed.pods)
     client = choose_client_secret(
         observed, attempt.request.client_secret, objects.unfinished, attempt.settings

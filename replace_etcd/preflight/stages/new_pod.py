@@ -180,6 +180,7 @@ async def examine_new_pod(
 
 
 def _restarts_new_pod(procedure: PlannedProcedure, etcd: IdentifiedEtcd, site: Site) -> bool:
+    """Whether the runbook restarts the new pod to restore the flag. A pod with an emptyDir is never restarted."""
     flag = etcd.original_flag(procedure)
     keeps_data = not isinstance(site.volume.pod_volume, EmptyDir)
     return procedure.model.uses_template and flag.original != flag.existing and keeps_data

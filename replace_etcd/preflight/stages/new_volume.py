@@ -25,9 +25,9 @@ TRIAL = "trial of the new volume"
 async def examine_move(
     attempt: PreflightAttempt, procedure: PlannedProcedure, etcd: IdentifiedEtcd, site: Site
 ) -> Judged[Placement]:
-    """Decide whether the replica leaves its volume on a Ready node. The placement has `places` unless it stays.
+    """Decide whether the replica leaves its volume on a Ready node. If it stays, the placement has no `places`.
 
-    A member that a replacement on its own volume would cure, too, stays there if it cannot get a new volume.
+    If no new volume is available and a replacement on the old volume also cures the member, the replica stays.
     """
     replica = etcd.replica
     resumption = etcd.resumption
@@ -45,14 +45,14 @@ async def examine_move(
     checks += _check_runbook(procedure, site, placement, resumption)
     if not any_refusal(checks):
         return Judged(placement, checks)
-    if must_move:  # no later check is about the old node
+    if must_move:  # any `places` make the later stages skip their checks of the old node
         return Judged(Placement(places=placement.places or [site.node.found]), checks)
     why = [statement for check in checks for statement in check.statements]
     return Judged(Placement(), [Check.warn(new_volume.NAME, [f"{replica} stays on its volume", *why])])
 
 
 def _must_move(etcd: IdentifiedEtcd, site: Site) -> bool:
-    """Whether a new member on the same volume is no alternative."""
+    """Whether only a new volume helps: the member is healthy, has begun to move, or its volume or node is unfit."""
     replica = etcd.replica
     if etcd.replaced.serves or site.volume.claim.uid == new_volume.claim_being_left(etcd.resumption):
         return True

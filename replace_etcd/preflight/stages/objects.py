@@ -59,7 +59,7 @@ class ExaminedObjects:
     error: ReplacementError | None = None
     """The error of the read that has ended `examine_manifest`."""
     members: Members | None = None
-    """Only asked if the StatefulSet is too small, because only the members show what helps instead."""
+    """Set only if the StatefulSet is too small for a replacement, to give the diagnosis's advice instead."""
     unfinished: Unfinished = field(default_factory=Unfinished)
     budget: Budget = field(default_factory=Budget)
     needs: PodNeeds = field(default_factory=PodNeeds)
@@ -86,11 +86,11 @@ async def examine_objects(attempt: PreflightAttempt) -> ExaminedObjects:
     if manifest.is_vendors:
         checks += user_cluster.for_resumption(admin.checks_if_vendors, admin.unfinished)
 
-    found = await examine_manifest(attempt, manifest, admin.unfinished)
-    found = replace(found, checks=[*checks, *found.checks], unfinished=admin.unfinished)
-    if found.error:
-        return replace(found, checks=[*found.checks, attempt.refusal_for(NAME, found.error)])
-    return found if found.is_fatal else await _with_budget_and_needs(attempt, found)
+    examined = await examine_manifest(attempt, manifest, admin.unfinished)
+    examined = replace(examined, checks=[*checks, *examined.checks], unfinished=admin.unfinished)
+    if examined.error:
+        return replace(examined, checks=[*examined.checks, attempt.refusal_for(NAME, examined.error)])
+    return examined if examined.is_fatal else await _with_budget_and_needs(attempt, examined)
 
 
 async def _examine_admin_cluster(attempt: PreflightAttempt) -> _AdminCluster:
@@ -176,8 +176,8 @@ async def examine_manifest(
     except ReplacementError as error:
         return ExaminedObjects(manifest, checks=checks, is_fatal=True, error=error)
 
-    procedure, of_flag = _with_flag(procedure, manifest, attempt.settings)
-    checks += [*verdicts, *of_flag]
+    procedure, flag_checks = _with_flag(procedure, manifest, attempt.settings)
+    checks += [*verdicts, *flag_checks]
     if any_refusal(checks):
         return ExaminedObjects(manifest, procedure, checks, is_fatal=True)
     unpaused = await _examine_healers(tools, manifest, procedure, unfinished)
@@ -198,7 +198,7 @@ async def examine_manifest(
 async def _examine_healers(
     tools: Toolbox, manifest: Manifest, procedure: PlannedProcedure, unfinished: Unfinished
 ) -> list[Check]:
-    """An unfinished replacement has made its edit already, and is safest once it has ended."""
+    """Refuse a healer that is not paused. An unfinished replacement is not refused: it is safest to finish it."""
     if unfinished.target or not procedure.needs_pause:
         return []
     return refuse_active(await read_healers(tools, manifest.stateful_set), DANGER)
@@ -206,16 +206,18 @@ async def _examine_healers(
 
 async def _refuse_unusable(tools: Toolbox, manifest: Manifest, *, with_pods: bool) -> ExaminedObjects | None:
     """Refuse a StatefulSet that a recovery has locked, or that is too small for a replacement."""
-    found = manifest.stateful_set
-    if (with_pods or is_stopped_by_recovery(found)) and (recovery := await unfinished_recovery(tools, found)):
+    stateful_set = manifest.stateful_set
+    if (with_pods or is_stopped_by_recovery(stateful_set)) and (
+        recovery := await unfinished_recovery(tools, stateful_set)
+    ):
         refusal = Check.refuse("StatefulSet", recovery.evidence, recovery.remedy)
         return ExaminedObjects(manifest, checks=[refusal], is_fatal=True)
     if not (why := too_few(manifest.replicas)):
         return None
     members = None
     if with_pods:
-        members = PlannedRunbook().members_of(await observe(tools, await read_objects(tools, found)))
-    remedy = members.advice if members else recover_instead(found)
+        members = PlannedRunbook().members_of(await observe(tools, await read_objects(tools, stateful_set)))
+    remedy = members.advice if members else recover_instead(stateful_set)
     refusal = Check.refuse("StatefulSet", f"{manifest.namespace}/{manifest.name}: {why}", remedy)
     return ExaminedObjects(manifest, checks=[refusal], is_fatal=True, members=members)
 
@@ -288,7 +290,7 @@ async def _with_budget_and_needs(attempt: PreflightAttempt, found: ExaminedObjec
 async def examine_budget(
     tools: Toolbox, manifest: Manifest, procedure: PlannedProcedure, unfinished: Unfinished
 ) -> Judged[Budget]:
-    """Check the PDB. None is searched during an unfinished replacement, which may have deleted that of its record."""
+    """Check the PDB. An unfinished replacement may have deleted its PDB, so no other PDB is searched for then."""
     name = _budget_name(manifest, unfinished, tools.settings)
     found = await namespace.read_budget(tools, manifest.stateful_set, name, may_search=not unfinished.target)
     budget = Budget(found.name if found else name, found)

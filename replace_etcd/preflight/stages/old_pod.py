@@ -34,7 +34,7 @@ from replace_etcd.preflight.trials.evictions import try_drain, try_eviction
 async def examine_old_pod(
     attempt: PreflightAttempt, objects: ExaminedObjects, etcd: IdentifiedEtcd, site: Site
 ) -> Judged[Placement]:
-    """Check the data without a claim, the utility Pod's name, the other nodes, the eviction and the drain."""
+    """Return where the replica's pod goes and what else leaves its node, with the checks of that departure."""
     procedure = objects.procedure
     resumption = etcd.resumption
     replica = etcd.replica
@@ -181,7 +181,7 @@ async def examine_drain(
 
 
 def _as_started(manifest: Manifest, pods: list[Pod] | Unread) -> list[Pod] | Unread:
-    """Give the StatefulSet's own pods their options, so that a member beside the failed one shows its directory."""
+    """Merge ConfigMap options into the StatefulSet's pods, so that a neighbour's data directory can be located."""
     if isinstance(pods, Unread):
         return pods
     own = {pod.uid: name for name, pod in manifest.pods.items()}
@@ -191,7 +191,7 @@ def _as_started(manifest: Manifest, pods: list[Pod] | Unread) -> list[Pod] | Unr
 def check_old_data(
     source: str | None, etcd: IdentifiedEtcd, volume: ReplicaVolume, placement: Placement
 ) -> list[Check]:
-    """Say what a chosen source costs. Without one, warn where no step will compare the old data with the survivors'."""
+    """Warn that `--source` gives up the old data. Without a source, warn if that data cannot be compared."""
     if etcd.resumption.joins_only:
         return []
     if chosen := chosen_source(source, etcd.replica, etcd.resumption):

@@ -1,8 +1,7 @@
 """The last stage: tries the Pods that the run creates, and lists the files on the failed member's volume.
 
 A dry run creates no Pod, so it lists the volume only if the failed container is running. A real run creates the trial
-Pod if a person has to approve the plan, or if nodes may not be read. Without a learner Pod that starts before the
-removal, it also does so if the image is neither the vendor's nor etcd's.
+Pod if a person has to approve the plan, if nodes may not be read, or if a separate utility Pod has a custom image.
 """
 
 from replace_etcd.models.plan import any_refusal

@@ -1,4 +1,4 @@
-"""The fifth stage: where the failed member is, which is its volume, its certificates and its node."""
+"""The fifth stage: finds the failed member's *site*, which is its volume, its certificates and its node."""
 
 from dataclasses import dataclass
 
@@ -79,7 +79,7 @@ async def examine_site(
 async def observe_around(
     tools: Toolbox, observed: Observation, replica: str, unfinished: Unfinished
 ) -> Surroundings:
-    """Observe the replica's surroundings. A pod that is not scheduled belongs to the node in its own record."""
+    """Read the objects around the replica. For an unscheduled pod, take the node from the unfinished record."""
     record = unfinished.record
     last_node = record.node if record and record.replica == replica else ""
     return await observe_surroundings(tools, observed.stateful_set, observed.member(replica), last_node)

@@ -111,9 +111,9 @@ async def confirm_silence(
 async def _examine_rights_and_survivors(
     attempt: PreflightAttempt, objects: ExaminedObjects, etcd: IdentifiedEtcd
 ) -> AskedSurvivors:
-    of_rights = await examine_rights(attempt, objects)
-    found = await ask_survivors(attempt, objects.procedure, etcd)
-    return replace(found, checks=[*of_rights, *found.checks])
+    rights = await examine_rights(attempt, objects)
+    asked = await ask_survivors(attempt, objects.procedure, etcd)
+    return replace(asked, checks=[*rights, *asked.checks])
 
 
 async def ask_survivors(

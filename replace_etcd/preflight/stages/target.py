@@ -31,7 +31,7 @@ def target_of(
     start: NewMemberStart,
     service_to_widen: str = "",
 ) -> ReplacementTarget:
-    """Return the target. Its resources are those that the trial of our Pods begins with."""
+    """Return the target. `try_own_pods` later sets the resources of our Pods."""
     request = attempt.request
     manifest = etcd.manifest
     members = etcd.members
@@ -123,7 +123,7 @@ def removed_member_id(procedure: PlannedProcedure, replaced: ReplacedMember, res
 
 
 def _trial_left_over(resumption: Resumption, replica: str) -> str:
-    """Return the claim that an interrupted move may have left, which a run that does not move the member deletes."""
+    """Return the trial claim that an interrupted move may have left, so that this run deletes it."""
     earlier = resumption.unfinished.target_for(replica)
     return earlier.trial_claim if earlier and not resumption.is_removed else ""
 

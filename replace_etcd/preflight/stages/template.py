@@ -46,11 +46,11 @@ async def examine_template(
 
 
 def _remedy_to_roll_back(etcd: IdentifiedEtcd) -> Remedy | None:
-    """A plan that is refused with commands that repair the member needs no second remedy."""
-    found = etcd.members.diagnosis.of(etcd.replica)
-    if found is None or etcd.resumption.is_half_done:
+    """Return the remedy for a template from which no pod has started. Defer to the member's own repair, if any."""
+    failed = etcd.members.diagnosis.of(etcd.replica)
+    if failed is None or etcd.resumption.is_half_done:
         return None
-    has_repair = found.cause.cure is Cure.REPAIR and found.remedy and found.remedy.commands
+    has_repair = failed.cause.cure is Cure.REPAIR and failed.remedy and failed.remedy.commands
     if has_repair and not etcd.replaced.may_move:
         return Remedy.of("repair the cause of the failure first")
     return remedy_to_prove_template(incident_of(etcd.members.observed))

@@ -1,7 +1,4 @@
-"""Preflight: checks the PodDisruptionBudget (PDB) of the etcd pods.
-
-If a controller reverts every change of the PDB, the PDB is not edited, and must protect the survivors as it is.
-"""
+"""Preflight: checks the PodDisruptionBudget (PDB) of the etcd pods, with one check for each way a run treats it."""
 
 from replace_etcd.etcd.quorum import quorum
 from replace_etcd.kubernetes.edits.disruption_budget import controller_of, limit_of

@@ -32,11 +32,7 @@ SOON = timedelta(minutes=1)
 
 
 def check_who_replaces(stateful_set: StatefulSet, unfinished: Unfinished) -> Judged[Product]:
-    """Refuse the StatefulSet if something else replaces its members.
-
-    An image that only adds the new member is no reason to refuse: the replacement does the rest, and waits for the
-    image.
-    """
+    """Refuse the StatefulSet if something else replaces its members. An image that only adds a member is accepted."""
     etcd = read_etcd(stateful_set)
     if etcd is None:
         return Judged(Product(), [])
@@ -67,10 +63,7 @@ def unknown_owners(manifest: Manifest) -> str:
 
 
 def check_edited_fields(manifest: Manifest, edited: list[str]) -> list[Check]:
-    """Refuse if a controller applies the flag or the update strategy, because it would overwrite the edit.
-
-    A tool that people run by hand causes only a warning.
-    """
+    """Refuse if a controller would overwrite the `edited` fields. Only warn of a tool that people run by hand."""
     checks = []
     for tool, sign, pause in appliers(manifest.stateful_set):
         evidence = f"{tool} manages {manifest.name} ({sign}); a sync may restart a survivor"

@@ -92,9 +92,9 @@ def _entrypoint(text: Text) -> Entrypoint:
 def check_image_adds(
     start: NewMemberStart, manifest: Manifest, resumption: Resumption, entrypoint: Entrypoint, copy: str
 ) -> Judged[NewMemberStart | None]:
-    """Check that the image adds the member, as the template alone has suggested; otherwise replace-etcd does.
+    """Confirm that the image adds the member, as the template suggests. If it does not, replace-etcd adds the member.
 
-    The ConfigMaps are read by now, and may set ETCD_INITIAL_CLUSTER_STATE. None if there is no such flag to edit.
+    That needs a flag to edit, which a ConfigMap may set. Without such a flag, the value is None.
     """
     why = known_shapes.why_not_adding(manifest.stateful_set, manifest.etcd_container)
     why = why or ("" if entrypoint.may_exist else f"the image has no scripts in {known_shapes.SCRIPTS}")
@@ -125,7 +125,10 @@ def check_who_adds_after_the_edit(
     resumption: Resumption,
     entrypoint: Entrypoint,
 ) -> Judged[NewMemberStart | None]:
-    """Leave the adding to scripts that do it once the state is `existing`. An unfinished run keeps its choice."""
+    """Let the image add the member if its scripts do so once the flag is `existing`. Refuse unread scripts.
+
+    If the scripts cannot be read during an unfinished replacement, the choice of that replacement stands.
+    """
     begun = resumption.unfinished.target
     unread = entrypoint.why_unread
     if unread and not (begun and begun.joining.edits_flag):
@@ -147,7 +150,7 @@ def check_who_adds_after_the_edit(
 def _with_files_of_scripts(
     start: NewMemberStart, manifest: Manifest, volume: ReplicaVolume, entrypoint: Entrypoint
 ) -> NewMemberStart:
-    """The marker lies next to the data directory. If it stayed, the new member's next start would delete its data."""
+    """Add the paths of the scripts' files. A leftover removal marker would make the new member delete its data."""
     may_have_marker = entrypoint.why_unread or known_shapes.REMOVAL_MARKER in entrypoint.text
     if may_have_marker and volume.data_path not in ("", "."):
         marker = posixpath.join(posixpath.dirname(volume.data_path), known_shapes.REMOVAL_MARKER)
@@ -171,7 +174,10 @@ def _check_start_from_snapshot(manifest: Manifest) -> list[Check]:
 def _check_disaster_recovery(
     manifest: Manifest, resumption: Resumption, recovery_marker: Text, *, is_guarded: bool
 ) -> list[Check]:
-    """`is_guarded`: the peers are healthy, and the run asks them again before it lets the member's pod start."""
+    """Refuse the image's disaster recovery, with which a starting pod may delete its data.
+
+    Only warn if no marker forces it and `is_guarded`: the run checks the healthy peers again before the pod starts.
+    """
     if not may_be_on(manifest.etcd_container):
         return []
     remedy = remedy_to_turn_off(manifest.stateful_set, manifest.container).then_start_again()
@@ -212,7 +218,7 @@ def _check_hook(
     original: FlagPlace,
     volume: ReplicaVolume,
 ) -> Judged[NewMemberStart]:
-    """Warn of the hook, and suspend it if the replacement restarts the new pod."""
+    """Warn of the hook, and suspend it if the run restarts the new pod. Refuse if that pod already has the hook."""
     procedure = start.procedure
     evidence = f"the hook of container {hook.container.name} {hook.does}"
     if original.original == original.existing or not procedure.model.uses_template:
@@ -249,7 +255,7 @@ def _runs_with_hook(manifest: Manifest, replica: str, hook: _Hook, flag: FlagPla
 
 def _dangerous_hook(pointer: str, container: Container, runs: Text) -> _Hook | None:
     """Return the container's preStop hook, with why it may remove the member; None if the hook is harmless."""
-    with suppress(NotRead):  # any other error of the read is retried
+    with suppress(NotRead):  # `known` raises any other error of the read
         known(runs)
     does = why_hook_may_remove(container, runs)
     return _Hook(pointer, container, does, is_known_to_remove=does == REMOVES) if does else None

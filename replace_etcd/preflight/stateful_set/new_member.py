@@ -15,7 +15,7 @@ from replace_etcd.preflight.procedure import PlannedProcedure
 START_SECONDS = 30
 SLOWEST_BYTES_PER_SECOND = 20 * 2**20
 WHEN_IN_SYNC = ("/health", "/readyz")
-LOCAL = "serializable=true"
+LOCAL = "serializable=true"  # with this query, the two paths succeed without a leader
 
 
 def needed_service(manifest: Manifest, procedure: PlannedProcedure, replaced: ReplacedMember) -> str | None:
@@ -26,10 +26,7 @@ def needed_service(manifest: Manifest, procedure: PlannedProcedure, replaced: Re
 
 
 def check_service(seen: HeadlessService | None, namespace: str) -> Judged[str]:
-    """Check that the Service publishes pods that are not Ready; return its name if the run has to change it for that.
-
-    The new member does not become Ready until the survivors can resolve its name.
-    """
+    """Check that the Service publishes pods that are not Ready; return its name if the run has to widen it."""
     name = "names of new pods"
     if seen is None:
         return Judged("", [Check.ok(name, "a new pod is Ready, and has a DNS name, as soon as it runs")])

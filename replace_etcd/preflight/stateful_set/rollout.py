@@ -1,8 +1,8 @@
 """Preflight: checks whether the member can be replaced during an unfinished rollout of the StatefulSet.
 
 Damaged data often shows only when a rollout restarts the pod, and the rollout is then stuck at that pod. The rollout
-is halted before the member stops: the runbook sets `OnDelete` itself, and in place the refusal prints that patch. Also
-refused are a rollout that has itself cost the pod its member, and a template from which no etcd is known to start.
+is halted before the member stops: the runbook sets `OnDelete` itself, and in place the refusal prints that patch.
+The check also refuses a rollout that has itself broken the member, and a template from which no etcd has started.
 """
 
 from collections.abc import Sequence
@@ -47,7 +47,7 @@ def check_rollout(
 ) -> Check:
     """Refuse while a rollout can restart a survivor, or if nothing shows that etcd starts from the template.
 
-    `rollback` is the remedy for such a template, if the diagnosis has one. `damage` is what the rollout has done.
+    `rollback` is the diagnosis's remedy for such a template. `damage` says how the rollout has broken a member.
     """
     if not resumption.is_half_done and (refusals := check_strategy(manifest.stateful_set)):
         return refusals[0]
@@ -90,7 +90,7 @@ def _evidence(stateful_set: StatefulSet, behind: list[str]) -> str:
 def _unfinished_replacement(
     manifest: Manifest, procedure: PlannedProcedure, resumption: Resumption, original: FlagPlace
 ) -> str:
-    """Return why an unfinished replacement goes on in spite of the other revisions; empty if they count."""
+    """Return why a begun replacement may continue although pods have other revisions; empty if it may not."""
     if not procedure.edit_policy.allows_edits:  # a rollout may wait for the pod that lacks its member
         return "the new member is needed all the same" if resumption.is_removed else ""
     if not resumption.is_half_done:
@@ -112,10 +112,7 @@ def _check_needed_member(
     *,
     excuse: str,
 ) -> Check:
-    """Judge the rollout if etcd lacks a member already.
-
-    One patch halts the rollout, so that patch comes first. A replacement that is past its removal is not held up.
-    """
+    """Judge a rollout during a begun replacement. Refuse only before the removal, if a person has to halt it."""
     if not rollout.waiting and rollout.damage:
         return _warn_of_stopped_rollout(manifest, rollout, [evidence, excuse])
     if not rollout.waiting or procedure.edit_policy.allows_edits:

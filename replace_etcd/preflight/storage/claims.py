@@ -38,17 +38,14 @@ def check_data_claim(
     is_left: bool,
     is_refused: bool,
 ) -> list[Check]:
-    """Check that the new pod can mount the data's claim, unless that claim `is_left` for a new one.
-
-    The remedy removes the member, so this check runs late, and gives no command if another check refuses.
-    """
+    """Check that the new pod can mount the data's claim. `is_left` says that the replica moves to a new claim."""
     is_deleted = claim.is_terminating
     if claim.uid == claim_being_left(resumption) or (is_left and not is_deleted):
         return []
     bound = claim.volume_name
     volume = around.volumes.get(bound)
-    of_volume = volume_problem(bound, volume) if bound and around.sees_volumes else ""
-    evidence = [*filter(None, [claim_problem(claim), of_volume])]
+    volume_issue = volume_problem(bound, volume) if bound and around.sees_volumes else ""
+    evidence = [*filter(None, [claim_problem(claim), volume_issue])]
     knows_node = node.is_ready and around.sees_nodes
     if not evidence and volume is not None and knows_node and not volume_fits(volume, node.found):
         misfit = f"the node affinity of PersistentVolume {bound} does not match the labels of {node.name}"
@@ -57,7 +54,7 @@ def check_data_claim(
         return [Check.ok(NAME, f"claim {claim.name} is bound to {bound}")]
     if not bound and not is_deleted:
         return [resumption.refuse_unless_removed(NAME, evidence, "provide a PersistentVolume for the claim")]
-    same_volume = bound if is_deleted and node.is_ready and not of_volume else ""
+    same_volume = bound if is_deleted and node.is_ready and not volume_issue else ""
     remedy = remedy_with_new_claim(members, replaced, resumption, claim, same_volume, is_refused=is_refused)
     if is_deleted:  # no pod can mount it, not even the utility Pod
         return [Check.refuse(NAME, evidence, remedy)]

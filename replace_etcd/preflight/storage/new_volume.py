@@ -39,7 +39,7 @@ def or_move(remedy: Remedy) -> Remedy:
 def check_consent(
     replica: str, claim: Claim, node: ReplicaNode, resumption: Resumption, *, is_requested: bool
 ) -> list[Check]:
-    """Suggest `--new-volume`, unless the request has that option, or an earlier run with it was interrupted."""
+    """Suggest `--new-volume`. Return no check if the request has that option, or an interrupted run had it."""
     has_consent = is_requested and not resumption.joins_only  # a joining member has data on the volume
     if has_consent or claim.uid == claim_being_left(resumption):
         return []
@@ -86,6 +86,7 @@ def check_new_volume(
     """Check that the replica's next claim can get a volume on a node in `places`, as far as that can be predicted."""
     binding = _after_others(storage.binding, storage.earlier) if storage.earlier else storage.binding
     has_other_class = bool(storage.assumed_class) and not _is_default(storage.storage_class)
+    # If only an assumed StorageClass has the problem, the trial of the volume decides instead.
     if binding.problem and not (is_tried and has_other_class and storage.storage_class):
         return Judged(Placement(), [_refuse(replica, claim, node, binding.problem)])
     placement = Placement(

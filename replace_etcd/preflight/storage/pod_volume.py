@@ -84,7 +84,7 @@ def check_failed_node(
     *,
     is_refused: bool,
 ) -> list[Check]:
-    """Refuse if a listed member's data is on a failed node. This check runs late, because its remedy removes it."""
+    """Refuse if a listed member's data is on a failed node. This check runs late: its remedy removes the member."""
     if node.is_ready or placement.volume_can_move or replaced.replica in members.statuses:
         return []
     evidence = (
@@ -114,7 +114,7 @@ def check_failed_node(
 
 
 def check_same_node(manifest: Manifest, volume: PodVolume, node: ReplicaNode, missing: list[str]) -> Check:
-    """Check what `node_pin` and the last relabelling need. Without that, even a resumed run could not finish."""
+    """Check that the template can pin the new pod to the node, and that the pod's revision label may be patched."""
     template = manifest.stateful_set.template
     why = _why_pinned(volume, node.name)
     if node.is_ready and not node.found.labels.get(HOSTNAME):
@@ -172,9 +172,9 @@ def check_template(
 
 
 def check_only_copy(manifest: Manifest, replaced: ReplacedMember, volume: EmptyDir) -> list[Check]:
-    """Refuse a failed pod that is older than all others, if its member has published no URL in their cluster.
+    """Refuse if the failed pod is older than all others, and its member has never run in their cluster.
 
-    Pods that were deleted together form such a new cluster.
+    The other pods may have been deleted together and formed a new cluster. The emptyDir then has the only old data.
     """
     created = {name: pod.creation_timestamp for name, pod in manifest.pods.items()}
     own = created.pop(replaced.replica, "")
@@ -219,13 +219,13 @@ def check_alone_on_host_path(
 
 def _is_expected(pod: Pod, failed_pod: Pod) -> bool:
     """Whether this is the failed pod, or a Pod of replace-etcd, which has its own checks."""
-    is_ours = is_trial(pod) or not {RUN_LABEL, LEARNER}.isdisjoint(pod.labels)
+    is_run_pod = is_trial(pod) or not {RUN_LABEL, LEARNER}.isdisjoint(pod.labels)
     is_failed = pod.name == failed_pod.name
-    return pod.namespace == failed_pod.namespace and (is_ours or is_failed)
+    return pod.namespace == failed_pod.namespace and (is_run_pod or is_failed)
 
 
 def check_flag_of_empty_dir(volume: EmptyDir, original: FlagPlace) -> list[Check]:
-    """Refuse a flag in a ConfigMap: the pod could never give up the edited copy."""
+    """Refuse a flag in a ConfigMap. A pod with an emptyDir is never restarted, so it would need the copy forever."""
     if not is_in_config_map(original) or original.original == original.existing:
         return []
     evidence = (

@@ -61,11 +61,11 @@ class VolumeTrial:
 def check_trial(
     target: ReplacementTarget, wipe: CommandResult, contents: VolumeContents | None
 ) -> VolumeTrial:
-    """Judge the trial of the wipe, and the volume's contents. They are None only if the wipe has failed, too."""
+    """Judge the trial of the wipe and the volume's listing. `contents` is None only if both have failed."""
     if contents is None:
         return VolumeTrial([_failed_trial(target, wipe)])
-    of_wipe = _failed_trial(target, wipe) if wipe.exit_code else _passed_trial(target, contents)
-    checks = [of_wipe, check_files(target, contents), check_room(target, contents)]
+    wipe_check = _failed_trial(target, wipe) if wipe.exit_code else _passed_trial(target, contents)
+    checks = [wipe_check, check_files(target, contents), check_room(target, contents)]
     return VolumeTrial(
         checks,
         wipe.stdout.strip(),
@@ -75,7 +75,7 @@ def check_trial(
 
 
 def fits_beside_old_data(target: ReplacementTarget, contents: VolumeContents, *, databases: int) -> bool:
-    """Whether the new member's log, and so many copies of its database, fit without a deletion."""
+    """Whether the new member's log and `databases` copies of its database fit beside the old data."""
     keeping = {"keeps_old_data": True, "database_bytes": databases * target.database_bytes}
     return check_room(target.model_copy(update=keeping), contents).verdict is Verdict.OK
 
@@ -95,7 +95,7 @@ def _failed_trial(target: ReplacementTarget, answer: CommandResult) -> Check:
 
 
 def _can_move(target: ReplacementTarget) -> bool:
-    """Whether a new volume is a remedy: the volume that is checked is a claim's, and is not itself on trial."""
+    """Whether `--new-volume` is a remedy: the data is on a claim, and that claim is not the trial of a new volume."""
     return target.claim not in ("", target.trial_claim)
 
 
@@ -177,7 +177,7 @@ def check_place_of_old_data(target: ReplacementTarget, etcd_container: Container
 
 
 def report_unlisted_files(target: ReplacementTarget, request: ReplacementRequest) -> Check:
-    """Say who will list the files. That is a warning if a person has to approve a plan without the list."""
+    """Say when the files will be listed. Warn if a person has to approve the plan without that list."""
     who = "a start" if request.dry_run else "the utility Pod"
     then = "the wipe deletes them" if target.data_volume.follows_replica else "any such file stops the run"
     evidence = f"not listed yet: {who} lists them before the member is removed, and {then}"

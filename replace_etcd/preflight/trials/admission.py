@@ -25,7 +25,7 @@ from replace_etcd.snapshot.room import why_snapshot_exceeds_limit
 ADMISSION = "admission of the utility Pod"
 PREFERRED = 0
 LAST = -1
-"""Positions among the arrangements of the learner Pod."""
+"""Indexes into `GatedPod.manifests()`, the learner Pod's variants. The last is tried if the first is refused."""
 ANY_WRAPPER = Wrapper(Programs("/usr/local/bin/etcd", (), "/usr/local/bin"), "dry-run", [], "0")
 
 
@@ -60,7 +60,7 @@ async def admit_own_pods(
 
 
 def _check_room(settings: Settings, target: ReplacementTarget, admitted: list[Pod]) -> list[Check]:
-    """Refuse a snapshot for which the kubelet would evict our Pod. Of each Pod, the last dry run counts."""
+    """Refuse a snapshot that exceeds a Pod's storage limit. `admitted` may repeat a Pod; its last entry counts."""
     if settings.snapshot_dir is None or target.is_removed:
         return []
     pods = {pod.name: pod for pod in admitted}.values()

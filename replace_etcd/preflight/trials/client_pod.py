@@ -39,11 +39,11 @@ from replace_etcd.steps.step import report_progress
 from replace_etcd.steps.toolbox import Toolbox
 
 LIFE_SECONDS = 24 * 3600
-"""Ends only a Pod whose worker is gone. The hashes run in this Pod, and the size is not known before it starts."""
+"""Ends a Pod whose worker has died. The limit is long, as the Pod hashes a database whose size is not known yet."""
 
 
 def member_for_client(observed: Observation) -> str:
-    """Return the pod beside which the client Pod runs: one whose member denies its status, and so is known to run."""
+    """Return the pod beside which the client Pod runs. A member that denies its status is known to be running."""
     return max(observed.health.denied, key=lambda pod: observed.pods[pod].is_ready)
 
 
@@ -130,7 +130,7 @@ def _client_pod(settings: Settings, target: Target, beside: Pod) -> Pod:
 
 
 def _host_aliases(observed: Observation, endpoints: list[str]) -> list[Object]:
-    """DNS may not list a pod that is not Ready, and an alarm makes every pod fail a probe of `/health`."""
+    """Map the names of unready pods to their IPs. DNS may omit them, and an alarm can make every pod unready."""
     hosts = [(urlsplit(each).hostname or "").removesuffix(".") for each in endpoints]
     valid = [each for each in hosts if all(each.split("."))]  # a StatefulSet may name no Service
     return [

@@ -13,7 +13,7 @@ ASK_AGAIN_SECONDS = 0.3
 
 
 async def try_eviction(tools: Toolbox, namespace: str, pod: str, uid: str) -> Eviction:
-    """Return the API server's answer, once the pod and its PodDisruptionBudget hold still."""
+    """Return the answer to a dry run of the eviction. Ask again while the pod or its budget is changing."""
     return await evict_until_decided(
         partial(tools.cluster.evict, namespace, pod, uid=uid, dry_run=True),
         partial(asyncio.sleep, ASK_AGAIN_SECONDS),

@@ -1,4 +1,4 @@
-"""Before the members are asked: a run that continues a replacement in place creates the pods that are held back.
+"""Creates the survivors' pods that an unfinished replacement in place holds back, before the members are asked.
 
 Without these survivors there may be no quorum, and the preflight would refuse to continue.
 """
@@ -23,7 +23,7 @@ READY_SECONDS = 30.0
 async def bring_back_held_back(
     attempt: PreflightAttempt, manifest: Manifest, unfinished: Unfinished
 ) -> list[Check]:
-    """Create the pods, and wait for them. A plan changes nothing, and neither does a run beside another run."""
+    """Create the held-back pods and wait for them. Do nothing in a dry run, or if another run has the record."""
     tools = attempt.tools
     waiting = held_back(manifest.stateful_set, manifest.pods)
     if attempt.request.dry_run or not waiting:
@@ -40,7 +40,7 @@ async def bring_back_held_back(
         return []
     for name in creation.created:
         report_progress(f"waiting until pod {name} is Ready")
-        with suppress(NotYet):  # the diagnosis says why it is not
+        with suppress(NotYet):  # the diagnosis explains a pod that stays unready
             await tools.cluster.wait_for(
                 POD,
                 name,

@@ -1,4 +1,4 @@
-"""Finds the preStop hooks that may remove a member when its pod stops, for the plans and for the guard of a stop."""
+"""Finds the preStop hooks that may remove a member. Used by the plans, and by the guard before a pod is stopped."""
 
 from collections.abc import Collection
 
@@ -18,7 +18,10 @@ from replace_etcd.steps.toolbox import Toolbox
 async def removing_hooks(
     cluster: AdminCluster, observed: Observation, stated: Pod, readers: Collection[str]
 ) -> list[str]:
-    """Return what each hook of a pod `as_stated` does that may remove the member. `readers` have its scripts."""
+    """Describe each preStop hook of the pod that may remove its member. Scripts are read in one of the pods `readers`.
+
+    `stated` is the result of `as_stated`: the pod with its template's containers, without injected sidecars.
+    """
     effects = [
         why_hook_may_remove(container, await read_hook(cluster, observed, container, readers))
         for container in stated.all_containers
@@ -34,12 +37,16 @@ async def try_admitted_hook(
     survivors: Collection[str],
     resumption: Resumption,
 ) -> list[Check]:
-    """Refuse to restart a new pod whose etcd has a hook from admission, which no edit of the template takes out."""
+    """Refuse if admission gives the new pod's etcd a preStop hook that may remove the member.
+
+    The runbook restarts that pod. It can suspend a hook of the template, but not a hook that admission adds.
+    """
     template, name = observed.stateful_set.template, observed.container.name
-    if template.container_spec(name).pre_stop:
+    if template.container_spec(name).pre_stop:  # `check_image_scripts` handles the template's hooks
         return []
     stated = as_stated(admitted, template, name)
     etcd = stated.container_spec(name)
+    # `removing_hooks` reads every container, so drop all but etcd's.
     only_etcd = stated.with_containers([etcd]).with_spec({"initContainers": []})
     remedy = Remedy.of("exempt etcd's pods from the policy that adds the hook").then_start_again()
     evidence = f"the runbook restarts the new pod, and admission gives container {name} a preStop hook that"

@@ -29,7 +29,7 @@ from replace_etcd.steps.toolbox import Toolbox
 async def try_isolated_starts(
     attempt: PreflightAttempt, members: Members, target: ReplacementTarget
 ) -> list[Check]:
-    """Return a verdict for each such member. After the removal, etcd needs the new member in any case."""
+    """Return a verdict for each unexplained crash. Try nothing after the removal: etcd needs the new member anyway."""
     observed = members.observed
     pods = [] if target.is_removed else pods_to_try(observed, members.diagnosis)
     if attempt.request.dry_run:
@@ -41,7 +41,7 @@ async def try_isolated_starts(
         except (NotFound, NotYet, Forbidden) as error:
             start = IsolatedStart(why_unknown=str(error))
         sources = [f"{kind.kind} {name}" for kind, name in sources_of(observed.stateful_set)]
-        if start != IsolatedStart():
+        if start != IsolatedStart():  # etcd has not served
             observed = await with_times_of_sources(attempt.tools.cluster, observed)
         is_named = bool(attempt.request.failed_replica)
         checks.append(check_isolated_start(observed, pod, start, sources, is_named=is_named))

@@ -1,4 +1,4 @@
-"""Tries in the learner Pod, before the removal, what the new member will need: its identity, and its peers."""
+"""Checks the running learner Pod before the removal: it has the member's identity, and it reaches the survivors."""
 
 import re
 
@@ -24,15 +24,15 @@ from replace_etcd.steps.toolbox import Toolbox
 
 PROBE_SECONDS = 2
 _CONNECTED = re.compile(r"server preface|handshake|tls:|connection closed|transport is closing|Unimplemented")
-"""What `etcdctl` says of a port that accepts the connection, but not the request. A peer port mostly does so."""
+"""Errors of `etcdctl` which show that a port has accepted the connection, as a peer port does."""
 
 
 async def differences_from_own_pod(
     tools: Toolbox, target: ReplacementTarget, pod: Pod, *, own: Pod, admitted: Pod, stopped: Pod
 ) -> list[str]:
-    """Compare the running Pod with the member's `own` pod. That is `admitted` itself if its dry run was refused.
+    """Describe how the learner `pod` differs from the member's `own` pod. `admitted is own` if the dry run failed.
 
-    Only the stopped pod shows the user that a pod of the StatefulSet's controller gets: the dry run is our own request.
+    The user is compared with the `stopped` pod if possible: admission may treat our dry run unlike the controller.
     """
     container = target.container
     differences = await _differences_of_certificate(tools, target, pod, own)
@@ -48,7 +48,7 @@ async def differences_from_own_pod(
 async def _differences_of_certificate(
     tools: Toolbox, target: ReplacementTarget, pod: Pod, own: Pod
 ) -> list[str]:
-    """Read a peer certificate that is issued for each pod. A Secret has the same files for every pod."""
+    """Check a peer certificate that is issued per pod. Skip a certificate from a Secret, which all pods share."""
     etcd = own.container_spec(target.container)
     options = etcd_options(etcd)
     if options.get("peer-cert-file") is UNKNOWN:

@@ -1,4 +1,4 @@
-"""The trials of a member's next pod. A trial Pod starts no member."""
+"""Tries a member's next pod before its present pod stops: admission, quota, scheduling and images. No etcd starts."""
 
 from collections.abc import Sequence
 
@@ -22,7 +22,7 @@ async def try_own_pod(tools: Toolbox, seen: Succession, leaving: list[Pod]) -> t
 
 
 async def try_quota(tools: Toolbox, admitted: Sequence[Pod], leaving: list[Pod]) -> str:
-    """Return a ResourceQuota's refusal of one pod with the containers of all these pods. No quota has to be read."""
+    """Try one pod with the containers of all `admitted` pods, and return a quota's refusal. No quota is read."""
     first, *others = admitted
     containers = [container for pod in others for container in pod.lasting_containers]
     copies = [
@@ -40,7 +40,10 @@ async def try_quota(tools: Toolbox, admitted: Sequence[Pod], leaving: list[Pod])
 
 
 async def try_scheduler(tools: Toolbox, seen: Succession, admitted: Pod) -> StatusCondition:
-    """Return the condition `PodScheduled` of a Pod with the pod's tolerations, selectors, claims and added requests."""
+    """Ask the scheduler with a trial Pod, and return its `PodScheduled` condition; empty if no trial is possible.
+
+    The Pod has the next pod's tolerations and selectors, and requests only what that pod needs beyond the present pod.
+    """
     if not (seen.current and seen.node) or admitted.node_name:
         return StatusCondition()
     manifest = _trial(tools, seen, admitted, seen.current)
@@ -51,7 +54,7 @@ async def try_scheduler(tools: Toolbox, seen: Succession, admitted: Pod) -> Stat
     spec = manifest.spec | admitted.spec_fields("nodeSelector", "schedulerName")
     del spec["nodeName"]
     terms = admitted.affinity.node_terms
-    if seen.shares_claims:  # no container mounts the claims
+    if seen.shares_claims:  # the claims decide the node, although no container mounts them
         claims = [volume for volume in admitted.volumes if volume.claim_name]
         spec["volumes"] = [volume.json for volume in (*manifest.volumes, *claims)]
     else:
@@ -92,7 +95,7 @@ async def try_containers(tools: Toolbox, seen: Succession, *, is_required: bool 
 
 
 def _moved_tag(seen: Succession, current: Pod, trial: Pod) -> list[str]:
-    """A tag such as `latest` may stand for another etcd release by now, and no rollback returns to the former image."""
+    """Report a tag such as `latest` that now names another image, because no rollback could restore the old image."""
     name = seen.target.container
     image = trial.container_spec(name).image
     if image != current.container_spec(name).image or "@" in image or exact_release(image):
@@ -126,7 +129,7 @@ async def _run(
     *,
     waits_for_quota: bool = False,
 ) -> Pod:
-    """A quota or a LimitRange may admit only the resources that the plan has found for our other Pods."""
+    """Run the trial Pod. If a quota or a LimitRange refuses it, retry with the resources of our other Pods."""
     smallest = manifest.with_containers(
         container.with_fields({"resources": seen.target.resources}) for container in manifest.containers
     )

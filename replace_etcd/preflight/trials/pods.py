@@ -72,7 +72,7 @@ async def try_raised_pod(tools: Toolbox, raised: Pod, old_pod: Pod) -> Admission
 
 
 async def try_limits_of_learner(tools: Toolbox, planned: Pod, admitted: Pod) -> Pod:
-    """Return the pod as admission changes it without a controller: an autoscaler skips such a pod."""
+    """Return the learner Pod's likely limits: a dry run without an owner, because an autoscaler skips such a pod."""
     if [each.resources for each in admitted.containers] == [each.resources for each in planned.containers]:
         return admitted
     return await as_admitted(tools.cluster, planned.with_metadata({"ownerReferences": []}))

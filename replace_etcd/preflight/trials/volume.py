@@ -33,7 +33,7 @@ from replace_etcd.steps.toolbox import Toolbox
 EXEC_SECONDS = 30.0
 LOCKED, OTHER_DIRECTORY = 22, 23
 EXIT_CODES = (0, TOOL_IS_MISSING, NOT_DELETABLE, *REFUSALS)
-"""With any other exit code the script was killed, for example."""
+"""The exit codes of the wipe's script. Any other code means that the script did not finish, as after a kill."""
 TRY_LOCK = f'! command -v flock >/dev/null || [ ! -f "$1" ] || flock -n 9 9<"$1" || exit {LOCKED}'
 
 
@@ -56,8 +56,8 @@ async def try_volume(cluster: AdminCluster, target: ReplacementTarget, pod: Pod,
 async def must_be_wipeable(tools: Toolbox, input: RemovalInput) -> None:
     """Try each guard of the wipe on the stopped member's volume; `PreconditionFailed` if the wipe would refuse.
 
-    The failed etcd may still have run during `try_volume`: with its lock, which on NFS can outlive its container, and
-    with a start script that replaces `member/`.
+    `try_volume` may have run while the failed etcd still ran. Since then, a start script may have replaced `member/`,
+    and on NFS etcd's lock may have outlived its container.
     """
     target = input.target
     if not (target.is_stopped_before_removal and mounts_data(target) and input.utility_uid):
