@@ -132,7 +132,7 @@ class OtherProgram(_Command):
 
 
 class ShellLine(_Command):
-    """Commands that the shell's own syntax connects, such as a pipe, or the output of one as a word of another."""
+    """Several commands in one line of the shell, connected by a pipe or a command substitution."""
 
     kind: Literal["shell"] = "shell"
     parts: list[Command | str]

@@ -7,7 +7,7 @@ HIDDEN = "(not shown)"
 
 
 class PendingChange(Message):
-    """A difference between pods and their successors that the run has not made."""
+    """A change that somebody else has made in the pod template, and that a restarted pod would get."""
 
     field: str
     before: str = ""

@@ -1,6 +1,6 @@
 """Runs the member's start script on an empty directory before the removal, to see how it would start etcd.
 
-In this *rehearsal*, a wrapper (`kubernetes/pods/wrapper.py`) stands in for etcd and only writes down its options.
+The wrapper (`kubernetes/pods/wrapper.py`) stands in for etcd and only writes down its options.
 """
 
 import asyncio

@@ -38,7 +38,7 @@ async def repeated(read: Callable[[], Awaitable[T]], *, only_if: Callable[[], bo
             try:
                 return await read()
             except ReplacementError as error:
-                if (pause := next(pauses, None)) is None or not (may_pass(error) and only_if()):
+                if (pause := next(pauses, None)) is None or not (is_transient(error) and only_if()):
                     raise
                 has_failed(error)
             await asyncio.sleep(pause)
@@ -63,7 +63,7 @@ def keeping_last_error() -> Iterator[Callable[[ReplacementError], None]]:
             raise
 
 
-def may_pass(error: ReplacementError) -> bool:
+def is_transient(error: ReplacementError) -> bool:
     """Whether the error is transient: a server or a proxy was too busy, or the connection broke."""
     if ABOUT_THE_POD.search(str(error)) or isinstance(error, Invalid):
         return False

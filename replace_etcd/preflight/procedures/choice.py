@@ -105,7 +105,7 @@ def _chosen(procedure: PlannedProcedure, why: str) -> Judged[PlannedProcedure]:
 
 def host_path_of(manifest: Manifest) -> HostPath | None:
     """Return the volume with the data, if it is a hostPath."""
-    with suppress(NotFound):  # `check_volume` refuses
+    with suppress(NotFound):  # `find_volume` refuses
         volume = locate_data(manifest.as_started(next(iter(manifest.pods))), manifest.container).volume
         return volume if isinstance(volume, HostPath) else None
     return None
