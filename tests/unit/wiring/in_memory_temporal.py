@@ -31,6 +31,8 @@ ENDLESS = object()
 MOST_STEPS = 200
 ANSWERS = {
     "approve": ("approve", {"approver": "ann", "confirm": "kube-etcd"}),
+    "approve another etcd": ("approve", {"approver": "ann", "confirm": "other"}),
+    "approve with the namespace": ("approve", {"approver": "ann", "confirm": "user-cluster-1/kube-etcd"}),
     "decline": ("decline", {"approver": "ann"}),
     "retry": ("resolve", {"choice": "retry", "by": "ann"}),
     "abandon": ("resolve", {"choice": "abandon", "by": "ann"}),
@@ -68,6 +70,7 @@ class Run:
         """The furthest phase in the record, if there is a record."""
         self.result = None
         self._seed, self._cancellation, self._run_id = 1, None, "run"
+        self._generation = -1
         self._conditions, self._calls, self._last = {}, Counter(), {}
 
     def run(self, case, disturbances=None):
@@ -136,8 +139,10 @@ class Run:
             self.result = await self._task
         except asyncio.CancelledError:
             self.result = self.instance.progress()
+            self.lines.append("the workflow is cancelled")
         except ApplicationError as error:
             (self.result,) = error.details
+            self.lines.append(f"the workflow fails with {error.type}")
         self.lines += self._ending(self.result)
         self.lines = [*self.lines]
         self._note = lambda _: None
@@ -284,6 +289,8 @@ class Run:
                 fields["target"] = Named(brief(target, self._last.get("target", self.target)))
             self._last["target"] = target
         if fence := fields.pop("fence", None):
+            assert fence.generation > self._generation, "a stale attempt of the step before could act"
+            self._generation = fence.generation
             context = {
                 key: value
                 for key, (value, _) in stored_fields(fence).items()

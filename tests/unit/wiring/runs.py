@@ -59,14 +59,14 @@ def cases(subject, *usual, also=None, sweeps=("fails", "is aborted")):
     ]
 
 
-def reset_during(result):
-    """Return a step's result, after which somebody has reset the workflow."""
+def disturbed_by(event, result):
+    """Return the result of one turn of a step, during which somebody resets the workflow, or sends an answer."""
 
-    async def reset(run, input):
-        await run.happen("reset")
+    async def disturbed(run, input):
+        await run.happen(event)
         return result(run, input)
 
-    return reset
+    return disturbed
 
 
 def examine_reset(run, _):

@@ -27,8 +27,9 @@ from replace_etcd.kubernetes.objects import Resource
 from replace_etcd.membership.refusals import Refusals
 from replace_etcd.models.errors import ReplacementError
 from replace_etcd.models.record import TAKEN_BY_HAND, Record
-from replace_etcd.models.recovery import RecoveryTarget
+from replace_etcd.models.recovery import RecoveryRequest, RecoveryTarget
 from replace_etcd.models.steps import Fence
+from replace_etcd.models.target import ReplacementTarget
 from replace_etcd.record.config_map import new_record, record_data
 from replace_etcd.record.fence import Attempt
 from replace_etcd.recovery import for_recovery
@@ -310,7 +311,7 @@ class World:
         is_async, count = inspect.iscoroutinefunction(real), iter(range(sys.maxsize))
 
         def call(arguments, keywords):
-            inspect.signature(real).bind(*arguments, **keywords)
+            _check_arguments(real, arguments, keywords)
             if name not in UNLISTED:
                 self._note(
                     f"{CHANGE if name in self.changing else ''}{name}({self._shown(arguments, keywords)})"
@@ -376,9 +377,18 @@ class World:
         return ", ".join([*map(text, filter(is_shown, arguments)), *named])
 
 
+def _check_arguments(real, arguments, keywords):
+    """A transcript leaves out the arguments that every call has, so their positions are checked here."""
+    signature = inspect.signature(real)
+    for name, value in signature.bind(*arguments, **keywords).arguments.items():
+        kind = signature.parameters[name].annotation
+        if kind in (Toolbox, Settings, RecoveryRequest, RecoveryTarget, ReplacementTarget):
+            assert isinstance(value, kind), f"{name} of {real.__name__} is {value!r}"
+
+
 def _fresh(error):
     """A step may change the error that it passes on, and a table's error serves many runs."""
-    copy = Exception.__new__(type(error), *error.args)
+    copy = type(error).__new__(type(error), *error.args)
     vars(copy).update(vars(error))
     return copy
 

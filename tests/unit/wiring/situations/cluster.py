@@ -1,5 +1,6 @@
 """The objects and the answers from which the cases of the steps are built: three members, each on its own node."""
 
+import asyncio
 from contextlib import nullcontext
 
 from replace_etcd.etcd.etcdctl import MemberStatus
@@ -147,6 +148,11 @@ def change_members(world, _survivors, _target, words):
     if words[:2] == ["member", "remove"]:
         world.members = [each for each in world.members if each.id != words[2]]
     return DONE
+
+
+def later(seconds, change, world):
+    """Let somebody change the world while the step waits."""
+    asyncio.get_running_loop().call_later(seconds, change, world)
 
 
 def block(*_, **__):

@@ -11,6 +11,7 @@ from replace_etcd.kubernetes.objects import Pod, StatefulSet
 from replace_etcd.kubernetes.pods.utility_pod import RUN_LABEL
 from replace_etcd.kubernetes.shapes.pod_template import template_digest
 from replace_etcd.models.data_volume import EmptyDir, HostPath
+from replace_etcd.models.errors import Conflict, Forbidden
 from replace_etcd.models.phase import Phase
 from replace_etcd.models.plan import Backup
 from replace_etcd.models.steps import MemberAdded, UtilityPodReady
@@ -48,6 +49,8 @@ OTHER = OtherMember(
     keeps_old_data=False,
 )
 DATA = {"name": "data", "persistentVolumeClaim": {"claimName": TARGET.claim}}
+FORBIDDEN = Forbidden(403, "Forbidden", "it is forbidden")
+CONFLICT = Conflict(409, "Conflict", "the object has been modified")
 READY = UtilityPodReady(uid="uid-utility", member_inode="7")
 CHANGES = {
     **dict.fromkeys(f"NextVolume.{name}" for name in ("pass_on", "borrow_reserved", "delete_pod")),

@@ -78,6 +78,10 @@ CASES = [
             "in place": [in_place, new_pod(), held(), answers({"gate.is_unused": True})],
             "the script refuses": [answers({"cluster.execute": CommandResult("", "no", min(REFUSALS))})],
             "the script fails": [answers({"cluster.execute": FAILED})],
+            "a pod beside the hostPath has no volume": [
+                on_host_path,
+                put(POD, "app", spec={"nodeName": NODE_2, "containers": []}),
+            ],
         },
         refused={
             "the member is listed": [members(*SURVIVORS, OLD)],
@@ -142,6 +146,7 @@ CASES = [
             ],
             "the pod has no node": [pending],
             "too many attempts": [attempt(6)],
+            "the pod is gone": [gone(POD, REPLICA)],
         },
     ),
 ]

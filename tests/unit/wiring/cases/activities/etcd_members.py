@@ -3,7 +3,9 @@
 from replace_etcd.etcd.etcdctl import Alarm
 from replace_etcd.etcd.removal import SentRemoval
 from replace_etcd.kubernetes.cluster import CONFIG_MAP, NODE
+from replace_etcd.models import changed
 from replace_etcd.models.errors import (
+    ClusterError,
     NotSent,
     NotStarted,
     NotYet,
@@ -14,6 +16,7 @@ from replace_etcd.models.errors import (
 from replace_etcd.models.phase import Phase
 from replace_etcd.models.steps import MemberAdded
 from replace_etcd.settings import Settings
+from tests.support.scripted.script import TARGET
 from tests.unit.wiring.situations.cluster import (
     FAILED,
     NEW,
@@ -173,6 +176,16 @@ CASES = [
                 answers({"Survivors.alarms": alarms("CORRUPT")}, compare_hashes=Named("", difference=""))
             ],
             "etcd refuses": [answers({"Survivors.run_in_any": FAILED})],
+            **{
+                f"CORRUPT names no member, and the data was {words}": [
+                    target(is_proved_wrong=is_proved),
+                    answers(
+                        {"Survivors.alarms": alarms("CORRUPT", of="0")},
+                        compare_hashes=Named("", difference=""),
+                    ),
+                ]
+                for words, is_proved in {"proved wrong": True, "not compared": False}.items()
+            },
         },
         refused={
             "the survivors differ": [
@@ -202,6 +215,11 @@ CASES = [
             ],
             "a second one was applied": [follows_a_removal],
             "the survivors cannot be asked": [answers({"removal.is_lost": NotSent("no connection")})],
+            "the record is past the removal": [record(furthest=Phase.CLEANING)],
+            "the namespace is gone": [
+                no_record,
+                answers({"cluster.create": ClusterError(404, "NotFound", "no namespace")}),
+            ],
         },
     ),
     *cases(
@@ -219,6 +237,7 @@ CASES = [
                 edited,
                 answers({"removal.determine_outcome": SentRemoval.UNKNOWN}),
             ],
+            "the record has another target": [record(target=changed(TARGET, node="node-3"))],
         },
     ),
     *cases(

@@ -1,5 +1,6 @@
 """The cases of the steps in `activities/in_place.py`."""
 
+from replace_etcd.kubernetes.cluster import POD
 from replace_etcd.models.errors import NotYet
 from replace_etcd.models.phase import Phase
 from replace_etcd.models.remedy import Remedy
@@ -8,6 +9,7 @@ from tests.unit.wiring.situations.cluster import (
     LAST,
     LEARNER,
     OLD,
+    REPLICA,
     SURVIVORS,
     becomes_voter,
     held,
@@ -16,7 +18,7 @@ from tests.unit.wiring.situations.cluster import (
     with_service,
 )
 from tests.unit.wiring.situations.replacement import OTHER, during, in_place, new_member, rejoined, removed
-from tests.unit.wiring.world import answers, cases, inputs, members, target
+from tests.unit.wiring.world import answers, cases, gone, inputs, members, target
 
 CASES = [
     *cases(
@@ -30,10 +32,13 @@ CASES = [
                 removed,
                 new_pod(),
             ],
+            "an event says why": [answers(send_stop_event=None)],
         },
         refused={
             "it was created again": [new_pod()],
             "it has added a member": [target(is_removed=True), rejoined],
+            "it is gone": [gone(POD, REPLICA)],
+            "it is gone after the removal": [target(is_removed=True), removed, gone(POD, REPLICA)],
         },
     ),
     *cases(
@@ -72,6 +77,7 @@ CASES = [
                 members(*SURVIVORS, OLD),
                 answers({"Learner.runs": False}),
             ],
+            "the member has another name than its pod": [target(member_name="second")],
         },
     ),
     *cases("restore_service", during(Phase.REJOINING), in_place, widened),
@@ -97,6 +103,7 @@ CASES = [
                 ),
             ],
             "its script keeps the data": [target(has_start_scripts=True)],
+            "the pod has no owner": [answers(without_owner=[REPLICA])],
         },
     ),
 ]

@@ -35,6 +35,8 @@ CASES = [
                 record(outcome=Outcome.LEFT_INCOMPLETE),
             ],
             "nodes may not be read": [in_place, lambda world: world.cluster.forbidden.add(NODE.plural)],
+            "in place": [in_place],
+            "the runbook's node may not be read": [lambda world: world.cluster.forbidden.add(NODE.plural)],
         },
         refused={
             "its run is open": [run_is(Chain.RUNNING, "earlier"), inputs(by_hand="it is lost")],

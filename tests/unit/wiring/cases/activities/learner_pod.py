@@ -4,6 +4,7 @@ from replace_etcd.kubernetes.cluster import POD
 from replace_etcd.kubernetes.pods.rehearsal_pod import rehearsal_pod_name
 from replace_etcd.kubernetes.pods.wrapper import Wrapper
 from replace_etcd.models.errors import NotYet
+from replace_etcd.models.failure import Failure
 from replace_etcd.models.phase import Phase
 from tests.unit.wiring.situations.cluster import ETCD, LAST, REPLICA, held, new_pod
 from tests.unit.wiring.situations.replacement import (
@@ -11,11 +12,13 @@ from tests.unit.wiring.situations.replacement import (
     LEARNER_POD,
     OTHER,
     READY,
+    UTILITY,
     during,
     in_place,
     our_pod,
     rejoined,
     removed,
+    resumed,
     utility,
 )
 from tests.unit.wiring.transcript import Named
@@ -83,6 +86,27 @@ CASES = [
             "the volume has the only copy of some writes": [
                 answers({"ContainerTrials.of": READY.model_copy(update={"keeps_history": True})})
             ],
+            "the Pod has ended": [
+                answers({"lifecycle.until": GATED.with_fields({"status": {"phase": "Failed"}})})
+            ],
+            "the utility container has ended": [
+                answers(
+                    {
+                        "gate.end_of_utility_container": Named("its end"),
+                        "lifecycle.reason_of_end": Failure(cause="no shell"),
+                    }
+                )
+            ],
+            "an earlier run has left the Pod": [
+                resumed,
+                our_pod(LEARNER_POD, "uid-learner", "earlier"),
+                answers({"Learner.delete": lambda world, _: gone(POD, LEARNER_POD)(world)}),
+            ],
+            "another Pod has the name of the runbook's": [
+                our_pod(UTILITY, "uid-other", "other"),
+                target(stray_utility_uid="uid-utility"),
+            ],
+            "there is no directory for a snapshot": [settings(snapshot_dir=None)],
         },
         refused={
             "the failed pod was released": [new_pod()],
@@ -99,6 +123,7 @@ CASES = [
                 our_pod(LEARNER_POD, "uid-learner"),
                 answers({"gate.is_unused": False}),
             ],
+            "the failed pod is gone": [gone(POD, REPLICA)],
         },
     ),
 ]

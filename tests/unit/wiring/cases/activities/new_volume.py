@@ -6,9 +6,9 @@ from replace_etcd.models.phase import Phase
 from replace_etcd.models.plan import Check
 from replace_etcd.models.steps import UtilityPodReady
 from tests.unit.wiring.situations.cluster import DONE, FAILED, status
-from tests.unit.wiring.situations.replacement import READY, during, in_place
+from tests.unit.wiring.situations.replacement import FORBIDDEN, NODE_2, READY, during, in_place
 from tests.unit.wiring.transcript import Named
-from tests.unit.wiring.world import answers, cases, gone, put, target
+from tests.unit.wiring.world import InTurn, answers, cases, gone, put, target
 
 CASES = [
     *cases(
@@ -43,6 +43,41 @@ CASES = [
             ],
             "the template does not start": [answers(try_images=["no image"])],
             "an earlier trial has lost its volume": [gone(VOLUME, "pv-next")],
+            "only the old node can take it": [
+                answers(
+                    places_for=[Node({"metadata": {"name": NODE_2}})],
+                    volume_trial_pod=Pod({"metadata": {"name": "trial"}}),
+                )
+            ],
+            "no other node has room": [
+                answers(
+                    has_started=InTurn(False, True), volume_trial_pod=Pod({"metadata": {"name": "trial"}})
+                )
+            ],
+            "the Pod of an earlier trial has ended": [
+                answers(
+                    {
+                        "NextVolume.pod": InTurn(
+                            Pod({"metadata": {"name": "trial"}, "status": {"phase": "Failed"}}), None
+                        )
+                    }
+                )
+            ],
+            "the runbook's member is removed": [target(in_place=False, is_removed=True)],
+            "the runbook's cordon suffices": [
+                target(in_place=False),
+                answers(places_for=[Node({"metadata": {"name": "node-4"}})]),
+            ],
+            "a quota has no room": [
+                answers(
+                    {
+                        "NextVolume.create": InTurn(
+                            Named("the claim"), FORBIDDEN, Pod({"metadata": {"name": "trial"}})
+                        )
+                    },
+                    volume_trial_pod=Pod({"metadata": {"name": "trial"}}),
+                )
+            ],
         },
         refused={"no node has room": [answers(places_for=[])]},
     ),

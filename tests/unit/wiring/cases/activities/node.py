@@ -5,6 +5,7 @@ from replace_etcd.kubernetes.edits.cordon import HOLDER_PREFIX, NODE_LOCK
 from replace_etcd.models.phase import Phase
 from tests.unit.wiring.situations.cluster import NAMESPACE, annotated, new_pod
 from tests.unit.wiring.situations.replacement import (
+    CONFLICT,
     NODE_2,
     cordoned,
     during,
@@ -18,7 +19,13 @@ from tests.unit.wiring.situations.replacement import (
     seen_long_ago,
     tainted,
 )
-from tests.unit.wiring.world import answers, attempt, cases, endless, fence, inputs, put, target
+from tests.unit.wiring.world import answers, attempt, cases, endless, fence, gone, inputs, put, target
+
+
+def release_lock(world, *_, **__):
+    annotated(NODE, NODE_2, {NODE_LOCK: None})(world)
+    return ["other"]
+
 
 CASES = [
     *cases(
@@ -27,6 +34,10 @@ CASES = [
         also={
             "a retry after the removal": [attempt(2), reached(Phase.CLEANING), edited],
             "the node was created again": [other_node],
+            "the run that has it is gone": [
+                annotated(NODE, NODE_2, {NODE_LOCK: "other"}),
+                answers(release_from_gone_holders=release_lock),
+            ],
         },
         refused={"another run has it": [annotated(NODE, NODE_2, {NODE_LOCK: "other"})]},
     ),
@@ -66,6 +77,7 @@ CASES = [
             ],
             "it is only tainted": [annotated(NODE, NODE_2, {HOLDER_PREFIX + NAMESPACE: None}), tainted],
             "it was created again": [other_node],
+            "it was deleted": [gone(NODE, NODE_2)],
         },
     ),
     *cases(
@@ -95,11 +107,13 @@ CASES = [
                     "after an earlier removal": follows_a_removal,
                 }.items()
             },
+            "the strict budget admits it": [inputs(is_budget_strict=True)],
         },
         refused={
             "the original budget refuses": [
                 answers({"cluster.evict": Eviction(admitted=False, status=429, reason="no")})
-            ]
+            ],
+            "the eviction is a conflict": [answers({"cluster.evict": CONFLICT})],
         },
     ),
     *cases(

@@ -8,7 +8,15 @@ from replace_etcd.models.plan import Backup
 from tests.support.scripted.script import TARGET
 from tests.unit.wiring.memory_cluster import merged
 from tests.unit.wiring.situations.cluster import BUDGET, LEARNER, SURVIVORS, annotated
-from tests.unit.wiring.situations.replacement import BACKUP, during, reached, rejoined, seen_long_ago, strict
+from tests.unit.wiring.situations.replacement import (
+    BACKUP,
+    CONFLICT,
+    during,
+    reached,
+    rejoined,
+    seen_long_ago,
+    strict,
+)
 from tests.unit.wiring.world import (
     answers,
     cases,
@@ -131,6 +139,14 @@ CASES = [
                     spec=BUDGET | {"maxUnavailable": None},
                 ),
             ],
+        },
+        refused={
+            "there was none, and ours changes all the time": [
+                inputs(backup=Backup()),
+                record(backup=Backup()),
+                answers({"cluster.delete": CONFLICT}, TRIES=2),
+            ],
+            "it is deleted right before the patch": [answers(guarded_patch=None)],
         },
     ),
 ]

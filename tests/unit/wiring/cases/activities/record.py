@@ -24,7 +24,15 @@ CASES = [
     *cases(
         "delete_replacement_record",
         during(Phase.VERIFYING),
-        also={"in a rollback": [fence(phase=Phase.ROLLING_BACK)], "it is gone": [no_record]},
+        also={
+            "in a rollback": [fence(phase=Phase.ROLLING_BACK)],
+            "it is gone": [no_record],
+            "an event has the outcome": [answers(send_event=None)],
+            "an event has the outcome of a rollback": [
+                fence(phase=Phase.ROLLING_BACK),
+                answers(send_event=None),
+            ],
+        },
         refused={
             "a reset has forgotten changes": [
                 was_reset,

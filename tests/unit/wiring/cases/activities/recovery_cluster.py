@@ -20,9 +20,19 @@ from tests.unit.wiring.situations.cluster import (
     node_is,
     terminating,
 )
-from tests.unit.wiring.situations.recovery import HEALTH, STATUSES, during, member_is
+from tests.unit.wiring.situations.recovery import DIAGNOSIS, HEALTH, STATUSES, during, member_is
 from tests.unit.wiring.transcript import Named
 from tests.unit.wiring.world import InTurn, answers, cases, fence, gone, members, put, target
+
+denied = answers(
+    {"identity.cluster_id": "c", "cluster.read_log": ""},
+    try_other_accesses=Named(
+        "",
+        etcdctl=None,
+        statuses={},
+        health=Named("", denied=dict.fromkeys(PODS, "denied"), leader=None, statuses={}),
+    ),
+)
 
 CASES = [
     *cases(
@@ -87,6 +97,7 @@ CASES = [
                     )
                 )
             ],
+            "etcd denies even the status": [denied],
         },
         refused={
             "other members are listed": [members(*SURVIVORS, NEW)],
@@ -96,6 +107,17 @@ CASES = [
             ],
             "the hashes differ": [answers(with_comparison=replace(HEALTH, difference="hashes differ"))],
             "etcd has an alarm": [answers({"Survivors.alarms_by": [Alarm(member_id="a0", alarm="CORRUPT")]})],
+            "a log names another cluster": [denied, answers(logged_cluster_ids={"other"})],
+            "no leader is elected": [
+                answers(
+                    {"verdicts.why_no_leader": "no leader"},
+                    try_other_accesses=Named(
+                        "", etcdctl=None, statuses=STATUSES, health=Named("", denied=[], leader=None)
+                    ),
+                    diagnose=DIAGNOSIS,
+                    START_SECONDS=0,
+                )
+            ],
         },
     ),
 ]

@@ -53,7 +53,7 @@ EXAMINATION = {
         reader=reader,
         candidates={},
         source=CANDIDATES[2],
-        loss=lambda _: None,
+        loss=lambda _: Named("its loss"),
         **world.noting("read", "confirm_soundness"),
     ),
     "with_usable_volumes": unchanged_with("volumes", 1),
@@ -84,7 +84,10 @@ CASES = [
             "a check refuses": [answers(check_need=[REFUSED])],
             "the members have other peer URLs": [answers(renaming_of_volumes=Renaming(changes=[]))],
             "starting the pods is enough": [answers(pods_to_start=HELD_BACK)],
-            "scaling back is enough": [answers(pods_to_start=HELD_BACK), stateful_set(replicas=1)],
+            "scaling back is enough": [
+                answers(pods_to_start=HELD_BACK, with_size=Named("at its full size")),
+                stateful_set(replicas=1),
+            ],
             "members serve": [
                 answers(
                     {"verdicts.may_be_needless": True, "verdicts.must_still_serve": None},

@@ -3,7 +3,7 @@
 from dataclasses import replace
 
 from replace_etcd.etcd.joining import NewMember
-from replace_etcd.models.errors import NotYet, OutcomeUnknown
+from replace_etcd.models.errors import NotYet, OutcomeUnknown, PreconditionFailed
 from replace_etcd.models.phase import Phase
 from replace_etcd.models.recovery import Procedure
 from replace_etcd.models.steps import MemberAdded
@@ -12,6 +12,7 @@ from tests.support.scripted.scripted_recovery import KEPT
 from tests.unit.wiring.situations.cluster import (
     DENIED,
     DONE,
+    FAILED,
     FIRST,
     LEARNER,
     NEW,
@@ -96,7 +97,10 @@ CASES = [
             ],
             "nobody may administer etcd": [answers({"Survivors.run": DENIED})],
         },
-        refused={"a voter does not answer": [answers(read_health=replace(HEALTH, unanswered=["no answer"]))]},
+        refused={
+            "a voter does not answer": [answers(read_health=replace(HEALTH, unanswered=["no answer"]))],
+            "the users cannot be listed": [answers({"Survivors.run": FAILED})],
+        },
     ),
     *cases(
         "stop_departed_pods",
@@ -146,12 +150,18 @@ CASES = [
         part("addition", skips_scripts=True),
         voters_are(*SURVIVORS, LEARNER),
         refused={"it was removed": [voters_are(*SURVIVORS)]},
+        also={
+            "the member has another name than its pod": [member_is(REPLICA, name="second")],
+        },
     ),
     *cases(
         "promote_learner",
         adding,
         part("addition", skips_scripts=True),
         answers(becomes_voter=becomes_voter, new_member=Named("", id="b2")),
+        also={
+            "the member has another name than its pod": [member_is(REPLICA, name="second")],
+        },
     ),
     *cases(
         "hand_over_added_member",
@@ -207,6 +217,9 @@ CASES = [
         also={
             "it has no member": [answers(read_serving=Named("", listed=SURVIVORS))],
             "etcd cannot spare it": [answers({"hand_over": NotYet("one is down"), "Learner.runs": True})],
+            "the StatefulSet is deleted": [
+                answers(undo_edits_of_release_0_3=PreconditionFailed("it is gone"))
+            ],
         },
     ),
 ]

@@ -2,12 +2,33 @@
 
 from replace_etcd.kubernetes.cluster import POD
 from replace_etcd.kubernetes.held_back_pods import Creation
+from replace_etcd.models.errors import NoProgress
 from replace_etcd.models.failure import Failure
 from replace_etcd.models.phase import Phase
 from replace_etcd.models.recovery import Procedure
-from tests.unit.wiring.situations.cluster import FIRST, LAST, REPLICA, stateful_set, widened, with_service
+from tests.unit.wiring.situations.cluster import (
+    FIRST,
+    LAST,
+    REPLICA,
+    ready,
+    stateful_set,
+    widened,
+    with_service,
+)
 from tests.unit.wiring.situations.recovery import HELD_BACK, during, part
+from tests.unit.wiring.transcript import Named
 from tests.unit.wiring.world import InTurn, answers, cases, gone, no_controllers
+
+
+def refused_pods(*pods):
+    def give_up():
+        raise NoProgress("no quota")
+
+    return answers(
+        {"verdicts.has_quorum": InTurn(False, True)},
+        Refusals=Named("", lasting=pods, observe=ready(None), raise_if_lasting=give_up),
+    )
+
 
 CASES = [
     *cases("restore_service_of_members", during(Phase.ROLLING_BACK), widened),
@@ -35,6 +56,8 @@ CASES = [
             "a pod is refused": [
                 answers(create_held_back_pods=Creation(failures=[Failure(cause="no quota")]))
             ],
+            "one pod stays refused": [refused_pods(LAST)],
+            "too many pods stay refused": [refused_pods(REPLICA, LAST)],
         },
     ),
 ]

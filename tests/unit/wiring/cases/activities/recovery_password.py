@@ -82,7 +82,7 @@ def maintained(*logins):
 
     return answers(
         first_with_quorum=with_quorum,
-        start_maintenance_pod=Named("maintenance Pod"),
+        start_maintenance_pod=lambda world, *_: recovery_pod(LAST)(world) or Named("maintenance Pod"),
         parse_members=[],
         must_be_own_cluster=None,
     )

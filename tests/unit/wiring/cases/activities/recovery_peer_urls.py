@@ -3,7 +3,7 @@
 from replace_etcd.kubernetes.cluster import POD, CommandResult
 from replace_etcd.models.phase import Phase
 from replace_etcd.models.recovery import PeerUrlChange, Procedure, Renaming
-from tests.unit.wiring.situations.cluster import DENIED, DONE, FAILED, FIRST, LAST, SURVIVORS, member
+from tests.unit.wiring.situations.cluster import DENIED, DONE, FAILED, FIRST, LAST, SURVIVORS, member, new_pod
 from tests.unit.wiring.situations.recovery import STATUSES, UNMOUNTABLE, during
 from tests.unit.wiring.world import InTurn, answers, cases, gone, inputs
 
@@ -31,6 +31,10 @@ CASES = [
         inputs(pods=[FIRST, LAST]),
         gone(POD, LAST),
         answers({"cluster.execute": InTurn(CommandResult("7", "", 0), FAILED, DONE)}),
+        also={
+            "etcd does not end": [answers({"cluster.execute": FAILED}, END_SECONDS=1)],
+            "etcd has ended": [new_pod(0, node=None)],
+        },
     ),
     *cases("unblock_etcd", during(Phase.STOPPING), inputs(pods=[FIRST, LAST]), also=UNMOUNTABLE),
 ]

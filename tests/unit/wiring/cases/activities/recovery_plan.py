@@ -169,6 +169,28 @@ CASES = [
                 planned(template=Named("template", pending=[7])),
                 answers(is_as_planned=False, CHANGED="it has changed"),
             ],
+            "the new plan has no clients": [planned(clients=[])],
+            "the new repair is another": [
+                target(procedure=Procedure.CHANGE_TEMPLATE, repair=REPAIR),
+                planned(repair=changed(REPAIR, together=True)),
+            ],
+            "a restart that the diagnosis advises": [
+                target(procedure=Procedure.CHANGE_TEMPLATE, repair=Repair(sentence="restart"))
+            ],
+            "space is freed beside a rejected password": [
+                target(
+                    procedure=Procedure.FREE_SPACE, repair=Repair(sentence="free", space=Space(quota=MIB))
+                ),
+                inputs(unexamined=changed(TARGET, procedure=Procedure.SET_PASSWORD)),
+            ],
+            "etcd has the quorum that it had": [planned(cure=Cure.REPLACE), inputs(cure=Cure.REPLACE)],
+            "the record of that run is gone": [
+                inputs(resume=Resume(step=Phase.SWITCHING, why="")),
+                no_record,
+            ],
+            "the plan differs until the last observation": [
+                answers(differences=InTurn(*[["another member"]] * 2, []), SETTLE_SECONDS=2.0)
+            ],
         },
     ),
     *cases(

@@ -1,11 +1,12 @@
 """The cases of the steps in `activities/recovery_workloads.py`."""
 
-from replace_etcd.kubernetes.cluster import CLAIM, DEPLOYMENT, POD, STATEFUL_SET, VOLUME
+from replace_etcd.kubernetes.cluster import CLAIM, DEPLOYMENT, NODE, POD, STATEFUL_SET, VOLUME
 from replace_etcd.kubernetes.edits.scale import REPLICAS
 from replace_etcd.kubernetes.pods import trial_pod
+from replace_etcd.models.errors import NotYet
 from replace_etcd.models.phase import Phase
 from replace_etcd.models.recovery import PasswordChange, Procedure, Renaming
-from replace_etcd.recovery.volumes.pod import recovery_pod_name
+from replace_etcd.recovery.volumes.pod import LABEL, recovery_pod_name
 from replace_etcd.settings import Settings
 from tests.unit.wiring.situations.cluster import (
     ETCD,
@@ -30,6 +31,7 @@ from tests.unit.wiring.situations.recovery import (
     stopped,
     undo,
 )
+from tests.unit.wiring.transcript import Named
 from tests.unit.wiring.world import answers, cases, fence, gone, inputs, no_controllers, put, target
 
 CASES = [
@@ -72,6 +74,16 @@ CASES = [
                 ),
             ],
             "somebody scales it up": [answers(scaled_to_zero=[])],
+            "it creates another pod": [answers(pods_of=[Named("a pod")])],
+            "a retry": [stopped],
+            "somebody has started them during the switch": [fence(phase=Phase.SWITCHING)],
+            "all stop for one member": [
+                target(
+                    procedure=Procedure.SET_PASSWORD,
+                    password_change=PasswordChange(source="s", stopped=[LAST]),
+                )
+            ],
+            "a pod has no owner": [new_pod(0, metadata={"ownerReferences": []})],
         },
         refused={
             "a lost node is Ready": [lost, node_is(True, "node-1")],
@@ -107,6 +119,9 @@ CASES = [
                     },
                 )
             ],
+            "a member had no pod": [member_is(FIRST, has_pod=False)],
+            "the annotation is gone": [annotated(STATEFUL_SET, ETCD, {REPLICAS: None})],
+            "a rollback lacks a node": [fence(phase=Phase.ROLLING_BACK), member_is(FIRST, node="")],
         },
     ),
     *cases(
@@ -116,7 +131,19 @@ CASES = [
         lost,
         recovery_pod(FIRST),
         put(VOLUME, "pv-0", spec={"persistentVolumeReclaimPolicy": "Delete"}),
-        also={"a retry": [put(CLAIM, f"data-{FIRST}", metadata={"uid": "uid-new"})]},
+        also={
+            "a retry": [put(CLAIM, f"data-{FIRST}", metadata={"uid": "uid-new"})],
+            "the old claim stays": [answers(until_gone=NotYet("it is in use"))],
+            "somebody's pod has the name of ours": [
+                put(
+                    POD,
+                    recovery_pod_name(TARGET.member(FIRST), Settings()),
+                    metadata={"labels": {LABEL: None}},
+                )
+            ],
+            "the new volume is mounted": [member_is(FIRST, node="node-4")],
+            "the node is deleted": [gone(NODE, "node-1")],
+        },
         refused={"the node is Ready": [node_is(True, "node-1")]},
     ),
     *cases(

@@ -1,10 +1,19 @@
 """The cases of the steps in `activities/repair_restarts.py`."""
 
-from replace_etcd.kubernetes.cluster import CommandResult
+from replace_etcd.kubernetes.cluster import POD, CommandResult
 from replace_etcd.models.failure import Failure
 from replace_etcd.models.healer import Healer
 from replace_etcd.models.repair import Space
-from tests.unit.wiring.situations.cluster import FIRST, LAST, PODS, REPLICA, block, new_pod, with_service
+from tests.unit.wiring.situations.cluster import (
+    FIRST,
+    LAST,
+    PODS,
+    REPLICA,
+    block,
+    new_pod,
+    terminating,
+    with_service,
+)
 from tests.unit.wiring.situations.recovery import ADDITION, MIB, part, repairing, state_with
 from tests.unit.wiring.transcript import Named
 from tests.unit.wiring.world import answers, both, cases, inputs, target
@@ -39,6 +48,9 @@ CASES = [
             "it has not helped": [
                 answers({"Restarts.restart": state_with(FIRST, LAST), "verdicts.has_restart_helped": False})
             ],
+            "it has stopped another member": [
+                answers({"Restarts.restart": state_with(FIRST), "verdicts.has_restart_helped": False})
+            ],
         },
     ),
     *cases(
@@ -51,6 +63,7 @@ CASES = [
             "it was deleted already": [new_pod()],
             "it has left": [answers({"Restarts.restart_serving": state_with(FIRST, LAST, left=[REPLICA])})],
             "it does not come back": [answers({"Restarts.restart_serving": state_with(FIRST, LAST)})],
+            "it terminates already": [terminating(POD, REPLICA)],
         },
     ),
     *cases("plan_return_of_members", repairing, answers(plan_addition=ADDITION, new_token="next")),

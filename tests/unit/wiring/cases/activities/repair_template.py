@@ -15,6 +15,7 @@ from tests.unit.wiring.situations.cluster import (
     PODS,
     REPLICA,
     ROLLING,
+    later,
     new_pod,
     stateful_set,
     template,
@@ -82,6 +83,18 @@ CASES = [
                 answers({"verdicts.why_suspensions_stay": "one is down"}, read_state=state_with()),
             ],
             "somebody has changed the ConfigMap": [put(CONFIG_MAP, "options", data={"quota": "3"})],
+            "the Service has our field manager": [
+                target(service_to_widen=""),
+                part("repair", service={"clusterIP": "None"}),
+                put(SERVICE, ETCD, metadata={"managedFields": [{"manager": "replace-etcd"}]}),
+            ],
+            "a healer reverts the trial edit later": [
+                unreadable_healer,
+                inputs(is_pause_stated=True),
+                answers(
+                    suspended_in=lambda world, _: later(5, stateful_set(updateStrategy=ROLLING), world) or []
+                ),
+            ],
         },
         refused={"somebody has changed the image": [stateful_set(template=template(image="theirs"))]},
     ),
@@ -89,7 +102,14 @@ CASES = [
         "resume_rollouts",
         repairing,
         mended,
-        also={"no pod would restart": [new_pod(ordinal) for ordinal in range(3)]},
+        also={
+            "no pod would restart": [new_pod(ordinal) for ordinal in range(3)],
+            "somebody changes the template meanwhile": [
+                answers(
+                    would_restart=lambda world, *_: stateful_set(template=template(image="theirs"))(world)
+                )
+            ],
+        },
     ),
     *cases(
         "take_change_back",
@@ -131,6 +151,10 @@ CASES = [
             "a marker may be left": [answers({"verdicts.changes_disaster_recovery": True})],
             "in a restore": [part("repair", is_part_of_restore=True)],
             "the StatefulSet is gone": [answers(read_state=PreconditionFailed("it is gone"))],
+            "it has helped, and somebody has changed the image": [
+                stateful_set(template=template(image="theirs")),
+                answers({"verdicts.has_change_helped": True}),
+            ],
         },
     ),
 ]

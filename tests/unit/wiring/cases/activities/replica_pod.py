@@ -1,9 +1,12 @@
 """The cases of the steps in `activities/replica_pod.py`."""
 
-from replace_etcd.kubernetes.cluster import NODE
+from replace_etcd.kubernetes.cluster import NODE, POD
+from replace_etcd.kubernetes.objects import Pod
 from replace_etcd.models.phase import Phase
+from tests.unit.wiring.memory_cluster import merged
 from tests.unit.wiring.situations.cluster import (
     OLD,
+    REPLICA,
     SURVIVORS,
     UNSTARTED,
     new_pod,
@@ -19,9 +22,15 @@ from tests.unit.wiring.situations.replacement import (
     edited,
     in_empty_dir,
     on_host_path,
+    pending,
     removed,
 )
-from tests.unit.wiring.world import cases, members, put, target
+from tests.unit.wiring.world import answers, cases, gone, members, put, target
+
+PINNED = {"nodeSelector": {"kubernetes.io/hostname": NODE_2}}
+SUCCESSOR = Pod(
+    merged(template("existing"), {"metadata": {"name": REPLICA, "uid": "uid-new"}, "spec": PINNED})
+)
 
 CASES = [
     *cases(
@@ -43,6 +52,23 @@ CASES = [
             "it is created already": [
                 new_pod(node=None, spec={"nodeSelector": {"kubernetes.io/hostname": NODE_2}})
             ],
+            "it is gone": [gone(POD, REPLICA), answers(unpin_when_created=SUCCESSOR)],
+            "the new pod is not ours": [answers(recreate_on_node=None)],
+            "it was created with the original flag": [
+                stateful_set(template=template()),
+                new_pod(node=None, spec=PINNED),
+                edited,
+            ],
+            "somebody's member cannot join from it": [
+                members(*SURVIVORS, UNSTARTED),
+                target(added_member_id="b2"),
+            ],
+            "somebody's member has no running pod": [
+                members(*SURVIVORS, UNSTARTED),
+                target(added_member_id="b2"),
+                pending,
+            ],
+            "it runs without a member": [new_pod()],
         },
         refused={
             "the member is listed": [members(*SURVIVORS, OLD)],

@@ -1,10 +1,18 @@
 """The cases of the steps in `activities/restart.py`."""
 
-from replace_etcd.kubernetes.cluster import CLAIM, STATEFUL_SET
+from replace_etcd.kubernetes.cluster import CLAIM, POD, STATEFUL_SET
 from replace_etcd.models.errors import CannotStart, NotYet
 from replace_etcd.models.phase import Phase
 from tests.support.scripted.script import TARGET
-from tests.unit.wiring.situations.cluster import ETCD, ONE_DOWN, new_pod, stateful_set, template, terminating
+from tests.unit.wiring.situations.cluster import (
+    ETCD,
+    ONE_DOWN,
+    REPLICA,
+    new_pod,
+    stateful_set,
+    template,
+    terminating,
+)
 from tests.unit.wiring.situations.replacement import (
     cordoned,
     during,
@@ -52,6 +60,9 @@ CASES = [
             ],
             "on a hostPath": [on_host_path],
             "in an emptyDir": [in_empty_dir],
+            "an earlier attempt has pinned the template": [on_host_path, answers(unpin_when_created=None)],
+            "the guard always objects": [answers(prepare_stop=NotYet("not yet"), ALL_VOTERS_SECONDS=0)],
+            "the new pod is not Ready": [cordoned],
         },
     ),
     *cases(
@@ -76,6 +87,8 @@ CASES = [
             ],
             "its claim is being deleted": [terminating(CLAIM, TARGET.claim)],
             "no pod is created": [no_controllers],
+            "it is gone": [gone(POD, REPLICA)],
+            "the pod is not deleted": [answers(guarded_delete=None)],
         },
     ),
 ]

@@ -3,14 +3,16 @@
 from contextlib import nullcontext
 from pathlib import Path
 
+from replace_etcd.kubernetes.cluster import POD
+from replace_etcd.models.errors import NotStarted, OutcomeUnknown
 from replace_etcd.models.failure import Failure
 from replace_etcd.models.phase import Phase
 from tests.support.scripted.script import TARGET
 from tests.unit.wiring.memory_cluster import NOW
 from tests.unit.wiring.situations.cluster import DONE, SNAPSHOT
-from tests.unit.wiring.situations.replacement import UTILITY, during, our_pod, utility
+from tests.unit.wiring.situations.replacement import LEARNER_POD, UTILITY, during, in_place, our_pod, utility
 from tests.unit.wiring.transcript import Named
-from tests.unit.wiring.world import answers, attempt, both, cases, inputs, settings, tools
+from tests.unit.wiring.world import answers, attempt, both, cases, gone, inputs, settings, tools
 
 
 class ReceivedFile(nullcontext):
@@ -81,6 +83,17 @@ CASES = [
             ],
             "somebody has named the directory": [inputs(may_copy_later=True)],
             "an earlier release does not copy later": [tools(has_default_snapshot_dir=True)],
+            "it has begun with the Pod": [
+                in_place,
+                our_pod(LEARNER_POD, "uid-utility"),
+                answers(
+                    {
+                        "SnapshotInPod.take_offer": Named(
+                            "", db_size=2**20, token="early", survivor=TARGET.survivors[1]
+                        )
+                    }
+                ),
+            ],
         },
         refused={
             "there is no directory for a required snapshot": [
@@ -94,6 +107,16 @@ CASES = [
             "it is still damaged": [attempt(5), answers(states_of=([], "no meta page"))],
             "it is incomplete": [received(size=1)],
             "its checksum is wrong": [received(is_valid=False)],
+            "the worker's disk fails": [answers(folder_for=OSError("read-only"))],
+            "the Pod gives no answer": [answers({"SnapshotInPod.finish": OutcomeUnknown("no answer")})],
+            "no command starts in the Pod": [answers({"SnapshotInPod.clean_up": NotStarted("no exec")})],
+            "no command starts, because the Pod is gone": [
+                gone(POD, UTILITY),
+                answers({"SnapshotInPod.clean_up": NotStarted("no exec")}),
+            ],
+            "it exceeds the Pod's limit": [
+                answers(why_snapshot_exceeds_limit=Failure(cause="the limit is too low"))
+            ],
         },
     ),
     *cases(
@@ -104,6 +127,8 @@ CASES = [
         refused={
             "the worker has no room": [answers({"Transfers.reserve": Failure(cause="the disk is full")})],
             "it is incomplete": [received(size=1)],
+            "there is no directory": [settings(snapshot_dir=None)],
+            "the worker's disk fails": [answers(folder_for=OSError("read-only"))],
         },
     ),
 ]

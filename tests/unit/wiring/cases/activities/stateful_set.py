@@ -1,7 +1,7 @@
 """The cases of the steps in `activities/stateful_set.py`."""
 
 from replace_etcd.kubernetes.cluster import STATEFUL_SET
-from replace_etcd.models.errors import Forbidden, Unreachable
+from replace_etcd.models.errors import Unreachable
 from replace_etcd.models.phase import Phase
 from tests.unit.wiring.situations.cluster import (
     ETCD,
@@ -13,10 +13,9 @@ from tests.unit.wiring.situations.cluster import (
     widened,
     with_service,
 )
-from tests.unit.wiring.situations.replacement import PARTITION, during, edited, in_place, reached
+from tests.unit.wiring.situations.replacement import FORBIDDEN, PARTITION, during, edited, in_place, reached
 from tests.unit.wiring.world import answers, attempt, cases, gone, inputs, put, target
 
-FORBIDDEN = Forbidden(403, "Forbidden", "it is forbidden")
 halted = stateful_set(updateStrategy=ON_DELETE)
 other_stateful_set = put(STATEFUL_SET, ETCD, metadata={"uid": "uid-other"})
 

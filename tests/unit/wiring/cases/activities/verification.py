@@ -2,9 +2,21 @@
 
 from dataclasses import replace
 
+from replace_etcd.etcd.etcdctl import Alarm
 from replace_etcd.etcd.health import ClusterHealth
 from replace_etcd.models.phase import Phase
-from tests.unit.wiring.situations.cluster import FIRST, LAST, NEW, ONE_DOWN, PODS, REPLICA, SURVIVORS, status
+from tests.unit.wiring.situations.cluster import (
+    FIRST,
+    LAST,
+    LEARNER,
+    NEW,
+    OLD,
+    ONE_DOWN,
+    PODS,
+    REPLICA,
+    SURVIVORS,
+    status,
+)
 from tests.unit.wiring.situations.replacement import cordoned, during, new_member
 from tests.unit.wiring.world import InTurn, answers, attempt, cases
 
@@ -35,5 +47,22 @@ CASES = cases(
         "the hashes differ": [answers(read_health=DIFFERING), attempt(3)],
         "the hashes still differ": [answers(read_health=DIFFERING), attempt(4)],
         "a sample differs": [answers(read_health=replace(DIFFERING, has_different_sample=True))],
+        "the new member is a learner": [answers(read_health=replace(HEALTH, members=[*SURVIVORS, LEARNER]))],
+        "the old member is listed": [answers(read_health=replace(HEALTH, members=[*SURVIVORS, OLD, NEW]))],
+        "etcd has an alarm": [
+            answers(read_health=replace(HEALTH, alarms=[Alarm(member_id="a0", alarm="NOSPACE")]))
+        ],
+        "the members follow two leaders": [
+            answers(
+                read_health=replace(HEALTH, statuses=HEALTH.statuses | {LAST: status("c2", leader_id="c2")})
+            )
+        ],
+        "the survivors' samples differ": [
+            answers(
+                read_health=replace(
+                    DIFFERING, has_different_sample=True, readings={FIRST: "1", LAST: "3", REPLICA: "2"}
+                )
+            )
+        ],
     },
 )

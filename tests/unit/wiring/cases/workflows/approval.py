@@ -9,7 +9,7 @@ from replace_etcd.models.steps import ApprovalChecked, NodeTaken
 from replace_etcd.runs.replacement_effects import digest_of_effects
 from tests.support.scripted.script import TARGET
 from tests.unit.wiring.in_memory_temporal import Fails, meanwhile, person, planned, request, results
-from tests.unit.wiring.runs import cases, release_0_7, reset_during
+from tests.unit.wiring.runs import cases, disturbed_by, release_0_7
 from tests.unit.wiring.situations.replacement_runs import (
     REFUSES,
     dead,
@@ -221,7 +221,7 @@ CASES = cases(
         "a reset comes before the question": [meanwhile(preflight="reset")],
         "a reset comes during the question": [person("reset", "approve")],
         "a reset comes before the record": [
-            results(preflight=InTurn(preflight, reset_during(preflight), preflight))
+            results(preflight=InTurn(preflight, disturbed_by("reset", preflight), preflight))
         ],
         "a parent has it, and the worker asks as well": [child_of()],
         "release 0.7.0 finds the same plan after a wait": [
@@ -238,6 +238,27 @@ CASES = cases(
                 take_node=NodeTaken(waited=True),
                 preflight=InTurn(preflight, preflight, plan_with(member_id="b9")),
             ),
+        ],
+        "the node is Ready when it is confirmed to be off": [
+            dead,
+            person("approve", "off"),
+            results(preflight=InTurn(preflight, preflight, plan_with(node_ready=True, node_lease="now"))),
+        ],
+        "the old data is to be kept when the node is confirmed to be off": [
+            dead,
+            person("approve", "off"),
+            results(preflight=InTurn(preflight, preflight, plan_with(keeps_old_data=True))),
+        ],
+        "a parent has it for a plan that deletes the old data": [
+            request(require_approval=False),
+            child_of(),
+            target(keeps_old_data=True),
+        ],
+        "a parent's confirmation is used only once": [
+            request(require_approval=False),
+            dead,
+            child_of(node_down=NodeDown(by="ann"), lost_lease="then"),
+            results(preflight=plan_with(node="node-2", node_ready=False, pod_uid="uid-1")),
         ],
     },
 )

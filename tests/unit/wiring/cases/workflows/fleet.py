@@ -6,13 +6,14 @@ from temporalio.exceptions import ApplicationError, ChildWorkflowError
 
 from replace_etcd.models.failed_replicas import ReplicaEvent, RunningReplacements
 from replace_etcd.models.notice import WaitReason
+from replace_etcd.models.request import SignedReason
 from replace_etcd.models.reset import ResetExamined
 from replace_etcd.models.result import Outcome, ReplacementResult
 from replace_etcd.models.steps import ApprovalChecked
 from replace_etcd.models.survey import Replacement
 from tests.support.scripted.script import TARGET
-from tests.unit.wiring.in_memory_temporal import person, planned, request, results
-from tests.unit.wiring.runs import cases
+from tests.unit.wiring.in_memory_temporal import person, planned, request, results, without_markers
+from tests.unit.wiring.runs import cases, disturbed_by
 from tests.unit.wiring.situations.cluster import NAMESPACE, REPLICA
 from tests.unit.wiring.situations.replacement_runs import REFUSES, dead, moves, plan_with, preflight
 from tests.unit.wiring.transcript import Named
@@ -131,5 +132,46 @@ CASES = cases(
         "the node is back": [dead, person("approve", "retry")],
         "nobody knows about the node": [dead],
         "the volumes are bound to a dead node": [dead, target(volume_can_move=False)],
+        "it is cancelled while one runs": [
+            request(at_once=1),
+            first_child(disturbed_by("cancel", child_ends(Outcome.REPLACED))),
+        ],
+        "it is reset while one runs": [
+            request(at_once=1),
+            first_child(disturbed_by("reset", child_ends(Outcome.REPLACED))),
+        ],
+        "a reset has forgotten a cancellation": [
+            request(at_once=1),
+            first_child(disturbed_by("reset", child_ends(Outcome.REPLACED))),
+            results(examine_reset=ResetExamined(stop=SignedReason(by="ann"))),
+        ],
+        "one holds, and the others follow": [first_child(child_holds), person("approve", "retry")],
+        "release 0.8.0 is abandoned while one holds": [
+            first_child(child_holds),
+            without_markers("an-abandoned-run-is-no-success"),
+        ],
+        "it is abandoned at a dead node after a replacement": [
+            results(
+                preflight=InTurn(
+                    preflight, plan_with(node_ready=False, node_lease="then", volume_can_move=True)
+                )
+            )
+        ],
+        "the answer is for a hold": [person("retry")],
+        "two nodes are dead": [
+            dead,
+            person("off"),
+            results(preflight=InTurn(plan_with(node="node-3"), preflight)),
+        ],
+        "one is rolled back, and the others follow": [
+            request(at_once=1, max_refused=1),
+            first_child(child_ends(Outcome.ROLLED_BACK)),
+            person("approve", "retry"),
+        ],
+        "each failure is asked about": [
+            request(at_once=1),
+            results(ReplaceEtcdReplica=child_ends(Outcome.LEFT_INCOMPLETE)),
+            person("approve", "retry", "abandon"),
+        ],
     },
 )

@@ -3,13 +3,13 @@
 import asyncio
 
 from replace_etcd.models.phase import Phase
-from replace_etcd.models.steps import Deletion, SnapshotTaken
-from tests.unit.wiring.in_memory_temporal import Fails, meanwhile, results
+from replace_etcd.models.steps import Deletion, SnapshotTaken, StepResult
+from tests.unit.wiring.in_memory_temporal import ENDLESS, Fails, meanwhile, results
 from tests.unit.wiring.runs import SWEEPS, cases
 from tests.unit.wiring.situations.cluster import SNAPSHOT, TO_COPY
 from tests.unit.wiring.situations.replacement import OTHER
 from tests.unit.wiring.situations.replacement_runs import RESUMED, in_place, replacement, resumes
-from tests.unit.wiring.world import target
+from tests.unit.wiring.world import InTurn, target
 
 
 def after(seconds, result):
@@ -53,6 +53,26 @@ CASES = cases(
         "the etcd is deleted": [results(look_after_etcd=after(2.5, Deletion(why="it is deleted")))],
         "the etcd is deleted after the removal": [
             results(look_after_etcd=after(6.5, Deletion(why="it is deleted")))
+        ],
+        "the deleted etcd cannot be released": [
+            results(look_after_etcd=after(2.5, Deletion(why="it is deleted")), let_go_of_deleted_etcd=Fails())
+        ],
+        "the record is lost during the last hand-over": [
+            results(hand_over_member=InTurn(Fails(), Fails("LockLost")))
+        ],
+        "the copy runs while the run holds": [
+            results(take_snapshot=SnapshotTaken(to_copy=TO_COPY), copy_snapshot=ENDLESS),
+            meanwhile(add_member=Fails()),
+        ],
+        "the copy is aborted": [
+            results(take_snapshot=SnapshotTaken(to_copy=TO_COPY), copy_snapshot=ENDLESS),
+            meanwhile(run_learner="abort"),
+        ],
+        "the runbook has left a Pod before the wipe": [target(stray_utility_uid="1")],
+        "the node has no taint of ours": [
+            resumes(Phase.PROTECTING),
+            meanwhile(take_snapshot=Fails()),
+            results(uncordon_node=StepResult(is_idle=True)),
         ],
     },
 )

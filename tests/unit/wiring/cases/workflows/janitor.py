@@ -106,5 +106,13 @@ CASES = cases(
         ],
         "a password": [janitor(Phase.STOPPING, of=of_recovery(Procedure.SET_PASSWORD))],
         "a password before its approval": [janitor(Phase.EXAMINING, of=of_recovery(Procedure.SET_PASSWORD))],
+        "the survivors show a removal": [
+            janitor(Phase.REMOVING),
+            results(settle_removal=RemovalSettled(may_be_sent=True, is_removed=True)),
+        ],
+        "a takeover of an unknown recovery": [
+            janitor(Phase.STOPPING, JanitorAction.UNKNOWN, of_recovery()),
+            request(take_over="it is lost"),
+        ],
     },
 )

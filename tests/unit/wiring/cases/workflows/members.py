@@ -5,7 +5,7 @@ from replace_etcd.models.phase import Phase
 from replace_etcd.models.recovery import Procedure, Renaming
 from replace_etcd.models.recovery_steps import QuorumReached, SourceConfirmed
 from replace_etcd.models.steps import LeftInPlace
-from tests.unit.wiring.in_memory_temporal import Fails, meanwhile, results
+from tests.unit.wiring.in_memory_temporal import Fails, meanwhile, person, results
 from tests.unit.wiring.runs import cases
 from tests.unit.wiring.situations.cluster import FIRST, LAST, REPLICA
 from tests.unit.wiring.situations.recovery import ADDITION, HELD_BACK
@@ -42,6 +42,7 @@ CASES = [
                 ),
             ],
             "an unapproved run is rolled back first": [continues(Phase.EXAMINING)],
+            "the answer is still open at a reset": [person("reset", "approve")],
         },
     ),
     *cases(

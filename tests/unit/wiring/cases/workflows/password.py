@@ -39,5 +39,8 @@ CASES = cases(
         "a check refuses by now": [results(examine_password=InTurn(updated(), updated([REFUSED])))],
         "the verification fails": [meanwhile(verify_password=Fails())],
         "the approval no longer applies": [results(confirm_recovery_plan=PlanConfirmed(refusals=[REFUSED]))],
+        "the password works by now": [
+            results(examine_password=InTurn(updated(), updated(password_change=None)))
+        ],
     },
 )

@@ -97,6 +97,10 @@ CASES = [
                 results(defragment_member=defragmented(8), restart_member=Restarted(served=[FIRST])),
             ],
             "a defragmentation fails": [meanwhile(defragment_member=Fails())],
+            "a healer is not paused for the higher quota": [
+                results(defragment_member=defragmented(8)),
+                meanwhile(change_template=Fails("NotPaused")),
+            ],
         },
     ),
 ]

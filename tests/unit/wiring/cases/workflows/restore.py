@@ -1,5 +1,7 @@
 """The cases of a restore, of its undo, and of the deletion of kept data."""
 
+from replace_etcd.models import changed
+from replace_etcd.models.etcd_diagnosis import Cure
 from replace_etcd.models.phase import Phase
 from replace_etcd.models.plan import Impact
 from replace_etcd.models.recovery import Action, Procedure, Renaming
@@ -13,11 +15,28 @@ from replace_etcd.models.recovery_steps import (
 )
 from replace_etcd.models.repair import Repair
 from replace_etcd.models.reset import ResetExamined
+from replace_etcd.models.steps import StepResult
 from tests.unit.wiring.in_memory_temporal import Fails, meanwhile, person, planned, request, results
-from tests.unit.wiring.runs import SWEEPS, cases, release_0_7
-from tests.unit.wiring.situations.cluster import FIRST, LAST, TO_COPY
-from tests.unit.wiring.situations.recovery import HELD_BACK, IMAGE, OPTION, PROBE, REFUSED, member_is
-from tests.unit.wiring.situations.recovery_runs import LOST, continues, lost_node, recovery, updated
+from tests.unit.wiring.runs import SWEEPS, cases, disturbed_by, release_0_7
+from tests.unit.wiring.situations.cluster import FIRST, LAST, SNAPSHOT, TO_COPY
+from tests.unit.wiring.situations.recovery import (
+    DIAGNOSIS,
+    HELD_BACK,
+    IMAGE,
+    OPTION,
+    PROBE,
+    REFUSED,
+    member_is,
+)
+from tests.unit.wiring.situations.recovery_runs import (
+    LOST,
+    continues,
+    lost_node,
+    plan_recovery,
+    recovery,
+    updated,
+)
+from tests.unit.wiring.transcript import Named
 from tests.unit.wiring.world import InTurn, both, target
 
 suspends = target(
@@ -150,6 +169,83 @@ CASES = [
                 release_0_7,
                 meanwhile(start_members="reset"),
                 results(examine_reset=ResetExamined()),
+            ],
+            "a reset comes before the switch": [meanwhile(stop_members="reset")],
+            "a reset finds the record of an earlier run": [
+                meanwhile(stop_clients="reset"),
+                results(examine_reset=ResetExamined(furthest=Phase.STOPPING, previous_run_ids=["earlier"])),
+                person("approve", "decline"),
+            ],
+            "a reset has forgotten the approval and the switch": [
+                meanwhile(examine_data="reset"),
+                results(examine_reset=ResetExamined(furthest=Phase.SWITCHING)),
+                person("decline"),
+            ],
+            "a reset comes after the end": [
+                meanwhile(stop_clients="reset"),
+                results(examine_reset=ResetExamined()),
+            ],
+            "release 0.7.0 rolls back what a reset has forgotten": [
+                release_0_7,
+                meanwhile(examine_data="reset"),
+                results(examine_reset=ResetExamined(furthest=Phase.STOPPING)),
+                person("decline"),
+            ],
+            "the rollback loses the record": [
+                meanwhile(stop_members=Fails(), start_members=Fails("LockLost"))
+            ],
+            "the examination has another diagnosis": [
+                results(
+                    examine_data=lambda _run, input: TargetUpdated(
+                        target=input.target,
+                        diagnosis=changed(DIAGNOSIS, cure=Cure.REPLACE),
+                        snapshot=SNAPSHOT,
+                    )
+                )
+            ],
+            "a lost node returns during the switch": [
+                lost_node,
+                person("approve", "off", "retry"),
+                meanwhile(switch_data=Fails()),
+                results(find_switched_volumes=SwitchedVolumes(pods=[LAST])),
+            ],
+            "the approval names another etcd": [person("approve another etcd")],
+            "the approval names the namespace, too": [person("approve with the namespace")],
+            "the record has ended when the run plans after a reset": [
+                meanwhile(switch_data="reset"),
+                results(
+                    plan_recovery=lambda run, input: plan_recovery(
+                        Named("", **vars(run) | {"record": None}), input
+                    )
+                ),
+            ],
+            "release 0.7.0 is reset before it continues a switch": [
+                release_0_7,
+                continues(Phase.SWITCHING),
+                results(
+                    confirm_recovery_plan=InTurn(
+                        disturbed_by("reset", lambda *_: PlanConfirmed()), PlanConfirmed()
+                    ),
+                    examine_reset=ResetExamined(furthest=Phase.SWITCHING),
+                ),
+            ],
+            "the request has given the snapshot": [
+                target(copies_later=True),
+                results(examine_data=lambda _run, input: TargetUpdated(target=input.target, given=SNAPSHOT)),
+            ],
+            "the record is lost when the suspensions end": [
+                suspends,
+                meanwhile(resume_rollouts=Fails("LockLost")),
+            ],
+            "the record is lost at the hold": [
+                meanwhile(switch_data=Fails(), note_recovery_reason=Fails("LockLost"))
+            ],
+            "the members do not stop again during the switch": [
+                switch_is_retried,
+                results(
+                    find_switched_volumes=SwitchedVolumes(pods=[LAST]),
+                    stop_members=InTurn(StepResult(), StepResult(), Fails("Moved")),
+                ),
             ],
         },
     ),

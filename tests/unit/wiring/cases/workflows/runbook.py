@@ -6,6 +6,7 @@ from replace_etcd.models.phase import Phase
 from replace_etcd.models.request import SignedReason
 from replace_etcd.models.reset import ResetExamined
 from replace_etcd.models.steps import (
+    BudgetDeleted,
     EarlierChanges,
     LeftInPlace,
     MemberRemoved,
@@ -15,8 +16,8 @@ from replace_etcd.models.steps import (
     StepResult,
 )
 from tests.support.scripted.script import TARGET, VOTERS
-from tests.unit.wiring.in_memory_temporal import Fails, meanwhile, person, request, results
-from tests.unit.wiring.runs import SWEEPS, cases
+from tests.unit.wiring.in_memory_temporal import Fails, meanwhile, person, request, results, without_markers
+from tests.unit.wiring.runs import SWEEPS, cases, disturbed_by, release_0_7
 from tests.unit.wiring.situations.cluster import LAST, ONE_DOWN
 from tests.unit.wiring.situations.replacement_runs import (
     REFUSES,
@@ -27,6 +28,14 @@ from tests.unit.wiring.situations.replacement_runs import (
     resumes,
 )
 from tests.unit.wiring.world import InTurn, target
+
+
+def forgotten(furthest, **fields):
+    """What the record shows after a reset: an earlier run has begun, and the pod was on another node."""
+    return ResetExamined(
+        furthest=furthest, replacement=changed(TARGET, node="node-3"), previous_run_ids=["earlier"], **fields
+    )
+
 
 CASES = [
     *cases(
@@ -155,6 +164,79 @@ CASES = [
                 meanwhile(remove_member=Fails()),
                 results(settle_removal=RemovalSettled(may_be_sent=False)),
             ],
+            "a reset comes before the removal": [meanwhile(drain_node="reset")],
+            "a reset comes after the removal": [meanwhile(add_member="reset")],
+            "a reset comes after the addition, and the plan refuses": [
+                meanwhile(promote_member="reset"),
+                results(preflight=InTurn(preflight, REFUSES)),
+            ],
+            "a reset comes before the removal, and the plan refuses": [
+                meanwhile(drain_node="reset"),
+                results(preflight=InTurn(preflight, REFUSES)),
+            ],
+            "a reset has forgotten a removal that was sent": [
+                meanwhile(drain_node="reset"),
+                results(examine_reset=forgotten(Phase.REMOVING), preflight=InTurn(preflight, REFUSES)),
+            ],
+            "a reset has forgotten a removal that was applied": [
+                meanwhile(drain_node="reset"),
+                results(examine_reset=forgotten(Phase.CLEANING), preflight=InTurn(preflight, REFUSES)),
+            ],
+            "a reset to the first plan finds a record": [
+                meanwhile(preflight="reset"),
+                results(examine_reset=forgotten(Phase.DRAINING)),
+            ],
+            "a reset to the first plan has forgotten a stop": [
+                meanwhile(preflight="reset"),
+                results(examine_reset=forgotten(Phase.DRAINING, stop=SignedReason(by="ann"))),
+            ],
+            "a reset to the first plan has forgotten a stop after the removal": [
+                meanwhile(preflight="reset"),
+                results(examine_reset=forgotten(Phase.CLEANING, stop=SignedReason(by="ann"))),
+            ],
+            "a reset comes after the end": [
+                meanwhile(drain_node="reset"),
+                results(examine_reset=ResetExamined()),
+            ],
+            "a reset cannot be examined": [meanwhile(drain_node="reset"), results(examine_reset=Fails())],
+            "release 0.7.0 is reset before the removal": [release_0_7, meanwhile(drain_node="reset")],
+            "release 0.7.0 is reset after the removal": [release_0_7, meanwhile(add_member="reset")],
+            "release 0.7.0 is reset to before a removal": [
+                release_0_7,
+                meanwhile(drain_node="reset"),
+                results(examine_reset=forgotten(Phase.CLEANING)),
+            ],
+            "release 0.3.0 deletes the budget": [
+                without_markers("the-budget-is-never-deleted"),
+                results(delete_pod_disruption_budget=BudgetDeleted()),
+            ],
+            "the rollback learns of another target": [
+                meanwhile(claim_replacement_record=Fails(), delete_replacement_record=Fails("MoreToPutBack")),
+                results(
+                    recall_what_was_begun=EarlierChanges(
+                        target=changed(TARGET, node="node-3"), can_roll_back=True, furthest=Phase.DRAINING
+                    )
+                ),
+            ],
+            "a resumed rollback loses the record": [
+                resumes(Phase.PROTECTING),
+                meanwhile(take_snapshot=Fails(), settle_removal=Fails("LockLost")),
+            ],
+            "the plan is aborted after a wait": [
+                results(
+                    take_node=NodeTaken(waited=True),
+                    preflight=InTurn(preflight, disturbed_by("abort", preflight)),
+                )
+            ],
+            "the plan after a lost Pod is aborted": [
+                meanwhile(take_snapshot=Fails("UtilityPodGone")),
+                results(preflight=InTurn(preflight, disturbed_by("abort", preflight))),
+            ],
+            "the budget is kept, and the plan does not drain": [
+                request(pod_disruption_budget="keep", drain="auto"),
+                target(drain_mode="replica"),
+            ],
+            "the request has its own limits": [request(limits={"hold": 60}), meanwhile(add_member=Fails())],
         },
     ),
     *cases(
@@ -164,6 +246,7 @@ CASES = [
         also={
             "in an emptyDir": [target(pod_volume=EmptyDir(name="data"))],
             "it resumes the wipe": [resumes(Phase.CLEANING)],
+            "it resumes the addition": [resumes(Phase.ADDING)],
         },
     ),
 ]
