@@ -14,6 +14,7 @@ from typing import Any
 from temporalio import workflow
 from temporalio.exceptions import ApplicationError
 
+from workflows.engine import versions
 from workflows.engine.answers import Rejections, TakesAnswers, accept
 from workflows.engine.audit import AuditTrail
 from workflows.engine.questions import APPROVAL
@@ -123,7 +124,19 @@ class ReplaceFailedReplicas(TakesAnswers):
         # Temporal repeats an approval after a reset of the workflow. Notice such a reset before any child starts.
         self._resets.note_approval()
         reason = await self._replace_all()
-        return worst_outcome(replicas.state.replicas), reason
+        return self._worst_outcome(), reason
+
+    def _worst_outcome(self) -> Outcome:
+        """A run that was abandoned has replicas without an outcome: a child may hold, and others never start."""
+        replicas = self._replicas
+        of_ended = worst_outcome(replicas.state.replicas)
+        if replicas.held:
+            outcome = Outcome.LEFT_INCOMPLETE
+        elif replicas.at(Stage.PLANNED) and of_ended is Outcome.REPLACED:
+            outcome = Outcome.REFUSED
+        else:
+            return of_ended
+        return outcome if outcome is not of_ended and versions.abandoned_run_is_no_success() else of_ended
 
     async def _replace_all(self) -> str:
         """Run a few replacements at a time until all have ended; returns the reason if some were never started."""

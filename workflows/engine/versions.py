@@ -109,3 +109,7 @@ approval_covers_effects = _patch("an-approval-covers-effects")
 """Whether a replacement compares the effects of two plans, and not the fields of their targets."""
 copy_yields_to_the_learner = _patch("the-copy-yields-to-the-learner")
 """Whether the copy of the snapshot to the worker is stopped while the learner catches up."""
+
+# Release 0.9.0
+abandoned_run_is_no_success = _patch("an-abandoned-run-is-no-success")
+"""Whether the outcome of the run of many replicas also counts a child on hold, and the replicas that never started."""
