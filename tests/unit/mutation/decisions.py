@@ -85,6 +85,7 @@ DECISIONS = {
             "[add_members: the",
             "[set_password: as usual",
             "during that wait",
+            "a reset to the first plan",
         ),
     ),
 }

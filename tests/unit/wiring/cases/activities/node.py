@@ -27,6 +27,8 @@ def release_lock(world, *_, **__):
     return ["other"]
 
 
+cordoned_by_hand = put(NODE, NODE_2, spec={"unschedulable": True})
+
 CASES = [
     *cases(
         "take_node",
@@ -44,14 +46,9 @@ CASES = [
     *cases(
         "cordon_node",
         during(Phase.DRAINING),
-        also={
-            "the plan has adopted a cordon": [
-                put(NODE, NODE_2, spec={"unschedulable": True}),
-                target(cordon_is_ours=True),
-            ]
-        },
+        also={"the plan has adopted a cordon": [cordoned_by_hand, target(cordon_is_ours=True)]},
         refused={
-            "somebody has cordoned it": [put(NODE, NODE_2, spec={"unschedulable": True})],
+            "somebody has cordoned it": [cordoned_by_hand],
             "it was created again": [other_node],
         },
     ),
