@@ -14,7 +14,7 @@ from replace_etcd.models.plan import Plan
 from replace_etcd.models.recovery import Candidate
 from replace_etcd.models.recovery_names import procedure_in
 
-IN_EACH_RUN = "each replacement is a run of its own in the audit"
+SEE_THE_CHILD_RUNS = "each replacement is a run of its own in the audit"
 CHECKS_OF_THE_FAILURE = ("exactly one failed member", "the failed member is silent")
 UNKNOWN_PROVENANCE = "not recorded whether the name was verified"
 OTHER_ANSWERS = {
@@ -70,17 +70,18 @@ def with_summary(details: ReplacementDetails) -> SummarisedDetails:
 
 def summary_of(details: ReplacementDetails) -> Summary:
     """Return the answers for a run of any kind and release. What the audit lacks is called not recorded."""
-    is_of_many = kinds.of_audited(details.request, details.replacement.action).has_children
-    placeholder = [IN_EACH_RUN if is_of_many else NOT_RECORDED]
+    is_fleet = kinds.of_audited(details.request, details.replacement.action).has_children
+    # A fleet changes no etcd itself, so for a fleet a missing answer is no gap in the audit.
+    placeholder = [SEE_THE_CHILD_RUNS if is_fleet else NOT_RECORDED]
     return Summary(
-        cluster=_cluster(details, is_of_many=is_of_many),
+        cluster=_cluster(details, is_fleet=is_fleet),
         cause=_cause(details) or placeholder,
         evidence=_evidence(details) or placeholder,
         requested=_requested(details),
         approved=[_approved(details), *_four_eyes(details), *_other_answers(details)],
         acted_as=[*dict.fromkeys(step.acted_as for step in details.steps if step.acted_as)] or placeholder,
         changed=changes_of(details),
-        lost=placeholder if is_of_many else losses_of(details),
+        lost=placeholder if is_fleet else losses_of(details),
         left=leftovers_of(details),
     )
 
@@ -95,7 +96,7 @@ def procedure_of(plans: Sequence[RecordedPlan]) -> str:
     return ""
 
 
-def _cluster(details: ReplacementDetails, *, is_of_many: bool) -> list[str]:
+def _cluster(details: ReplacementDetails, *, is_fleet: bool) -> list[str]:
     view = details.replacement
     plans = [each.plan for each in details.plans]
     name = next((target.stateful_set for plan in plans if (target := plan.target or plan.recovery)), "")
@@ -103,7 +104,7 @@ def _cluster(details: ReplacementDetails, *, is_of_many: bool) -> list[str]:
     named = [str(plan.cluster) for plan in plans if plan.cluster]
     named += [f"cluster {view.admin_cluster}"] if view.admin_cluster and not named else []
     return [
-        f"the failed replicas of {view.user_cluster}" if is_of_many else f"{etcd} {view.user_cluster}",
+        f"the failed replicas of {view.user_cluster}" if is_fleet else f"{etcd} {view.user_cluster}",
         *(f"Kubernetes {each}" for each in dict.fromkeys(named or [f"cluster {NOT_RECORDED}"])),
     ]
 
@@ -128,6 +129,7 @@ def _evidence(details: ReplacementDetails) -> list[str]:
     evidence += [f"{each.pod} {each.finding}" for each in diagnosis.doubts] if diagnosis else []
     recovery = details.plan.recovery if details.plan else None
     evidence += [_of_volume(each) for each in recovery.candidates] if recovery else []
+    # For a recovery, the causes of the whole etcd come first, unless the members' evidence explains the failure.
     if (
         recovery
         and diagnosis
@@ -136,7 +138,7 @@ def _evidence(details: ReplacementDetails) -> list[str]:
         evidence = [*_of_whole_etcd(diagnosis), *evidence]
     if recovery and recovery.repair and recovery.repair.sentence:
         evidence.append(f"reason for the repair: {recovery.repair.sentence}")
-    return evidence or _of_checks(details.plans[0].plan) if details.plans else []
+    return evidence or (_of_checks(details.plans[0].plan) if details.plans else [])
 
 
 def _of_whole_etcd(diagnosis: EtcdDiagnosis) -> list[str]:
@@ -177,12 +179,14 @@ def _reset(step: StepView) -> str:
 def _approved(details: ReplacementDetails) -> str:
     view = details.replacement
     approval = next((each for each in reversed(details.events) if each.kind is EventKind.APPROVED), None)
-    if approval is None and details.result and details.result.approved_by:  # imported from a run of many
+    # The approval of a fleet's child went to the parent. If the child was imported, only its result names the approver.
+    if approval is None and details.result and details.result.approved_by:
         return f"{details.result.approved_by} ({UNKNOWN_PROVENANCE})"
     if approval is None and not any(event.kind is EventKind.STARTED for event in details.events):
         return f"{NOT_RECORDED}: the audit lacks the beginning of this run"
     if approval is None:
         kind = kinds.of_audited(details.request, view.action)
+        # A fleet and a recovery, which alone has an `action`, need an approval whatever the request says.
         is_needed = details.request.get("require_approval") or kind.has_children or view.action
         is_needed = is_needed or any(each.plan.needs_approval for each in details.plans)
         return "nobody" if is_needed else "nobody; the request has asked for no approval"
@@ -226,7 +230,11 @@ def _other_answers(details: ReplacementDetails) -> list[str]:
 
 
 def _time_of(answer: AuditEvent, details: ReplacementDetails) -> datetime:
-    """Return when an answer was first sent. After a reset, its event has a later time than the reset's examination."""
+    """Return when an answer was first sent. A reset repeats answers, and their events then have the later time.
+
+    Temporal repeats an update before the run has examined the reset, so an answer after that examination is a new one.
+    Only an abort is noted again *after* the examination, by the run itself.
+    """
     name = next((name for name, kind in KIND_OF_UPDATE.items() if kind is answer.kind), "")
     for reset in details.resets:
         at = reset.evidence.get("sent_at", {}).get(name) if answer.at <= reset.finished_at else None

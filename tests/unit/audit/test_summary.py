@@ -264,3 +264,11 @@ def test_stored_recovery_says_what_is_no_longer_served(tmp_path):
     assert any("not served any more: up to 77 writes" in each for each in recovered.changed)
     assert "continues the run" in recovered.cause[0]
     assert any("the former data is kept" in each for each in recovered.left)
+
+
+def test_evidence_of_an_examination_is_shown_although_the_audit_lacks_the_plans():
+    run = Run()
+    examined = {"target": {}, "diagnosis": BROKEN.model_dump(mode="json")}
+    summary = summary_of(details_of([run.step("examine_volumes", evidence=examined)]))
+    assert summary.cause == [BROKEN.summary]
+    assert summary.evidence == [f"kube-etcd-1 ({DAMAGED.cause.value}): {DAMAGED.finding}"]
